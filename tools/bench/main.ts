@@ -2,7 +2,7 @@
 import { mkdirSync, rmSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { runCommand } from '../shared/command.ts';
-import { findScenario, SCENARIOS } from './scenarios.ts';
+import { findScenario, SCENARIOS, USUAL_SCENARIOS } from './scenarios.ts';
 import type { BenchArguments } from './support/arguments.ts';
 import { HELP, parseArguments } from './support/arguments.ts';
 import { busyCores, describeMachine } from './support/machine.ts';
@@ -18,8 +18,9 @@ const BUSY_SHARE = 0.1;
 
 const PROFILE_FOLDER = '.bench/profiles';
 
-async function runAll({ only, isQuick, repeats, inFlight, jsonPath, isProfiled }: BenchArguments): Promise<number> {
-  const chosen = only.length === 0 ? SCENARIOS : only.map(findScenario);
+async function runAll({ only, jsonPath, isProfiled, ...settings }: BenchArguments): Promise<number> {
+  const { repeats, isQuick } = settings;
+  const chosen = only.length === 0 ? USUAL_SCENARIOS : only.map(findScenario);
   const machine = describeMachine();
   const startedAt = new Date();
   const { cpu, cores, node, commit } = machine;
@@ -27,9 +28,9 @@ async function runAll({ only, isQuick, repeats, inFlight, jsonPath, isProfiled }
   console.log(`median of ${repeats}${isQuick ? ', quick: the figures are not worth comparing' : ''}`);
   const scenarios: [Scenario, MeasuredScenario][] = [];
   for (const scenario of chosen) {
-    const outcome = await runOne(scenario, { repeats, isQuick, inFlight, isProfiled });
+    const outcome = await runOne(scenario, { ...settings, isProfiled });
     scenarios.push([scenario, outcome]);
-    writeResults(jsonPath, { machine, startedAt, settings: { repeats, isQuick, inFlight }, scenarios });
+    writeResults(jsonPath, { machine, startedAt, settings, scenarios });
   }
   console.log(`\nwritten to ${jsonPath}`);
   return scenarios.every(([, { error }]) => error === null) ? 0 : 1;
@@ -37,7 +38,7 @@ async function runAll({ only, isQuick, repeats, inFlight, jsonPath, isProfiled }
 
 async function runOne(
   scenario: Scenario,
-  { isProfiled, ...settings }: Pick<BenchArguments, 'repeats' | 'isQuick' | 'inFlight' | 'isProfiled'>,
+  { isProfiled, ...settings }: Omit<BenchArguments, 'only' | 'jsonPath'>,
 ): Promise<MeasuredScenario> {
   const folder = `${PROFILE_FOLDER}/${scenario.name}`;
   if (isProfiled) {

@@ -14,6 +14,7 @@ import { runLoad } from './support/load.ts';
 import { liveBytes } from './support/memory.ts';
 import type { NodeCommands, NodeStatus } from './support/node-commands.ts';
 import { offer } from './support/offer.ts';
+import { slowDown } from './support/slow-disk.ts';
 import { proposeUntilDone } from './support/until-done.ts';
 
 /** Longer than anything takes that is waited for here. */
@@ -36,8 +37,10 @@ async function start({ nodeId, ...setup }: NodeCommands['start']['given']): Prom
   const startedMs = performance.now();
   const { directory, config = {} } = setup;
   const storage = directory === undefined ? new MemStorage() : await openDurableStorage({ directory });
-  if (setup.isStateOnDisk === true && directory !== undefined) {
-    kv = kvOnDisk(join(directory, 'state'));
+  const isOnDisk = setup.isStateOnDisk === true && directory !== undefined;
+  kv = isOnDisk ? kvOnDisk(join(directory, 'state')) : kvInMemory(setup.applyMs);
+  if (setup.slowDiskOf === nodeId) {
+    slowDown(storage.logStore);
   }
   started = await new ConsensusNodeBuilder<KvRequest, KvResponse>(nodeId, address)
     .withConfig(config)

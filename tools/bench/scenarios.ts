@@ -11,12 +11,13 @@ import { memoryGrowth } from './scenarios/memory-growth.ts';
 import { memoryReads } from './scenarios/memory-reads.ts';
 import { memoryWrites } from './scenarios/memory-writes.ts';
 import { overload } from './scenarios/overload.ts';
+import { peers } from './scenarios/peers.ts';
 import { recovery } from './scenarios/recovery.ts';
 import { sessionWrites } from './scenarios/session-writes.ts';
 import { snapshotPause } from './scenarios/snapshot-pause.ts';
 import type { Scenario } from './support/scenario.ts';
 
-export const SCENARIOS: readonly Scenario[] = [
+export const USUAL_SCENARIOS: readonly Scenario[] = [
   memoryWrites,
   memoryReads,
   sessionWrites,
@@ -26,12 +27,13 @@ export const SCENARIOS: readonly Scenario[] = [
   snapshotPause,
   httpWrites,
   httpReads,
-  overload,
   hostileStreams,
   httpRecovery,
   durableWrites,
   durableRecovery,
 ];
+
+export const SCENARIOS: readonly Scenario[] = [...USUAL_SCENARIOS, overload, peers];
 
 /** @throws UsageError naming the scenarios there are */
 export function findScenario(name: string): Scenario {

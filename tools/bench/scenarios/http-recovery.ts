@@ -1,5 +1,6 @@
 /** A killed leader, and a learner that starts with nothing, over HTTP. */
 import type { ConsensusConfig } from 'zlayer-consensus';
+import { ONE_SECOND } from '../peers/systems.ts';
 import type { Figure } from '../support/figure.ts';
 import { plainFigure } from '../support/figure.ts';
 import { HttpCluster } from '../support/http-cluster.ts';
@@ -8,13 +9,6 @@ import { NodeHandle } from '../support/node-handle.ts';
 import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
 
 const REQUEST_BYTES = 256;
-
-/** What etcd does by default, for comparison. */
-const ONE_SECOND: Partial<ConsensusConfig> = {
-  heartbeatIntervalMs: 100,
-  electionTimeoutMinMs: 1000,
-  electionTimeoutMaxMs: 2000,
-};
 
 async function* measure({ repeats, isQuick }: ScenarioSettings): AsyncGenerator<Figure, void> {
   yield plainFigure(

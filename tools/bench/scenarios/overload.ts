@@ -1,61 +1,129 @@
 /** What is left of a cluster's capacity when it is asked for many times as much. */
-import type { Figure } from '../support/figure.ts';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { DEFAULT_CONFIG } from 'zlayer-consensus';
+import type { System } from '../peers/systems.ts';
+import { findPeers, onCluster } from '../peers/systems.ts';
+import type { Figure, Floor } from '../support/figure.ts';
 import { plainFigure } from '../support/figure.ts';
 import { HttpCluster } from '../support/http-cluster.ts';
 import { HOT_KEYS } from '../support/key-value.ts';
-import type { NodeHandle } from '../support/node-handle.ts';
+import { chosenCases, repeat } from '../support/measure.ts';
+import type { NodeSetup } from '../support/node-commands.ts';
+import { NodeHandle } from '../support/node-handle.ts';
 import type { OfferResult } from '../support/offer.ts';
-import type { Scenario } from '../support/scenario.ts';
+import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
 
-const REQUEST = { bytes: 256, keys: HOT_KEYS } as const;
-const CAPACITY_MS = 4000;
-const OVERLOAD_MS = 15_000;
+interface Case {
+  readonly name: string;
+  readonly open: System['open'];
+  /** Twice the capacity comes from within the leader, or ten times from all other nodes. */
+  readonly isFromLeader: boolean;
+  /** Instead, 1,024 callers send 1 MiB each, again and again. */
+  readonly isLarge?: boolean;
+  /** Another system: it has no goals, and nothing is known of its inside. */
+  readonly isPeer?: boolean;
+}
 
-/** From whom so many times the capacity comes. */
-const CASES = [
-  { name: '10x from followers', times: 10, isFromLeader: false },
-  { name: '2x from the leader', times: 2, isFromLeader: true },
-];
+const SETUPS: Readonly<Record<string, NodeSetup>> = {
+  plain: {},
+  'slow apply': { applyMs: 0.2 },
+  'slow follower': { slowDiskOf: 3 },
+  'slow leader': { slowDiskOf: 1 },
+};
 
-async function* measure(): AsyncGenerator<Figure, void> {
-  const cluster = await HttpCluster.open(3);
-  for (const { name, times, isFromLeader } of CASES) {
-    const callers = isFromLeader ? [cluster.leader] : cluster.nodes.filter((node) => node !== cluster.leader);
-    const capacity = await capacityOf(callers);
-    const before = await memoryOf(cluster);
-    const load = { perSecond: (times * capacity) / callers.length, durationMs: OVERLOAD_MS };
-    const results = await Promise.all(callers.map((node) => node.ask('offer', { ...REQUEST, load })));
-    const { isLeader } = await cluster.leader.ask('status', null);
-    const sum = (value: (result: OfferResult) => number): number =>
-      results.reduce((total, each) => total + value(each), 0);
-    const worst = (value: (result: OfferResult) => number): number => Math.max(...results.map(value));
-    const done = sum((result) => result.done / result.seconds);
-    yield plainFigure(`${name}: capacity`, 'ops/s', [capacity]);
-    yield plainFigure(`${name}: done`, '% of it', [(100 * done) / capacity], { atLeast: 80 });
-    yield plainFigure(`${name}: p99 of what was taken`, 'ms', [worst(({ p99Ms }) => p99Ms)], { atMost: 1000 });
-    yield plainFigure(`${name}: failed, not refused`, 'calls', [sum(({ failed }) => failed)], { atMost: 0 });
-    yield plainFigure(`${name}: event loop delay p99`, 'ms', [worst((result) => result.loopDelayP99Ms)], {
-      atMost: 200,
-    });
-    yield plainFigure(`${name}: leaders lost`, '', [isLeader ? 0 : 1], { atMost: 0 });
-    yield plainFigure(`${name}: memory after it`, '% of before', [(100 * (await memoryOf(cluster))) / before]);
+const GOALS = {
+  capacity: { unit: 'ops/s', floor: null },
+  offered: { unit: 'x', floor: null },
+  done: { unit: '%', floor: { atLeast: 80 } },
+  'p99 of the accepted': { unit: 'ms', floor: { atMost: 1000 } },
+  'failed, not refused': { unit: 'calls', floor: { atMost: 0 } },
+  'changes of leader': { unit: '', floor: { atMost: 0 } },
+  'event loop p99': { unit: 'ms', floor: { atMost: DEFAULT_CONFIG.heartbeatIntervalMs } },
+  'memory in use': { unit: 'x', floor: { atMost: 1.3 } },
+} satisfies Record<string, { unit: string; floor: Floor | null }>;
+
+async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
+  const cases: Case[] = [
+    ...Object.entries(SETUPS).flatMap(([name, setup]) => bothWays({ name, open: withLearner(setup) })),
+    { name: '1,024 x 1 MiB', open: withLearner({}), isFromLeader: true, isLarge: true },
+    ...(settings.hasPeers ? findPeers() : []).flatMap((peer) =>
+      bothWays({ ...peer, isPeer: true }).filter(({ isFromLeader }) => isFromLeader || peer.isForwarding),
+    ),
+  ];
+  const durationMs = 1000 * (settings.seconds ?? (settings.isQuick ? 2 : 60));
+  for (const each of chosenCases(settings, cases)) {
+    const runs = await repeat(settings.repeats, () => onCluster(each.open, (on) => overrun(on, each, durationMs)));
+    for (const [what, { unit, floor }] of Object.entries(GOALS)) {
+      const values = runs.flatMap((run) => run[what] ?? []);
+      if (values.length > 0) {
+        yield plainFigure(`${each.name}: ${what}`, unit, values, each.isPeer === true ? null : floor);
+      }
+    }
   }
-  await cluster.close();
 }
 
-/** Closed loops in the same processes that then offer more. */
-async function capacityOf(callers: readonly NodeHandle[]): Promise<number> {
-  const load = { inFlight: 256, length: { durationMs: CAPACITY_MS } };
-  const results = await Promise.all(callers.map((node) => node.ask('propose', { ...REQUEST, load })));
-  return results.reduce((total, { operations, seconds }) => total + operations / seconds, 0);
+function bothWays(given: Omit<Case, 'isFromLeader'>): Case[] {
+  return [
+    { ...given, name: `${given.name}, 10x`, isFromLeader: false },
+    { ...given, name: `${given.name}, 2x`, isFromLeader: true },
+  ];
 }
 
-async function memoryOf(cluster: HttpCluster): Promise<number> {
-  return Math.max(...(await cluster.statuses()).map(({ ownMemoryBytes }) => ownMemoryBytes));
+function withLearner(setup: NodeSetup): System['open'] {
+  return async (directory) => {
+    const { nodes, leader } = await HttpCluster.open(3, { ...setup, directory });
+    const learner = await NodeHandle.start(4, { ...setup, directory: join(directory, 'node-4') });
+    await leader.ask('add-learner', { nodeId: learner.nodeId, address: learner.address });
+    return new HttpCluster([...nodes, learner]);
+  };
+}
+
+/** Capacity is what closed loops get done in the same processes that then offer more. */
+async function overrun(cluster: HttpCluster, given: Case, durationMs: number): Promise<Record<string, number>> {
+  const { isFromLeader, isLarge = false, isPeer = false } = given;
+  const callers = cluster.nodes.filter((node) => (node === cluster.leader) === isFromLeader);
+  const request = isLarge ? { bytes: 1024 * 1024, keys: 8 } : { bytes: 256, keys: HOT_KEYS };
+  const capacityMs = Math.min(durationMs, 3000);
+  const closed = { ...request, load: { inFlight: isLarge ? 32 : 256, length: { durationMs: capacityMs } } };
+  const saturate = () => Promise.all(callers.map((node) => node.ask('propose', closed)));
+  const memory = async (ms: number): Promise<number> => (isPeer ? 0 : await memoryDuring(cluster, ms));
+  const term = async (): Promise<number> => Math.max(...(await cluster.statuses()).map((status) => status.term));
+
+  const [, memoryBefore] = await Promise.all([saturate(), memory(capacityMs)]);
+  const capacity = (await saturate()).reduce((total, { operations, seconds }) => total + operations / seconds, 0);
+  const termBefore = await term();
+  const excess = isLarge ? { callers: 1024 } : { perSecond: ((isFromLeader ? 2 : 10) * capacity) / callers.length };
+  // Nodes without callers tell how their event loop fares.
+  const offers = (isPeer ? callers : cluster.nodes).map((node) =>
+    node.ask('offer', { ...request, load: { ...(callers.includes(node) && excess), durationMs } }),
+  );
+  const [results, memoryNow] = await Promise.all([Promise.all(offers), memory(durationMs)]);
+  const sum = (value: (result: OfferResult) => number): number => results.reduce((all, each) => all + value(each), 0);
+  return {
+    capacity,
+    offered: sum(({ done, refused, failed }) => done + refused + failed) / (durationMs / 1000) / capacity,
+    done: (100 * sum(({ done, seconds }) => done / seconds)) / capacity,
+    'p99 of the accepted': Math.max(...results.map(({ p99Ms }) => p99Ms)),
+    'failed, not refused': sum(({ failed }) => failed),
+    'changes of leader': (await term()) - termBefore,
+    ...(!isPeer && {
+      'event loop p99': Math.max(...results.map(({ loopDelayP99Ms }) => loopDelayP99Ms)),
+      'memory in use': memoryNow / memoryBefore,
+    }),
+  };
+}
+
+/** The most that any node has in heap and buffers after a collection, looked at twice while a load of that length runs. */
+async function memoryDuring({ nodes }: HttpCluster, durationMs: number): Promise<number> {
+  const looks = nodes.flatMap((node) =>
+    [0.5, 0.8].map((share) => sleep(share * durationMs).then(() => node.ask('live-bytes', null))),
+  );
+  return Math.max(...(await Promise.all(looks)));
 }
 
 export const overload: Scenario = {
   name: 'overload',
-  title: 'more proposals than can be done; three processes over loopback, in memory',
+  title: '10x the capacity from followers and a learner, or 2x from the leader, for 60 s; four durable processes',
   measure,
 };

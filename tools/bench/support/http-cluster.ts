@@ -23,7 +23,7 @@ export class HttpCluster {
     return cluster;
   }
 
-  private constructor(nodes: readonly NodeHandle[]) {
+  constructor(nodes: readonly NodeHandle[]) {
     this.nodes = nodes;
   }
 
@@ -56,6 +56,10 @@ export class HttpCluster {
 
   async close(): Promise<void> {
     await Promise.all(this.nodes.map((node) => node.stop()));
+  }
+
+  async kill(): Promise<void> {
+    await Promise.all(this.nodes.map((node) => node.kill()));
   }
 
   statuses(): Promise<readonly NodeStatus[]> {

@@ -18,11 +18,15 @@ export type KvStateMachine = MemStateMachine<Map<string, string>, KvRequest, KvR
 /** So many keys are written in turn: the state stays small, and what is measured is the log. */
 export const HOT_KEYS = 1000;
 
-export function kvStateMachine(): KvStateMachine {
+/** `applyMs`: for so long each request keeps the thread busy. */
+export function kvStateMachine(applyMs = 0): KvStateMachine {
   return new MemStateMachine<Map<string, string>, KvRequest, KvResponse>({
     initialState: () => new Map(),
     apply(state, { key, value }) {
-      state.set(key, value);
+      const untilMs = applyMs === 0 ? 0 : performance.now() + applyMs;
+      do {
+        state.set(key, value);
+      } while (untilMs > 0 && performance.now() < untilMs);
       return state.size;
     },
   });
@@ -34,8 +38,8 @@ export interface KvPlace {
   get(key: string): string | undefined;
 }
 
-export function kvInMemory(): KvPlace {
-  const stateMachine = kvStateMachine();
+export function kvInMemory(applyMs = 0): KvPlace {
+  const stateMachine = kvStateMachine(applyMs);
   return { stateMachine, get: (key) => stateMachine.state.get(key) };
 }
 

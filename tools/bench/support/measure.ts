@@ -14,13 +14,21 @@ export interface MeasuredLoad {
 }
 
 /** One run of a throughput measurement. Long enough for several collections of garbage. */
-function runLength({ isQuick }: ScenarioSettings): RunLength {
-  return { durationMs: isQuick ? 200 : 1500 };
+export function runLength({ isQuick, seconds }: ScenarioSettings): RunLength {
+  return { durationMs: 1000 * (seconds ?? (isQuick ? 0.2 : 1.5)) };
 }
 
 /** Those of a scenario's levels of load that are wanted. */
 export function chosenLevels({ inFlight }: ScenarioSettings, levels: readonly number[]): readonly number[] {
   return inFlight.length === 0 ? levels : levels.filter((level) => inFlight.includes(level));
+}
+
+/** Those of a scenario's cases that are wanted. */
+export function chosenCases<Case extends { readonly name: string }>(
+  { cases }: ScenarioSettings,
+  all: readonly Case[],
+): readonly Case[] {
+  return all.filter(({ name }) => cases.length === 0 || cases.some((part) => name.includes(part)));
 }
 
 /** One run that nobody counts, so that code is compiled and buffers are grown; then the repeats. */

@@ -10,6 +10,10 @@ export interface NodeSetup {
   readonly directory?: string;
   /** Whether the state is kept there, too, and not in memory. Default `false`. */
   readonly isStateOnDisk?: boolean;
+  /** What applying a request to a state in memory takes. Default 0. */
+  readonly applyMs?: number;
+  /** The node whose disk is slow. Default: none. */
+  readonly slowDiskOf?: number;
   /** The port it had before; any free one by default. */
   readonly port?: number;
 }

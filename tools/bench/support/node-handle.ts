@@ -24,8 +24,11 @@ export class NodeHandle {
   readonly #asker: Asker<NodeCommands>;
 
   /** Starts a process, and a node in it, which belongs to no cluster unless its data says so. */
-  static async start(nodeId: number, setup: NodeSetup = {}): Promise<NodeHandle> {
-    const child = fork(NODE_PROCESS);
+  static async start(
+    nodeId: number,
+    setup: NodeSetup = {},
+    child: ChildProcess = fork(NODE_PROCESS),
+  ): Promise<NodeHandle> {
     const asker = new Asker<NodeCommands>(child);
     const started = await asker.ask('start', { nodeId, ...setup }, ANSWER_MS);
     return new NodeHandle(child, asker, { nodeId, ...started });
@@ -48,8 +51,10 @@ export class NodeHandle {
   }
 
   /** Ends the process without a goodbye, as a crash does. */
-  kill(): Promise<void> {
-    return this.#end(() => this.#child.kill('SIGKILL'));
+  async kill(): Promise<void> {
+    if (this.#child.exitCode === null && this.#child.signalCode === null) {
+      await this.#end(() => this.#child.kill('SIGKILL'));
+    }
   }
 
   async stop(): Promise<void> {

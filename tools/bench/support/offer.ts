@@ -1,11 +1,12 @@
 /** An open-loop load generator: calls come at their own pace, whether or not earlier ones were answered. */
-import { monitorEventLoopDelay } from 'node:perf_hooks';
+import { createHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ConsensusError } from 'zlayer-consensus';
-import { Latencies } from './latencies.ts';
+import { BusyError } from 'zlayer-consensus';
 
 export interface OfferOptions {
-  readonly perSecond: number;
+  readonly perSecond?: number;
+  /** So many more call again as soon as they are answered, or after the pause that a refusal asks for. */
+  readonly callers?: number;
   readonly durationMs: number;
 }
 
@@ -16,6 +17,7 @@ export interface OfferResult {
   readonly refused: number;
   /** In any other way: their callers have waited in vain. */
   readonly failed: number;
+  /** Until the last call had ended. */
   readonly seconds: number;
   /** Of those that were done. */
   readonly p99Ms: number;
@@ -24,45 +26,51 @@ export interface OfferResult {
   readonly loopDelayMaxMs: number;
 }
 
-/** Resolves when the last call has ended. A process that can't call so often calls as often as it can. */
+/** Calls that were due longer ago are not made up for: they would only grow in number. */
+const LATE_MS = 50;
+
+/**
+ * Resolves when the last call has ended. A process that can't call so often calls as often as it can. The generator shares
+ * its thread with what it measures, so it throws nothing and keeps nothing for a call.
+ */
 export async function offer(operation: () => Promise<unknown>, options: OfferOptions): Promise<OfferResult> {
-  const { perSecond, durationMs } = options;
-  const latencies = new Latencies();
-  const counts = { refused: 0, failed: 0 };
-  const underWay = new Set<Promise<void>>();
-  const call = async (): Promise<void> => {
-    const sentMs = performance.now();
-    try {
-      await operation();
-      latencies.record(performance.now() - sentMs);
-    } catch (error) {
-      counts[ConsensusError.is(error) && error.code === 'BUSY' ? 'refused' : 'failed'] += 1;
-    }
+  const { perSecond = 0, callers = 0, durationMs } = options;
+  const latenciesUs = createHistogram();
+  const counts = { done: 0, refused: 0, failed: 0 };
+  let calls = 0;
+  const onDone = (sentMs: number) => (): void => {
+    counts.done += 1;
+    latenciesUs.record(Math.ceil(1000 * (performance.now() - sentMs)));
   };
-  const delay = monitorEventLoopDelay({ resolution: 1 });
+  const onFailed = (error: unknown): number => {
+    counts[error instanceof BusyError ? 'refused' : 'failed'] += 1;
+    return error instanceof BusyError ? (error.retryAfterMs ?? 1) : 1;
+  };
+  const delay = monitorEventLoopDelay({ resolution: 5 });
   delay.enable();
   const startMs = performance.now();
-  let called = 0;
-  for (let elapsedMs = 0; elapsedMs < durationMs; elapsedMs = performance.now() - startMs) {
-    // What a turn could not offer is not made up for: it would only grow.
-    const due = Math.min((elapsedMs / 1000) * perSecond - called, perSecond / 50);
-    for (let count = 0; count < due; count += 1) {
-      const ended = call().finally(() => underWay.delete(ended));
-      underWay.add(ended);
+  const endMs = startMs + durationMs;
+  const repeaters = Array.from({ length: callers }, async () => {
+    while (performance.now() < endMs) {
+      calls += 1;
+      await operation().then(onDone(performance.now()), (error) => sleep(onFailed(error)));
     }
-    called = (elapsedMs / 1000) * perSecond;
+  });
+  for (let due = 0, lastMs = startMs; lastMs < endMs; await sleep(perSecond === 0 ? LATE_MS : 1)) {
+    const nowMs = performance.now();
+    const onAnswer = onDone(nowMs);
+    for (due += (Math.min(nowMs - lastMs, LATE_MS) * perSecond) / 1000; due >= 1; due -= 1) {
+      calls += 1;
+      operation().then(onAnswer, onFailed);
+    }
+    lastMs = nowMs;
+  }
+  delay.disable();
+  while (counts.done + counts.refused + counts.failed < calls) {
     await sleep(1);
   }
   const seconds = (performance.now() - startMs) / 1000;
-  delay.disable();
-  await Promise.all(underWay);
-  const { p99Ms } = latencies.percentiles();
-  return {
-    done: latencies.count,
-    ...counts,
-    seconds,
-    p99Ms,
-    loopDelayP99Ms: delay.percentile(99) / 1e6,
-    loopDelayMaxMs: delay.max / 1e6,
-  };
+  await Promise.all(repeaters);
+  const p99Ms = latenciesUs.percentile(99) / 1000;
+  return { ...counts, seconds, p99Ms, loopDelayP99Ms: delay.percentile(99) / 1e6, loopDelayMaxMs: delay.max / 1e6 };
 }

@@ -8,6 +8,12 @@ export interface ScenarioSettings {
   readonly isQuick: boolean;
   /** Levels of load to measure; empty for all that the scenario has. */
   readonly inFlight: readonly number[];
+  /** Parts of the names of the cases to measure; empty for all. */
+  readonly cases: readonly string[];
+  /** How long a load lasts; `null` leaves that to the scenario. */
+  readonly seconds: number | null;
+  /** Measure other Raft systems, too. */
+  readonly hasPeers: boolean;
 }
 
 export interface Scenario {

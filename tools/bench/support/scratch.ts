@@ -12,5 +12,5 @@ export interface Scratch {
 export async function makeScratch(): Promise<Scratch> {
   await mkdir(FOLDER, { recursive: true });
   const directory = await mkdtemp(join(FOLDER, 'scratch-'));
-  return { directory, remove: () => rm(directory, { recursive: true, force: true }) };
+  return { directory, remove: () => rm(directory, { recursive: true, force: true, maxRetries: 3 }) };
 }

@@ -56,8 +56,13 @@ describe('the command line of the benchmark', () => {
       jsonPath: '.bench/results.json',
       isProfiled: false,
       inFlight: [],
+      cases: [],
+      seconds: null,
+      hasPeers: false,
     };
     assert.deepEqual(parseArguments([]), defaults);
+    assert.deepEqual(parseArguments(['--peers']).only, ['peers']);
+    assert.deepEqual(parseArguments(['overload', '--peers']).only, ['overload']);
     assert.equal(parseArguments(['--quick']).repeats, 2);
     assert.equal(parseArguments(['--quick', '--repeats', '9']).repeats, 9);
     assert.deepEqual(parseArguments(['--in-flight', '1', '--in-flight', '256']).inFlight, [1, 256]);

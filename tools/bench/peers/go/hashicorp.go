@@ -1,0 +1,87 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"io"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+	wal "github.com/hashicorp/raft-wal"
+)
+
+const keyBytes = 12
+
+// hashicorp/raft on raft-wal with its defaults, and a map as its state.
+type hashicorp struct {
+	raft   *raft.Raft
+	lock   sync.RWMutex
+	values map[string]string
+}
+
+func startHashicorp(g given) (member, error) {
+	log, logErr := wal.Open(g.Directory)
+	cache, cacheErr := raft.NewLogCache(4096, log)
+	snapshots, snapshotsErr := raft.NewFileSnapshotStore(g.Directory, 1, io.Discard)
+	transport, transportErr := raft.NewTCPTransport(g.Addresses[g.NodeID-1], nil, 3, callLimit, io.Discard)
+	if err := errors.Join(logErr, cacheErr, snapshotsErr, transportErr); err != nil {
+		return nil, err
+	}
+	config := raft.DefaultConfig()
+	config.LocalID, config.LogOutput = raft.ServerID(strconv.Itoa(g.NodeID)), io.Discard
+	var all raft.Configuration
+	for at, address := range g.Addresses {
+		all.Servers = append(all.Servers, raft.Server{ID: raft.ServerID(strconv.Itoa(at + 1)), Address: raft.ServerAddress(address)})
+	}
+	h := &hashicorp{values: map[string]string{}}
+	err := raft.BootstrapCluster(config, cache, log, snapshots, transport, all)
+	if err == nil {
+		h.raft, err = raft.NewRaft(config, h, cache, log, snapshots, transport)
+	}
+	return h, err
+}
+
+func (h *hashicorp) put(key, value string, limit time.Duration) error {
+	return h.raft.Apply([]byte(key+value), limit).Error()
+}
+
+func (h *hashicorp) get(key string) error {
+	err := h.raft.VerifyLeader().Error()
+	h.lock.RLock()
+	defer h.lock.RUnlock()
+	_ = h.values[key]
+	return err
+}
+
+func (h *hashicorp) status() (bool, uint64) {
+	return h.raft.State() == raft.Leader, h.raft.CurrentTerm()
+}
+
+func (h *hashicorp) Apply(entry *raft.Log) any {
+	h.lock.Lock()
+	defer h.lock.Unlock()
+	h.values[string(entry.Data[:keyBytes])] = string(entry.Data[keyBytes:])
+	return len(h.values)
+}
+
+func (h *hashicorp) Snapshot() (raft.FSMSnapshot, error) {
+	bytes, err := json.Marshal(h.values)
+	return snapshot(bytes), err
+}
+
+func (h *hashicorp) Restore(from io.ReadCloser) error {
+	h.lock.Lock()
+	defer h.lock.Unlock()
+	return json.NewDecoder(from).Decode(&h.values)
+}
+
+type snapshot []byte
+
+func (s snapshot) Persist(sink raft.SnapshotSink) error {
+	_, err := sink.Write(s)
+	return errors.Join(err, sink.Close())
+}
+
+func (snapshot) Release() {}

@@ -1,0 +1,83 @@
+package main
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"time"
+)
+
+type load struct {
+	InFlight   int
+	Length     struct{ DurationMs float64 }
+	PerSecond  float64
+	DurationMs float64
+}
+
+// Each caller that waits has a stack. Beyond so many, calls count as refused, which spares the machine and the member.
+const callersMax = 100_000
+
+func msSince(start time.Time) float64 { return time.Since(start).Seconds() * 1000 }
+
+func percentile(ms []float64, share float64) float64 {
+	if len(ms) == 0 {
+		return 0
+	}
+	slices.Sort(ms)
+	return ms[int(float64(len(ms)-1)*share)]
+}
+
+// As ../../support/load.ts.
+func closedLoop(operation func() error, l load) (any, error) {
+	each, failures := make([][]float64, l.InFlight), make([]error, l.InFlight)
+	var callers sync.WaitGroup
+	start := time.Now()
+	for caller := range l.InFlight {
+		callers.Go(func() {
+			for failures[caller] == nil && msSince(start) < l.Length.DurationMs {
+				sent := time.Now()
+				failures[caller] = operation()
+				each[caller] = append(each[caller], msSince(sent))
+			}
+		})
+	}
+	callers.Wait()
+	seconds, ms := msSince(start)/1000, slices.Concat(each...)
+	result := map[string]any{"operations": len(ms), "seconds": seconds, "p50Ms": percentile(ms, .5), "p99Ms": percentile(ms, .99)}
+	return result, errors.Join(failures...)
+}
+
+// As ../../support/offer.ts.
+func openLoop(operation func() error, l load) any {
+	var ms []float64
+	var refused, failed, waiting int
+	var counting sync.Mutex
+	var callers sync.WaitGroup
+	call := func(sent time.Time) {
+		err := operation()
+		counting.Lock()
+		defer counting.Unlock()
+		waiting--
+		if err == nil {
+			ms = append(ms, msSince(sent))
+		} else if errors.Is(err, errRefused) {
+			refused++
+		} else {
+			failed++
+		}
+	}
+	start := time.Now()
+	for due, lastMs := 0.0, 0.0; lastMs < l.DurationMs; time.Sleep(time.Millisecond) {
+		sent, nowMs := time.Now(), msSince(start)
+		due, lastMs = due+min(nowMs-lastMs, 50)*l.PerSecond/1000, nowMs
+		counting.Lock()
+		taken := min(int(due), callersMax-waiting)
+		waiting, refused, due = waiting+taken, refused+int(due)-taken, due-float64(int(due))
+		counting.Unlock()
+		for range taken {
+			callers.Go(func() { call(sent) })
+		}
+	}
+	callers.Wait()
+	return map[string]any{"done": len(ms), "refused": refused, "failed": failed, "seconds": msSince(start) / 1000, "p99Ms": percentile(ms, .99)}
+}

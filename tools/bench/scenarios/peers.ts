@@ -1,0 +1,97 @@
+/** The library beside other Raft systems and beside the disk: the same load on each, in turns. */
+import { join } from 'node:path';
+import type { System } from '../peers/systems.ts';
+import { findPeers, OURS, onCluster } from '../peers/systems.ts';
+import { measureDisk } from '../support/disk-limit.ts';
+import type { Figure } from '../support/figure.ts';
+import { loadFigure, plainFigure } from '../support/figure.ts';
+import type { HttpCluster } from '../support/http-cluster.ts';
+import { HOT_KEYS } from '../support/key-value.ts';
+import type { LoadResult } from '../support/load.ts';
+import { chosenCases, chosenLevels, repeat, runLength, timeMs } from '../support/measure.ts';
+import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
+import { makeScratch } from '../support/scratch.ts';
+
+const CASES = [
+  { name: 'write 256 B', command: 'propose', on: 'leader', bytes: 256, levels: [1, 16, 64, 256] },
+  { name: 'write 4 KiB', command: 'propose', on: 'leader', bytes: 4096, levels: [256] },
+  { name: 'write 64 KiB', command: 'propose', on: 'leader', bytes: 65_536, levels: [16] },
+  { name: 'through a follower', command: 'propose', on: 'follower', bytes: 256, levels: [1, 256] },
+  { name: 'read', command: 'read', on: 'leader', bytes: 256, levels: [1, 16, 256] },
+] as const;
+
+type Case = (typeof CASES)[number];
+
+async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
+  const systems = [OURS, ...findPeers()];
+  if (systems.length === 1) {
+    throw new Error('there is nothing to compare with: install etcd (Debian: etcd-server), or Go');
+  }
+  for (const each of chosenCases(settings, CASES)) {
+    const scratch = await makeScratch();
+    const clusters = new Map<string, HttpCluster>();
+    try {
+      for (const { name, open } of systems.filter(({ isForwarding }) => isForwarding || each.on === 'leader')) {
+        const cluster = await open(join(scratch.directory, name));
+        clusters.set(name, cluster);
+        const load = { inFlight: 16, length: runLength(settings) };
+        await cluster.load(cluster[each.on], 'propose', { bytes: each.bytes, keys: HOT_KEYS, load });
+      }
+      for (const inFlight of chosenLevels(settings, each.levels)) {
+        yield* await inTurns(settings, clusters, { ...each, inFlight });
+      }
+    } finally {
+      await Promise.all([...clusters.values()].map((cluster) => cluster.kill()));
+      await scratch.remove();
+    }
+  }
+  const failovers = systems.map((system) => ({ ...system, name: `failover after kill -9: ${system.name}` }));
+  for (const system of chosenCases(settings, failovers)) {
+    yield plainFigure(system.name, 'ms', await repeat(settings.repeats, () => failover(system)));
+  }
+}
+
+async function inTurns(
+  settings: ScenarioSettings,
+  clusters: ReadonlyMap<string, HttpCluster>,
+  { name, command, on, bytes, inFlight }: Case & { readonly inFlight: number },
+): Promise<Figure[]> {
+  const given = { bytes, keys: HOT_KEYS, load: { inFlight, length: runLength(settings) } };
+  const runs = new Map<string, LoadResult[]>([...clusters.keys()].map((system) => [system, []]));
+  const disk: LoadResult[] = [];
+  // The first round does not count.
+  for (let round = 0; round <= settings.repeats; round += 1) {
+    for (const [system, cluster] of clusters) {
+      runs.get(system)?.push(await cluster.load(cluster[on], command, given));
+    }
+    if (command === 'propose' && round > 0) {
+      disk.push(await measureDisk(bytes * inFlight, 200));
+    }
+  }
+  const figures = disk.length === 0 ? [] : [loadFigure(`${name}, ${inFlight}: disk, whole groups`, disk)];
+  const ours = loadFigure('', runs.get(OURS.name)?.slice(1) ?? []).values;
+  for (const [system, results] of runs) {
+    const figure = loadFigure(`${name}, ${inFlight}: ${system}`, results.slice(1));
+    const ratios = figure.values.map((value, round) => (ours[round] ?? 0) / value);
+    figures.push(figure, ...(system === OURS.name ? [] : [plainFigure(`  ours / ${figure.name}`, 'x', ratios)]));
+  }
+  return figures;
+}
+
+/** Until one of the survivors has a write acknowledged. */
+function failover({ open }: System): Promise<number> {
+  return onCluster(open, async ({ leader, nodes }) => {
+    const request = { bytes: 256 };
+    await leader.ask('propose-until-done', request);
+    return await timeMs(async () => {
+      await leader.kill();
+      await Promise.any(nodes.slice(1).map((node) => node.ask('propose-until-done', request)));
+    });
+  });
+}
+
+export const peers: Scenario = {
+  name: 'peers',
+  title: 'beside etcd and hashicorp/raft, by calls in flight; three durable processes each, elections after 1 to 2 s',
+  measure,
+};
