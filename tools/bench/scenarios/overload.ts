@@ -79,19 +79,18 @@ function withLearner(setup: NodeSetup): System['open'] {
   };
 }
 
-/** Capacity is what closed loops get done in the same processes that then offer more. */
 async function overrun(cluster: HttpCluster, given: Case, durationMs: number): Promise<Record<string, number>> {
   const { isFromLeader, isLarge = false, isPeer = false } = given;
   const callers = cluster.nodes.filter((node) => (node === cluster.leader) === isFromLeader);
   const request = isLarge ? { bytes: 1024 * 1024, keys: 8 } : { bytes: 256, keys: HOT_KEYS };
   const capacityMs = Math.min(durationMs, 3000);
-  const closed = { ...request, load: { inFlight: isLarge ? 32 : 256, length: { durationMs: capacityMs } } };
-  const saturate = () => Promise.all(callers.map((node) => node.ask('propose', closed)));
+  const saturate = () =>
+    capacityOf(callers, { ...request, inFlight: isLarge ? 32 : 256, durationMs: capacityMs, isPeer });
   const memory = async (ms: number): Promise<number> => (isPeer ? 0 : await memoryDuring(cluster, ms));
   const term = async (): Promise<number> => Math.max(...(await cluster.statuses()).map((status) => status.term));
 
   const [, memoryBefore] = await Promise.all([saturate(), memory(capacityMs)]);
-  const capacity = (await saturate()).reduce((total, { operations, seconds }) => total + operations / seconds, 0);
+  const capacity = await saturate();
   const termBefore = await term();
   const excess = isLarge ? { callers: 1024 } : { perSecond: ((isFromLeader ? 2 : 10) * capacity) / callers.length };
   // Nodes without callers tell how their event loop fares.
@@ -114,10 +113,29 @@ async function overrun(cluster: HttpCluster, given: Case, durationMs: number): P
   };
 }
 
+/** What closed loops get done per second, in the processes that then offer more. A slow node of ours refuses even these. */
+async function capacityOf(
+  callers: readonly NodeHandle[],
+  {
+    inFlight,
+    durationMs,
+    isPeer,
+    ...request
+  }: Record<'bytes' | 'keys' | 'inFlight' | 'durationMs', number> & { isPeer: boolean },
+): Promise<number> {
+  const rates = callers.map(async (node) => {
+    const result = isPeer
+      ? await node.ask('propose', { ...request, load: { inFlight, length: { durationMs } } })
+      : await node.ask('offer', { ...request, load: { callers: inFlight, durationMs } });
+    return ('done' in result ? result.done : result.operations) / result.seconds;
+  });
+  return (await Promise.all(rates)).reduce((total, rate) => total + rate);
+}
+
 /** The most that any node has in heap and buffers after a collection, looked at twice while a load of that length runs. */
 async function memoryDuring({ nodes }: HttpCluster, durationMs: number): Promise<number> {
-  const looks = nodes.flatMap((node) =>
-    [0.5, 0.8].map((share) => sleep(share * durationMs).then(() => node.ask('live-bytes', null))),
+  const looks = nodes.flatMap((node, at) =>
+    [0.5, 0.7].map((share) => sleep((share + at / 20) * durationMs).then(() => node.ask('live-bytes', null))),
   );
   return Math.max(...(await Promise.all(looks)));
 }

@@ -10,11 +10,10 @@ export async function liveBytes(): Promise<number> {
   if (gc === undefined) {
     throw new Error('memory can only be measured in a process started with --expose-gc');
   }
-  // Buffers are released by finalizers, which run after the collection that found them.
-  for (let round = 0; round < 3; round += 1) {
-    gc();
-    await setImmediate();
-  }
+  // Buffers are released after the collection that found them. Under load, every turn makes new garbage.
+  gc();
+  await setImmediate();
+  gc();
   const { heapUsed, external } = process.memoryUsage();
   return heapUsed + external;
 }

@@ -65,6 +65,10 @@ export class RaftCore {
     return this.#core.state.role.name === 'leader';
   }
 
+  get lastIndex(): LogIndex {
+    return this.#core.state.log.lastIndex;
+  }
+
   get durableIndex(): LogIndex {
     return this.#core.state.durableIndex;
   }

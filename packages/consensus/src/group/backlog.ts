@@ -1,11 +1,16 @@
 /**
  * Requests that wait on a node, from the call to its answer, wherever they are on their way. What is more than the node can
  * do is refused at once: it would only make the others wait, and come too late itself.
+ *
+ * A burst may wait for `maxQueueDelayMs`. When refusals go on for longer than that, it is no burst, and a long queue only
+ * costs time and memory: then it is kept just long enough for the node to stay busy.
  */
 import type { ConsensusConfig } from '../config.ts';
+import type { LogIndex } from '../core/ids.ts';
 import { BusyError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
-import { Pace } from './pace.ts';
+import { Pace, QUEUE_MIN } from './pace.ts';
+import { Refusals } from './refusals.ts';
 
 /** A request that waits. */
 export interface Waiting {
@@ -13,55 +18,101 @@ export interface Waiting {
   readonly sinceMs: number;
   /** How many waited when it came. */
   readonly ahead: number;
+  readonly isOwn: boolean;
 }
 
 export interface BacklogParts {
   readonly clock: Clock;
   readonly config: Pick<ConsensusConfig, 'maxUncommittedBytes' | 'maxQueueDelayMs'>;
-  /** Bytes of the log that are not applied yet: of requests that others wait for, too, or nobody any more. */
-  readonly unappliedBytes: () => number;
+  /** Up to here the log is both applied and durable on this node. The rest counts, whether or not anybody waits for it. */
+  readonly settledIndex: () => LogIndex;
+  readonly log: { readonly lastIndex: LogIndex; logBytesBetween(fromIndex: LogIndex): number };
 }
 
 /** What a request costs besides its bytes while it waits. */
 const OVERHEAD_BYTES = 128;
 
+/** Small requests take far more memory than they have bytes. */
+const WAITING_REQUESTS_MAX = 131_072;
+
+/** The core knows the sizes of no more entries than these. */
+const UNSETTLED_ENTRIES_MAX = 65_536;
+
+/** So many may wait for longer than `maxQueueDelayMs`: a disk that stands still for a moment is no overload. */
+const LATE_ENTRIES_MAX = 4096;
+
+/** So many bytes keep a node busy, however few requests they are. */
+const QUEUE_BYTES_MIN: number = 16 * 1024 * 1024;
+
+/** Unless a request leaves, nothing changes within this time. */
+const REFUSAL_MS = 10;
+
+/** A leader's refusal holds for this part of the time that it names, so that its queue does not run empty. */
+const LEADER_SHARE = 0.25;
+
 export class Backlog {
   readonly #parts: BacklogParts;
   readonly #pace: Pace;
+  readonly #refusals: Refusals;
   #count = 0;
+  #ownCount = 0;
   #bytes = 0;
+  /** The end of the log at some time. When that is settled, the next request takes a new one. */
+  #markIndex: LogIndex = 0;
+  #markMs = 0;
+  #standing: { readonly error: BusyError; readonly untilMs: number; readonly isLeaders: boolean } | null = null;
 
   constructor(parts: BacklogParts) {
     this.#parts = parts;
+    this.#refusals = new Refusals(parts.config.maxQueueDelayMs);
     this.#pace = new Pace(parts.config.maxQueueDelayMs);
   }
 
-  /** What waits or is not applied, bytes; `maxUncommittedBytes` is its limit. */
+  /** What waits or is not settled, bytes; `maxUncommittedBytes` is its limit. */
   get bytes(): number {
-    return Math.max(this.#bytes, this.#parts.unappliedBytes());
+    return Math.max(this.#bytes, this.#parts.log.logBytesBetween(this.#parts.settledIndex() + 1));
+  }
+
+  /** What callers are told before their request is even encoded: many more are refused than served, so it must be cheap. */
+  get refusal(): BusyError | null {
+    if (this.#standing !== null && this.#parts.clock.nowMs() >= this.#standing.untilMs) {
+      this.#standing = null;
+    }
+    return this.#standing?.error ?? null;
   }
 
   /**
-   * Counts a request until `leave`. A single one may be larger than the limit.
-   * @throws BusyError when too many bytes wait, or so many requests that this one would for too long
+   * Counts a request until `leave`. A single one may be larger than the limit. `isOwn` is `false` for one that waits in the
+   * backlog of another node, which keeps its queue short by itself.
+   * @throws BusyError when too much waits, or so many requests that this one would for too long
    */
-  enter({ byteLength }: Uint8Array, timeoutMs: number, nowMs: number = this.#parts.clock.nowMs()): Waiting {
-    const { config } = this.#parts;
+  enter(
+    { byteLength }: Uint8Array,
+    timeoutMs: number,
+    nowMs: number = this.#parts.clock.nowMs(),
+    isOwn = true,
+  ): Waiting {
     const bytes = byteLength + OVERHEAD_BYTES;
-    const waitingBytes = this.bytes;
-    const delayMs = this.#pace.expectedMs(nowMs, this.#count);
-    if (waitingBytes > 0 && waitingBytes + bytes > config.maxUncommittedBytes) {
-      const message = `${waitingBytes} bytes of requests wait already, the limit is ${config.maxUncommittedBytes}; retry later`;
-      throw new BusyError('maxUncommittedBytes', message, delayMs);
+    const isLasting = this.#refusals.areLasting(nowMs);
+    const delayMs = isLasting ? this.#pace.msFor(this.#count) : this.#pace.expectedMs(nowMs, this.#count);
+    const isQueue = this.#ownCount >= QUEUE_MIN || (this.#ownCount > 0 && this.#bytes >= QUEUE_BYTES_MIN);
+    const isKeptShort = isLasting && isOwn && isQueue;
+    const isTooLong =
+      delayMs > this.#parts.config.maxQueueDelayMs || (isKeptShort && delayMs > this.#pace.shortQueueMs);
+    const error = this.#lackOfRoom(bytes) ?? this.#lateLog(nowMs) ?? (isTooLong ? tooLong(delayMs) : null);
+    if (error !== null) {
+      this.#refusals.onRefusal(nowMs, this.#count);
+      this.#standing = { error, untilMs: nowMs + REFUSAL_MS, isLeaders: false };
+      throw error;
     }
-    if (delayMs > Math.min(config.maxQueueDelayMs, timeoutMs)) {
-      const message = `so many requests wait that this one would for ${Math.round(delayMs)} ms; retry later`;
-      throw new BusyError('maxQueueDelayMs', message, delayMs);
+    if (delayMs > timeoutMs) {
+      throw tooLong(delayMs);
     }
     this.#pace.onCall(nowMs, this.#count);
-    const waiting: Waiting = { bytes, sinceMs: nowMs, ahead: this.#count };
+    const waiting: Waiting = { bytes, sinceMs: nowMs, ahead: this.#count, isOwn };
     this.#bytes += bytes;
     this.#count += 1;
+    this.#ownCount += isOwn ? 1 : 0;
     return waiting;
   }
 
@@ -69,8 +120,61 @@ export class Backlog {
   leave(waiting: Waiting, answeredMs: number | null): void {
     if (answeredMs !== null) {
       this.#pace.onAnswer(answeredMs, waiting);
+      this.#refusals.onAnswer(answeredMs, this.#count - 1);
     }
     this.#bytes -= waiting.bytes;
     this.#count -= 1;
+    this.#ownCount -= waiting.isOwn ? 1 : 0;
+    if (this.#standing?.isLeaders === false) {
+      this.#standing = null;
+    }
   }
+
+  /** The leader has too much to do: for a moment this node refuses in its place. */
+  onLeaderBusy(error: BusyError): void {
+    const { clock, config } = this.#parts;
+    // A few callers cost the leader nothing, and it may have refused one for its short deadline.
+    if (error.retryAfterMs !== null && this.#count >= QUEUE_MIN) {
+      const nowMs = clock.nowMs();
+      const untilMs = nowMs + LEADER_SHARE * Math.min(error.retryAfterMs, config.maxQueueDelayMs);
+      this.#refusals.onRefusal(nowMs, this.#count);
+      this.#standing = { error, untilMs, isLeaders: true };
+    }
+  }
+
+  #lackOfRoom(bytes: number): BusyError | null {
+    const { config } = this.#parts;
+    const waitingBytes = this.bytes;
+    if (this.#count >= WAITING_REQUESTS_MAX) {
+      const message = `${this.#count} requests wait already; retry later`;
+      return new BusyError('WAITING_REQUESTS_MAX', message, Math.max(REFUSAL_MS, this.#pace.lastWaitedMs));
+    }
+    if (waitingBytes > 0 && waitingBytes + bytes > config.maxUncommittedBytes) {
+      const message = `${waitingBytes} bytes of requests wait already, the limit is ${config.maxUncommittedBytes}; retry later`;
+      return new BusyError('maxUncommittedBytes', message, Math.max(REFUSAL_MS, this.#pace.lastWaitedMs));
+    }
+    return null;
+  }
+
+  /** Answers say nothing of this: others commit without this disk, and callers give up. */
+  #lateLog(nowMs: number): BusyError | null {
+    const { config, log, settledIndex } = this.#parts;
+    const settled = settledIndex();
+    if (settled >= this.#markIndex || log.lastIndex < this.#markIndex) {
+      this.#markIndex = log.lastIndex;
+      this.#markMs = nowMs;
+    }
+    const entries = log.lastIndex - settled;
+    const isLate = nowMs - this.#markMs > config.maxQueueDelayMs;
+    if (entries < (isLate ? LATE_ENTRIES_MAX : UNSETTLED_ENTRIES_MAX)) {
+      return null;
+    }
+    const message = `${entries} entries wait for a quorum, this disk or the state machine; retry later`;
+    return new BusyError(isLate ? 'LATE_ENTRIES_MAX' : 'UNSETTLED_ENTRIES_MAX', message, config.maxQueueDelayMs / 2);
+  }
+}
+
+function tooLong(delayMs: number): BusyError {
+  const message = `so many requests wait that this one would for ${Math.round(delayMs)} ms; retry later`;
+  return new BusyError('maxQueueDelayMs', message, delayMs);
 }

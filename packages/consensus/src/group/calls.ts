@@ -24,6 +24,8 @@ export interface CallOptions {
 export interface WaitOptions extends CallOptions {
   /** A request that counts in the backlog while it waits. */
   readonly payload?: Uint8Array | null;
+  /** `false`: it counts in the backlog of another node, too. */
+  readonly isOwn?: boolean;
 }
 
 /** What a call waits for; one object for all calls of a kind. */
@@ -74,6 +76,9 @@ type Reply = (message: Message) => void;
 /** Questions of peers that the core leaves unanswered (it may) are forgotten, oldest first. */
 const QUESTIONS_MAX = 16_384;
 
+/** Looking for expired calls goes through all of them, so it pauses for a millisecond for each so many that wait. */
+const SWEPT_PER_MS = 500;
+
 export class Calls {
   readonly #parts: CallsParts;
   readonly #deadlines: Deadlines;
@@ -82,6 +87,7 @@ export class Calls {
   #lastId = 0;
   readonly #counts = { read: 0, request: 0 };
   #stopped: Error | null = null;
+  #refused: { readonly error: BusyError; readonly promise: Promise<never> } | null = null;
 
   constructor(parts: CallsParts) {
     this.#parts = parts;
@@ -90,13 +96,29 @@ export class Calls {
 
   /** Registers a call, and hands it to whoever will answer it by `start`; what that throws ends it. */
   wait<T>(awaited: Awaited, options: WaitOptions, start: (call: Call) => void): Promise<T> {
+    return new Promise<T>((resolve, reject) => {
+      // The one who answers knows what was asked.
+      const call = this.open(awaited, options, resolve as (value: unknown) => void, reject);
+      try {
+        start(call);
+      } catch (error) {
+        this.reject(call.id, error);
+      }
+    });
+  }
+
+  /** As `wait`, without a promise. @throws why the call is not taken */
+  open(
+    awaited: Awaited,
+    options: WaitOptions,
+    resolve: (value: unknown) => void,
+    reject: (error: unknown) => void,
+  ): Call {
     const { signal, timeoutMs, payload = null } = options;
     if (this.#stopped !== null) {
-      return Promise.reject(this.#stopped);
+      throw this.#stopped;
     }
-    if (signal?.aborted === true) {
-      return Promise.reject(signal.reason);
-    }
+    signal?.throwIfAborted();
     const deadlineMs = options.deadlineMs ?? this.#parts.clock.nowMs() + timeoutMs;
     let waiting: Waiting | null = null;
     try {
@@ -104,42 +126,48 @@ export class Calls {
         this.#requireRoomForRead();
       }
       if (payload !== null) {
-        waiting = this.#parts.backlog.enter(payload, timeoutMs, deadlineMs - timeoutMs);
+        waiting = this.#parts.backlog.enter(payload, timeoutMs, deadlineMs - timeoutMs, options.isOwn);
       }
     } catch (error) {
       this.#countFailure(awaited, error);
-      return Promise.reject(error);
+      throw error;
     }
     this.#lastId += 1;
     const id = this.#lastId;
     const mayBeDone = awaited.mayBeDone === true;
-    const promise = new Promise<unknown>((resolve, reject) => {
-      const stopListening = signal === undefined ? null : whenAborted(signal, () => this.#onAbort(id, signal.reason));
-      const call = {
-        id,
-        awaited,
-        mayBeDone,
-        logId: null,
-        waiting,
-        deadlineMs,
-        timeoutMs,
-        resolve,
-        reject,
-        stopListening,
-      };
-      this.#calls.set(id, call);
-      if (awaited.countedAs !== undefined) {
-        this.#counts[awaited.countedAs] += 1;
-      }
-      this.#deadlines.note(deadlineMs);
-      try {
-        start(call);
-      } catch (error) {
-        this.reject(id, error);
-      }
-    });
-    // The one who answers knows what was asked.
-    return promise as Promise<T>;
+    const stopListening = signal === undefined ? null : whenAborted(signal, () => this.#onAbort(id, signal.reason));
+    const call = {
+      id,
+      awaited,
+      mayBeDone,
+      logId: null,
+      waiting,
+      deadlineMs,
+      timeoutMs,
+      resolve,
+      reject,
+      stopListening,
+    };
+    this.#calls.set(id, call);
+    if (awaited.countedAs !== undefined) {
+      this.#counts[awaited.countedAs] += 1;
+    }
+    this.#deadlines.note(deadlineMs);
+    return call;
+  }
+
+  /** The answer to a request while the backlog refuses all of them; otherwise `null`. */
+  refuseAtOnce(): Promise<never> | null {
+    const error = this.#parts.backlog.refusal;
+    if (error === null || this.#stopped !== null) {
+      return null;
+    }
+    if (this.#refused?.error !== error) {
+      this.#refused = { error, promise: Promise.reject(error) };
+    }
+    this.#parts.observer.count('request.failed.BUSY', 1);
+    // Node.js keeps a record of each promise that is rejected before it has a handler. This one fails a moment later.
+    return this.#refused.promise.then();
   }
 
   /** Registers what a peer asks of the core, which answers with `answer`, or never. Returns the id. */
@@ -296,6 +324,6 @@ export class Calls {
         this.reject(id, new TimeoutError(awaited.what, timeoutMs, awaited.outcome));
       }
     }
-    return next;
+    return Math.max(next, nowMs + Math.floor(this.#calls.size / SWEPT_PER_MS));
   }
 }

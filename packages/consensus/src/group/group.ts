@@ -78,9 +78,9 @@ export class Group {
     const options = { ...config, nodeId, instanceId, random: () => random.next() };
     this.core = startCore(options, initial, { nowMs: clock.nowMs(), wallMs: clock.wallMs() });
     this.#onMail = onMail;
-    // The core hears of it only now and then.
-    const unappliedBytes = (): number => this.core.logBytesBetween(appliedIndex() + 1);
-    this.backlog = new Backlog({ clock, config, unappliedBytes });
+    // The core hears of what is applied only now and then.
+    const settledIndex = (): LogIndex => Math.min(appliedIndex(), this.core.durableIndex);
+    this.backlog = new Backlog({ clock, config, settledIndex, log: this.core });
     this.calls = new Calls({ ...parts, backlog: this.backlog });
     const { calls } = this;
     const post = (input: Input): void => this.post(input);

@@ -13,7 +13,7 @@ const WINDOW_MS = 250;
 const BEST_MS = 1000;
 
 /** Fewer are no queue unless they wait for too long: they may all be on their way together. */
-const QUEUE_MIN = 256;
+export const QUEUE_MIN = 256;
 
 /** Answers that come closer to each other came together. */
 const TURN_MS = 1;
@@ -40,6 +40,9 @@ export class Pace {
   #answers = 0;
   #earlierSinceMs = 0;
   #earlierAnswers = 0;
+  /** What the request that was answered last has seen. */
+  #lastPerMs = 0;
+  #lastWaitedMs = 0;
   #bestPerMs = 0;
   #earlierBestPerMs = 0;
   #bestSinceMs = Number.NEGATIVE_INFINITY;
@@ -47,6 +50,16 @@ export class Pace {
   /** While nothing is answered for so long there is no leader or no quorum. */
   constructor(tooLongMs: number) {
     this.#tooLongMs = tooLongMs;
+  }
+
+  /** A request that takes longer has stood in a queue. */
+  get shortQueueMs(): number {
+    return 2 * this.#shortestMs + QUEUE_MS;
+  }
+
+  /** How long the request took that was answered last. */
+  get lastWaitedMs(): number {
+    return this.#lastWaitedMs;
   }
 
   /** One comes after `ahead` others. */
@@ -70,23 +83,28 @@ export class Pace {
     // How long it took what comes with the beginning nobody knows.
     this.#answers += nowMs - this.#sinceMs < TURN_MS ? 0 : 1;
     const waitedMs = nowMs - Math.max(sinceMs, this.#movingSinceMs);
+    this.#lastWaitedMs = waitedMs;
+    this.#lastPerMs = (ahead + 1) / Math.max(TURN_MS, nowMs - sinceMs);
     if (sinceMs >= this.#movingSinceMs) {
       // It may have become longer. One that stood still with the machine does not say so; several do.
       this.#shortestMs = Math.min(waitedMs, ahead === 0 ? 2 * this.#shortestMs + 1 : this.#shortestMs);
     }
-    const isQueue = ahead >= QUEUE_MIN && waitedMs > 2 * this.#shortestMs + QUEUE_MS;
+    const isQueue = ahead >= QUEUE_MIN && waitedMs > this.shortQueueMs;
     this.#queueSinceMs = isQueue || waitedMs > this.#tooLongMs ? (this.#queueSinceMs ?? nowMs) : null;
   }
 
   /** For how long one would wait that comes after `ahead` others; 0 while there is no queue, or nobody can say. */
   expectedMs(nowMs: number, ahead: number): number {
     const isQueue = this.#queueSinceMs !== null && nowMs - this.#queueSinceMs >= QUEUE_MS;
-    if (!isQueue || nowMs - this.#answeredMs > this.#tooLongMs) {
-      return 0;
-    }
+    return isQueue && nowMs - this.#answeredMs <= this.#tooLongMs ? this.msFor(ahead) : 0;
+  }
+
+  /** How long so many take at the best recent pace; 0 before the first answer. */
+  msFor(count: number): number {
     const countedMs = Math.max(QUEUE_MS, this.#answeredMs - this.#earlierSinceMs);
     const perMs = (this.#earlierAnswers + this.#answers) / countedMs;
-    return ahead / Math.max(perMs, this.#bestPerMs, this.#earlierBestPerMs);
+    const bestPerMs = Math.max(perMs, this.#lastPerMs, this.#bestPerMs, this.#earlierBestPerMs);
+    return bestPerMs === 0 ? 0 : count / bestPerMs;
   }
 
   #start(nowMs: number): void {

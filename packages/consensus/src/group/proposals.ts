@@ -28,6 +28,9 @@ export interface Proposal {
   readonly onPlaced?: (at: LogId) => void;
 }
 
+/** Where a request stands, or why it does not. */
+export type Placement = LogId | { readonly error: unknown };
+
 export interface ProposalOptions extends CallOptions {
   /** It is in the backlog already, as one that has waited for another leader. */
   readonly isCounted?: boolean;
@@ -44,6 +47,8 @@ interface ProposalsParts {
 }
 
 const REQUEST: Awaited = Object.freeze({ what: 'the request', countedAs: 'request' });
+
+const ignore = (): void => undefined;
 
 export class Proposals {
   readonly #parts: ProposalsParts;
@@ -78,18 +83,51 @@ export class Proposals {
   }
 
   /**
-   * For another node, which applies it, too. Resolves with where it stands, which says nothing of whether it stays there.
-   * Until it is applied it counts as waiting here: others would wait for it.
+   * For another node, which applies them, too. Resolves with where each stands, which says nothing of whether it stays
+   * there, or why it was not appended. Until they are applied they count as waiting here: others would wait for them.
    */
-  place(payload: Uint8Array, { timeoutMs }: CallOptions): Promise<LogId> {
+  place(
+    payloads: readonly Uint8Array[],
+    options: CallOptions,
+    checkSent: (payload: Uint8Array) => void,
+  ): Promise<Placement[]> {
     const { calls, check, post } = this.#parts;
-    return new Promise((resolve, reject) => {
-      const applied = calls.wait(REQUEST, { timeoutMs, payload }, (call) => {
-        check(payload);
-        post({ call, payload, answer: null, onPlaced: resolve });
-      });
-      applied.catch(reject);
-    });
+    const { timeoutMs, deadlineMs } = options;
+    const { promise, resolve } = Promise.withResolvers<Placement[]>();
+    const places = new Array<Placement>(payloads.length);
+    let missing = payloads.length;
+    let refusal: Placement | null = null;
+    for (const [at, payload] of payloads.entries()) {
+      const onPlaced = (place: Placement): void => {
+        missing -= places[at] === undefined ? 1 : 0;
+        places[at] ??= place;
+        if (missing === 0) {
+          resolve(places);
+        }
+      };
+      let call: Call | null = null;
+      try {
+        if (refusal === null) {
+          call = calls.open(REQUEST, { timeoutMs, deadlineMs, payload, isOwn: false }, ignore, (error) =>
+            onPlaced({ error }),
+          );
+          checkSent(payload);
+          check(payload);
+          post({ call, payload, answer: null, onPlaced });
+        }
+      } catch (error) {
+        if (call === null) {
+          refusal = { error };
+        } else {
+          calls.reject(call.id, error);
+        }
+      }
+      // Where there is no room for one, there is none for those behind it.
+      if (refusal !== null) {
+        onPlaced(refusal);
+      }
+    }
+    return payloads.length === 0 ? Promise.resolve([]) : promise;
   }
 
   /** While the leader is asked to place something. Returns what is to be called when it has answered. */

@@ -114,21 +114,19 @@ export class ConsensusNode<Request, Response, View = unknown> {
    * @throws IndeterminateError: it may be applied or not; retry only what is idempotent
    */
   propose(request: Request, options: ProposeOptions = NO_OPTIONS): Promise<Response> {
-    try {
-      this.#assertMember();
-      const payload = this.#runtime.parts.codec.encodeRequest(request);
-      return this.#proposer.propose(payload, options, asResponse as ProposalAnswer<Response>);
-    } catch (error) {
-      return Promise.reject(error);
-    }
+    return this.#write(request, options, asResponse as ProposalAnswer<Response>);
   }
 
   /** As `propose`, and tells the position of the request, for reads on other nodes with `{ atLeast: logId }`. */
   clientWrite(request: Request, options: ProposeOptions = NO_OPTIONS): Promise<ClientWriteResponse<Response>> {
+    return this.#write(request, options, asWritten as ProposalAnswer<ClientWriteResponse<Response>>);
+  }
+
+  #write<T>(request: Request, options: ProposeOptions, answer: ProposalAnswer<T>): Promise<T> {
+    const { group, parts } = this.#runtime;
     try {
       this.#assertMember();
-      const payload = this.#runtime.parts.codec.encodeRequest(request);
-      return this.#proposer.propose(payload, options, asWritten as ProposalAnswer<ClientWriteResponse<Response>>);
+      return group.calls.refuseAtOnce() ?? this.#proposer.propose(parts.codec.encodeRequest(request), options, answer);
     } catch (error) {
       return Promise.reject(error);
     }

@@ -125,10 +125,11 @@ export class Raft<Request, Response> {
    * @throws IndeterminateError: it was appended, and may be applied or not
    */
   clientWrite(request: Request, options: CallOptions = NO_OPTIONS): Promise<ClientWriteResponse<Response>> {
+    const { group, parts } = this.#runtime;
     try {
-      const payload = this.#runtime.parts.codec.encodeRequest(request);
       // What the state machine of this node returned for a request is a Response.
-      return this.write(payload, options, asWritten as ProposalAnswer<ClientWriteResponse<Response>>);
+      const answer = asWritten as ProposalAnswer<ClientWriteResponse<Response>>;
+      return group.calls.refuseAtOnce() ?? this.write(parts.codec.encodeRequest(request), options, answer);
     } catch (error) {
       return Promise.reject(error);
     }

@@ -16,7 +16,7 @@ import type { OutgoingMessage, ReplicateEffect } from '../core/effect.ts';
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
 import type { Status } from '../core/status.ts';
-import type { ConsensusError } from '../errors.ts';
+import type { BusyError, ConsensusError } from '../errors.ts';
 import { StoppedError } from '../errors.ts';
 import { Group } from '../group/group.ts';
 import type { Proposal } from '../group/proposals.ts';
@@ -41,6 +41,7 @@ import { CopiedStore } from './peers/copied-store.ts';
 import { Drains } from './peers/drains.ts';
 import { Forwarder } from './peers/forwarding.ts';
 import { Inbound } from './peers/inbound.ts';
+import { isFollowing } from './peers/is-following.ts';
 import { MovedMembers } from './peers/moved-members.ts';
 import { Peers } from './peers/peers.ts';
 import { readMetrics } from './read-metrics.ts';
@@ -56,10 +57,6 @@ import { Events } from './watch/events.ts';
 import { Health } from './watch/health.ts';
 import { makeLooks } from './watch/looks.ts';
 import { Watchdog } from './watch/watchdog.ts';
-
-/** A node that falls back by so much more, beyond what the log keeps, gets a snapshot, and no responses. */
-const SPARE_ENTRIES = 100;
-const SPARE_BYTES: number = 1024 * 1024;
 
 export abstract class Loops {
   readonly parts: CheckedParts;
@@ -294,16 +291,19 @@ export abstract class Loops {
     const { parts, group, responses } = this;
     const { calls, proposals, reads } = group;
     const hint = (): LeaderHint => this.leaderHint();
-    const { maxInSnapshotLogToKeep, snapshotLogBytesSinceLast } = parts.config;
-    const keptBytes = snapshotLogBytesSinceLast === 0 ? Number.POSITIVE_INFINITY : snapshotLogBytesSinceLast;
-    const isFollowing = (peer: NodeId): boolean => {
-      const { state, matchIndex } = group.core.peers().get(peer) ?? { state: 'probe', matchIndex: 0 };
-      const missing = group.status.last.index - matchIndex;
-      const missingBytes = group.core.logBytesBetween(matchIndex + 1);
-      const isNear = missing + SPARE_ENTRIES < maxInSnapshotLogToKeep && missingBytes + SPARE_BYTES < keptBytes;
-      return state === 'replicate' && isNear;
-    };
-    return new Forwarder({ ...parts, calls, proposals, reads, responses, hint, connection, isFollowing });
+    const following = { isFollowing: (peer: NodeId) => isFollowing(group.core, parts.config, peer) };
+    const onLeaderBusy = (error: BusyError): void => group.backlog.onLeaderBusy(error);
+    return new Forwarder({
+      ...parts,
+      ...following,
+      calls,
+      proposals,
+      reads,
+      responses,
+      hint,
+      connection,
+      onLeaderBusy,
+    });
   }
 
   #makeTurns(): Turns {

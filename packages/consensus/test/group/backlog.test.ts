@@ -1,18 +1,19 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { BusyError } from '../../src/errors.ts';
+import { BusyError } from '../../src/errors.ts';
 import { Backlog } from '../../src/group/backlog.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
 const SMALL = new Uint8Array(72);
 const TIMEOUT_MS = 10_000;
 
-function makeKit() {
+function makeKit(maxUncommittedBytes = 1000) {
   const time = new FakeTime();
   const kit = { time, unappliedBytes: 0 };
-  const config = { maxUncommittedBytes: 1000, maxQueueDelayMs: 500 };
-  const backlog = new Backlog({ clock: time, config, unappliedBytes: () => kit.unappliedBytes });
-  return Object.assign(kit, { backlog });
+  const config = { maxUncommittedBytes, maxQueueDelayMs: 500 };
+  const log = { lastIndex: 0, logBytesBetween: () => kit.unappliedBytes };
+  const backlog = new Backlog({ clock: time, config, log, settledIndex: () => 0 });
+  return Object.assign(kit, { backlog, log });
 }
 
 function busy(limit: string, retryAfterMs?: number): (error: BusyError) => boolean {
@@ -58,4 +59,62 @@ test('who has less time than others wait is refused sooner', async () => {
   assert.throws(() => backlog.enter(SMALL, 100), busy('maxQueueDelayMs', 300));
   backlog.enter(SMALL, 400);
   assert.throws(() => backlog.enter(SMALL, 400), busy('maxQueueDelayMs', 600));
+});
+
+test('small entries are limited by their number, and sooner when the oldest waits for long', () => {
+  const { time, backlog, log } = makeKit();
+  log.lastIndex = 5000;
+  backlog.enter(SMALL, TIMEOUT_MS);
+  log.lastIndex = 65_536;
+  assert.throws(() => backlog.enter(SMALL, TIMEOUT_MS), busy('UNSETTLED_ENTRIES_MAX'));
+  log.lastIndex = 5000;
+  time.spend(501);
+  assert.throws(() => backlog.enter(SMALL, TIMEOUT_MS), busy('LATE_ENTRIES_MAX'));
+});
+
+test('so are requests that wait for a leader', () => {
+  const { backlog } = makeKit(Number.MAX_SAFE_INTEGER);
+  Array.from({ length: 131_072 }, () => backlog.enter(SMALL, TIMEOUT_MS));
+  assert.throws(() => backlog.enter(SMALL, TIMEOUT_MS), busy('WAITING_REQUESTS_MAX'));
+});
+
+test('a refusal stands for those that follow, until a request leaves or a moment has passed', () => {
+  const { time, backlog } = makeKit();
+  const large = backlog.enter(new Uint8Array(1000), TIMEOUT_MS);
+  for (const end of [() => time.spend(10), () => backlog.leave(large, null)]) {
+    assert.throws(
+      () => backlog.enter(SMALL, TIMEOUT_MS),
+      (error) => error === backlog.refusal,
+    );
+    end();
+    assert.equal(backlog.refusal, null);
+  }
+});
+
+test('a node with many callers refuses for a while in the place of a busy leader', () => {
+  const { time, backlog } = makeKit(Number.MAX_SAFE_INTEGER);
+  const error = new BusyError('maxQueueDelayMs', 'too many wait', 400);
+  backlog.onLeaderBusy(error);
+  assert.equal(backlog.refusal, null);
+  const waiting = Array.from({ length: 256 }, () => backlog.enter(SMALL, TIMEOUT_MS));
+  backlog.onLeaderBusy(error);
+  for (const each of waiting) {
+    backlog.leave(each, null);
+  }
+  assert.equal(backlog.refusal, error);
+  time.spend(100);
+  assert.equal(backlog.refusal, null);
+});
+
+test('a queue that ends before its pace was counted does not make the next one endless', () => {
+  const { time, backlog } = makeKit(Number.MAX_SAFE_INTEGER);
+  const enterMany = () => Array.from({ length: 300 }, () => backlog.enter(SMALL, TIMEOUT_MS));
+  backlog.leave(backlog.enter(SMALL, TIMEOUT_MS), time.nowMs());
+  const first = enterMany();
+  time.spend(100);
+  for (const each of first) {
+    backlog.leave(each, time.nowMs());
+  }
+  time.spend(60);
+  assert.doesNotThrow(enterMany);
 });

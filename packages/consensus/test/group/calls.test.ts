@@ -134,3 +134,15 @@ test('rule 5 questions that are never answered are forgotten, oldest first', () 
   assert.equal(known.indexOf(true), 10);
   assert.equal(known.filter(Boolean).length, 16_384);
 });
+
+test('thousands of deadlines are looked at together, none early and none much later', async () => {
+  const { time, wait } = makeKit();
+  const startMs = time.nowMs();
+  const ends = Array.from({ length: 5000 }, (_, at) =>
+    wait(LOOK, { timeoutMs: 1 + at / 10 }).then(Number, () => time.nowMs() - startMs),
+  );
+  await time.advance(600);
+  const endsMs = await Promise.all(ends);
+  assert.ok(endsMs.every((ms, at) => ms > 0.9 + at / 10 && ms < 12 + at / 10));
+  assert.ok(new Set(endsMs.slice(0, 2500)).size < 60);
+});

@@ -248,9 +248,9 @@ test('what a snapshot covers has no response: its outcome is unknown', async () 
 
 test('another node learns where its request stands as soon as it stands there', async () => {
   const { waiting, proposals, calls } = makeKit();
-  const place = proposals.place(encodeText('a'), OPTIONS);
+  const place = proposals.place([encodeText('a')], OPTIONS, () => undefined);
   appended(waiting, 7);
-  assert.deepEqual(await place, logId(3, 7));
+  assert.deepEqual(await place, [logId(3, 7)]);
   assert.ok(!proposals.isAwaited(7), 'nobody here wants the response');
   assert.equal(calls.requestCount, 1, 'others wait for it');
   proposals.settle(logId(3, 7), undefined);

@@ -5,12 +5,16 @@ import { BusyError } from '../../src/errors.ts';
 import type { Waiting } from '../../src/group/backlog.ts';
 import { Backlog } from '../../src/group/backlog.ts';
 import { FakeTime } from '../support/fake-time.ts';
+import { SETTLED_LOG } from '../support/waiting-calls.ts';
 
 const REQUEST = new Uint8Array(72);
 const PER_MS = 10;
 
 interface Load {
   readonly durationMs: number;
+  readonly request?: Uint8Array;
+  /** How many the node can answer in a ms. Default `PER_MS`. */
+  readonly perMs?: number;
   /** How many requests come in this ms. */
   readonly arrivals: (ms: number) => number;
   /** Answers come together, this long after those before them. Default 1. */
@@ -21,13 +25,13 @@ interface Load {
   readonly isStill?: (ms: number) => boolean;
 }
 
-/** A node that can answer `PER_MS`. */
-function serve({ durationMs, arrivals, turnMs = () => 1, latencyMs = 1, isStill = () => false }: Load) {
+function serve({ durationMs, arrivals, turnMs = () => 1, latencyMs = 1, isStill = () => false, ...rest }: Load) {
+  const { request = REQUEST, perMs = PER_MS } = rest;
   const time = new FakeTime();
   const config = { maxUncommittedBytes: Number.MAX_SAFE_INTEGER, maxQueueDelayMs: 500 };
-  const backlog = new Backlog({ clock: time, config, unappliedBytes: () => 0 });
+  const backlog = new Backlog({ clock: time, config, ...SETTLED_LOG });
   const taken: Waiting[] = [];
-  const seen = { refused: 0, done: 0, longestMs: 0 };
+  const seen = { refused: 0, done: 0, longestMs: 0, lastMs: 0, refusedAtMs: 0 };
   let [room, nextMs] = [0, 0];
   const answer = (nowMs: number): void => {
     for (let next = taken[seen.done]; room > 0 && next !== undefined; next = taken[seen.done]) {
@@ -35,6 +39,7 @@ function serve({ durationMs, arrivals, turnMs = () => 1, latencyMs = 1, isStill 
         return;
       }
       seen.longestMs = Math.max(seen.longestMs, nowMs - next.sinceMs);
+      seen.lastMs = nowMs - next.sinceMs;
       seen.done += 1;
       room -= 1;
       backlog.leave(next, nowMs);
@@ -43,13 +48,15 @@ function serve({ durationMs, arrivals, turnMs = () => 1, latencyMs = 1, isStill 
   for (let nowMs = 0; nowMs < durationMs; nowMs += 1) {
     for (let count = arrivals(nowMs); count > 0; count -= 1) {
       try {
-        taken.push(backlog.enter(REQUEST, 10_000));
+        taken.push(backlog.enter(request, 10_000));
       } catch (error) {
         assert.ok(error instanceof BusyError && error.limit === 'maxQueueDelayMs');
+        assert.ok(Number.isFinite(error.retryAfterMs));
+        seen.refusedAtMs = nowMs;
         seen.refused += 1;
       }
     }
-    room = Math.min(room + (isStill(nowMs) ? 0 : PER_MS), taken.length - seen.done);
+    room = Math.min(room + (isStill(nowMs) ? 0 : perMs), taken.length - seen.done);
     if (nowMs >= nextMs && !isStill(nowMs)) {
       nextMs = nowMs + turnMs(nowMs);
       answer(nowMs);
@@ -102,4 +109,30 @@ describe('of more than it can do, a node refuses the excess before those that we
       assert.ok(longestMs < withinMs, `somebody waited for ${longestMs} ms`);
     });
   }
+});
+
+describe('under an overload that lasts', () => {
+  const arrivals = (): number => 2 * PER_MS;
+
+  test('the queue is short, and the node as busy as with a long one', () => {
+    const { done, lastMs } = serve({ durationMs: 3000, arrivals });
+    assert.ok(done > 0.99 * 3000 * PER_MS && lastMs < 60, `${done} were done, the last in ${lastMs} ms`);
+  });
+
+  test('fewer large requests are enough for that', () => {
+    assert.ok(serve({ durationMs: 3000, arrivals: () => 2, perMs: 1, request: new Uint8Array(1 << 20) }).lastMs < 60);
+  });
+
+  test('a node far away from its leader keeps enough under way', () => {
+    assert.ok(serve({ durationMs: 4000, arrivals, latencyMs: 150 }).done > 0.95 * 4000 * PER_MS);
+  });
+
+  test('no flood gets in while nothing is answered', () => {
+    assert.ok(serve({ durationMs: 3300, arrivals, isStill: (ms) => ms >= 2000 && ms < 3000 }).lastMs < 60);
+  });
+
+  test('bursts are taken whole again when it is over', () => {
+    const bursts = (ms: number): number => (ms % 500 === 499 ? 2500 : 0);
+    assert.ok(serve({ durationMs: 4000, arrivals: (ms) => (ms < 2000 ? arrivals() : bursts(ms)) }).refusedAtMs < 2000);
+  });
 });

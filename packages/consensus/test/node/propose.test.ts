@@ -295,3 +295,16 @@ describe('at the end of a node every call settles once', () => {
     assert.ok(errors[2] instanceof TimeoutError);
   });
 });
+
+test('a busy node refuses a flood without encoding it', async (t) => {
+  const cluster = await startCluster(t, { ids: [1], config: { maxUncommittedBytes: 1000, maxRequestBytes: 1000 } });
+  const node = cluster.node(1);
+  const request = { key: 'k'.repeat(600), value: 1 };
+  const taken = node.propose(request);
+  const flood = Array.from({ length: 1000 }, (_, at) => (at % 2 === 0 ? node : node.raft).clientWrite(request));
+  const errors = await Promise.all(flood.map(failureOf));
+  assert.ok(errors.every((error) => error instanceof BusyError));
+  assert.ok(new Set(errors).size < 500, 'each was looked at by itself');
+  await taken;
+  assert.equal(await node.propose(request), 1);
+});

@@ -57,6 +57,7 @@ function makeKit() {
     kit.posted.push(input);
   };
   const reads = new Reads({ nodeId: 1, calls, post, wholeIndex: () => 0 });
+  const busy: BusyError[] = [];
   const forwarder = new Forwarder({
     clock: time,
     timers: time,
@@ -68,13 +69,14 @@ function makeKit() {
     hint,
     connection: (peer) => lines.get(peer) ?? null,
     isFollowing: (peer) => peer !== 9,
+    onLeaderBusy: (error) => busy.push(error),
   });
   const line = (nodeId: NodeId): FakeConnection => {
     const found = lines.get(nodeId);
     assert.ok(found !== undefined);
     return found;
   };
-  return Object.assign(kit, { forwarder, waiting, proposals, reads, line });
+  return Object.assign(kit, { forwarder, waiting, proposals, reads, line, busy });
 }
 
 /** Answers nothing until its signal aborts, then fails with the signal's reason, as the adapters do. */
@@ -348,4 +350,20 @@ test('a leader tells where requests stand, unless the other node would not learn
   waiting.proposals.onProposed({ type: 'proposed', accepted: 0, firstLogId: logId(3, 9), refusal });
   const moved = await elsewhere;
   assert.ok(moved.type === 'failed' && moved.error.code === 'NOT_LEADER');
+});
+
+test('a flood waits on its own node, which hears when the leader is busy', async () => {
+  const { time, forwarder, waiting, proposals, line, busy } = makeKit();
+  const answer = Promise.withResolvers<PeerResponse>();
+  line(2).onRequest = () => answer.promise;
+  const calls = Array.from({ length: 3000 }, () => watch(proposals.forward(PAYLOAD, OPTIONS, () => null)));
+  for (const proposal of waiting.forwarded) {
+    forwarder.place(proposal);
+  }
+  const sent = () => line(2).requests.flatMap((request) => (request.type === 'place' ? request.payloads : [])).length;
+  await time.advance(10);
+  assert.equal(sent(), 2048);
+  answer.resolve(failed(new BusyError('maxQueueDelayMs', 'too many wait', 600)));
+  await time.until(() => calls.every(({ result }) => result !== null));
+  assert.deepEqual([sent(), busy[0]?.retryAfterMs], [3000, 600]);
 });

@@ -277,3 +277,17 @@ test('stop waits for the writes under way, reports nothing more and drops what i
   await stopped;
   assert.deepEqual([durable, store.writes.length], [[], 4]);
 });
+
+test('a disk that gets on with a large write does not hang, and nothing is promised before its end', async () => {
+  const { time, store, persister, durable } = await makeKit();
+  store.holdWrites();
+  const payload = new Uint8Array(2 * 1024 * 1024);
+  persister.enqueue(persist(1, { entries: entries(1, 1, 6).map((entry) => ({ ...entry, payload })) }));
+  await time.advance(1000);
+  store.gate.releaseOne();
+  await settle();
+  assert.deepEqual([persister.oldestWriteMs, durable], [time.nowMs(), []]);
+  store.gate.release();
+  await settle();
+  assert.deepEqual([store.writes, durable], [['append 1-2', 'append 3-4', 'append 5-5'], ['1: 101']]);
+});

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { FakeNode } from '../support/fake-node.ts';
-import { FakeCluster } from '../support/fake-node.ts';
+import { drive, FakeCluster } from '../support/fake-node.ts';
 import type { FakeTime } from '../support/fake-time.ts';
 
 const SLOW_ID = 3;
@@ -19,6 +19,18 @@ const SLOW: { readonly [what: string]: (node: FakeNode, cluster: FakeCluster) =>
     logStore.append = (entries) => append(entries).then(() => after(time));
     return () => {
       logStore.append = append;
+    };
+  },
+  'a thin line': ({ runtime: { inbound } }, { time }) => {
+    const receive = inbound.receive.bind(inbound);
+    let freeMs = 0;
+    // A quarter of what is written gets through, and heartbeats wait behind it.
+    inbound.receive = (from, message, reply) => {
+      freeMs = Math.max(freeMs, time.nowMs()) + (message.type === 'append-request' ? 4 * message.entries.length : 0);
+      time.setTimer(freeMs - time.nowMs(), () => receive(from, message, reply));
+    };
+    return () => {
+      inbound.receive = receive;
     };
   },
   'a slow apply': ({ stateMachine }, { time }) => {
@@ -58,6 +70,27 @@ for (const [what, slowDown] of Object.entries(SLOW)) {
     assert.ok(slowestMs < SLOW_MS, `somebody waited ${slowestMs} ms for node ${SLOW_ID}`);
     speedUp();
     await time.until(() => slow.runtime.appliedLogId.index === leader.runtime.appliedLogId.index);
+    await cluster.close();
+  });
+}
+
+for (const [tails, isKept] of [
+  [10, true],
+  [80, false],
+] as const) {
+  test(`for a follower that is ${tails} tails behind the log is ${isKept ? 'kept' : 'cut'}`, async () => {
+    const config = { snapshotLogsSinceLast: 500, maxInSnapshotLogToKeep: 101, maxInflightAppends: 4 };
+    const cluster = await new FakeCluster({ config }).form();
+    const { time, leader } = cluster;
+    const slow = cluster.node(SLOW_ID);
+    slow.logStore.holdWrites();
+    for (let count = 0; count < tails; count += 1) {
+      await drive(time, Promise.all(Array.from({ length: 101 }, () => leader.propose('x'))));
+      await time.runTurns();
+    }
+    slow.logStore.gate.release();
+    await time.until(() => slow.runtime.appliedLogId.index === leader.runtime.appliedLogId.index);
+    assert.equal(slow.eventsOf('snapshot-installed').length === 0, isKept);
     await cluster.close();
   });
 }

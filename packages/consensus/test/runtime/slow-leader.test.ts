@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { FakeNode } from '../support/fake-node.ts';
-import { FakeCluster, watch } from '../support/fake-node.ts';
+import { drive, FakeCluster, watch } from '../support/fake-node.ts';
 
 /** Every write of this node takes so long, however many there are. */
 function slowDown({ logStore }: FakeNode, { time }: FakeCluster, delayMs: number): void {
@@ -43,5 +43,20 @@ test('a leader whose disk is as slow as all others leads on', async () => {
   }
   const { electionTimeoutMaxMs } = cluster.leader.runtime.parts.config;
   assert.equal((await load(cluster, 12 * electionTimeoutMaxMs)).leaderId, 1);
+  await cluster.close();
+});
+
+test('what others commit without the disk of the leader counts against its limit', async () => {
+  const cluster = await new FakeCluster({ config: { maxUncommittedBytes: 10_000, maxRequestBytes: 1000 } }).form();
+  const { time, leader } = cluster;
+  const write = () => drive(time, leader.propose('x'.repeat(900)));
+  leader.logStore.holdWrites();
+  for (let count = 0; count < 10; count += 1) {
+    await write();
+  }
+  await assert.rejects(write(), { code: 'BUSY', limit: 'maxUncommittedBytes' });
+  leader.logStore.gate.release();
+  await time.runTurns();
+  await write();
   await cluster.close();
 });

@@ -3,6 +3,7 @@
 import type { ConsensusConfig } from '../../src/config.ts';
 import { resolveConfig } from '../../src/config.ts';
 import type { LogId } from '../../src/core/ids.ts';
+import type { BacklogParts } from '../../src/group/backlog.ts';
 import { Backlog } from '../../src/group/backlog.ts';
 import type { CallOptions } from '../../src/group/calls.ts';
 import { Calls } from '../../src/group/calls.ts';
@@ -21,7 +22,7 @@ export function makeCalls(
   hint: () => LeaderHint = () => HINT,
 ): Calls {
   const resolved = resolveConfig(config);
-  const backlog = new Backlog({ clock: time, config: resolved, unappliedBytes: () => 0 });
+  const backlog = new Backlog({ clock: time, config: resolved, ...SETTLED_LOG });
   return new Calls({ clock: time, timers: time, config: resolved, backlog, observer: new RecordingObserver(), hint });
 }
 
@@ -50,3 +51,9 @@ export class WaitingRequests {
     return this.proposals.submit(this.#queued.splice(0));
   }
 }
+
+/** A log of which everything is applied and durable. */
+export const SETTLED_LOG: Pick<BacklogParts, 'log' | 'settledIndex'> = {
+  log: { lastIndex: 0, logBytesBetween: () => 0 },
+  settledIndex: () => 0,
+};

@@ -99,12 +99,30 @@ export function handleSnapshotBuilt(core: Core, meta: SnapshotMeta): void {
 }
 
 /**
+ * For a peer that is taking appends the tail may be so many times as long. At full speed the usual one is written in some
+ * milliseconds, and a pause of that length would cost a snapshot.
+ */
+const FOLLOWED_TAILS = 60;
+
+/** A tail that was made as short as this is meant to be short. */
+const SHORT_TAIL_ENTRIES = 100;
+
+/** How many entries before a snapshot a leader keeps for a peer that is fetching them; 0 when it keeps none for that. */
+export function followedEntries(tailEntries: number): number {
+  return tailEntries > SHORT_TAIL_ENTRIES ? FOLLOWED_TAILS * tailEntries : 0;
+}
+
+/**
  * Where the tail begins that stays for followers a little behind: so many entries, but no more bytes than are worth it.
  */
 function firstToKeep({ state, options }: Core): LogIndex {
   const { maxInSnapshotLogToKeep, snapshotLogBytesSinceLast } = options;
   const maxBytes = snapshotLogBytesSinceLast === 0 ? Number.POSITIVE_INFINITY : snapshotLogBytesSinceLast;
-  return state.sizes.startWithin(state.snapshot.index + 1, maxInSnapshotLogToKeep, maxBytes);
+  const tail = (entries: number): LogIndex => state.sizes.startWithin(state.snapshot.index + 1, entries, maxBytes);
+  const earliest = tail(followedEntries(maxInSnapshotLogToKeep));
+  const peers = state.role.name === 'leader' ? [...state.role.leader.progress.values()] : [];
+  const needed = peers.filter((peer) => peer.state === 'replicate').map(({ matchIndex }) => matchIndex + 1);
+  return Math.min(tail(maxInSnapshotLogToKeep), ...needed.filter((index) => index >= earliest));
 }
 
 /** Never beyond the snapshot, nor beyond what a peer that is receiving a snapshot needs after it. */

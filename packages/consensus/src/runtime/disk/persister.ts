@@ -11,6 +11,9 @@ import type { Observer } from '../../ports/observer.ts';
 /** Batches handed to the store and not yet durable; more wait and grow into one larger batch. */
 const MAX_BATCHES_IN_FLIGHT = 4;
 
+/** More is handed over in pieces, so that a disk with much to write can be told from one that hangs. */
+const PIECE_BYTES: number = 4 * 1024 * 1024;
+
 type Work = PersistEffect | InstallSnapshotEffect;
 
 interface Batch {
@@ -37,6 +40,8 @@ export class Persister {
   readonly #inFlight: Batch[] = [];
   /** What may go once all writes so far are handed to the store. */
   #purgeTo: LogId | null = null;
+  /** When the store last finished something. */
+  #progressMs = Number.NEGATIVE_INFINITY;
   #isInstalling = false;
   #isStopped = false;
   #hasFailed = false;
@@ -46,9 +51,10 @@ export class Persister {
     this.#parts = parts;
   }
 
-  /** When the oldest write under way was started, monotonic ms; `null` when there is none. */
+  /** Since when the oldest write under way has made no progress, monotonic ms; `null` when there is none. */
   get oldestWriteMs(): number | null {
-    return this.#inFlight[0]?.startedMs ?? null;
+    const [oldest] = this.#inFlight;
+    return oldest === undefined ? null : Math.max(oldest.startedMs, this.#progressMs);
   }
 
   enqueue(work: Work): void {
@@ -137,9 +143,9 @@ export class Persister {
     const { logStore } = this.#parts;
     const [first] = effects;
     if (effects.length === 1 && first?.hardState === null && first.truncateFrom === null && first.entries.length > 0) {
-      return logStore.append(first.entries);
+      return this.#append(first.entries);
     }
-    const writes: Promise<void>[] = [];
+    const writes: Promise<unknown>[] = [];
     const hardState = effects.reduce<HardState | null>((latest, effect) => effect.hardState ?? latest, null);
     if (hardState !== null) {
       writes.push(logStore.saveHardState(hardState));
@@ -148,7 +154,7 @@ export class Persister {
     for (const { truncateFrom, entries } of effects) {
       if (truncateFrom !== null) {
         if (lists.length > 0) {
-          writes.push(logStore.append(joinEntries(lists)));
+          writes.push(this.#append(joinEntries(lists)));
         }
         lists = [];
         writes.push(logStore.truncate(truncateFrom));
@@ -158,9 +164,30 @@ export class Persister {
       }
     }
     if (lists.length > 0) {
-      writes.push(logStore.append(joinEntries(lists)));
+      writes.push(this.#append(joinEntries(lists)));
     }
     return Promise.all(writes);
+  }
+
+  #append(entries: readonly Entry[]): Promise<unknown> {
+    const { logStore, clock } = this.#parts;
+    const starts = [0];
+    let bytes = 0;
+    for (let at = 1; at < entries.length; at += 1) {
+      bytes += entries[at - 1]?.payload.byteLength ?? 0;
+      if (bytes >= PIECE_BYTES) {
+        starts.push(at);
+        bytes = 0;
+      }
+    }
+    if (starts.length === 1) {
+      return logStore.append(entries);
+    }
+    const appendPiece = async (start: number, piece: number): Promise<void> => {
+      await logStore.append(entries.slice(start, starts[piece + 1]));
+      this.#progressMs = clock.nowMs();
+    };
+    return Promise.all(starts.map(appendPiece));
   }
 
   async #install(effect: InstallSnapshotEffect): Promise<void> {
@@ -173,11 +200,13 @@ export class Persister {
   /** Batches are reported in their order, whatever order the store finished them in. */
   #onWritten(done: Batch): void {
     const { clock, observer } = this.#parts;
-    observer.record('persist.ms', clock.nowMs() - done.startedMs);
+    const nowMs = clock.nowMs();
+    observer.record('persist.ms', nowMs - done.startedMs);
     done.isDone = true;
     let batch = this.#inFlight[0];
     while (batch?.isDone === true) {
       this.#inFlight.shift();
+      this.#progressMs = nowMs;
       this.#report(batch.seq, batch.messages);
       batch = this.#inFlight[0];
     }

@@ -5,6 +5,7 @@ import { isActivation } from '../../codec/session-bytes.ts';
 import type { ConsensusConfig } from '../../config.ts';
 import type { LogId, NodeId } from '../../core/ids.ts';
 import {
+  BusyError,
   ConsensusError,
   IndeterminateError,
   NotLeaderError,
@@ -55,6 +56,7 @@ export interface ForwarderParts {
   readonly connection: (peer: NodeId) => PeerConnection | null;
   /** Does this node, as leader, send its log to that one, and not soon a snapshot? */
   readonly isFollowing: (peer: NodeId) => boolean;
+  readonly onLeaderBusy: (error: BusyError) => void;
 }
 
 export class Forwarder {
@@ -140,6 +142,7 @@ export class Forwarder {
     if (clock.nowMs() - (this.#leaderlessSinceMs ?? clock.nowMs()) >= 2 * config.electionTimeoutMaxMs) {
       proposals.giveUp();
     }
+    this.#batches.look();
     const isSettled = leaderId !== null && leaderId === this.#leaderId;
     this.#leaderId = leaderId;
     for (const asking of isSettled ? this.#underWay : []) {
@@ -163,7 +166,8 @@ export class Forwarder {
         return await this.onCall(request, signal);
       }
       if (request.type === 'place') {
-        return await this.#placeAll(from, request.payloads, { timeoutMs: request.timeoutMs });
+        const { payloads, timeoutMs } = request;
+        return await this.#placeAll(from, payloads, { timeoutMs, deadlineMs: this.#parts.clock.nowMs() + timeoutMs });
       }
       this.#check(request.payload);
       return await proposals.add(request.payload, options, (logId, response) => ({
@@ -184,15 +188,17 @@ export class Forwarder {
       const refusal = toRemoteFailure(new UnreachableError(hint().leaderNode?.addr ?? 'the leader', reason));
       return { type: 'placed', places: payloads.map(() => refusal) };
     }
-    const place = async (payload: Uint8Array): Promise<LogId | RemoteFailure> => {
-      try {
-        this.#check(payload);
-        return await proposals.place(payload, options);
-      } catch (error) {
-        return toRemoteFailure(error);
-      }
-    };
-    const places = await Promise.all(payloads.map(place));
+    const placements = await proposals.place(payloads, options, (payload) => this.#check(payload));
+    const [first] = placements;
+    if (
+      first !== undefined &&
+      'error' in first &&
+      first.error instanceof BusyError &&
+      placements.every((each) => each === first)
+    ) {
+      throw first.error;
+    }
+    const places = placements.map((each) => ('error' in each ? toRemoteFailure(each.error) : each));
     // Then it holds for all of them.
     const notLeader = places.find((each) => 'code' in each && each.code === 'NOT_LEADER');
     return notLeader === undefined ? { type: 'placed', places } : { type: 'failed', error: notLeader as RemoteFailure };
@@ -263,6 +269,9 @@ export class Forwarder {
         mayHaveAppended: isChange(type),
         isChange: isClusterChange(asked),
       });
+      if (refusal instanceof BusyError) {
+        this.#parts.onLeaderBusy(refusal);
+      }
       if (refusal.code !== 'NOT_LEADER') {
         throw refusal;
       }

@@ -11,6 +11,9 @@ import { PLACED_MAX } from '../../ports/network.ts';
 /** Large ones travel alone: others would wait for them. */
 const BATCH_BYTES = 256 * 1024;
 
+/** The leader is asked for no more at a time: a flood waits here, and does not hold up its event loop. */
+const UNPLACED_MAX = 2048;
+
 export interface RequestBatchesParts {
   readonly clock: Clock;
   readonly timers: Timers;
@@ -24,6 +27,7 @@ export interface RequestBatchesParts {
 export class RequestBatches {
   readonly #parts: RequestBatchesParts;
   #waiting: Proposal[] = [];
+  #unplaced = 0;
 
   constructor(parts: RequestBatchesParts) {
     this.#parts = parts;
@@ -42,10 +46,18 @@ export class RequestBatches {
     }
   }
 
+  /** Lets go of those whose callers have given up. */
+  look(): void {
+    this.#waiting = this.#waiting.filter(({ call }) => this.#parts.calls.isWaiting(call.id));
+  }
+
   #send(): void {
     const { calls } = this.#parts;
-    const wanted = this.#waiting.filter(({ call }) => calls.handOver(call.id));
-    this.#waiting = [];
+    const wanted: Proposal[] = [];
+    while (this.#waiting.length > 0 && wanted.length === 0 && this.#unplaced < UNPLACED_MAX) {
+      const next = this.#waiting.splice(0, UNPLACED_MAX - this.#unplaced);
+      wanted.push(...next.filter(({ call }) => calls.handOver(call.id)));
+    }
     let batch: Proposal[] = [];
     let bytes = 0;
     for (const proposal of wanted) {
@@ -68,6 +80,7 @@ export class RequestBatches {
     const payloads = batch.map(({ payload }) => payload);
     const deadlineMs = Math.max(...batch.map(({ call }) => call.deadlineMs));
     const onAnswered = proposals.expectPlaces();
+    this.#unplaced += batch.length;
     try {
       const options = { timeoutMs: Math.max(1, Math.ceil(deadlineMs - clock.nowMs())) };
       const answer = await ask((timeoutMs) => ({ type: 'place', payloads, timeoutMs }), options);
@@ -98,6 +111,10 @@ export class RequestBatches {
       }
     } finally {
       onAnswered();
+      this.#unplaced -= batch.length;
+      if (this.#waiting.length > 0) {
+        this.#parts.timers.nextTurn(() => this.#send());
+      }
     }
   }
 }
