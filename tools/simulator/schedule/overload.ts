@@ -94,7 +94,9 @@ class Overload {
     if (now?.term !== this.#leader.term) {
       return `the leader of term ${this.#leader.term} was lost, now it is term ${now?.term}`;
     }
-    const wrong = this.#settled.find(({ outcome, error }) => outcome !== 'ok' && error !== 'BUSY');
+    // A node that has not heard of its cluster yet says so under any load.
+    const failed = this.#settled.filter(({ outcome }) => outcome !== 'ok');
+    const wrong = failed.find(({ error }) => error !== 'BUSY' && error !== 'NO_CLUSTER');
     if (wrong !== undefined) {
       return `call ${wrong.id} on node ${wrong.node} was neither done nor refused as too much, but failed with ${wrong.error}`;
     }
