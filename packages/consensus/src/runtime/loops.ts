@@ -57,6 +57,7 @@ import { Events } from './watch/events.ts';
 import { Health } from './watch/health.ts';
 import { makeLooks } from './watch/looks.ts';
 import { Watchdog } from './watch/watchdog.ts';
+import { WriteTrace } from './watch/write-trace.ts';
 
 export abstract class Loops {
   readonly parts: CheckedParts;
@@ -83,6 +84,7 @@ export abstract class Loops {
   readonly #ticker: Ticker;
   readonly #watchdog: Watchdog;
   readonly #copiedStore: CopiedStore;
+  readonly #trace: WriteTrace | undefined;
   readonly #stopping: AbortController = new AbortController();
   #stopped: ConsensusError | null = null;
   /** Resolves when everything is released; `null` while the node runs. */
@@ -94,6 +96,7 @@ export abstract class Loops {
     const post = (input: Input): void => this.group.post(input);
     const connection = (peer: NodeId) => this.#peers.connection(peer);
     this.parts = parts;
+    this.#trace = parts.trace && new WriteTrace(parts.nodeId, parts.trace);
     this.group = this.#makeGroup(parts, identity.instanceId, initial);
     const { events, group, stopSignal } = this;
     const { calls, proposals, reads, changes } = group;
@@ -228,7 +231,13 @@ export abstract class Loops {
     this.#gate.stop();
   }
 
+  #receive(input: Input): void {
+    this.#trace?.onInput(input);
+    this.group.post(input);
+  }
+
   #onTurn(): void {
+    this.#trace?.onTurn();
     this.#ticker.arm(this.group.core.deadlineMs);
     this.#gate.advance();
     this.#applier.advance();
@@ -244,6 +253,7 @@ export abstract class Loops {
   }
 
   #onApplied(applied: LogId): void {
+    this.#trace?.onApplied(applied.index);
     this.group.proposals.onApplied(applied);
     this.group.postQuietly({ type: 'applied', logId: applied });
     this.group.reads.onApplied(this.snapshots.readableIndex ?? 0);
@@ -254,6 +264,7 @@ export abstract class Loops {
 
   /** A leader needs its own acknowledgement now; a follower only when it waits for something. */
   #onDurable(seq: number, messages: readonly OutgoingMessage[]): void {
+    this.#trace?.onDurable(seq, messages);
     for (const outgoing of messages) {
       this.#router.send(outgoing);
     }
@@ -275,6 +286,7 @@ export abstract class Loops {
 
   #makeGroup(parts: CheckedParts, instanceId: string, initial: StartState): Group {
     const check = (payload: Uint8Array): void => {
+      this.#trace?.onProposal();
       this.diskRoom.check();
       parts.stateMachine.checkTaken(payload);
       parts.codec.check(this.#peers.requireFitting(payload));
@@ -310,7 +322,10 @@ export abstract class Loops {
     return new Turns({
       ...this.parts,
       group: this.group,
-      execute: (effect) => this.#router.execute(effect),
+      execute: (effect) => {
+        this.#trace?.onEffect(effect);
+        this.#router.execute(effect);
+      },
       onTurn: () => this.#onTurn(),
       onFailure: (error) => this.fail(error),
     });
@@ -343,7 +358,7 @@ export abstract class Loops {
       onReadFailure: (error) => this.fail(error),
       onTooLarge: (index) => this.snapshots.replaceEntry(index),
       onLost: (peer) => this.group.post({ type: 'peer-unreachable', peer }),
-      onMessage: (from, message) => this.group.post({ type: 'message', from, message, token: 0 }),
+      onMessage: (from, message) => this.#receive({ type: 'message', from, message, token: 0 }),
     });
   }
 
@@ -366,7 +381,7 @@ export abstract class Loops {
       own: this.identity,
       moved: this.movedMembers,
       adoptCluster: (clusterId) => this.identity.adopt(clusterId),
-      post: (input) => this.group.post(input),
+      post: (input) => this.#receive(input),
       request: (from, request, signal) => answerRequest(this, from, request, signal),
       stopped: () => this.#stopped,
       onCopy: () => this.#copiedStore.met('which sent a message to this one'),

@@ -15,6 +15,7 @@ import type { CheckedCodec } from './apply/checked-codec.ts';
 import type { SessionStateMachine } from './sessions/session-state-machine.ts';
 import type { StartProgress } from './start/start-progress.ts';
 import type { Meter } from './watch/meter.ts';
+import type { TraceOptions } from './watch/write-trace.ts';
 
 export interface RuntimeParts {
   readonly nodeId: NodeId;
@@ -31,6 +32,7 @@ export interface RuntimeParts {
   readonly random: Random;
   readonly logger: Logger;
   readonly observer: Observer;
+  readonly trace?: TraceOptions | undefined;
   readonly onStartProgress: (progress: StartProgress) => void;
 }
 
