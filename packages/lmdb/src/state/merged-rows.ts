@@ -12,21 +12,25 @@ interface Source {
 
 /**
  * Rows in order, from sources in that order, the uppermost first. Each is read one row ahead and closed at the end, or
- * by `return`.
+ * by `return`. If they begin with removed rows, `onSkipped` is told the last of those.
  */
 export function* mergedRows(
   sources: readonly Iterator<RowChange, unknown>[],
   isReverse: boolean,
+  onSkipped?: (key: RowKey) => void,
 ): Generator<Row, void> {
   try {
     const open: Source[] = sources.map((changes) => ({ changes, head: headOf(changes) }));
-    for (let first = firstOf(open, isReverse); first !== null; first = firstOf(open, isReverse)) {
-      const [key, value] = first;
-      for (const source of open) {
-        if (source.head?.[0] === key) {
-          source.head = headOf(source.changes);
-        }
-      }
+    let skipped: RowKey | null = null;
+    let change = take(open, isReverse);
+    for (; change?.[1] === null; change = take(open, isReverse)) {
+      [skipped] = change;
+    }
+    if (skipped !== null) {
+      onSkipped?.(skipped);
+    }
+    for (; change !== null; change = take(open, isReverse)) {
+      const [key, value] = change;
       if (value !== null) {
         yield [key, value];
       }
@@ -36,6 +40,17 @@ export function* mergedRows(
       changes.return?.();
     }
   }
+}
+
+/** The next change; all sources go on behind its key. */
+function take(sources: readonly Source[], isReverse: boolean): RowChange | null {
+  const first = firstOf(sources, isReverse);
+  for (const source of sources) {
+    if (first !== null && source.head?.[0] === first[0]) {
+      source.head = headOf(source.changes);
+    }
+  }
+  return first;
 }
 
 function headOf(changes: Iterator<RowChange, unknown>): RowChange | null {

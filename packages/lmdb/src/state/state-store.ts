@@ -4,6 +4,7 @@ import type { AppliedState, StateRecord } from 'zlayer-consensus';
 import { ConsensusError, StorageError } from 'zlayer-consensus';
 import { ChangeLayer } from './change-layer.ts';
 import { mergedRows } from './merged-rows.ts';
+import { RemovedRuns } from './removed-runs.ts';
 import type { RowChange } from './sorted-changes.ts';
 import type { StateEnvironment } from './state-environment.ts';
 import type { RowKey, RowRange } from './state-key.ts';
@@ -40,6 +41,7 @@ export class StateStore implements StateRows {
   readonly environment: StateEnvironment;
   readonly #onRoom: () => void;
   readonly #views = new Set<StateView>();
+  readonly #removed = new RemovedRuns();
   readonly #unused = Promise.withResolvers<void>();
   #applied: AppliedState;
   #written: AppliedState;
@@ -76,13 +78,17 @@ export class StateStore implements StateRows {
   }
 
   sources(range: RowRange): readonly Iterator<RowChange, unknown>[] {
+    return [this.#removed.rows(range, (rest) => this.#layers(rest))];
+  }
+
+  #layers(range: RowRange): readonly Iterator<RowChange, unknown>[] {
     const layers = this.#writing === null ? [this.#pending] : [this.#pending, this.#writing];
     return [...layers.flatMap((layer) => layer.sources(range)), this.environment.rows(range)];
   }
 
   /** What the library keeps in the state. */
   *records(): Generator<StateRecord, void> {
-    for (const [key, bytes] of mergedRows(this.sources(RECORDS_RANGE), false)) {
+    for (const [key, bytes] of mergedRows(this.#layers(RECORDS_RANGE), false)) {
       yield [key.slice(RECORDS.length), bytes];
     }
   }
@@ -96,6 +102,7 @@ export class StateStore implements StateRows {
 
   /** Takes over what a group of entries changed, and the layer that tells it. */
   commit(changes: ChangeLayer, applied: AppliedState): void {
+    this.#removed.onChanges(changes.entries());
     if (this.#pending.count === 0) {
       this.#pending = changes;
     } else {
