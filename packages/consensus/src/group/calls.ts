@@ -51,6 +51,8 @@ export interface Call {
   mayBeDone: boolean;
   /** Where it stands in the log, once it does. */
   logId: LogId | null;
+  /** What kept it waiting. At its deadline, that says more than a `TimeoutError`. */
+  obstacle: Error | null;
   readonly deadlineMs: number;
 }
 
@@ -141,6 +143,7 @@ export class Calls {
       awaited,
       mayBeDone,
       logId: null,
+      obstacle: null,
       waiting,
       deadlineMs,
       timeoutMs,
@@ -315,13 +318,13 @@ export class Calls {
 
   #expire(nowMs: number): number {
     let next = Number.POSITIVE_INFINITY;
-    for (const { id, awaited, deadlineMs, timeoutMs, mayBeDone } of this.#calls.values()) {
+    for (const { id, awaited, deadlineMs, timeoutMs, mayBeDone, obstacle } of this.#calls.values()) {
       if (deadlineMs > nowMs) {
         next = Math.min(next, deadlineMs);
       } else if (mayBeDone) {
         this.abandon(id, `${awaited.what} was not decided within ${timeoutMs} ms`);
       } else {
-        this.reject(id, new TimeoutError(awaited.what, timeoutMs, awaited.outcome));
+        this.reject(id, obstacle ?? new TimeoutError(awaited.what, timeoutMs, awaited.outcome));
       }
     }
     return Math.max(next, nowMs + Math.floor(this.#calls.size / SWEPT_PER_MS));

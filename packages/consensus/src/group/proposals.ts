@@ -42,7 +42,7 @@ interface ProposalsParts {
   /** Throws for a request that must not be appended. */
   readonly check: (payload: Uint8Array) => void;
   readonly post: (proposal: Proposal) => void;
-  /** Brings it to the leader, which is another node. @throws NotLeaderError when none is known */
+  /** Brings it to the leader, when there is one. */
   readonly forward: (proposal: Proposal) => void;
 }
 
@@ -80,6 +80,19 @@ export class Proposals {
     return calls.wait(REQUEST, { signal, timeoutMs, deadlineMs, payload }, (call) =>
       forward({ call, payload, answer }),
     );
+  }
+
+  /** They waited for a leader, and this node has become it. */
+  adopt(forwarded: readonly Proposal[]): void {
+    const { calls, check, post } = this.#parts;
+    for (const proposal of forwarded.filter(({ call }) => calls.isWaiting(call.id))) {
+      try {
+        check(proposal.payload);
+        post(proposal);
+      } catch (error) {
+        calls.reject(proposal.call.id, error);
+      }
+    }
   }
 
   /**

@@ -101,7 +101,7 @@ export class Proposer {
   }
 
   /**
-   * The first attempt of a node that does not lead. It applies the request, too: the leader need only say where it stands,
+   * The usual way of a node that does not lead. It applies the request, too: the leader need only say where it stands,
    * and those of one turn are asked for together.
    */
   async #there<T>(
@@ -116,7 +116,7 @@ export class Proposer {
       try {
         return await group.proposals.forward(payload, pending, responses.copying(answer, payload));
       } catch (error) {
-        if (!mayRetry(error) && !isVersionRefused(error)) {
+        if ((!mayRetry(error) && !isVersionRefused(error)) || parts.clock.nowMs() >= pending.deadlineMs) {
           throw error;
         }
       } finally {

@@ -241,6 +241,7 @@ export abstract class Loops {
     this.#ticker.arm(this.group.core.deadlineMs);
     this.#gate.advance();
     this.#applier.advance();
+    this.forwarder.onTurn();
     this.lookout.onChange();
   }
 

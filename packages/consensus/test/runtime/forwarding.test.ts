@@ -367,3 +367,28 @@ test('a flood waits on its own node, which hears when the leader is busy', async
   await time.until(() => calls.every(({ result }) => result !== null));
   assert.deepEqual([sent(), busy[0]?.retryAfterMs], [3000, 600]);
 });
+
+test('requests wait together while no leader takes them, and one whose time is over was not applied', async () => {
+  const kit = makeKit();
+  const { time, forwarder, waiting, proposals, line } = kit;
+  line(2).onRequest = () => Promise.reject(new UnreachableError('n2:1', 'it is gone'));
+  const [hasty, ...patient] = [50, 1000, 1000].map((timeoutMs) =>
+    watch(proposals.forward(PAYLOAD, { timeoutMs }, () => null)),
+  );
+  for (const proposal of waiting.forwarded) {
+    forwarder.place(proposal);
+  }
+  await time.advance(100);
+  assert.equal((hasty?.result as PromiseRejectedResult | null)?.reason.code, 'UNREACHABLE');
+  assert.equal(line(2).requests.length, 1);
+  line(3).onRequest = async () => ({ type: 'placed', places: [logId(3, 7), logId(3, 8)] });
+  for (const leaderId of [null, 3]) {
+    kit.leaderId = leaderId;
+    forwarder.onTurn();
+    await time.advance(100);
+  }
+  proposals.settle(logId(3, 7), null);
+  proposals.settle(logId(3, 8), null);
+  await settle();
+  assert.deepEqual([line(3).requests.length, ...patient.map(({ status }) => status())], [1, 'fulfilled', 'fulfilled']);
+});

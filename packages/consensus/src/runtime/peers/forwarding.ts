@@ -81,6 +81,11 @@ export class Forwarder {
     this.#batches.add(proposal);
   }
 
+  /** After every turn, in which a leader may have become known. */
+  onTurn(): void {
+    this.#batches.wake();
+  }
+
   /** Proposes on the leader; the response comes back as the leader's state machine gave it. */
   async propose(payload: Uint8Array, options: CallOptions): Promise<{ logId: LogId; response: unknown }> {
     const traced = this.tracing === null ? null : await this.#askTraced(this.tracing, payload, options);

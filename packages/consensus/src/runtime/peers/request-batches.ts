@@ -1,5 +1,10 @@
-/** Requests that the leader, which is another node, shall put into the log: those of one turn travel together. */
+/**
+ * Requests that wait for a leader to put them into the log, in one list however many they are. Those of one turn travel
+ * together; what certainly did not get there waits again.
+ */
+
 import { fromRemoteFailure } from '../../codec/remote-error.ts';
+import type { NodeId } from '../../core/ids.ts';
 import { ConsensusError, IndeterminateError, NotLeaderError } from '../../errors.ts';
 import type { CallOptions, Calls } from '../../group/calls.ts';
 import type { Proposal, Proposals } from '../../group/proposals.ts';
@@ -28,36 +33,62 @@ export class RequestBatches {
   readonly #parts: RequestBatchesParts;
   #waiting: Proposal[] = [];
   #unplaced = 0;
+  #isScheduled = false;
+  /** Why nothing is sent, for as long as this node takes the same one for the leader, or none. */
+  #obstacle: { readonly leaderId: NodeId | null; readonly error: ConsensusError } | null = null;
 
   constructor(parts: RequestBatchesParts) {
     this.#parts = parts;
   }
 
-  /** @throws NotLeaderError while no leader is known */
   add(proposal: Proposal): void {
-    const { timers, hint } = this.#parts;
-    const { nodeId, leaderId } = hint();
-    if (leaderId === null) {
-      throw new NotLeaderError(nodeId, null, null);
-    }
+    proposal.call.obstacle = this.#obstacleNow();
     this.#waiting.push(proposal);
-    if (this.#waiting.length === 1) {
-      timers.nextTurn(() => this.#send());
-    }
+    this.wake();
   }
 
-  /** Lets go of those whose callers have given up. */
+  /** Every heartbeat interval: lets go of those whose callers have given up, and tries the same leader again. */
   look(): void {
     this.#waiting = this.#waiting.filter(({ call }) => this.#parts.calls.isWaiting(call.id));
+    this.#obstacle = null;
+    this.wake();
   }
 
-  #send(): void {
-    const { calls } = this.#parts;
-    const wanted: Proposal[] = [];
-    while (this.#waiting.length > 0 && wanted.length === 0 && this.#unplaced < UNPLACED_MAX) {
-      const next = this.#waiting.splice(0, UNPLACED_MAX - this.#unplaced);
-      wanted.push(...next.filter(({ call }) => calls.handOver(call.id)));
+  /** There may be another leader, or room for more. */
+  wake(): void {
+    if (this.#isScheduled || !this.#maySend) {
+      return;
     }
+    this.#isScheduled = true;
+    this.#parts.timers.nextTurn(() => {
+      this.#isScheduled = false;
+      if (this.#maySend) {
+        this.#send(this.#waiting.splice(0, UNPLACED_MAX - this.#unplaced));
+        this.wake();
+      }
+    });
+  }
+
+  get #maySend(): boolean {
+    return this.#waiting.length > 0 && this.#unplaced < UNPLACED_MAX && this.#obstacleNow() === null;
+  }
+
+  #obstacleNow(): ConsensusError | null {
+    const { nodeId, leaderId } = this.#parts.hint();
+    if (this.#obstacle?.leaderId !== leaderId) {
+      this.#obstacle = leaderId === null ? { leaderId, error: new NotLeaderError(nodeId, null, null) } : null;
+    }
+    return this.#obstacle?.error ?? null;
+  }
+
+  #send(next: readonly Proposal[]): void {
+    const { calls, proposals, hint } = this.#parts;
+    const { nodeId, leaderId } = hint();
+    if (leaderId === nodeId) {
+      proposals.adopt(next);
+      return;
+    }
+    const wanted = next.filter(({ call }) => calls.handOver(call.id));
     let batch: Proposal[] = [];
     let bytes = 0;
     for (const proposal of wanted) {
@@ -80,6 +111,7 @@ export class RequestBatches {
     const payloads = batch.map(({ payload }) => payload);
     const deadlineMs = Math.max(...batch.map(({ call }) => call.deadlineMs));
     const onAnswered = proposals.expectPlaces();
+    const { leaderId } = hint();
     this.#unplaced += batch.length;
     try {
       const options = { timeoutMs: Math.max(1, Math.ceil(deadlineMs - clock.nowMs())) };
@@ -100,20 +132,31 @@ export class RequestBatches {
         }
       }
     } catch (error) {
-      const isTooLarge = ConsensusError.is(error) && error.code === 'PAYLOAD_TOO_LARGE';
-      for (const proposal of batch) {
-        if (isTooLarge && batch.length > 1) {
-          // Nothing was sent; alone they may fit.
-          void this.#place([proposal]);
-        } else {
-          calls.reject(proposal.call.id, error);
-        }
-      }
+      this.#onFailure(batch, error, leaderId);
     } finally {
       onAnswered();
       this.#unplaced -= batch.length;
-      if (this.#waiting.length > 0) {
-        this.#parts.timers.nextTurn(() => this.#send());
+      this.wake();
+    }
+  }
+
+  #onFailure(batch: readonly Proposal[], error: unknown, leaderId: NodeId | null): void {
+    if (ConsensusError.is(error) && (error.code === 'NOT_LEADER' || error.code === 'UNREACHABLE')) {
+      for (const { call } of batch) {
+        call.mayBeDone = false;
+        call.obstacle = error;
+      }
+      this.#waiting.unshift(...batch);
+      this.#obstacle = { leaderId, error };
+      return;
+    }
+    const isTooLarge = ConsensusError.is(error) && error.code === 'PAYLOAD_TOO_LARGE';
+    for (const proposal of batch) {
+      if (isTooLarge && batch.length > 1) {
+        // Nothing was sent; alone they may fit.
+        void this.#place([proposal]);
+      } else {
+        this.#parts.calls.reject(proposal.call.id, error);
       }
     }
   }
