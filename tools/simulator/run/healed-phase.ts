@@ -6,6 +6,7 @@ import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { ClientCalls } from '../clients/client-calls.ts';
 import { stateHash } from '../kv/apply-kv.ts';
 import type { KvState } from '../kv/kv-types.ts';
+import { CROWD_PATIENCE_MS } from '../schedule/overload.ts';
 import { timeUnitMs } from '../settings.ts';
 import type { Operator } from '../world/operator.ts';
 import type { SimCluster } from '../world/sim-cluster.ts';
@@ -57,7 +58,10 @@ export class HealedPhase {
   async run(): Promise<void> {
     const { cluster, operator, calls } = this.#parts;
     await this.#until('elects', HEALED_LIMITS.elect, () => this.#leader() !== null);
-    await this.#until('is repaired', HEALED_LIMITS.repair, () => !operator.isBusy && calls.openCount === 0);
+    await this.#until('is repaired', HEALED_LIMITS.repair, () => !operator.isBusy);
+    // On a node that was removed without hearing of it, a call waits for a leader until its deadline.
+    const patience = HEALED_LIMITS.repair + Math.ceil(CROWD_PATIENCE_MS / this.#unitMs);
+    await this.#until('answers all calls', patience, () => !operator.isBusy && calls.openCount === 0);
     await this.#until('converges', HEALED_LIMITS.converge, () => this.#hasConverged());
     this.#compareStates();
     for (const node of this.#members()) {

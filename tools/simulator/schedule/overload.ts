@@ -29,7 +29,7 @@ const CROWD = 99;
 const FIRST_VALUE = 900_000_000;
 
 /** So long no request waits that was taken. */
-const PATIENCE_MS = 60_000;
+export const CROWD_PATIENCE_MS = 60_000;
 
 /** A time without any success, in election timeouts. */
 const SILENCE_MAX = 2;
@@ -152,7 +152,7 @@ class Overload {
         expected: null,
         padding: 0,
       } as const;
-      const plan = { client: CROWD, timeoutMs: PATIENCE_MS, abortAfterMs: null };
+      const plan = { client: CROWD, timeoutMs: CROWD_PATIENCE_MS, abortAfterMs: null };
       void calls.write(random.pick(nodes), request, plan).then((call) => this.#settled.push(call));
     }
     for (const { core } of nodes) {
