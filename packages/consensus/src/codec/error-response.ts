@@ -1,4 +1,5 @@
 /** An `Error` that a state machine returned, as plain data. What names a file or a line of one node is left out. */
+import { SerializationError } from '../errors.ts';
 
 interface ErrorFields {
   readonly name: string;
@@ -9,13 +10,16 @@ interface ErrorFields {
 
 export function fieldsOfError(error: Error): ErrorFields {
   const { name, message } = error;
-  return { name, message, fields: { ...error } };
+  return { name: String(name), message: String(message), fields: { ...error } };
 }
 
 /** An `Error` with this name, whatever class it was of. */
 export function errorOfFields(parts: unknown): Error {
   // Made by `fieldsOfError`, on this node or another one.
-  const { name, message, fields } = parts as ErrorFields;
+  const { name, message, fields } = (parts ?? {}) as Partial<ErrorFields>;
+  if (typeof name !== 'string' || typeof message !== 'string') {
+    throw new SerializationError('the response is marked as an error, but has no name and message');
+  }
   const error = new Error(message);
   const hidden = { configurable: true, writable: true };
   Object.defineProperty(error, 'name', { ...hidden, value: name });

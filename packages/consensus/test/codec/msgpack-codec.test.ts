@@ -283,3 +283,9 @@ describe('the msgpack codec', () => {
     assert.deepStrictEqual(after, { c: 1 });
   });
 });
+
+test('a response that is marked as an error and holds something else is refused', () => {
+  for (const value of [undefined, null, 1, { name: 'Error', message: { toString: 1 } }]) {
+    assert.throws(() => codec.decodeResponse(Uint8Array.of(0xff, ...codec.encodeResponse(value))), SerializationError);
+  }
+});
