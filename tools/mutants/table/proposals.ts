@@ -101,8 +101,8 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/group/backlog.ts',
-        search: 'if (delayMs > Math.min(config.maxQueueDelayMs, timeoutMs)) {',
-        replace: 'if (delayMs > timeoutMs) {',
+        search: 'isTooLong ? tooLong(delayMs) : null',
+        replace: 'null',
       },
     ],
     options: { faults: ['overload'], nodes: 3, intensity: 3 },

@@ -76,7 +76,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [7],
+    pinned: [12],
   },
   {
     name: 'vote-beside-live-leader',
@@ -163,7 +163,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [16, 30, 8],
+    pinned: [6],
   },
   {
     name: 'read-index-without-own-commit',

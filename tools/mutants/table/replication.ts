@@ -68,7 +68,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
         replace: '!log.has(entry.logId) || log.lastIndex > 0',
       },
     ],
-    pinned: [10],
+    pinned: [18],
   },
   {
     name: 'commit-by-earlier-leader',

@@ -20,7 +20,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
         replace: 'if (last.index <= state.snapshot.index || state.installing !== null) {',
       },
     ],
-    pinned: [36],
+    pinned: [57],
   },
   {
     name: 'membership-of-snapshot-ignored',
@@ -93,7 +93,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
           '    await new Promise<void>((resolve) => void this.#timers.setTimer(5, resolve));\n    const failedEntries',
       },
     ],
-    pinned: [5],
+    pinned: [14],
   },
   {
     name: 'snapshot-ahead-of-log',
