@@ -91,6 +91,8 @@ async function overrun(cluster: HttpCluster, given: Case, durationMs: number): P
 
   const [, memoryBefore] = await Promise.all([saturate(), memory(capacityMs)]);
   const capacity = await saturate();
+  // The flood meets a cluster that has little to do.
+  await capacityOf(callers, { ...request, inFlight: 1, durationMs: 500, isPeer });
   const termBefore = await term();
   const excess = isLarge ? { callers: 1024 } : { perSecond: ((isFromLeader ? 2 : 10) * capacity) / callers.length };
   // Nodes without callers tell how their event loop fares.

@@ -119,7 +119,7 @@ export class Backlog {
   /** To be called once for each that entered, with when it was answered, if it was. */
   leave(waiting: Waiting, answeredMs: number | null): void {
     if (answeredMs !== null) {
-      this.#pace.onAnswer(answeredMs, waiting);
+      this.#pace.onAnswer(answeredMs, waiting, this.#count - 1);
       this.#refusals.onAnswer(answeredMs, this.#count - 1);
     }
     this.#bytes -= waiting.bytes;

@@ -43,6 +43,9 @@ export class Pace {
   /** What the request that was answered last has seen. */
   #lastPerMs = 0;
   #lastWaitedMs = 0;
+  /** The last two pauses between answers. One long pause is a stall; two are the way things go. */
+  #pauseMs = 0;
+  #earlierPauseMs = 0;
   #bestPerMs = 0;
   #earlierBestPerMs = 0;
   #bestSinceMs = Number.NEGATIVE_INFINITY;
@@ -52,9 +55,9 @@ export class Pace {
     this.#tooLongMs = tooLongMs;
   }
 
-  /** A request that takes longer has stood in a queue. */
+  /** So much has to wait for the node to stay busy, also where answers come in long turns. */
   get shortQueueMs(): number {
-    return 2 * this.#shortestMs + QUEUE_MS;
+    return Math.max(2 * this.#shortestMs + QUEUE_MS, Math.min(this.#pauseMs, this.#earlierPauseMs));
   }
 
   /** How long the request took that was answered last. */
@@ -71,13 +74,18 @@ export class Pace {
     }
   }
 
-  onAnswer(nowMs: number, { sinceMs, ahead }: Came): void {
+  /** `behind` others still wait. */
+  onAnswer(nowMs: number, { sinceMs, ahead }: Came, behind: number): void {
     const pauseMs = nowMs - this.#answeredMs;
     if (Math.min(pauseMs, nowMs - this.#busySinceMs) > this.#tooLongMs) {
       this.#movingSinceMs = nowMs;
       this.#start(nowMs);
     } else if (pauseMs >= TURN_MS && this.#answeredMs - this.#sinceMs >= WINDOW_MS) {
       this.#turnWindow();
+    }
+    if (pauseMs >= TURN_MS) {
+      this.#earlierPauseMs = this.#pauseMs;
+      this.#pauseMs = pauseMs;
     }
     this.#answeredMs = nowMs;
     // How long it took what comes with the beginning nobody knows.
@@ -86,10 +94,12 @@ export class Pace {
     this.#lastWaitedMs = waitedMs;
     this.#lastPerMs = (ahead + 1) / Math.max(TURN_MS, nowMs - sinceMs);
     if (sinceMs >= this.#movingSinceMs) {
-      // It may have become longer. One that stood still with the machine does not say so; several do.
-      this.#shortestMs = Math.min(waitedMs, ahead === 0 ? 2 * this.#shortestMs + 1 : this.#shortestMs);
+      // It may have become longer. One that stood still with the machine does not say so; several do. The first of a
+      // crowd says nothing: a longer queue would count as the usual, and allow a longer one still.
+      const isAlone = ahead === 0 && behind < QUEUE_MIN;
+      this.#shortestMs = Math.min(waitedMs, isAlone ? 2 * this.#shortestMs + 1 : this.#shortestMs);
     }
-    const isQueue = ahead >= QUEUE_MIN && waitedMs > this.shortQueueMs;
+    const isQueue = ahead >= QUEUE_MIN && waitedMs > 2 * this.#shortestMs + QUEUE_MS;
     this.#queueSinceMs = isQueue || waitedMs > this.#tooLongMs ? (this.#queueSinceMs ?? nowMs) : null;
   }
 

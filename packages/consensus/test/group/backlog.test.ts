@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { BusyError } from '../../src/errors.ts';
 import { Backlog } from '../../src/group/backlog.ts';
+import { Pace } from '../../src/group/pace.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
 const SMALL = new Uint8Array(72);
@@ -117,4 +118,15 @@ test('a queue that ends before its pace was counted does not make the next one e
   }
   time.spend(60);
   assert.doesNotThrow(enterMany);
+});
+
+test('crowds that are answered together do not make a longer queue count as short', () => {
+  const pace = new Pace(500);
+  pace.onAnswer(1, { sinceMs: 1, ahead: 0 }, 0);
+  for (let sinceMs = 1000; sinceMs < 3000; sinceMs += 200) {
+    pace.onCall(sinceMs, 0);
+    pace.onAnswer(sinceMs + 190, { sinceMs, ahead: 0 }, 5000);
+    pace.onAnswer(sinceMs + 195, { sinceMs, ahead: 5000 }, 0);
+  }
+  assert.equal(pace.shortQueueMs, 50);
 });
