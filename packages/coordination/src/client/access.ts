@@ -12,8 +12,8 @@ export interface KeysAccess {
   propose(request: Request, options: CallOptions): Promise<Response>;
   /** As fresh as the options ask for. */
   range(request: RangeRequest, options?: ReadOptions): Promise<RangeResponse>;
-  /** As it is known here, without asking others. */
-  look(request: RangeRequest): RangeResponse | Promise<RangeResponse>;
+  /** Never older than the look before. A node asks nobody; a client waits for an answer until the signal. */
+  look(request: RangeRequest, signal: AbortSignal | undefined): RangeResponse | Promise<RangeResponse>;
   /** See `CoordinationStateMachine.watch`. */
   watch(request: WatchRequest, options: WatchOptions): AsyncIterableIterator<WatchedRevision>;
 }

@@ -60,7 +60,7 @@ export class Coordination extends Keys {
       queues,
       propose: node.propose.bind(node),
       range: (request: RangeRequest, options?: ReadOptions) => node.read(() => state.range(request), options),
-      look: state.range.bind(state),
+      look: (request: RangeRequest) => state.range(request),
       watch: state.watch.bind(state),
     };
     super(access, ports);

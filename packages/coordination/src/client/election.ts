@@ -6,7 +6,7 @@ import type { KeysAccess } from './access.ts';
 import { itemOf, prefixRange } from './items.ts';
 import type { ChangeOptions, HeldLock, HeldLockOptions, LockParts } from './lock.ts';
 import { contenderPrefix, takeLock } from './lock.ts';
-import { nextChange } from './next-change.ts';
+import { look, nextChange } from './next-change.ts';
 
 export interface Leader {
   /** What it tells of itself, as its address. */
@@ -72,8 +72,12 @@ export class Election {
    */
   async *watch(options: WatchOptions = {}): AsyncGenerator<Leader | null, void, undefined> {
     let shownRevision: number | null = null;
-    while (options.signal?.aborted !== true) {
-      const { keyValues, revision } = await this.#parts.access.look(this.#first);
+    for (;;) {
+      const seen = await look(this.#parts.access, this.#first, options);
+      if (seen === null) {
+        return;
+      }
+      const { keyValues, revision } = seen;
       const [first] = keyValues;
       const changedRevision = first?.modRevision ?? 0;
       if (changedRevision !== shownRevision) {

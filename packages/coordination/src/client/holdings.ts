@@ -29,7 +29,7 @@ export class Holdings {
   }
 
   async end({ timers }: Pick<Ports, 'timers'>): Promise<void> {
-    this.#stop.abort(new CoordinationError('CLOSED', 'the node is being stopped'));
+    this.#stop.abort(new CoordinationError('CLOSED', 'this node or client is being stopped'));
     await new Promise<void>((resolve) => {
       const timer = timers.setTimer(PATIENCE_MS, resolve);
       void Promise.allSettled(this.#tasks).then(() => {

@@ -8,7 +8,7 @@ import type { CoordinationErrorCode } from '../errors.ts';
 import { CompactedError, CoordinationError } from '../errors.ts';
 import { Renewals } from '../lease/renewals.ts';
 import type { Ports } from '../system/system-ports.ts';
-import { SYSTEM_PORTS } from '../system/system-ports.ts';
+import { CLIENT_PORTS } from '../system/system-ports.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
 import type { WatchedRevision, WatchRequest } from '../watch/watcher.ts';
 import type { KeysAccess } from './access.ts';
@@ -17,11 +17,21 @@ import { Config } from './config.ts';
 import { Keys } from './keys.ts';
 import type { Contender } from './lock-queues.ts';
 import { nextChange } from './next-change.ts';
-import { persist } from './persist.ts';
+import { pause, persist } from './persist.ts';
 import type { ClientCall, WatchedPiece } from './serve-clients.ts';
 
-/** Nobody could answer until the deadline. */
-const WAITED: ReadonlySet<string> = new Set(['TIMEOUT', 'UNREACHABLE', 'NOT_LEADER', 'QUORUM_NOT_ENOUGH']);
+/** Nobody could answer a question, or take it, but somebody may later. */
+const PASSING: ReadonlySet<string> = new Set([
+  'TIMEOUT',
+  'UNREACHABLE',
+  'NOT_LEADER',
+  'NO_CLUSTER',
+  'QUORUM_NOT_ENOUGH',
+  'INDETERMINATE',
+  'BUSY',
+]);
+
+const PAUSE_MS = 100;
 
 /** A node answers after half of it, if nothing happened. */
 const WAIT_MS = 20_000;
@@ -43,7 +53,7 @@ export class KeysClient extends Keys {
   readonly #closing = new AbortController();
 
   constructor(options: ClientOptions<Request, Response>) {
-    const { clock = SYSTEM_PORTS.clock, timers = SYSTEM_PORTS.timers, random = SYSTEM_PORTS.random } = options;
+    const { clock = CLIENT_PORTS.clock, timers = CLIENT_PORTS.timers, random = CLIENT_PORTS.random } = options;
     const client = new ConsensusClient<Request, Response>(options);
     const ports = { clock, timers, random };
     super(accessOf(client, ports), ports);
@@ -84,28 +94,29 @@ function accessOf(client: ConsensusClient<Request, Response>, ports: Ports): Key
     translated(client.query<RangeResponse>(request, options));
   const renew = (leases: readonly bigint[], options: CallOptions): Promise<readonly bigint[] | null> =>
     ask({ type: 'renew', leases }, options);
+  const wait: Wait = (call, signal) => lasting(ports, signal, (options) => ask(call, options));
   return {
     renewals: new Renewals({ ...ports, node: { propose }, leaseClock: { renew } }),
-    queues: { whenFirst: (contender) => whenFirst(ask, contender) },
+    queues: { whenFirst: (contender) => whenFirst(wait, contender) },
     propose,
     range,
-    look: (request) => range(request, { consistency: 'stale' }),
+    // Not stale: after a reconnect, a node that is behind would show something older than what was shown.
+    look: (request, signal) => lasting(ports, signal, (options) => range(request, options)),
     watch: (request, options) => {
       // Asked at once, not when the first value is.
-      const from = request.fromRevision ?? ask<number>({ type: 'revision' }, options).then((newest) => newest + 1);
+      const from =
+        request.fromRevision ?? wait<number>({ type: 'revision' }, options.signal).then((newest) => newest + 1);
       Promise.resolve(from).catch(() => undefined);
-      return watch(ask, request, from, options);
+      return watch(wait, request, from, options);
     },
   };
 }
 
-type Ask = <T>(call: ClientCall, options: CallOptions) => Promise<T>;
+type Wait = <T>(call: ClientCall, signal: AbortSignal | undefined) => Promise<T>;
 
-async function whenFirst(ask: Ask, { prefix, key, signal }: Contender): Promise<number> {
+async function whenFirst(wait: Wait, { prefix, key, signal }: Contender): Promise<number> {
   for (;;) {
-    const token = await lasting(() =>
-      ask<number | null>({ type: 'when-first', prefix, key }, { signal, timeoutMs: WAIT_MS }),
-    );
+    const token = await wait<number | null>({ type: 'when-first', prefix, key }, signal);
     if (token !== null) {
       return token;
     }
@@ -113,7 +124,7 @@ async function whenFirst(ask: Ask, { prefix, key, signal }: Contender): Promise<
 }
 
 async function* watch(
-  ask: Ask,
+  wait: Wait,
   request: WatchRequest,
   from: number | Promise<number>,
   { signal }: WatchOptions,
@@ -121,8 +132,7 @@ async function* watch(
   try {
     for (let fromRevision = await from; ; ) {
       const call = { type: 'watch', request: { ...request, fromRevision } } as const;
-      const options = { signal, timeoutMs: WAIT_MS };
-      const { revisions, nextRevision } = await lasting(() => ask<WatchedPiece>(call, options));
+      const { revisions, nextRevision } = await wait<WatchedPiece>(call, signal);
       for (const revision of revisions) {
         signal?.throwIfAborted();
         yield revision;
@@ -136,23 +146,25 @@ async function* watch(
   }
 }
 
-/** Goes on while nobody answers: there may be no leader, or no way to the nodes, for a while. */
-async function lasting<T>(attempt: () => Promise<T>): Promise<T> {
+/** Goes on until the signal while nobody answers: there may be no leader, or no way to the nodes, for a while. */
+async function lasting<T>(
+  { timers }: Ports,
+  signal: AbortSignal | undefined,
+  attempt: (options: CallOptions) => Promise<T>,
+): Promise<T> {
   for (;;) {
+    signal?.throwIfAborted();
     try {
-      return await attempt();
+      return await attempt({ signal, timeoutMs: WAIT_MS });
     } catch (error) {
-      // A node that is being stopped says so; all others have taken their time.
-      const mayPass = ConsensusError.is(error) ? WAITED.has(error.code) : isClosed(error);
+      const isStopping = error instanceof CoordinationError && error.code === 'CLOSED';
+      const mayPass = ConsensusError.is(error) ? PASSING.has(error.code) : isStopping;
       if (!mayPass) {
         throw error;
       }
     }
+    await pause({ timers, signal }, PAUSE_MS);
   }
-}
-
-function isClosed(error: unknown): boolean {
-  return error instanceof CoordinationError && error.code === 'CLOSED';
 }
 
 /** What the application of a node threw comes as what it was. */

@@ -28,7 +28,7 @@ import type { Item, WatchedItems } from './items.ts';
 import { itemOf, itemsOf, prefixRange } from './items.ts';
 import type { ChangeOptions, HeldLock, HeldLockOptions, LockOptions, LockParts } from './lock.ts';
 import { takeLock } from './lock.ts';
-import { nextChange } from './next-change.ts';
+import { look, nextChange } from './next-change.ts';
 import { persist } from './persist.ts';
 
 export interface PutOptions extends ChangeOptions {
@@ -117,15 +117,18 @@ export abstract class Keys {
   }
 
   /**
-   * All keys that begin with `prefix`: now, as this node knows them, or the one that a client asks, and again whenever they
-   * have changed. Whoever reads slowly sees the newest, not all that were in between: for that there is `watch`. Ends with
-   * the signal.
+   * All keys that begin with `prefix`: now, on a node as it knows them, and again whenever they have changed. Whoever
+   * reads slowly sees the newest, not all that were in between: for that there is `watch`. Ends with the signal.
    * @throws CoordinationError `CLOSED` when the node stops
    */
   async *follow(prefix: string, options: WatchOptions = {}): AsyncGenerator<readonly Item[], void, undefined> {
     const range = prefixRange(prefix);
-    while (options.signal?.aborted !== true) {
-      const { keyValues, revision } = await this.access.look({ type: 'range', ...range });
+    for (;;) {
+      const seen = await look(this.access, { type: 'range', ...range }, options);
+      if (seen === null) {
+        return;
+      }
+      const { keyValues, revision } = seen;
       yield keyValues.map(itemOf);
       await nextChange(this.access, { ...range, fromRevision: revision + 1 }, options);
     }

@@ -4,14 +4,14 @@ import { CoordinationError } from '../errors.ts';
 import type { Ports } from '../system/system-ports.ts';
 
 export interface PersistOptions extends Pick<Ports, 'timers'> {
-  readonly signal: AbortSignal;
+  readonly signal: AbortSignal | undefined;
 }
 
 const PAUSE_MS = 1000;
 
 /** Makes attempts until one succeeds, the signal ends it, or one fails for good. */
 export async function persist({ signal, timers }: PersistOptions, attempt: () => Promise<void>): Promise<void> {
-  const isOver = (): boolean => signal.aborted === true;
+  const isOver = (): boolean => signal?.aborted === true;
   while (!isOver()) {
     try {
       await attempt();
@@ -21,24 +21,25 @@ export async function persist({ signal, timers }: PersistOptions, attempt: () =>
         throw error;
       }
     }
-    await pause({ signal, timers });
+    await pause({ signal, timers }, PAUSE_MS);
   }
 }
 
-async function pause({ signal, timers }: PersistOptions): Promise<void> {
-  if (signal.aborted === true) {
+/** Ends early with the signal. */
+export async function pause({ signal, timers }: PersistOptions, ms: number): Promise<void> {
+  if (signal?.aborted === true) {
     return;
   }
   await new Promise<void>((resolve) => {
-    const timer = timers.setTimer(PAUSE_MS, () => {
-      signal.removeEventListener('abort', onAbort);
+    const timer = timers.setTimer(ms, () => {
+      signal?.removeEventListener('abort', onAbort);
       resolve();
     });
     const onAbort = (): void => {
       timer.cancel();
       resolve();
     };
-    signal.addEventListener('abort', onAbort, { once: true });
+    signal?.addEventListener('abort', onAbort, { once: true });
   });
 }
 

@@ -11,14 +11,21 @@ export interface Ports {
 const DELAY_MS_MAX = 0x7fff_ffff;
 
 /** These timers keep no process alive: the node does that, as long as it runs. */
-export const SYSTEM_PORTS: Ports = Object.freeze({
-  clock: { nowMs: () => performance.now(), wallMs: () => Date.now() },
-  timers: {
-    setTimer(delayMs, callback) {
-      const timer = setTimeout(callback, Math.min(Math.max(delayMs, 0), DELAY_MS_MAX)).unref();
-      return { cancel: () => clearTimeout(timer) };
+export const SYSTEM_PORTS: Ports = systemPorts('unref');
+
+/** A client that waits or holds something keeps its process alive, also while it has no connection. */
+export const CLIENT_PORTS: Ports = systemPorts('ref');
+
+function systemPorts(hold: 'ref' | 'unref'): Ports {
+  return Object.freeze({
+    clock: { nowMs: () => performance.now(), wallMs: () => Date.now() },
+    timers: {
+      setTimer(delayMs, callback) {
+        const timer = setTimeout(callback, Math.min(Math.max(delayMs, 0), DELAY_MS_MAX))[hold]();
+        return { cancel: () => clearTimeout(timer) };
+      },
+      nextTurn: (callback) => void setImmediate(callback),
     },
-    nextTurn: (callback) => void setImmediate(callback),
-  },
-  random: { next: () => Math.random(), uniqueId: () => crypto.randomUUID() },
-} satisfies Ports);
+    random: { next: () => Math.random(), uniqueId: () => crypto.randomUUID() },
+  } satisfies Ports);
+}

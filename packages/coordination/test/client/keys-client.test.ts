@@ -1,8 +1,13 @@
 /** The keys from outside: a process that is none of the nodes. */
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
+import { promisify } from 'node:util';
+import { BusyError } from 'zlayer-consensus';
+import { prefixRange } from '../../src/client/items.ts';
 import { KeysClient } from '../../src/client/keys-client.ts';
+import { contenderPrefix } from '../../src/client/lock.ts';
 import { CompactedError } from '../../src/errors.ts';
 import { Cluster } from '../support/cluster.ts';
 
@@ -107,5 +112,68 @@ describe('the keys from outside', () => {
       await client.get('limit');
     }
     assert.equal(config.value, 5);
+  });
+});
+
+describe('a client that waits', () => {
+  test('for a lock can be closed, and leaves the queue', async (t) => {
+    const cluster = await Cluster.start(t);
+    const [{ keys, state }] = await cluster.roles();
+    await keys.election('lock').campaign({ ttlMs: 60_000 });
+    const client = clientOf(t, cluster);
+    const asked = Promise.withResolvers<void>();
+    const ask = client.client.ask.bind(client.client);
+    t.mock.method(client.client, 'ask', (...given: Parameters<typeof ask>) => {
+      asked.resolve();
+      return ask(...given);
+    });
+    const standby = client.leaderTask('lock', {}, () => assert.fail('the lock is held'));
+    await asked.promise;
+    await client.close();
+    await standby;
+    assert.equal(state.range({ type: 'range', ...prefixRange(contenderPrefix('lock')) }).keyValues.length, 1);
+  });
+
+  test('keeps its process alive while no node runs', async () => {
+    const program = `
+      import { KeysClient } from 'zlayer-coordination';
+      const keys = new KeysClient({ endpoints: ['127.0.0.1:1'], timeoutMs: 20 });
+      await keys.leaderTask('lock', { signal: AbortSignal.timeout(600) }, () => {});
+      await keys.close();
+      console.log('ended by its signal');`;
+    const { stdout } = await promisify(execFile)(process.execPath, [
+      '--conditions=zlayer-source',
+      '--input-type=module',
+      '-e',
+      program,
+    ]);
+    assert.equal(stdout, 'ended by its signal\n');
+  });
+
+  test('goes on when it is told that there is too much to do', async (t) => {
+    const cluster = await Cluster.start(t);
+    const client = clientOf(t, cluster);
+    for (const name of ['ask', 'query'] as const) {
+      t.mock.method(client.client, name, () => Promise.reject(new BusyError('session', 'later')), { times: 1 });
+    }
+    const shown = client.follow('jobs/');
+    assert.deepEqual((await shown.next()).value, []);
+    await client.put('jobs/1', '');
+    assert.equal((await shown.next()).value?.length, 1);
+  });
+
+  test('is not shown the past by a node that is behind', async (t) => {
+    const cluster = await Cluster.start(t);
+    const [leader, { node: behind }] = await cluster.roles();
+    const client = new KeysClient({ endpoints: [behind.address], network: cluster.hub.network('client') });
+    t.after(() => client.close());
+    cluster.hub.cut(leader.node.address, behind.address);
+    await leader.keys.put('jobs/1', '');
+    const query = behind.query.bind(behind);
+    t.mock.method(behind, 'query', (...given: Parameters<typeof query>) => {
+      cluster.hub.heal();
+      return query(...given);
+    });
+    assert.equal((await client.follow('jobs/').next()).value?.length, 1);
   });
 });
