@@ -10,9 +10,12 @@ import type { ChangeCall } from '../ports/change-call.ts';
 import { thrownOf } from '../ports/failed-request.ts';
 import type { PeerRequest, PeerResponse } from '../ports/network.ts';
 import type { TraceCarrier } from '../ports/tracing.ts';
+import type { CallBudget } from '../raft/call-options.ts';
 import { isCoreLeader, leaderInfo } from '../raft/leadership.ts';
 import type { Raft } from '../raft/raft.ts';
+import { retry } from '../raft/retry.ts';
 import type { AppliedRequests } from '../runtime/apply/applied-requests.ts';
+import { deadlineSignal } from '../runtime/deadline-signal.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 import type { ClusterChanges } from './cluster-changes.ts';
 import { clusterStatus } from './cluster-status.ts';
@@ -62,6 +65,25 @@ export class ClusterCalls {
   constructor(parts: ClusterCallsParts) {
     this.#parts = parts;
     this.#runtime = parts.node.raft.runtime;
+  }
+
+  /** Has the application of whoever leads answer, and asks again until the deadline when a leader is lost. */
+  async ask(question: unknown, budget: CallBudget): Promise<unknown> {
+    const runtime = this.#runtime;
+    const { codec, timers } = runtime.parts;
+    const payload = codec.encodeRequest(question);
+    const request = (timeoutMs: number): CallRequest => ({ type: 'call', call: { type: 'ask' }, payload, timeoutMs });
+    const answer = await retry({ runtime, budget, mayRetry: isLeaderLost }, async () => {
+      if (!isCoreLeader(runtime)) {
+        return await runtime.forwarder.relay(request, budget.rest);
+      }
+      const { signal, release } = deadlineSignal(timers, budget.rest);
+      return await this.answer(request(budget.leftMs), signal).finally(release);
+    });
+    if (answer.type !== 'answered') {
+      throw new ProtocolError(`the leader answered "${answer.type}" to a call`);
+    }
+    return codec.decodeResponse(answer.payload);
   }
 
   /** Throws what the caller is to be told. */
@@ -173,6 +195,10 @@ export class ClusterCalls {
     const leader = isCoreLeader(runtime) ? null : (leaderInfo(runtime)?.address ?? null);
     return { type: 'answered', leader, logId, payload };
   }
+}
+
+function isLeaderLost(error: unknown): boolean {
+  return ConsensusError.is(error) && (error.code === 'NOT_LEADER' || error.code === 'INDETERMINATE');
 }
 
 /** What is wrong with the arguments must not look like a breakdown of this node. */

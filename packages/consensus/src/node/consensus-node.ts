@@ -196,11 +196,18 @@ export class ConsensusNode<Request, Response, View = unknown> {
     this.#answer = answer as AnyQueryFunction;
   }
 
-  /** What the application does for `ConsensusClient.ask`, on whichever node is asked. The same on all nodes. */
+  /** What the application does for `ask` of clients and nodes, on whichever node is asked. The same on all nodes. */
   answerCalls<Question>(answer: AskFunction<Question>): void {
     checkFunction('what answers calls', answer);
     // What clients ask is for the application to know.
     this.#calls.onAsk = answer as AskFunction<unknown>;
+  }
+
+  /** Has the leader's application answer, without an entry: see `answerCalls`. It must do no harm to be asked twice. */
+  async ask<Answer = unknown>(question: unknown, options: CallOptions = NO_OPTIONS): Promise<Answer> {
+    this.#assertMember();
+    // What the application answers to this question is an Answer.
+    return (await this.#calls.ask(question, this.#budget(options))) as Answer;
   }
 
   /**

@@ -176,3 +176,14 @@ describe('a client', () => {
     }
   });
 });
+
+test('a node asks the application of its leader as a client does, whoever leads', async (t) => {
+  const cluster = await startCluster(t, { ids: [1, 2, 3] });
+  for (const id of cluster.ids) {
+    cluster.node(id).answerCalls((word: string) => `${word.trim()} ${id}`);
+  }
+  assert.deepEqual([await cluster.node(1).ask('by'), await cluster.node(2).ask('by')], ['by 1', 'by 1']);
+  await assert.rejects(cluster.node(2).ask(null), InvalidRequestError);
+  cluster.isolate(1);
+  assert.match(await cluster.node(2).ask<string>('by', { timeoutMs: 60_000 }), /by [23]/);
+});

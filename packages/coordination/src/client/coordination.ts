@@ -11,7 +11,7 @@ import { compactNowAndThen } from './compactor.ts';
 import { Config } from './config.ts';
 import { Keys } from './keys.ts';
 import { LockQueues } from './lock-queues.ts';
-import { serveClients } from './serve-clients.ts';
+import { leadersClock, serveClients } from './serve-clients.ts';
 
 export interface CoordinateOptions extends NodePorts {
   /**
@@ -56,7 +56,7 @@ export class Coordination extends Keys {
     const leaseClock = new LeaseClock({ ...ports, node, state });
     const queues = new LockQueues(state);
     const access = {
-      renewals: new Renewals({ ...ports, node, leaseClock }),
+      renewals: new Renewals({ ...ports, node, leaseClock: leadersClock({ node, leaseClock }) }),
       queues,
       propose: node.propose.bind(node),
       range: (request: RangeRequest, options?: ReadOptions) => node.read(() => state.range(request), options),

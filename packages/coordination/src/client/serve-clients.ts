@@ -12,8 +12,8 @@ import type { LockQueues } from './lock-queues.ts';
 export type ClientCall =
   /** The newest revision, of all that was written before. */
   | { readonly type: 'revision' }
-  /** Those of the leases that are still there; `null` from who does not lead. */
-  | { readonly type: 'renew'; readonly leases: readonly bigint[] }
+  /** Those of the leases that are still there; `null` if the leader changed meanwhile. */
+  | { readonly type: 'renew'; readonly leases: readonly bigint[]; readonly isHandedOn?: true }
   /** The token of the lock, when this key is the first with the prefix; `null` if it is not yet. */
   | { readonly type: 'when-first'; readonly prefix: string; readonly key: string }
   | { readonly type: 'watch'; readonly request: WatchRequest & { readonly fromRevision: number } };
@@ -33,12 +33,26 @@ interface ServedNode extends Pick<Ports, 'timers'> {
 
 const REVISIONS_MAX = 100;
 
+/** Renews leases where their time is counted: here, or on the node that leads. */
+export function leadersClock({ node, leaseClock }: Pick<ServedNode, 'node' | 'leaseClock'>): Pick<LeaseClock, 'renew'> {
+  return {
+    renew: async (leases, options) =>
+      (await leaseClock.renew(leases, options)) ??
+      (await node.ask<readonly bigint[] | null>(
+        { type: 'renew', leases, isHandedOn: true } satisfies ClientCall,
+        options,
+      )),
+  };
+}
+
 export function serveClients(served: ServedNode): void {
   const { node, state, queues, leaseClock, timers } = served;
   node.answerQueries((_view, request: RangeRequest) => state.range(request));
   node.answerCalls(async (call: ClientCall, { signal, timeoutMs }) => {
     if (call.type === 'renew') {
-      return await leaseClock.renew(call.leases, { signal, timeoutMs });
+      // Once only: two nodes may take each other for the leader.
+      const renewer = call.isHandedOn === true ? leaseClock : leadersClock(served);
+      return await renewer.renew(call.leases, { signal, timeoutMs });
     }
     if (call.type === 'revision') {
       await node.ensureLinearizable({ signal, timeoutMs });

@@ -54,7 +54,7 @@ export class Renewals {
     });
   }
 
-  /** On another node than the leader it takes an entry, for all of them. */
+  /** Only when the leader changes meanwhile does it take an entry, for all of them. */
   async #ask(leases: readonly bigint[], options: CallOptions): Promise<readonly bigint[]> {
     const { node, leaseClock } = this.#parts;
     const renewed = await leaseClock.renew(leases, options);

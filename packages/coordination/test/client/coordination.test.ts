@@ -350,3 +350,16 @@ describe('what goes on for ever', () => {
     assert.equal((await next()).type, 'delete');
   });
 });
+
+test('a lease that is held on another node than the leader is renewed without an entry', async (t) => {
+  const cluster = await Cluster.start(t);
+  const [leader, { keys, time }] = await cluster.roles();
+  const { id, ttlMs } = await keys.lease(LONG);
+  const { lastLogIndex } = leader.node.metrics();
+  const renewed = time.whenSet(ttlMs / 3);
+  leader.time.advance(ttlMs / 3);
+  time.advance(ttlMs / 3);
+  await renewed;
+  assert.equal(leader.keys.leaseLeftMs(id), ttlMs);
+  assert.equal(leader.node.metrics().lastLogIndex, lastLogIndex);
+});
