@@ -18,3 +18,11 @@ export function checkFunction(name: string, value: unknown): void {
     throw new TypeError(`${name} must be a function, not ${typeof value}`);
   }
 }
+
+/** @throws TypeError when it is neither a text nor bytes; `Buffer.from` would make bytes of an array, and name nothing */
+export function bytesOf(name: 'key' | 'value', given: string | Uint8Array): Buffer {
+  if (typeof given === 'string' || given instanceof Uint8Array) {
+    return Buffer.from(given);
+  }
+  throw new TypeError(`a ${name} must be a text or bytes, not ${typeof given}: make one with String or JSON.stringify`);
+}

@@ -42,8 +42,15 @@ export class Election {
   }
 
   /** Resolves when this candidate leads, after all who came before it. It leads until it resigns or its signal is aborted. */
-  async campaign(options: HeldLockOptions): Promise<Leadership> {
+  async campaign(options: HeldLockOptions = {}): Promise<Leadership> {
     const { held, lease } = await takeLock(this.#parts, this.#name, options);
+    // Else a leader that was told to stop would keep all others waiting for as long as its process lives.
+    const { signal } = options;
+    signal?.addEventListener('abort', () => void lease.end(), { once: true, signal: lease.signal });
+    if (signal?.aborted === true) {
+      await lease.end();
+      throw signal.reason;
+    }
     const { token, proof } = held;
     return {
       token,

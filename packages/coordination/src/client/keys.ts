@@ -21,7 +21,7 @@ import type { WatchOptions } from '../watch/change-feed.ts';
 import type { WatchRequest } from '../watch/watcher.ts';
 import type { KeysAccess } from './access.ts';
 import type { Names } from './check-arguments.ts';
-import { checkFunction, checkOptionNames } from './check-arguments.ts';
+import { bytesOf, checkFunction, checkOptionNames } from './check-arguments.ts';
 import { Election } from './election.ts';
 import { Holdings } from './holdings.ts';
 import type { Item, WatchedItems } from './items.ts';
@@ -72,7 +72,7 @@ export abstract class Keys {
 
   /** What the key holds, as fresh as `consistency` asks for; `null` if there is none. */
   async get(key: string, options?: ReadOptions): Promise<Item | null> {
-    const { keyValues } = await this.access.range({ type: 'range', key: Buffer.from(key) }, options);
+    const { keyValues } = await this.access.range({ type: 'range', key: bytesOf('key', key) }, options);
     return keyValues.map(itemOf)[0] ?? null;
   }
 
@@ -87,14 +87,19 @@ export abstract class Keys {
     if (lease !== undefined && !(lease instanceof Lease)) {
       throw new TypeError('lease must be one of `keys.lease()`');
     }
-    const request = { type: 'put', key: Buffer.from(key), value: Buffer.from(value), lease: lease?.id ?? 0n } as const;
+    const request = {
+      type: 'put',
+      key: bytesOf('key', key),
+      value: bytesOf('value', value),
+      lease: lease?.id ?? 0n,
+    } as const;
     const { revision } = await this.#change(request, options);
     return revision;
   }
 
   /** Resolves with whether there was such a key. */
   async delete(key: string, options: ChangeOptions = {}): Promise<boolean> {
-    const response = await this.#change({ type: 'delete', key: Buffer.from(key) }, options);
+    const response = await this.#change({ type: 'delete', key: bytesOf('key', key) }, options);
     return response.type === 'delete' && response.deleted > 0;
   }
 
@@ -190,7 +195,7 @@ export abstract class Keys {
     task: (signal: AbortSignal) => void | Promise<void> = whenAborted,
   ): Promise<void> {
     const attempt = async (signal: AbortSignal): Promise<void> => {
-      const put = { key: Buffer.from(key), value: Buffer.from(value) };
+      const put = { key: bytesOf('key', key), value: bytesOf('value', value) };
       const lease = await this.#grant({ ...options, signal }, put);
       try {
         await task(AbortSignal.any([lease.signal, signal]));

@@ -7,6 +7,8 @@ import type { Comparison, GrantRequest } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import type { Lease } from '../lease/lease.ts';
 import type { Ports } from '../system/system-ports.ts';
+import type { Names } from './check-arguments.ts';
+import { bytesOf, checkOptionNames } from './check-arguments.ts';
 import { HIDDEN } from './items.ts';
 import type { LockQueues } from './lock-queues.ts';
 
@@ -21,6 +23,8 @@ export interface HeldLockOptions extends LockOptions {
   /** What others see of the holder, as its address. Default: nothing. */
   readonly value?: string;
 }
+
+const OPTIONS: Names<HeldLockOptions> = { signal: true, ttlMs: true, value: true };
 
 export interface HeldLock {
   /**
@@ -41,10 +45,10 @@ export interface ChangeOptions extends CallOptions {
 
 /** What the keys of all who want a lock begin with: no other lock's do, nor those that an application sees. */
 export function contenderPrefix(name: string): string {
-  if (name !== '' && !name.includes('\0')) {
+  if (typeof name === 'string' && name !== '' && !name.includes('\0')) {
     return `${HIDDEN}lock${HIDDEN}${name}${HIDDEN}`;
   }
-  throw new CoordinationError('MALFORMED', 'a lock needs a name, without zero bytes');
+  throw new CoordinationError('MALFORMED', 'a lock needs a name: a text without zero bytes');
 }
 
 export interface LockParts extends Pick<Ports, 'random'> {
@@ -62,11 +66,13 @@ export interface TakenLock {
 export async function takeLock(
   { queues, random, grant }: LockParts,
   name: string,
-  { value = '', ...options }: HeldLockOptions,
+  given: HeldLockOptions,
 ): Promise<TakenLock> {
+  checkOptionNames(given, OPTIONS);
+  const { value = '', ...options } = given;
   const prefix = contenderPrefix(name);
   const key = `${prefix}${random.uniqueId()}`;
-  const lease = await grant(options, { key: Buffer.from(key), value: Buffer.from(value) });
+  const lease = await grant(options, { key: Buffer.from(key), value: bytesOf('value', value) });
   try {
     const signal = options.signal === undefined ? lease.signal : AbortSignal.any([lease.signal, options.signal]);
     const token = await queues.whenFirst({ prefix, key, signal });

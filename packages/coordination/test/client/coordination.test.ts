@@ -84,6 +84,15 @@ test('a call that can mean nothing is refused before anything is done', async (t
   await assert.rejects(keys.leaderTask('lock', task, undefined as never), /task must be a function/);
   await assert.rejects(keys.config('limits', {} as never), /parse must be a function/);
   await assert.rejects(keys.put('a', '', { lease: 5n as never }), /lease must be/);
+  await assert.rejects(keys.put('a', ['x'] as never), /a value must be a text or bytes/);
+  await assert.rejects(
+    keys.lock(7 as never, {}, () => null),
+    /a lock needs a name/,
+  );
+  await assert.rejects(
+    keys.lock('lock', { timeoutMs: 500 } as object, () => null),
+    /only signal, ttlMs, value/,
+  );
   assert.throws(() => keys.watch('a', { from: 1 } as object), /no option 'from', only fromRevision/);
   assert.equal(state.revisions.newest, newest);
 });

@@ -28,6 +28,15 @@ describe('an election', () => {
     assert.equal(await second.keys.election('shard').leader(), null);
   });
 
+  test('goes to the next candidate when the signal of the leader is aborted', async (t) => {
+    const cluster = await Cluster.start(t);
+    const [{ keys }, second] = await cluster.roles();
+    const abort = new AbortController();
+    const first = await keys.election('shard').campaign({ signal: abort.signal });
+    abort.abort();
+    assert.ok((await second.keys.election('shard').campaign()).token > first.token);
+  });
+
   test('is no longer watched after the signal', async (t) => {
     const cluster = await Cluster.start(t);
     const [{ keys }] = await cluster.roles();
