@@ -20,17 +20,22 @@ const LEASES = 10_000;
 const LEASE_MS = 60_000;
 
 async function measureLocks(name: string, keys: Coordination): Promise<void> {
-  const [puts, waits, locks]: [number[], number[], number[]] = [[], [], []];
+  const [puts, waits, locks, inARow]: [number[], number[], number[], number[]] = [[], [], [], []];
   for (let turn = 0; turn < TURNS; turn += 1) {
     puts.push(await timeMs(() => keys.put('a', 'value')));
     const startMs = performance.now();
     await keys.lock('free', {}, () => waits.push(performance.now() - startMs));
     locks.push(performance.now() - startMs);
+    inARow.push(await timeMs(() => keys.lock('free', {}, () => null)));
+    // Giving it back must not be counted for the next put.
+    await keys.put('a', 'value');
   }
   const put = percentile(puts, 0.5);
+  const inPuts = (durationsMs: readonly number[]): string => `${(percentile(durationsMs, 0.5) / put).toFixed(2)} puts`;
   print(`a put, ${name}`, ms(put), '');
-  print('until a free lock is held', `${(percentile(waits, 0.5) / put).toFixed(2)} puts`, '< 2');
-  print('until it is given back, too', `${(percentile(locks, 0.5) / put).toFixed(2)} puts`, '');
+  print('until a free lock is held', inPuts(waits), '');
+  print('the whole call', inPuts(locks), '< 2');
+  print('the next call, while the lock is still being given back', inPuts(inARow), '');
 }
 
 async function measureHandover(keys: Coordination, contenders: number): Promise<void> {

@@ -142,19 +142,10 @@ export abstract class Keys {
   /**
    * Runs the task while no one else holds the lock, in the order of the calls. Rejects when the lock was lost before the
    * task ended, whatever came of it: see `HeldLock` for what it must do about that.
+   * Otherwise it ends with the task, while the lock is being given back: `shutdown` and `close` wait for that.
    */
-  async lock<T>(name: string, options: HeldLockOptions, task: (held: HeldLock) => T | Promise<T>): Promise<T> {
-    checkFunction('task', task);
-    return await this.holdings.run(options.signal, async (signal) => {
-      const { held, lease } = await takeLock(this.#lockParts, name, { ...options, signal });
-      try {
-        const result = await task(held);
-        lease.signal.throwIfAborted();
-        return result;
-      } finally {
-        await lease.end();
-      }
-    });
+  lock<T>(name: string, options: HeldLockOptions, task: (held: HeldLock) => T | Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => void this.#hold(name, options, task, resolve).catch(reject));
   }
 
   /** Who leads by holding the lock `name`, also in a `leaderTask`: to be seen by all, and to campaign for. */
@@ -177,7 +168,7 @@ export abstract class Keys {
     task: (held: HeldLock) => void | Promise<void>,
   ): Promise<void> {
     await this.holdings.run(options.signal, (signal) =>
-      persist({ ...this.#ports, signal }, () => this.lock(name, options, task)),
+      persist({ ...this.#ports, signal }, () => this.#hold(name, options, task)),
     );
   }
 
@@ -206,6 +197,26 @@ export abstract class Keys {
       }
     };
     await this.holdings.run(options.signal, (signal) => persist({ ...this.#ports, signal }, () => attempt(signal)));
+  }
+
+  /** Resolves when the lock is given back; `onResult` is told before that. */
+  async #hold<T>(
+    name: string,
+    options: HeldLockOptions,
+    task: (held: HeldLock) => T | Promise<T>,
+    onResult?: (result: T) => void,
+  ): Promise<void> {
+    checkFunction('task', task);
+    await this.holdings.run(options.signal, async (signal) => {
+      const { held, lease } = await takeLock(this.#lockParts, name, { ...options, signal });
+      try {
+        const result = await task(held);
+        lease.signal.throwIfAborted();
+        onResult?.(result);
+      } finally {
+        await lease.end();
+      }
+    });
   }
 
   /** If need be with a key that begins and ends with it. */

@@ -167,6 +167,20 @@ describe('a lock', () => {
     await whenWanted(leader, 0);
   });
 
+  test('has the result of its task at once, while nobody can be told that it is free', async (t) => {
+    const cluster = await Cluster.start(t);
+    const [leader, second] = await cluster.roles();
+    const result = await second.keys.lock('lock', LONG, () => {
+      cluster.hub.isolate(second.node.address);
+      return 'done';
+    });
+    assert.equal(result, 'done');
+    const stopped = second.keys.shutdown();
+    cluster.hub.heal();
+    await stopped;
+    await whenWanted(leader, 0);
+  });
+
   test('goes to the next one when its holder is gone, and the leader with it', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second, third] = await cluster.roles();
