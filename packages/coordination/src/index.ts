@@ -1,4 +1,4 @@
-export type { Config } from './client/config.ts';
+export type { Config, ConfigSchema } from './client/config.ts';
 export type { CoordinateOptions, Coordination } from './client/coordination.ts';
 export { coordinate } from './client/coordination.ts';
 export type { Election, Leader, Leadership } from './client/election.ts';

@@ -1,6 +1,19 @@
 /** A value that is parsed once for each change, and read at any time without waiting. */
 import type { KeyValue } from '../core/requests.ts';
+import { checkFunction } from './check-arguments.ts';
 import { itemOf } from './items.ts';
+
+/** A function that is given the text, or a schema, such as one of Zod, that is given the JSON in it. Both throw to refuse. */
+export type ConfigSchema<T> = ((text: string) => T) | { parse(json: unknown): T };
+
+/** @throws TypeError when it is neither */
+export function parserOf<T>(schema: ConfigSchema<T>): (text: string) => T {
+  if (typeof schema === 'function') {
+    return schema;
+  }
+  checkFunction('parse', schema?.parse);
+  return (text) => schema.parse(JSON.parse(text));
+}
 
 export interface ConfigParts<T> {
   /** Of the whole state, as often as it is asked for; `null` when there will be no other. */

@@ -6,9 +6,9 @@ import { Renewals } from '../lease/renewals.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
 import type { Ports } from '../system/system-ports.ts';
 import { SYSTEM_PORTS } from '../system/system-ports.ts';
-import { checkFunction } from './check-arguments.ts';
 import { compactNowAndThen } from './compactor.ts';
-import { Config } from './config.ts';
+import type { ConfigSchema } from './config.ts';
+import { Config, parserOf } from './config.ts';
 import { Keys } from './keys.ts';
 import { LockQueues } from './lock-queues.ts';
 import { leadersClock, serveClients } from './serve-clients.ts';
@@ -92,8 +92,8 @@ export class Coordination extends Keys {
    * A value that is always current, for settings: `config.value` costs next to nothing and never waits. When the node has
    * stopped, it is what was read last. Resolves when this node has all that was written before.
    */
-  async config<T>(key: string, parse: (text: string) => T, options?: CallOptions): Promise<Config<T>> {
-    checkFunction('parse', parse);
+  async config<T>(key: string, schema: ConfigSchema<T>, options?: CallOptions): Promise<Config<T>> {
+    const parse = parserOf(schema);
     await this.node.ensureLinearizable(options);
     return new Config({
       newestRevision: () => this.#state.newestRevision,

@@ -12,8 +12,8 @@ import { CLIENT_PORTS } from '../system/system-ports.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
 import type { WatchedRevision, WatchRequest } from '../watch/watcher.ts';
 import type { KeysAccess } from './access.ts';
-import { checkFunction } from './check-arguments.ts';
-import { Config } from './config.ts';
+import type { ConfigSchema } from './config.ts';
+import { Config, parserOf } from './config.ts';
 import { Keys } from './keys.ts';
 import type { Contender } from './lock-queues.ts';
 import { nextChange } from './next-change.ts';
@@ -62,8 +62,8 @@ export class KeysClient extends Keys {
   }
 
   /** As that of a node: always current, as far as the cluster could tell this process. */
-  async config<T>(key: string, parse: (text: string) => T, options?: CallOptions): Promise<Config<T>> {
-    checkFunction('parse', parse);
+  async config<T>(key: string, schema: ConfigSchema<T>, options?: CallOptions): Promise<Config<T>> {
+    const parse = parserOf(schema);
     const request = { type: 'range', key: Buffer.from(key) } as const;
     let newest = await this.access.range(request, options);
     const { signal } = this.#closing;

@@ -128,6 +128,7 @@ describe('a setting', () => {
     await second.keys.put('limits', '{ "max": 1 }');
     assert.deepEqual([config.value, config.error], [{ max: 1 }, null]);
     assert.equal(config.value, config.value);
+    assert.deepEqual((await second.keys.config('limits', { parse: (json) => [json] })).value, [{ max: 1 }]);
     await second.keys.put('limits', '{');
     assert.deepEqual(config.value, { max: 1 });
     assert.ok(config.error instanceof SyntaxError);
