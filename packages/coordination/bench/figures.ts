@@ -1,4 +1,6 @@
 /** Durations, and the lines that are printed of them. */
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 
 export async function timeMs(run: () => Promise<unknown>): Promise<number> {
   const startMs = performance.now();
@@ -7,8 +9,8 @@ export async function timeMs(run: () => Promise<unknown>): Promise<number> {
 }
 
 /** Of the durations, `share` are no longer than this. */
-export function percentile(durationsMs: readonly number[], share: number): number {
-  const sorted = durationsMs.toSorted((left, right) => left - right);
+export function percentile(durationsMs: Iterable<number>, share: number): number {
+  const sorted = Float64Array.from(durationsMs).sort();
   return sorted[Math.ceil(share * sorted.length) - 1] ?? Number.NaN;
 }
 
@@ -16,6 +18,13 @@ export function percentile(durationsMs: readonly number[], share: number): numbe
 export function cpuShare(since: { readonly cpu: NodeJS.CpuUsage; readonly startMs: number }): number {
   const { user, system } = process.cpuUsage(since.cpu);
   return (user + system) / 1000 / (performance.now() - since.startMs);
+}
+
+/** What is left after a collection of garbage. */
+export function heapMiB(): number {
+  setFlagsFromString('--expose-gc');
+  runInNewContext('gc()');
+  return Math.round(process.memoryUsage().heapUsed / 2 ** 20);
 }
 
 export function print(name: string, value: string, limit: string): void {

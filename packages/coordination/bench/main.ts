@@ -5,17 +5,19 @@
  * `node --conditions=zlayer-source packages/coordination/bench/main.ts watches`
  */
 import { setTimeout } from 'node:timers/promises';
-import type { Coordination } from 'zlayer-coordination';
+import type { Coordination, Lease } from 'zlayer-coordination';
 import { openCluster } from './cluster.ts';
-import { cpuShare, ms, percentile, print, timeMs } from './figures.ts';
+import { cpuShare, heapMiB, ms, percentile, print, timeMs } from './figures.ts';
 import { measureStart } from './start.ts';
 
 const TURNS = 3000;
 const CONTENDERS = [100, 1000];
 const WATCHES = 1000;
-const SECONDS = 10;
+const SECONDS = 20;
 /** As many as are kept: compactions and snapshots take their time, too. */
 const HISTORY = 10_000;
+/** A node refuses what would wait too long. */
+const PUTS_UNDER_WAY_MAX = 200;
 const LEASES = 10_000;
 const LEASE_MS = 60_000;
 
@@ -59,11 +61,11 @@ async function measureHandover(keys: Coordination, contenders: number): Promise<
 
 async function makeHistory(keys: Coordination): Promise<void> {
   const write = async (): Promise<void> => {
-    for (let turn = 0; turn < HISTORY / WATCHES; turn += 1) {
+    for (let turn = 0; turn < HISTORY / PUTS_UNDER_WAY_MAX; turn += 1) {
       await keys.put('a', 'value');
     }
   };
-  await Promise.all(Array.from({ length: WATCHES }, write));
+  await Promise.all(Array.from({ length: PUTS_UNDER_WAY_MAX }, write));
 }
 
 interface WatchLoad {
@@ -75,26 +77,31 @@ interface WatchLoad {
 
 async function measureWatches(name: string, keys: Coordination, load: WatchLoad): Promise<void> {
   // The first time nobody counts: code is compiled, and buffers are grown.
-  await runWatches(keys, load, 1);
+  const before = await runWatches(keys, load, SECONDS / 2);
   const since = { cpu: process.cpuUsage(), startMs: performance.now() };
-  const { delays, puts } = await runWatches(keys, load, SECONDS);
+  const { delays, puts, heap } = await runWatches(keys, load, SECONDS);
   const shown = `p99 ${percentile(delays, 0.99).toFixed(0)} ms, put ${percentile(puts, 0.99).toFixed(0)} ms`;
   const cores = `${cpuShare(since).toFixed(2)} cores`;
   print(`${WATCHES} watches of ${name}, ${load.putsPerSecond} puts/s`, shown, `< 50 ms   (${cores})`);
+  print(`the heap, with watches that ran ${SECONDS / 2} s and ${SECONDS} s`, `${before.heap} and ${heap} MiB`, 'flat');
 }
 
 interface WatchDelays {
-  /** From the call of `put` to each watch, in ms. */
-  readonly delays: readonly number[];
+  /** From when a put was due to each watch, in ms. */
+  readonly delays: Float64Array;
   /** Until `put` resolved. */
-  readonly puts: readonly number[];
+  readonly puts: Float64Array;
+  /** In MiB, before the watches end. The durations lie outside of it. */
+  readonly heap: number;
 }
 
 async function runWatches(keys: Coordination, load: WatchLoad, seconds: number): Promise<WatchDelays> {
   const { keyOf, shownPerPut, putsPerSecond } = load;
   const putCount = putsPerSecond * seconds;
   const abort = new AbortController();
-  const delays: number[] = [];
+  const delays = new Float64Array(putCount * shownPerPut);
+  const allShown = Promise.withResolvers<void>();
+  let shown = 0;
   const watch = async (watcher: number): Promise<void> => {
     let lastMs = 0;
     for await (const { events } of keys.watch(keyOf(watcher), abort)) {
@@ -104,35 +111,59 @@ async function runWatches(keys: Coordination, load: WatchLoad, seconds: number):
           throw new Error('a change was shown after a later one');
         }
         lastMs = putMs;
-        delays.push(performance.now() - putMs);
+        delays[shown] = performance.now() - putMs;
+        shown += 1;
       }
-      if (delays.length === putCount * shownPerPut) {
-        abort.abort();
+      if (shown === delays.length) {
+        allShown.resolve();
       }
     }
   };
   const watchers = Array.from({ length: WATCHES }, (_, watcher) => watch(watcher));
-  const startMs = performance.now();
-  const puts: Promise<number>[] = [];
-  while (puts.length < putCount) {
-    const due = Math.min(putCount, ((performance.now() - startMs) / 1000) * putsPerSecond);
-    while (puts.length < due) {
-      const key = keyOf(puts.length % WATCHES);
-      puts.push(timeMs(() => keys.put(key, `${performance.now()}`)));
-    }
-    await setTimeout(1);
-  }
+  const puts = await putEvenly(keys, load, putCount);
+  await allShown.promise;
+  const heap = heapMiB();
+  abort.abort();
   await Promise.all(watchers);
-  return { delays, puts: await Promise.all(puts) };
+  return { delays, puts, heap };
+}
+
+/** Each value is the time when its put was due: on a machine that is too busy they are late, and that counts. */
+async function putEvenly(
+  keys: Coordination,
+  { keyOf, putsPerSecond }: WatchLoad,
+  count: number,
+): Promise<Float64Array> {
+  const durationsMs = new Float64Array(count);
+  const startMs = performance.now();
+  const underWay: Promise<void>[] = [];
+  for (let number = 0; number < count; number += 1) {
+    const dueMs = startMs + (1000 * number) / putsPerSecond;
+    while (performance.now() < dueMs) {
+      await setTimeout(1);
+    }
+    await underWay[number % PUTS_UNDER_WAY_MAX];
+    underWay[number % PUTS_UNDER_WAY_MAX] = keys.put(keyOf(number % WATCHES), `${dueMs}`).then(() => {
+      durationsMs[number] = performance.now() - dueMs;
+    });
+  }
+  await Promise.all(underWay);
+  return durationsMs;
 }
 
 async function measureLeases(name: string, keys: Coordination): Promise<void> {
-  const leases = await Promise.all(Array.from({ length: LEASES }, () => keys.lease({ ttlMs: LEASE_MS })));
+  const leases: Lease[] = [];
+  while (leases.length < LEASES) {
+    leases.push(await keys.lease({ ttlMs: LEASE_MS }));
+  }
   // Each is renewed once in a third of its time.
   const since = { cpu: process.cpuUsage(), startMs: performance.now() };
   await setTimeout(LEASE_MS / 2);
   print(`${LEASES} leases, ${name}`, `${(cpuShare(since) * 100).toFixed(1)} % of a core`, '< 5 %');
-  await Promise.all(leases.map((lease) => lease.end()));
+  for (const lease of leases) {
+    lease.signal.throwIfAborted();
+    await lease.end();
+  }
 }
 
 const { leader, follower, close } = await openCluster();
