@@ -21,7 +21,7 @@ import { requestCodecOf } from './msgpack-codec.ts';
 
 type AnyCodec = Codec<unknown, unknown>;
 
-const MARK = [0xc1, 0x5e, 0x55, 0x10] as const;
+const [MARK_0, MARK_1, MARK_2, MARK_3] = [0xc1, 0x5e, 0x55, 0x10];
 const PLAIN = 0;
 const IN_SESSION = 1;
 const REGISTRATION = 2;
@@ -121,8 +121,8 @@ export function numberIn(payload: Uint8Array): number {
 }
 
 /** Of a payload that `isInSession`. */
-export function answeredUpToIn(payload: Uint8Array): number {
-  return numberIn(payload) - unansweredIn(payload);
+export function answeredUpToIn(payload: Uint8Array, number: number = numberIn(payload)): number {
+  return number - unansweredIn(payload);
 }
 
 /** What is behind the head of a payload that `isInSession`: a view. */
@@ -137,7 +137,10 @@ function unansweredIn(payload: Uint8Array): number {
 }
 
 function counterAt(bytes: Uint8Array, at: number): number {
-  return u32At(bytes, at) + 2 ** 32 * u32At(bytes, at + 4);
+  const low = u32At(bytes, at);
+  const high = u32At(bytes, at + 4);
+  // A sum would be a floating-point number, and so would all that is computed from it.
+  return high === 0 ? low : low + 2 ** 32 * high;
 }
 
 function u32At(bytes: Uint8Array, at: number): number {
@@ -163,7 +166,7 @@ export function isActivation(payload: Uint8Array): boolean {
 }
 
 export function isWrapped(payload: Uint8Array): boolean {
-  return payload[0] === MARK[0] && payload[1] === MARK[1] && payload[2] === MARK[2] && payload[3] === MARK[3];
+  return payload[0] === MARK_0 && payload[1] === MARK_1 && payload[2] === MARK_2 && payload[3] === MARK_3;
 }
 
 /**
@@ -218,10 +221,10 @@ function wrapped(bytes: Uint8Array, type: number, request: Uint8Array): Uint8Arr
 }
 
 function putMark(bytes: Uint8Array, type: number): void {
-  bytes[0] = MARK[0];
-  bytes[1] = MARK[1];
-  bytes[2] = MARK[2];
-  bytes[3] = MARK[3];
+  bytes[0] = MARK_0;
+  bytes[1] = MARK_1;
+  bytes[2] = MARK_2;
+  bytes[3] = MARK_3;
   bytes[TYPE_OFFSET] = type;
 }
 

@@ -73,6 +73,8 @@ export class SessionStateMachine implements AnyStateMachine {
   readonly #table: SessionTable;
   /** A snapshot is being begun, with the sessions as they are. */
   #taking: Promise<unknown> | null = null;
+  /** Counts the runs that were planned: a session that pointed at its last run would keep all its entries in memory. */
+  #plans = 0;
 
   constructor(inner: AnyStateMachine, codec: CheckedCodec) {
     this.isDurable = inner.isDurable;
@@ -249,23 +251,25 @@ export class SessionStateMachine implements AnyStateMachine {
     if (!this.#codec.readsWrapped) {
       return false;
     }
+    this.#plans += 1;
     for (const { payload, timeMs } of entries) {
       if (!isWrapped(payload)) {
         continue;
       }
       const session = isInSession(payload) ? this.#table.get(sessionIdIn(payload)) : undefined;
       const number = numberIn(payload);
-      const newest = session?.plannedIn === entries ? session.plannedNumber : (session?.answers.newest ?? 0);
+      const newest = session?.plannedIn === this.#plans ? session.plannedNumber : (session?.answers.newest ?? 0);
       if (session === undefined || number <= newest || isOver(session, timeMs)) {
         return false;
       }
-      session.plannedIn = entries;
+      session.plannedIn = this.#plans;
       session.plannedNumber = number;
     }
     return true;
   }
 
   #plan(entries: readonly Entry[], from: number): Run {
+    this.#plans += 1;
     const run: PlannedRun = { entries: [], steps: [] };
     for (let at = from; at < entries.length; at += 1) {
       // A cast: it is less than the length.
@@ -305,7 +309,7 @@ export class SessionStateMachine implements AnyStateMachine {
     const number = numberIn(payload);
     const session = this.#table.get(sessionId);
     if (session === undefined || isOver(session, timeMs)) {
-      if (session?.plannedIn === run) {
+      if (session?.plannedIn === this.#plans) {
         return false;
       }
       add(run, blankEntry(logId, timeMs), () => {
@@ -314,10 +318,10 @@ export class SessionStateMachine implements AnyStateMachine {
       });
       return true;
     }
-    if (session.plannedIn === run && number <= session.plannedNumber) {
+    if (session.plannedIn === this.#plans && number <= session.plannedNumber) {
       return false;
     }
-    session.plannedIn = run;
+    session.plannedIn = this.#plans;
     session.plannedNumber = number;
     if (number <= session.answers.answeredUpTo || session.answers.has(number)) {
       add(run, blankEntry(logId, timeMs), () => {
@@ -336,9 +340,10 @@ export class SessionStateMachine implements AnyStateMachine {
     if (session === undefined) {
       return response;
     }
-    this.#table.use(session, answeredUpToIn(payload), timeMs);
+    const number = numberIn(payload);
+    this.#table.use(session, answeredUpToIn(payload, number), timeMs);
     const answer = answerOf(this.#codec, logId, response);
-    this.#table.keep(session, numberIn(payload), answer);
+    this.#table.keep(session, number, answer);
     return response instanceof FailedRequest ? response : answer;
   }
 

@@ -23,17 +23,19 @@ export interface SessionState {
   usedMs: number;
   /** What was returned for the requests whose answers the caller may not have yet. */
   readonly answers: KeptAnswers;
-  /** Scratch of `SessionStateMachine`: the last entries that were planned with it, and the newest request in them. */
-  plannedIn: object | null;
+  /** Scratch of `SessionStateMachine`: the last run that was planned with it, and the newest request in that. */
+  plannedIn: number;
   plannedNumber: number;
 }
 
 /** `answeredUpTo`: see `KeptAnswers`. */
 export function newSession({
   answeredUpTo,
-  ...fields
+  id,
+  ttlMs,
+  usedMs,
 }: Pick<SessionState, 'id' | 'ttlMs' | 'usedMs'> & { readonly answeredUpTo: number }): SessionState {
-  return { ...fields, answers: new KeptAnswers(answeredUpTo), plannedIn: null, plannedNumber: 0 };
+  return { id, ttlMs, usedMs, answers: new KeptAnswers(answeredUpTo), plannedIn: 0, plannedNumber: 0 };
 }
 
 /** By this time of the log. */
