@@ -10,6 +10,7 @@ import { httpWrites } from './scenarios/http-writes.ts';
 import { memoryGrowth } from './scenarios/memory-growth.ts';
 import { memoryReads } from './scenarios/memory-reads.ts';
 import { memoryWrites } from './scenarios/memory-writes.ts';
+import { metricsCost } from './scenarios/metrics-cost.ts';
 import { overload } from './scenarios/overload.ts';
 import { peers } from './scenarios/peers.ts';
 import { recovery } from './scenarios/recovery.ts';
@@ -21,6 +22,7 @@ export const USUAL_SCENARIOS: readonly Scenario[] = [
   memoryWrites,
   memoryReads,
   sessionWrites,
+  metricsCost,
   memoryGrowth,
   failover,
   recovery,

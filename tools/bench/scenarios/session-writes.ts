@@ -2,7 +2,6 @@
 import type { Figure } from '../support/figure.ts';
 import { plainFigure } from '../support/figure.ts';
 import { requestSource } from '../support/key-value.ts';
-import type { LoadResult } from '../support/load.ts';
 import { runLoad } from '../support/load.ts';
 import { MemCluster } from '../support/mem-cluster.ts';
 import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
@@ -10,23 +9,26 @@ import { summarise } from '../support/statistics.ts';
 
 const IN_FLIGHT = 256;
 /** Pairs of short runs: what else the machine does changes more slowly. */
-const PAIRS = 20;
+const PAIRS = 100;
 
 async function* measure({ repeats, isQuick }: ScenarioSettings): AsyncGenerator<Figure, void> {
   const cluster = await MemCluster.open({ size: 1, config: { maxQueueDelayMs: 10_000 } });
   const { node } = cluster.leader();
   const session = node.session();
   const nextRequest = requestSource(256);
-  const length = { operations: isQuick ? 2000 : 10_000 };
-  const cpuUs = ({ cpuUs: total, operations }: LoadResult): number => total / operations;
+  const length = { operations: isQuick ? 512 : 2048 };
+  const cpuUs = async (through: Pick<typeof session, 'propose'>): Promise<number> => {
+    const load = await runLoad(() => through.propose(nextRequest()), { inFlight: IN_FLIGHT, length });
+    return load.cpuUs / load.operations;
+  };
   const plain: number[] = [];
   const more: number[] = [];
   for (let repeat = 0; repeat <= repeats; repeat += 1) {
     const pairs: (readonly [number, number])[] = [];
     for (let pair = 0; pair < PAIRS; pair += 1) {
-      const without = await runLoad(() => node.propose(nextRequest()), { inFlight: IN_FLIGHT, length });
-      const within = await runLoad(() => session.propose(nextRequest()), { inFlight: IN_FLIGHT, length });
-      pairs.push([cpuUs(without), cpuUs(within)]);
+      // Neither is always the first.
+      const early = pair % 2 === 0 ? await cpuUs(session) : null;
+      pairs.push([await cpuUs(node), early ?? (await cpuUs(session))]);
     }
     // Nobody counts the first: code is compiled.
     if (repeat > 0) {
