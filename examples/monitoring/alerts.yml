@@ -17,7 +17,7 @@ groups:
           summary: The next voter of {{ $labels.cluster }} that fails stops its writes.
           action: Repair or replace the voters that don't answer. With one or two voters this is always so.
       - alert: ConsensusNodeNeedsHelp
-        expr: zlayer_consensus_health_reason{code!~"NO_LEADER|NO_CLUSTER|NOT_MEMBER|STOPPED"} == 1
+        expr: zlayer_consensus_health_reason{code!~"NO_LEADER|NO_CLUSTER|NOT_MEMBER|STOPPED|CATCHING_UP"} == 1
         for: 1m
         labels: { severity: warning }
         annotations:

@@ -44,6 +44,7 @@ export function createState(options: CoreOptions, init: InitialState, nowMs: num
     installing: null,
     verifiedIndex: commitIndex,
     isMatched: true,
+    leaderCommitIndex: 0,
     lastTimeMs: init.lastTimeMs,
     membership,
     quietUntilMs: mayHavePromised(init.hardState, membership, nodeId)

@@ -63,6 +63,8 @@ export interface CoreState {
   verifiedIndex: LogIndex;
   /** Has the leader found where this log agrees with its own? Before that it sends nothing that can be committed. */
   isMatched: boolean;
+  /** What the last append said is committed, however much of it is here; 0 before any. Nothing is decided by it. */
+  leaderCommitIndex: LogIndex;
   /** `timeMs` of the last entry: entries never go back in time. */
   lastTimeMs: number;
   readonly membership: MembershipState;

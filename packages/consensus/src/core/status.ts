@@ -33,6 +33,8 @@ export class Status {
   readonly isTransferring: boolean;
   /** Has the leader found where this log agrees with its own? */
   readonly isMatched: boolean;
+  /** What the last append said is committed; 0 before any. */
+  readonly leaderCommitIndex: LogIndex;
   /** When the node last had a reason not to campaign, in monotonic ms. */
   readonly electionResetMs: number;
   readonly #state: CoreState;
@@ -56,6 +58,7 @@ export class Status {
       this.blankIndex !== null && (membership.effective !== membership.committed || commitIndex < this.blankIndex);
     this.isTransferring = state.transfer !== null;
     this.isMatched = state.isMatched;
+    this.leaderCommitIndex = state.leaderCommitIndex;
     this.electionResetMs = state.electionResetMs;
     this.#state = state;
     Object.freeze(this);

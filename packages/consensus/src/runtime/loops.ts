@@ -392,14 +392,17 @@ export abstract class Loops {
   #makeWatchdog(): Watchdog {
     const { parts, events, health, group } = this;
     const { config } = parts;
-    const looks = makeLooks({ ...parts, events, health, group, lossOf: (peer) => this.#peers.lossOf(peer) });
+    const oldestWriteMs = (): number | null => this.#persister.oldestWriteMs;
+    const appliedIndex = (): LogIndex => this.appliedLogId.index;
+    const lossOf = (peer: NodeId): string | null => this.#peers.lossOf(peer);
+    const looks = makeLooks({ ...parts, events, health, group, lossOf, oldestWriteMs, appliedIndex });
     const looking = [...looks, this.forwarder, this.movedMembers, this.diskRoom, this.drains];
     return new Watchdog({
       ...this.parts,
       intervalMs: config.heartbeatIntervalMs,
       diskHangMs: config.electionTimeoutMaxMs,
       diskLostMs: config.storageTimeoutMs,
-      oldestWriteMs: () => this.#persister.oldestWriteMs,
+      oldestWriteMs,
       applyStartedMs: () => this.#applier.startedMs,
       onLook: () => callAll([...looking.map((each) => () => each.look()), () => this.lookout.onChange()]),
       onSlow: (what, ms) => this.events.emit({ type: 'slow', what, ms }),

@@ -23,6 +23,7 @@ export function handleAppendRequest(core: Core, from: NodeId, request: AppendReq
     out.send(from, answer(core, request), token);
     return;
   }
+  state.leaderCommitIndex = request.commitIndex;
   const { prevLogId, entries } = sinceCommit(core, request);
   if (!state.log.has(prevLogId)) {
     const response = conflict(core, request, prevLogId);

@@ -17,6 +17,13 @@ export function lineOf(event: NodeEvent, nodeId: number): EventLine | null {
   return describe(event, nodeId);
 }
 
+const SLOW = {
+  disk: 'a write to the log is slow: if it recurs, look at what else uses the disk',
+  apply: 'apply is slow: if it recurs, make requests smaller',
+  'event-loop': 'the event loop was blocked: if it recurs, look for long tasks, or too little CPU',
+  leader: 'the disk of this leader is slower than those of the others: it hands over',
+} as const;
+
 const LINES: {
   readonly [Type in NodeEvent['type']]: (event: NodeEvent & { type: Type }, nodeId: number) => EventLine | null;
 } = {
@@ -99,10 +106,10 @@ const LINES: {
     message: `the clock of node ${nodeId} is ${Math.abs(aheadMs)} ms ${aheadMs > 0 ? 'ahead of' : 'behind'} the median of the voters' clocks, and not used: synchronise it`,
     fields: { nodeId, aheadMs },
   }),
-  slow: ({ what, ms }) => ({ level: 'warn', subject: `slow ${what}`, message: `${what} is slow`, fields: { ms } }),
+  slow: ({ what, ms }) => ({ level: 'warn', subject: `slow ${what}`, message: SLOW[what], fields: { ms } }),
   'reason-stated': ({ reason: { code, message } }) => ({
-    // Somebody wants it so.
-    level: code === 'DRAINING' ? 'info' : 'error',
+    // These belong to every restart.
+    level: code === 'DRAINING' || code === 'CATCHING_UP' ? 'info' : 'error',
     subject: code,
     message,
     fields: { code },

@@ -8,6 +8,7 @@ export const HEALTH_CODES = [
   'NOT_MEMBER',
   'NO_LEADER',
   'DRAINING',
+  'CATCHING_UP',
   'LOG_STALLED',
   'SUPERSEDED',
   'LOG_DIVERGED',
@@ -15,6 +16,7 @@ export const HEALTH_CODES = [
   'STATE_DIVERGED',
   'SNAPSHOT_REFUSED',
   'SNAPSHOTS_FAIL',
+  'DISK_SLOW',
   'NO_SPACE',
 ] as const;
 
@@ -25,7 +27,7 @@ export type HealthCode = (typeof HEALTH_CODES)[number];
  * What somebody must look after, while the node serves as well as before. All nodes may have such a reason at once: to send
  * requests to none of them would make it worse.
  */
-export const HEALTH_WARNINGS: ReadonlySet<HealthCode> = new Set(['SNAPSHOTS_FAIL', 'NO_SPACE']);
+export const HEALTH_WARNINGS: ReadonlySet<HealthCode> = new Set(['SNAPSHOTS_FAIL', 'DISK_SLOW', 'NO_SPACE']);
 
 /** Why a node should get no traffic, or what somebody should look after. */
 export interface HealthReason {

@@ -2,8 +2,12 @@
 import type { Group } from '../../group/group.ts';
 import type { VersionSwitchParts } from '../peers/version-switch.ts';
 import { VersionSwitch } from '../peers/version-switch.ts';
+import type { CatchingUpParts } from './catching-up.ts';
+import { CatchingUp } from './catching-up.ts';
 import type { EventLogParts } from './event-log.ts';
 import { EventLog } from './event-log.ts';
+import type { SlowDiskParts } from './slow-disk.ts';
+import { SlowDisk } from './slow-disk.ts';
 import type { SlowLeaderParts } from './slow-leader.ts';
 import { SlowLeader } from './slow-leader.ts';
 import type { StalledLogParts } from './stalled-log.ts';
@@ -12,6 +16,8 @@ import { StalledLog } from './stalled-log.ts';
 type Parts = Omit<EventLogParts, 'electionMs'> &
   Omit<StalledLogParts, 'core'> &
   VersionSwitchParts &
+  CatchingUpParts &
+  SlowDiskParts &
   Omit<SlowLeaderParts, 'status' | 'changes'> & { readonly group: Group };
 
 export function makeLooks(parts: Parts): readonly { look(): void }[] {
@@ -20,6 +26,8 @@ export function makeLooks(parts: Parts): readonly { look(): void }[] {
     new EventLog({ ...parts, electionMs: 2 * config.electionTimeoutMaxMs }),
     new StalledLog({ ...parts, core: group.core }),
     new SlowLeader({ ...parts, status: () => group.status, changes: group.changes }),
+    new CatchingUp(parts),
+    new SlowDisk(parts),
     new VersionSwitch(parts),
   ];
 }

@@ -1,0 +1,51 @@
+/** What a node says of its health when it does not keep up. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { FakeNode } from '../support/fake-node.ts';
+import { drive, FakeCluster } from '../support/fake-node.ts';
+
+const codesOf = ({ runtime }: FakeNode): readonly string[] => runtime.health.read().reasons.map(({ code }) => code);
+
+test('a follower whose state is old is not ready until it has caught up', async () => {
+  const cluster = await new FakeCluster().form();
+  const follower = cluster.node(2);
+  follower.stateMachine.gate.hold('apply');
+  await drive(cluster.time, cluster.leader.propose('a'));
+  await cluster.time.advance(300);
+  assert.deepEqual(codesOf(follower), [], 'a busy moment');
+  await cluster.time.advance(1000);
+  assert.deepEqual([follower.runtime.health.read().ready, codesOf(follower)], [false, ['CATCHING_UP']]);
+  follower.stateMachine.gate.release();
+  await cluster.time.advance(200);
+  assert.deepEqual(codesOf(follower), []);
+  await cluster.close();
+});
+
+test('a node that comes back far behind says so as soon as it hears of that, not when it has the entries', async () => {
+  const cluster = await new FakeCluster().form();
+  const { time, leader } = cluster;
+  await cluster.node(2).shutdown();
+  await drive(time, Promise.all(Array.from({ length: 1500 }, () => leader.propose('a'))));
+  cluster.hub.delay({ minMs: 100, maxMs: 100 });
+  const follower = await cluster.restart(2);
+  await time.until(() => codesOf(follower).includes('CATCHING_UP'));
+  assert.ok(follower.runtime.status.last.index < 1000);
+  await time.until(() => codesOf(follower).length === 0);
+  assert.ok(follower.runtime.appliedLogId.index > 1500);
+  await cluster.close();
+});
+
+test('a disk that stays slow is a warning, until it is fast again', async () => {
+  const cluster = await new FakeCluster().form();
+  const follower = cluster.node(2);
+  follower.logStore.gate.hold('append');
+  await drive(cluster.time, cluster.leader.propose('a'));
+  await cluster.time.advance(1000);
+  assert.deepEqual(codesOf(follower), [], 'a busy moment');
+  await cluster.time.advance(5000);
+  assert.deepEqual([follower.runtime.health.read().ready, codesOf(follower)], [true, ['DISK_SLOW']]);
+  follower.logStore.gate.release();
+  await cluster.time.advance(6000);
+  assert.deepEqual(codesOf(follower), []);
+  await cluster.close();
+});
