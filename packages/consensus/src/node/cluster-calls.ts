@@ -183,9 +183,9 @@ export class ClusterCalls {
       throw new ProtocolError(`this release of the node can't change a cluster with ${JSON.stringify(call)}`);
     }
     if (isCoreLeader(runtime)) {
-      const { nodeId, logger } = runtime.parts;
       const what = args.map((arg) => JSON.stringify(arg)).join(', ');
-      logger.info({ nodeId, change: name }, `this node was asked from elsewhere for ${name}(${what})`);
+      const message = `this node was asked from elsewhere for ${name}(${what.slice(0, 200)})`;
+      runtime.events.emit({ type: 'action-requested', action: name, message });
     }
     await ofCaller(() => changes.answer(call, options));
   }

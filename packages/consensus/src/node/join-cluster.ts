@@ -76,14 +76,15 @@ async function letGo(runtime: Runtime, door: ClusterDoor, error: unknown, silent
   if (!ConsensusError.is(error) || error.code !== 'PEER_REFUSED' || (error as PeerRefusedError).reason !== 'instance') {
     return message;
   }
-  const { nodeId, logger } = runtime.parts;
+  const { nodeId } = runtime.parts;
   try {
     const { members } = await door.status();
     const contactAgeMs = members.find(({ id }) => id === nodeId)?.contactAgeMs ?? 0;
     if (contactAgeMs < silentMs) {
-      return `a member with its id and another store was heard within ${silentMs} ms: give each node its own id`;
+      return `a member with its id and another store was heard within ${silentMs} ms: if this node lost its data, that is the wait; else give each node its own id`;
     }
-    logger.warn({ nodeId }, `node ${nodeId} lost its data: it has the cluster remove what it was, and joins as new`);
+    const why = `node ${nodeId} lost its data: it has the cluster remove what it was, and joins as new`;
+    runtime.events.emit({ type: 'action-requested', action: 'removeMember', message: why });
     await door.removeMember(nodeId);
     return 'it is removed, and joins as new';
   } catch (failure) {

@@ -1,4 +1,4 @@
-/** What a person may ask of a running cluster. Each is written to the log of the node, with who asked. */
+/** What a person may ask of a running cluster. Each is an event of the node, with who asked. */
 import type { IncomingMessage } from 'node:http';
 import type { NodeId } from '../core/ids.ts';
 import { isNodeId } from '../core/ids.ts';
@@ -85,9 +85,9 @@ export async function act(node: ConsensusNode<unknown, unknown>, name: string, f
     throw new ProtocolError(`there is no action '${name}'; there are ${[...ACTIONS.keys()].join(', ')}`);
   }
   const request = await readRequest(from, action.fields);
-  const { logger } = node.raft.runtime.parts;
   const remote = from.socket.remoteAddress ?? 'unknown';
-  logger.info({ nodeId: node.nodeId, remote, action: name }, `${remote} asked this node to ${action.words(request)}`);
+  const message = `${remote} asked this node to ${action.words(request)}`;
+  node.raft.runtime.events.emit({ type: 'action-requested', action: name, message });
   await action.run(node, request);
 }
 

@@ -1,10 +1,12 @@
 /** Nodes that ask to become members, in the place of an operator. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { startNode } from '../../src/index.ts';
 import type { ClusterDoor } from '../../src/node/join-cluster.ts';
 import { joinCluster } from '../../src/node/join-cluster.ts';
 import type { KvNode } from '../support/cluster.ts';
-import { startCluster } from '../support/cluster.ts';
+import { SILENT, startCluster } from '../support/cluster.ts';
 
 /** What a client does through any node that it reaches. */
 function doorAt(node: KvNode): ClusterDoor {
@@ -48,4 +50,35 @@ test('a node that lost its data takes the place of what it was, once nobody hear
   assert.ok(removed.length === 1 && (removed[0] ?? 0) >= 1000);
   await node.wait().appliedIndexAtLeast(5);
   assert.deepEqual([leader.voterIds(), leader.learnerIds()], [[1, 2], [3]]);
+});
+
+test('of two nodes that join with one id, the second waits and is told why', async (t) => {
+  const peers = await freeAddresses(3);
+  const told = Promise.withResolvers<void>();
+  const stop = new AbortController();
+  const start = async (id: number, address = '') => {
+    const node = await startNode({
+      id,
+      address,
+      peers: peers.slice(0, 1),
+      join: true,
+      signal: stop.signal,
+      logger: {
+        ...SILENT,
+        info: (_fields, message) => message.includes('give each node its own id') && told.resolve(),
+      },
+      config: { heartbeatIntervalMs: 50, electionTimeoutMinMs: 300, electionTimeoutMaxMs: 600 },
+      initialState: () => ({}),
+      apply: () => null,
+    });
+    t.after(() => node.shutdown());
+    return node;
+  };
+  const leader = await start(1, peers[0]);
+  await start(2, peers[1]);
+  const twin = start(2, peers[2]);
+  await told.promise;
+  assert.equal(leader.metrics().membership.membership.nodes.get(2)?.addr, peers[1]);
+  stop.abort();
+  await assert.rejects(twin, { name: 'AbortError' });
 });

@@ -44,6 +44,8 @@ test('a disk that stays slow is a warning, until it is fast again', async () => 
   assert.deepEqual(codesOf(follower), [], 'a busy moment');
   await cluster.time.advance(5000);
   assert.deepEqual([follower.runtime.health.read().ready, codesOf(follower)], [true, ['DISK_SLOW']]);
+  const { history } = follower.runtime.parts.observer;
+  assert.equal(history.filter(({ message }) => message.startsWith('a write to the log is slow')).length, 1);
   follower.logStore.gate.release();
   await cluster.time.advance(6000);
   assert.deepEqual(codesOf(follower), []);

@@ -49,6 +49,7 @@ const LINES: {
     message: `node ${promoted} votes${replaced === null ? '' : ` in the place of node ${replaced}`}: ${reason}`,
     fields: { promoted, replaced },
   }),
+  'action-requested': ({ action, message }) => ({ level: 'info', subject: message, message, fields: { action } }),
   waiting: ({ for: reasons }) => ({
     level: 'info',
     // Once there are members, their line takes the place of one that had to wait.

@@ -17,6 +17,8 @@ export type NodeEvent =
       readonly replaced: NodeId | null;
       readonly reason: string;
     }
+  /** Somebody outside of the application asked for a change; `message` says who, and for what. */
+  | { readonly type: 'action-requested'; readonly action: string; readonly message: string }
   | { readonly type: 'snapshot-built'; readonly lastLogId: LogId; readonly sizeBytes: number }
   | { readonly type: 'snapshot-installed'; readonly lastLogId: LogId; readonly from: NodeId }
   | { readonly type: 'snapshot-failed'; readonly peer: NodeId | null; readonly error: Error }

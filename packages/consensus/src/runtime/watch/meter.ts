@@ -23,6 +23,10 @@ export interface HistoryLine {
 /** The oldest line goes when there are more. */
 const HISTORY_MAX = 200;
 
+/** These may come every second, and would push elections and faults out: the same line is noted once in this time. */
+const RECURRING: ReadonlySet<NodeEvent['type']> = new Set(['slow', 'action-requested']);
+const RECURRING_MS = 60_000;
+
 export class Meter implements Observer {
   readonly #observer: Observer;
   readonly #counts = new Map<string, number>();
@@ -91,7 +95,7 @@ export class Meter implements Observer {
       this.#noteLeader(event, atMs);
       // Of failed requests there may be any number, and they say nothing of the cluster.
       const line = event.type === 'request-failed' ? null : lineOf(event, node.nodeId);
-      if (line !== null) {
+      if (line !== null && !(RECURRING.has(event.type) && this.#hasSaid(line.message, atMs))) {
         this.#lines += 1;
         this.#history.push({ number: this.#lines, atMs, level: line.level, message: line.message });
       }
@@ -99,6 +103,10 @@ export class Meter implements Observer {
         this.#history.shift();
       }
     });
+  }
+
+  #hasSaid(message: string, nowMs: number): boolean {
+    return this.#history.some((line) => line.message === message && Math.abs(nowMs - line.atMs) < RECURRING_MS);
   }
 
   #noteLeader(event: NodeEvent, atMs: number): void {
