@@ -15,14 +15,24 @@ export interface NodeRequest {
   readonly headers: Readonly<Record<string, string>>;
   readonly signal: AbortSignal | undefined;
   readonly certificates: Certificates;
+  /** For how long the node may say nothing; 0: for ever. */
+  readonly silenceMs: number;
 }
 
 /** @throws whatever keeps the node from answering */
 export async function askNode(url: URL, options: NodeRequest): Promise<Response> {
-  const { method = 'GET', body, headers, signal, certificates } = options;
+  const { method = 'GET', body, headers, signal, certificates, silenceMs } = options;
   const send = url.protocol === 'https:' ? https().request : http.request;
   return await new Promise((resolve, reject) => {
-    const call = send(url, { method, headers, ...(signal && { signal }), ...certificates, agent: false });
+    const call = send(url, {
+      method,
+      headers,
+      ...(signal && { signal }),
+      ...certificates,
+      agent: false,
+      timeout: silenceMs,
+    });
+    call.on('timeout', () => call.destroy(new Error(`no answer within ${silenceMs} ms`)));
     call.on('error', reject);
     call.on('response', (message) => {
       // A cast: the same type, declared twice.

@@ -20,7 +20,10 @@ export const CLUSTER_OPTIONS: readonly OptionSpec[] = Object.freeze([
   { name: 'key', value: 'FILE', text: 'its key' },
 ]);
 
-type Asked = Pick<NodeRequest, 'method' | 'body'>;
+type Asked = Partial<Pick<NodeRequest, 'method' | 'body' | 'silenceMs'>>;
+
+/** A process that stands still takes connections, and answers none. */
+export const SILENCE_MS = 10_000;
 
 /** What a node answered instead of doing it. */
 interface Failure {
@@ -59,13 +62,13 @@ export class ClusterClient {
   }
 
   /** As the leader sees it, if it can be asked: it alone knows how far the others are. */
-  async status(): Promise<ClusterStatus> {
-    const status = (await this.#ask(this.#url, 'status')) as ClusterStatus;
+  async status(silenceMs: number = SILENCE_MS): Promise<ClusterStatus> {
+    const status = (await this.#ask(this.#url, 'status', { silenceMs })) as ClusterStatus;
     if (status.leader === null || status.leader.id === status.nodeId) {
       return status;
     }
     const leader = this.#at(status.leader.address);
-    return await this.#ask(leader, 'status').then(
+    return await this.#ask(leader, 'status', { silenceMs }).then(
       (seen) => seen as ClusterStatus,
       () => status,
     );
@@ -73,12 +76,14 @@ export class ClusterClient {
 
   /** Has the node do it, or the leader through it if only that one can. */
   async act(name: string, request: object): Promise<void> {
-    await this.#ask(this.#url, `actions/${name}`, { method: 'POST', body: JSON.stringify(request) });
+    // An action takes as long as the node allows. One that stands still must not do it when it wakes, hours later.
+    await this.#ask(this.#url, 'status');
+    await this.#ask(this.#url, `actions/${name}`, { method: 'POST', silenceMs: 0, body: JSON.stringify(request) });
   }
 
   /** Until the node stops. */
   async *watch(): AsyncGenerator<StatusUpdate> {
-    const { body } = await this.#fetch(this.#url, 'watch', {});
+    const { body } = await this.#fetch(this.#url, 'watch', { silenceMs: 0 });
     let rest = '';
     for await (const chunk of (body ?? new ReadableStream()).pipeThrough(new TextDecoderStream())) {
       const lines = (rest + chunk).split('\n');
@@ -99,6 +104,7 @@ export class ClusterClient {
 
   async #fetch(url: URL, path: string, options: Asked): Promise<Response> {
     const response = await askNode(new URL(`/raft/${path}`, url), {
+      silenceMs: SILENCE_MS,
       ...options,
       headers: this.#headers,
       certificates: this.#certificates,
@@ -111,7 +117,11 @@ export class ClusterClient {
       return response;
     }
     const { error } = (await response.json().catch(() => ({}))) as { readonly error?: Failure };
-    const cure = response.status === 401 ? ': give --token-file, or --cert and --key' : '';
+    const credential =
+      'authorization' in this.#headers
+        ? 'the node does not know the token in --token-file'
+        : 'give --token-file, or --cert and --key';
+    const cure = response.status === 401 ? `: ${credential}` : '';
     const message = error?.message ?? `status ${response.status}; is it a node of zlayer-consensus?`;
     const text = `${url.host}: ${message}${cure}`;
     throw isErrorCode(error?.code) ? new ConsensusError(error.code, text) : new Error(text);

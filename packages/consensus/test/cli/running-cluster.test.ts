@@ -1,6 +1,7 @@
 /** The command line on a cluster that runs, from the first look to a replaced machine. */
 import assert from 'node:assert/strict';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
@@ -9,6 +10,7 @@ import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { runCli } from '../../src/cli/run-cli.ts';
 import type { ConsensusNode, Logger } from '../../src/index.ts';
 import { startNode } from '../../src/index.ts';
+import { closeServer, listen } from '../network/http/http-world.ts';
 import { makeCertificate } from '../network/http/self-signed.ts';
 import { SILENT } from '../support/cluster.ts';
 import { fakeTerminal } from './fake-terminal.ts';
@@ -149,7 +151,7 @@ describe('the command line on a running cluster', () => {
     await writeFile(cluster.tokenFile, 'wrong\n');
     const refused = await cluster.tryRun('remove --id 2');
     assert.deepEqual([refused.code, refused.output], [1, '']);
-    assert.match(refused.errors, /give --token-file/);
+    assert.match(refused.errors, /does not know the token in --token-file/);
     assert.equal(cluster.node(1).voterCount(), 3);
     await cluster.node(2).shutdown();
     assert.match((await cluster.tryRun('status', 2)).errors, /can't be asked \(.*ECONNREFUSED.*name a node that runs/);
@@ -187,4 +189,13 @@ test('nodes that ask for certificates are shown one, and nothing is done without
   assert.deepEqual(await run('snapshot', ...shown), [0, 'the snapshot is stored\n']);
   assert.match((await run('status')).join(), /^1,.*can't be asked .*certificate/s);
   assert.match((await run('status', ...shown.slice(0, 2))).join(), /^64,.*--cert and --key belong together/s);
+});
+
+test('a node that stands still does not keep the command line waiting for ever', async (t) => {
+  const server = createServer(() => undefined);
+  t.after(() => closeServer(server));
+  const terminal = fakeTerminal({});
+  const argv = ['status', '--url', await listen(server), '--timeout-ms', '20'];
+  assert.equal(await runCli(argv, { terminal, signal: t.signal }), 1);
+  assert.match(terminal.errors(), /no answer within 20 ms.*name a node that runs/);
 });

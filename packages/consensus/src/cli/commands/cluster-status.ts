@@ -1,7 +1,7 @@
 /** `status`, `members` and `watch`: how a running cluster is. */
 import type { OptionSpec } from '../arguments.ts';
 import { UsageError } from '../arguments.ts';
-import { CLUSTER_OPTIONS, ClusterClient } from '../cluster-client.ts';
+import { CLUSTER_OPTIONS, ClusterClient, SILENCE_MS } from '../cluster-client.ts';
 import { membersText, statusText } from '../cluster-text.ts';
 import type { Call, Command } from '../command.ts';
 import { EXIT_CODES } from '../command.ts';
@@ -12,15 +12,18 @@ const COMMON = {
   options: CLUSTER_OPTIONS satisfies readonly OptionSpec[],
 } as const;
 
+const TIMEOUT: OptionSpec = { name: 'timeout-ms', value: 'MS', text: `how long to wait for a node (${SILENCE_MS})` };
+
 export const statusCommand: Command = {
   ...COMMON,
   name: 'status',
+  options: [...CLUSTER_OPTIONS, TIMEOUT],
   summary: 'show who leads a running cluster, who is behind, and how many more may fail',
   about: [
     'Any node can be asked. If it knows the leader, that one is asked, too: it alone knows how far the others are.',
   ],
   run: async ({ args, work, print }: Call): Promise<number> => {
-    const status = await (await ClusterClient.open(args, work.signal)).status();
+    const status = await (await ClusterClient.open(args, work.signal)).status(args.integer('timeout-ms', 1));
     print(status, () => statusText(status));
     return EXIT_CODES.ok;
   },
@@ -29,10 +32,11 @@ export const statusCommand: Command = {
 export const membersCommand: Command = {
   ...COMMON,
   name: 'members',
+  options: [...CLUSTER_OPTIONS, TIMEOUT],
   summary: 'list the members of a running cluster',
   about: ['The table of status, without the rest.'],
   run: async ({ args, work, print }: Call): Promise<number> => {
-    const status = await (await ClusterClient.open(args, work.signal)).status();
+    const status = await (await ClusterClient.open(args, work.signal)).status(args.integer('timeout-ms', 1));
     print(status.members, () => membersText(status));
     return EXIT_CODES.ok;
   },
