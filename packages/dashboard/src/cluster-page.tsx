@@ -8,14 +8,16 @@ import { verdictOf } from './verdict.ts';
 export interface ClusterPageProps {
   readonly latest: StatusUpdate;
   readonly updates: readonly StatusUpdate[];
-  /** Why nothing new comes; `null` while it does. */
-  readonly problem: string | null;
+  readonly history: StatusUpdate['history'];
+  readonly isAnswering: boolean;
   readonly token: string | null;
 }
 
-export function ClusterPage({ latest, updates, problem, token }: ClusterPageProps) {
-  const { status, mayAct } = latest;
-  const verdict = verdictOf(status);
+export function ClusterPage({ latest, updates, history, isAnswering, token }: ClusterPageProps) {
+  const { mayAct } = latest;
+  // Of what a silent node said last, only the members still hold: nothing green may be left.
+  const status: ClusterStatus = isAnswering ? latest.status : { ...latest.status, state: 'shutdown', leader: null };
+  const verdict = verdictOf(latest.status, isAnswering);
   // The verdict says so itself.
   const reasons = status.health.reasons.filter(({ code }) => code !== 'NO_LEADER' && code !== 'STOPPED');
   return (
@@ -26,11 +28,6 @@ export function ClusterPage({ latest, updates, problem, token }: ClusterPageProp
           as node {status.nodeId} sees it · {status.address}
         </p>
       </header>
-      {problem !== null && status.state !== 'shutdown' && (
-        <p class="problem" role="alert">
-          {problem} What follows is what it said last.
-        </p>
-      )}
       <section class={`verdict ${verdict.level}`} aria-live="polite">
         <h2>{verdict.title}</h2>
         <p>{verdict.advice}</p>
@@ -43,7 +40,7 @@ export function ClusterPage({ latest, updates, problem, token }: ClusterPageProp
       ))}
       <Members status={status} mayAct={mayAct} token={token} />
       {status.state === 'leader' && <LatencyChart updates={updates} />}
-      <Timeline updates={updates} />
+      <Timeline history={history} />
     </main>
   );
 }

@@ -6,8 +6,8 @@ import type { ClusterStatus, StatusUpdate } from 'zlayer-consensus/operations';
 
 const HEIGHT = 150;
 
-/** What is drawn, s. */
-const SPAN = 120;
+/** What is drawn at least, s; it grows with what there is. */
+const SPAN_MIN = 30;
 
 export function LatencyChart({ updates }: { readonly updates: readonly StatusUpdate[] }) {
   const place = useRef<HTMLDivElement>(null);
@@ -102,7 +102,7 @@ function optionsOf(element: HTMLElement): uPlot.Options {
     cursor: { show: false },
     legend: { show: false },
     scales: {
-      x: { range: (_, _min, max) => [max - SPAN, max] },
+      x: { range: (_, min, max) => [Math.min(min, max - SPAN_MIN), max] },
       rate: { range: (_, _min, max) => [0, Math.max(10, max * 1.1)] },
       ms: { distr: 3, range: [0.1, 20_000] },
     },
@@ -110,7 +110,8 @@ function optionsOf(element: HTMLElement): uPlot.Options {
       {
         ...axis,
         size: 28,
-        incrs: [30],
+        incrs: [10, 30, 60, 300, 3600],
+        space: 100,
         values: (_, seconds) => seconds.map((at) => new Date(at * 1000).toLocaleTimeString()),
       },
       { ...axis, scale: 'rate', size: 56 },

@@ -11,31 +11,34 @@ const RETRY_MS = 1000;
 
 interface Watched {
   readonly updates: readonly StatusUpdate[];
-  /** Why nothing comes; `null` while it does. */
-  readonly problem: string | null;
+  readonly history: StatusUpdate['history'];
+  readonly isAnswering: boolean;
   readonly needsToken: boolean;
 }
 
 /** Two minutes of them are drawn. */
 const UPDATES_MAX = 121;
+const HISTORY_MAX = 200;
+
+const NOTHING_YET: Watched = { updates: [], history: [], isAnswering: true, needsToken: false };
 
 function App() {
   const [token, setToken] = useState<string | null>(null);
-  const [watched, setWatched] = useState<Watched>({ updates: [], problem: null, needsToken: false });
+  const [watched, setWatched] = useState(NOTHING_YET);
   useEffect(() => {
     const leaving = new AbortController();
     void follow(token, leaving.signal, setWatched);
     return () => leaving.abort();
   }, [token]);
-  const { updates, problem, needsToken } = watched;
+  const { updates, history, isAnswering, needsToken } = watched;
   if (needsToken) {
     return <TokenForm isWrong={token !== null} onToken={setToken} />;
   }
   const latest = updates.at(-1);
   if (latest === undefined) {
-    return <p class="wait">{problem ?? 'Asking the node …'}</p>;
+    return <p class="wait">{isAnswering ? 'Asking the node …' : 'This node does not answer.'}</p>;
   }
-  return <ClusterPage latest={latest} updates={updates} problem={problem} token={token} />;
+  return <ClusterPage latest={latest} updates={updates} history={history} isAnswering={isAnswering} token={token} />;
 }
 
 async function follow(
@@ -46,33 +49,48 @@ async function follow(
   while (!signal.aborted) {
     try {
       let isFirst = true;
-      for await (const update of readUpdates(token, signal)) {
+      for await (const update of liveUpdates(token, signal)) {
         const isAgain = isFirst;
         isFirst = false;
-        set(({ updates }) => ({
+        set(({ updates, history }) => ({
+          updates: [...updates, update].slice(-UPDATES_MAX),
           // A new stream begins with all that the node remembers.
-          updates: [...(isAgain ? withoutHistory(updates) : updates), update].slice(-UPDATES_MAX),
-          problem: null,
+          history: [...(isAgain ? [] : history), ...update.history].slice(-HISTORY_MAX),
+          isAnswering: true,
           needsToken: false,
         }));
       }
-      set((before) => ({ ...before, problem: 'This node stopped.' }));
     } catch (error) {
       if (signal.aborted) {
         return;
       }
       if (error instanceof Unauthorized) {
-        set(() => ({ updates: [], problem: null, needsToken: true }));
+        set(() => ({ ...NOTHING_YET, needsToken: true }));
         return;
       }
-      set((before) => ({ ...before, problem: 'This node does not answer.' }));
     }
+    set((before) => ({ ...before, isAnswering: false }));
     await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
   }
 }
 
-function withoutHistory(updates: readonly StatusUpdate[]): readonly StatusUpdate[] {
-  return updates.map((update) => ({ ...update, history: [] }));
+/** A node tells every second. One that stands still, or whose machine is gone, closes no connection. */
+const SILENCE_MS = 5000;
+
+/** Fails when the node falls silent. */
+async function* liveUpdates(token: string | null, signal: AbortSignal): AsyncGenerator<StatusUpdate> {
+  const silence = new AbortController();
+  const startTimer = () => setTimeout(() => silence.abort(), SILENCE_MS);
+  let timer = startTimer();
+  try {
+    for await (const update of readUpdates(token, AbortSignal.any([signal, silence.signal]))) {
+      clearTimeout(timer);
+      timer = startTimer();
+      yield update;
+    }
+  } finally {
+    clearTimeout(timer);
+  }
 }
 
 function TokenForm({ isWrong, onToken }: { readonly isWrong: boolean; readonly onToken: (token: string) => void }) {

@@ -31,6 +31,8 @@ export function Members({ status, mayAct, token }: MembersProps) {
     if (dialog.current?.returnValue !== 'yes' || question === null) {
       return;
     }
+    // Some browsers leave it as it is when the next question is closed with Escape.
+    dialog.current.returnValue = '';
     setOutcome(`${question.title} …`);
     const problem = await act(token, question.action, question.request);
     setOutcome(problem === null ? `Done: ${question.title.toLowerCase()}` : `Not done: ${problem}`);
@@ -70,7 +72,9 @@ export function Members({ status, mayAct, token }: MembersProps) {
                 <td class="address">
                   <a href={`//${member.address}${location.pathname}`}>{member.address}</a>
                 </td>
-                <td>{status.state === 'shutdown' ? '' : <State member={member} />}</td>
+                <td>
+                  <State member={member} state={status.state} />
+                </td>
                 {canAct && (
                   <td class="actions">
                     {questionsOf(member, status).map((each) => (
@@ -105,9 +109,9 @@ export function Members({ status, mayAct, token }: MembersProps) {
   );
 }
 
-function State({ member }: { readonly member: MemberStatus }) {
+function State({ member, state }: { readonly member: MemberStatus; readonly state: ClusterStatus['state'] }) {
   const { lag, contactAgeMs } = member;
-  if (lag === null || contactAgeMs === null) {
+  if (state !== 'leader' || lag === null || contactAgeMs === null) {
     return <span class="quiet">only a leader knows</span>;
   }
   if (isSilent(member)) {

@@ -3,8 +3,8 @@ import type { StatusUpdate } from 'zlayer-consensus/operations';
 
 const WORDS = { debug: '', info: '', warn: 'Warning: ', error: 'Error: ' } as const;
 
-export function Timeline({ updates }: { readonly updates: readonly StatusUpdate[] }) {
-  const lines = updates.flatMap(({ history }) => history).reverse();
+export function Timeline({ history }: Pick<StatusUpdate, 'history'>) {
+  const lines = [...history].reverse();
   return (
     <section aria-labelledby="happened">
       <h2 id="happened">What happened</h2>

@@ -7,11 +7,12 @@ export interface Verdict {
   readonly advice: string;
 }
 
-export function verdictOf({ state, leader, spareVoters, members, health, nodeId }: ClusterStatus): Verdict {
-  if (state === 'shutdown') {
+export function verdictOf(status: ClusterStatus, isAnswering: boolean): Verdict {
+  const { state, leader, spareVoters, members, health, nodeId } = status;
+  if (state === 'shutdown' || !isAnswering) {
     return {
       level: 'bad',
-      title: `Node ${nodeId} stopped`,
+      title: `Node ${nodeId} ${state === 'shutdown' ? 'stopped' : 'does not answer'}`,
       advice: 'Look at another node, by its address below, for the rest of the cluster.',
     };
   }

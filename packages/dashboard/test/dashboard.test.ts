@@ -2,14 +2,17 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { chromium } from 'playwright-core';
 import type { ConsensusNode } from 'zlayer-consensus';
 import { startNode } from 'zlayer-consensus';
+import { operationsService } from 'zlayer-consensus/operations';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { clusterStatus } from '../../consensus/src/node/cluster-status.ts';
+import { closeServer, listen } from '../../consensus/test/network/http/http-world.ts';
 import { buildPage, TARGET } from '../build-page.ts';
 
 type Node = ConsensusNode<string, number, string[]>;
@@ -62,7 +65,7 @@ async function logIn(page: Page, node: Node): Promise<void> {
   await page.getByRole('button', { name: 'Show' }).click();
 }
 
-/** What a node streams that leads 9 voters and 100 learners, with addresses that nobody should have. */
+/** Over two minutes of a node that in the end leads 9 voters and 100 learners, with addresses that nobody should have. */
 function manyMembers(node: Node): string {
   const status = clusterStatus(node.raft);
   const [member] = status.members;
@@ -72,7 +75,34 @@ function manyMembers(node: Node): string {
     address: `${MARKUP}:${index}`,
     role: index < 9 ? 'voter' : 'learner',
   }));
-  return `${JSON.stringify({ status: { ...status, members }, history: [], mayAct: true })}\n`;
+  const line = (update: object): string => `${JSON.stringify({ status, history: [], mayAct: true, ...update })}\n`;
+  const first = line({ history: [{ number: 1, atMs: 0, level: 'info', message: 'long ago' }] });
+  return first + line({}).repeat(130) + line({ status: { ...status, members } });
+}
+
+async function showLargeClusterThatFreezes(t: TestContext, page: Page, node: Node): Promise<void> {
+  const serve = operationsService(node);
+  const server = createServer((request, response) => {
+    if (request.url === '/raft/watch') {
+      response.write(manyMembers(node));
+    } else {
+      serve(request, response);
+    }
+  });
+  t.after(() => closeServer(server));
+  // The time of the page stands still until it is moved.
+  await page.clock.install({ time: 0 });
+  await page.clock.pauseAt(3_600_000);
+  await page.goto(`http://${await listen(server)}/raft/ui`);
+  await page.clock.runFor(200);
+  await page.getByRole('button', { name: 'Promote node 109' }).waitFor();
+  await page.getByText('long ago').waitFor();
+  const heightPx = await page.evaluate<number>('document.documentElement.scrollHeight');
+  assert.ok(heightPx < 2500, 'the list scrolls by itself');
+  assert.notEqual(await page.title(), '1');
+  await page.clock.runFor(5000);
+  await page.getByRole('heading', { name: `Node ${node.nodeId} does not answer` }).waitFor();
+  assert.equal(await page.locator('.good, td button').count(), 0);
 }
 
 describe('the dashboard', () => {
@@ -130,12 +160,11 @@ describe('the dashboard', () => {
     await page.getByText(`Done: remove node ${leader.nodeId}`).waitFor();
     assert.equal(next.voterCount(), 2);
 
-    await page.route('**/raft/watch', (route) => route.fulfill({ body: manyMembers(next) }));
-    await page.reload();
-    await page.getByRole('rowheader', { name: '109' }).waitFor();
-    const heightPx = await page.evaluate<number>('document.documentElement.scrollHeight');
-    assert.ok(heightPx < 2500, 'the list scrolls by itself');
-    assert.notEqual(await page.title(), '1');
+    await page.getByText(`asked this node to remove node ${leader.nodeId}`).waitFor();
+    const told = await page.getByRole('listitem').allTextContents();
+    assert.doesNotMatch(told.join(), /can't form yet.*the members are/, 'not once it has formed');
+
+    await showLargeClusterThatFreezes(t, page, next);
     assert.deepEqual(errors, []);
   });
 });

@@ -60,7 +60,8 @@ export async function found(runtime: Runtime, options: FoundingOptions): Promise
       isFounder ||= reasons === null;
       const isSame = (reasons ?? A_LEADER).join() === waitsFor.join();
       waitsFor = reasons ?? A_LEADER;
-      if (!isSame && waitsFor !== A_LEADER) {
+      // The cluster may have formed while the others were asked.
+      if (!isSame && waitsFor !== A_LEADER && !knowsMembers(runtime)) {
         runtime.events.emit({ type: 'waiting', for: waitsFor });
       }
       pauseMs = isSame ? Math.min(2 * pauseMs, config.electionTimeoutMaxMs) : config.heartbeatIntervalMs;
