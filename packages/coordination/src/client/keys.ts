@@ -189,9 +189,8 @@ export abstract class Keys {
       const put = { key: bytesOf('key', key), value: bytesOf('value', value) };
       const lease = await this.#grant({ ...options, signal }, put);
       try {
-        await task(AbortSignal.any([lease.signal, signal]));
         // If the lease was lost, all begins again.
-        lease.signal.throwIfAborted();
+        await within(lease, () => task(AbortSignal.any([lease.signal, signal])));
       } finally {
         await lease.end();
       }
@@ -210,8 +209,7 @@ export abstract class Keys {
     await this.holdings.run(options.signal, async (signal) => {
       const { held, lease } = await takeLock(this.#lockParts, name, { ...options, signal });
       try {
-        const result = await task(held);
-        lease.signal.throwIfAborted();
+        const result = await within(lease, () => task(held));
         onResult?.(result);
       } finally {
         await lease.end();
@@ -250,6 +248,15 @@ export abstract class Keys {
       throw new CoordinationError(response.code, response.message);
     }
     return response;
+  }
+}
+
+/** That the lease was lost counts more than what came of the task, which may have thrown only because it was told so. */
+async function within<T>(lease: Lease, task: () => T | Promise<T>): Promise<T> {
+  try {
+    return await task();
+  } finally {
+    lease.signal.throwIfAborted();
   }
 }
 
