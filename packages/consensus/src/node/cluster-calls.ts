@@ -4,7 +4,7 @@ import { encodeEntries } from '../codec/record.ts';
 import { isWrapped } from '../codec/session-bytes.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import { isCounter } from '../core/ids.ts';
-import { ConsensusError, InvalidRequestError, ProtocolError } from '../errors.ts';
+import { ConsensusError, InvalidRequestError, NotLeaderError, ProtocolError } from '../errors.ts';
 import type { CallOptions as PendingOptions } from '../group/calls.ts';
 import type { ChangeCall } from '../ports/change-call.ts';
 import { thrownOf } from '../ports/failed-request.ts';
@@ -145,7 +145,11 @@ export class ClusterCalls {
     { signal }: AnswerOptions,
     answer: (question: unknown) => unknown,
   ): Promise<Uint8Array> {
-    const { codec } = this.#runtime.parts;
+    const { codec, nodeId } = this.#runtime.parts;
+    // Applications say how they answer when the start has resolved: until then, others are to be asked.
+    if (this.#runtime.identity.founding !== null) {
+      throw new NotLeaderError(nodeId, null, null);
+    }
     const question = codec.decode(payload);
     try {
       return codec.encodeResponse(await answer(question));

@@ -187,3 +187,11 @@ test('a node asks the application of its leader as a client does, whoever leads'
   cluster.isolate(1);
   assert.match(await cluster.node(2).ask<string>('by', { timeoutMs: 60_000 }), /by [23]/);
 });
+
+test('a client goes on to another node than one whose start has not resolved yet', async (t) => {
+  const cluster = await startCluster(t, { ids: [1, 2] });
+  cluster.node(1).answerQueries(() => 'answered');
+  // As in the last moment of `bootstrapIfNeeded`: it is a member, and its application has not said how it answers.
+  cluster.node(2).raft.runtime.identity.founding = { peers: [], unreached: [], metadata: null };
+  assert.equal(await clientOf(t, cluster, [2]).query('a'), 'answered');
+});
