@@ -1,5 +1,6 @@
 /** A lease as its holder has it: renewed until it is ended, and known to be over before others can see its end. */
 import type { TimerHandle } from 'zlayer-consensus';
+import { ConsensusError } from 'zlayer-consensus';
 import { CoordinationError } from '../errors.ts';
 import type { Ports } from '../system/system-ports.ts';
 import { insist } from './insist.ts';
@@ -13,6 +14,8 @@ export interface LeaseParts extends Pick<Ports, 'clock' | 'timers'> {
 
 /** By so much of the TTL the holder gives up earlier: no two clocks run at the same speed, and timers fire late. */
 const SAFETY = 0.1;
+
+const BUSY_PAUSE_MS = 100;
 
 export class Lease {
   readonly id: bigint;
@@ -51,7 +54,12 @@ export class Lease {
   async end(): Promise<void> {
     this.#finish('its holder has ended it');
     const revoke = () => this.#parts.node.propose({ type: 'revoke', lease: this.id }, { timeoutMs: this.ttlMs });
-    await insist(() => this.#leftMs > 0, revoke).catch(() => undefined);
+    const isOfUse = (): boolean => this.#leftMs > 0;
+    const isBusy = (error: unknown): boolean => ConsensusError.is(error) && error.code === 'BUSY';
+    // A moment of overload must not keep all who wait for a lock waiting for its TTL.
+    while ((await insist(isOfUse, revoke).then(() => false, isBusy)) && isOfUse()) {
+      await new Promise<void>((resolve) => this.#parts.timers.setTimer(BUSY_PAUSE_MS, resolve));
+    }
   }
 
   /** It was there after `askedMs`, so whoever counts its time has begun later. */

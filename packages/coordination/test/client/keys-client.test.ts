@@ -177,3 +177,11 @@ describe('a client that waits', () => {
     assert.equal((await client.follow('jobs/').next()).value?.length, 1);
   });
 });
+
+test('a lock is given back although there was too much to do at that moment', async (t) => {
+  const client = clientOf(t, await Cluster.start(t));
+  const { resign } = await client.election('lock').campaign({ ttlMs: 60_000 });
+  t.mock.method(client.client, 'propose', () => Promise.reject(new BusyError('session', 'later')), { times: 1 });
+  await resign();
+  assert.equal(await client.election('lock').leader(), null);
+});
