@@ -38,8 +38,9 @@ describe('metrics', () => {
     assert.equal(readValue(node, 'zlayer_consensus_log_index', 'position="applied"'), lastApplied.index);
     assert.equal(readValue(node, 'zlayer_consensus_request_duration_seconds_count'), 5);
     assert.equal(readValue(node, 'zlayer_consensus_request_duration_seconds_bucket', 'le="+Inf"'), 5);
-    assert.equal(readValue(node, 'zlayer_consensus_voters_spare'), 1);
-    assert.equal(readValue(node, 'zlayer_consensus_ready'), 1);
+    for (const name of ['zlayer_consensus_voters_spare', 'zlayer_consensus_ready']) {
+      await node.wait().metrics(() => readValue(node, name) === 1, `${name} to be 1`);
+    }
     await node
       .wait()
       .metrics(() => readValue(node, 'zlayer_consensus_peer_lag', 'peer="3"') === 0, 'node 3 to be level');
