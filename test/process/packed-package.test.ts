@@ -60,7 +60,7 @@ describe('the packed package', { timeout: DEADLINE_MS }, () => {
 
   test('runs it: three nodes go on counting when all are killed and started again', async () => {
     for (const visits of [IDS, IDS.map((id) => id + IDS.length)]) {
-      const nodes = await Promise.all(IDS.map((id) => firstLineThenWait(folder, id)));
+      const nodes = await Promise.all(IDS.map((id) => firstLineThenWait(folder, [PROGRAM, `${id}`])));
       for (const { kill } of nodes) {
         await kill();
       }
@@ -85,11 +85,40 @@ describe('the packed package', { timeout: DEADLINE_MS }, () => {
   test('has a command line', () => {
     assert.match(run(process.execPath, [join('node_modules/.bin', LIBRARY), '--help']), /inspect/);
   });
+
+  test('takes zlayer-sqlite beside it, whose Express application keeps its rows when it is killed', async () => {
+    const sqliteReadme = readRepositoryFile('packages/sqlite/README.md');
+    run('npm', ['pack', '--silent', '--pack-destination', folder, '-w', 'zlayer-sqlite'], ROOT);
+    const [, tarballs = ''] = /npm install (PATH.*)/.exec(sqliteReadme) ?? [];
+    run('npm', ['install', '--no-audit', '--no-fund', ...tarballs.replaceAll('PATH/TO', '.').split(' '), 'express@5']);
+    const home = mkdtempSync(join(folder, 'notes-'));
+    const program = findCodeBlocks(sqliteReadme).find(({ language }) => language === 'js');
+    writeFileSync(join(home, 'app.mjs'), program?.code ?? '');
+    const [peer, server = ''] = await freeAddresses(2);
+    const env = { ...process.env, ID: '1', PEERS: peer, PORT: server.split(':')[1] };
+    const startAndAsk = async (request: RequestInit): Promise<unknown> => {
+      const { line, kill } = await firstLineThenWait(home, ['app.mjs'], env);
+      try {
+        assert.equal(line, 'ready');
+        return await (await fetch(`http://${server}/notes`, request)).json();
+      } finally {
+        await kill();
+      }
+    };
+    const headers = { 'content-type': 'application/json' };
+    assert.deepEqual(await startAndAsk({ method: 'POST', headers, body: '{ "text": "a" }' }), { id: 1 });
+    assert.deepEqual(await startAndAsk({}), [{ id: 1, text: 'a' }]);
+    run(process.execPath, ['node_modules/.bin/zlayer-sqlite', 'check', join(home, 'data/1')]);
+  });
 });
 
-/** Runs the program as node `id`, until it is killed. */
-async function firstLineThenWait(cwd: string, id: number): Promise<{ line: string; kill: () => Promise<unknown> }> {
-  const child = spawn(process.execPath, [PROGRAM, String(id)], { cwd, stdio: ['ignore', 'pipe', 'pipe'] });
+/** Runs a program until it is killed. */
+async function firstLineThenWait(
+  cwd: string,
+  args: readonly string[],
+  env = process.env,
+): Promise<{ line: string; kill: () => Promise<unknown> }> {
+  const child = spawn(process.execPath, args, { cwd, env, stdio: ['ignore', 'pipe', 'pipe'] });
   let said = '';
   child.stderr.on('data', (chunk: Buffer) => {
     said += chunk.toString();

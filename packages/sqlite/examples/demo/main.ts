@@ -1,9 +1,9 @@
 /**
  * Three nodes on this machine, a page that shows what they sell, and buttons that kill them.
  *
- *   npm run demo:sqlite                 open the page that it names; Ctrl-C ends it
- *   npm run demo:sqlite -- --port 9200  of the page; those of the nodes follow
- *   npm run demo:sqlite -- --smoke      without a person: exit code 0 when the books are right after each was killed
+ *   npm run demo -- sqlite              open the page that it names; Ctrl-C ends it
+ *   npm run demo -- sqlite --port 9200  of the page; those of the nodes follow
+ *   npm run demo -- sqlite --smoke      without a person: exit code 0 when the books are right after each was killed
  */
 import { readFileSync, rmSync } from 'node:fs';
 import { mkdtemp } from 'node:fs/promises';
