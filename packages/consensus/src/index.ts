@@ -108,6 +108,7 @@ export type {
   StateSnapshot,
   TakeRecords,
 } from './ports/state-machine.ts';
+export { IN_PLACE_FORMAT } from './ports/state-machine.ts';
 export type { CallOptions } from './raft/call-options.ts';
 export type { LeaderInfo } from './raft/leadership.ts';
 export type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from './raft/members.ts';
@@ -125,4 +126,5 @@ export type { CommonNodeOptions, NodeOptions, StateElsewhere, StateInMemory } fr
 export { startNode } from './start-node.ts';
 export type { DurableStorage, DurableStorageOptions } from './storage/durable/open-durable-storage.ts';
 export { openDurableStorage } from './storage/durable/open-durable-storage.ts';
+export { consoleLogger } from './system/console-logger.ts';
 export { stopOnSignals } from './system/stop-on-signals.ts';

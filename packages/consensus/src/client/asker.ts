@@ -20,6 +20,8 @@ export interface Question {
   readonly payload: Uint8Array;
   /** Does it change nothing? Then it is asked again although its answer was lost. */
   readonly isRead: boolean;
+  /** Of the only node that may answer. */
+  readonly address?: string | undefined;
 }
 
 /** Nothing was done, and another node, or the same a moment later, may do it. */
@@ -65,7 +67,10 @@ export class Asker {
     try {
       for (;;) {
         try {
-          const address = await this.#whom(signal);
+          if (question.address !== undefined && failure !== null) {
+            await this.pause(signal);
+          }
+          const address = question.address ?? (await this.#whom(signal));
           const answer = await this.#askOne(address, question, attempt, Math.max(1, deadlineMs - clock.nowMs()));
           this.#lastFailure = null;
           return answer;

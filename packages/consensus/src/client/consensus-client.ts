@@ -22,8 +22,15 @@ import { askNow, askPiece } from './changes.ts';
 import type { ClientOptions, ClientParts } from './options.ts';
 import { resolveClientOptions } from './options.ts';
 
+/** Of `ask`. */
+export interface AskOptions extends CallOptions {
+  /** `host:port` of the node that is to answer. Default: any, the leader if possible. */
+  readonly address?: string | undefined;
+}
+
 const NOTHING = new Uint8Array(0);
 
+const ASK_OPTIONS: OptionNames<AskOptions> = { ...CALL_OPTIONS, address: 'text?' };
 const QUERY_OPTIONS: OptionNames<ReadOptions> = { ...CALL_OPTIONS, consistency: true, maxAgeMs: true };
 const CHANGE_OPTIONS: OptionNames<AddLearnerOptions & ChangeMembershipOptions> = {
   ...CALL_OPTIONS,
@@ -120,11 +127,12 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
    * Has the application of a node answer, of the leader if it can be reached: see `ConsensusNode.answerCalls`. Asked again
    * when the answer is lost, so that it must do no harm to be asked twice.
    */
-  async ask<Answer = unknown>(question: unknown, options: CallOptions = NO_OPTIONS): Promise<Answer> {
+  async ask<Answer = unknown>(question: unknown, options: AskOptions = NO_OPTIONS): Promise<Answer> {
     this.#assertOpen();
     const { codec, timeoutMs } = this.#parts;
+    const pending = pendingOptions(options, timeoutMs, ASK_OPTIONS);
     const asked = { call: { type: 'ask' }, payload: codec.encodeRequest(question), isRead: true } as const;
-    const { payload } = await this.#asker.ask(asked, pendingOptions(options, timeoutMs));
+    const { payload } = await this.#asker.ask({ ...asked, address: options.address }, pending);
     // What the application answers to this question is an Answer.
     return codec.decodeResponse(payload) as Answer;
   }

@@ -4,5 +4,6 @@
  * @module zlayer-consensus/client
  */
 export type { CallOptions } from '../raft/call-options.ts';
+export type { AskOptions } from './consensus-client.ts';
 export { ConsensusClient } from './consensus-client.ts';
 export type { ClientOptions } from './options.ts';

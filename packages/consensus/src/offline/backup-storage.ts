@@ -5,6 +5,7 @@ import type { LogId, LogIndex } from '../core/ids.ts';
 import { CorruptionError, StorageError } from '../errors.ts';
 import { checkOptionNames } from '../ports/option-names.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
+import { IN_PLACE_FORMAT } from '../ports/state-machine.ts';
 import { isMissing } from '../ports/storage-failure.ts';
 import { LogView } from '../storage/log-files/log-view.ts';
 import { openSnapshotFile } from '../storage/snapshot-files/snapshot-file.ts';
@@ -120,6 +121,11 @@ class Backup {
     try {
       const survey = conclude(await this.#read(view));
       this.#snapshot = survey.snapshots[0] ?? null;
+      if (this.#snapshot?.snapshot.codecId === IN_PLACE_FORMAT) {
+        throw new StorageError(
+          "this node's snapshots don't hold its state: use the state's own backup, such as `zlayer-sqlite backup`",
+        );
+      }
       checkReach(survey, this.#options.toIndex);
       const header = headerOf(survey, this.#snapshot?.snapshot ?? null);
       const { lastLogId } = survey;

@@ -31,6 +31,9 @@ export interface RequestVersions {
 /** What holds where nothing is said. */
 export const FIRST_VERSION: RequestVersions = Object.freeze({ min: 1, max: 1 });
 
+/** The `codecId` of a snapshot without bytes: it says that the state's own files are durable up to its position. */
+export const IN_PLACE_FORMAT = 'in-place/1';
+
 /** A consistent view of the state: later applies do not change it. */
 export interface StateSnapshot {
   readonly applied: AppliedState;

@@ -9,4 +9,5 @@ function write({ error, reason }: { readonly error?: unknown; readonly reason?: 
   process.stderr.write(isMissing ? `${message}: ${cause.replaceAll(/\p{Cc}/gu, ' ')}\n` : `${message}\n`);
 }
 
+/** The default of `startNode`. */
 export const consoleLogger: Logger = Object.freeze({ debug: () => undefined, info: write, warn: write, error: write });

@@ -51,6 +51,17 @@ describe('a client', () => {
     assert.equal(await client.query('nothing', { consistency: 'stale', maxAgeMs: 0 }), undefined);
   });
 
+  test('asks the node whose address it is given, and no other', async (t) => {
+    const { cluster, client } = await start(t, { ids: [1, 2] });
+    for (const id of cluster.ids) {
+      cluster.node(id).answerCalls(() => id);
+    }
+    for (const id of [2, 2, 1]) {
+      assert.equal(await client.ask(null, { address: addressOf(id) }), id);
+    }
+    await assert.rejects(client.ask(null, { address: addressOf(3), timeoutMs: 150 }));
+  });
+
   test('has a request applied once, and its answer, although the leader is lost with it', async (t) => {
     const lose = (): void => cluster.isolate(1);
     const { cluster, client } = await start(t, {
