@@ -1,0 +1,54 @@
+/**
+ * Inserts of 200 bytes into a table with an index, and linearizable reads by key, on three processes:
+ * `npm run bench -w zlayer-sqlite -- --callers leader,follower,all --seconds 1`.
+ */
+import type { ChildProcess } from 'node:child_process';
+import { fork } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { parseArgs } from 'node:util';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import type { Load } from './node-process.ts';
+
+const WARM_UP_MS = 300;
+
+const { values } = parseArgs({
+  options: { callers: { type: 'string', default: 'leader' }, seconds: { type: 'string', default: '1' } },
+});
+const root = mkdtempSync(join(tmpdir(), 'zlayer-sqlite-bench-'));
+const peers = await freeAddresses(3);
+const nodes = peers.map((address, index) => {
+  const options = { id: index + 1, address, peers, directory: join(root, `${index + 1}`) };
+  return fork(new URL('node-process.ts', import.meta.url), [JSON.stringify(options)]);
+});
+const places = { leader: nodes.slice(0, 1), follower: nodes.slice(1, 2), all: nodes };
+
+/** The rate of each node. They share `inFlight`. */
+function measure(callers: readonly ChildProcess[], load: Load): Promise<number[]> {
+  const ask = async (node: ChildProcess): Promise<number> => {
+    node.send({ ...load, inFlight: Math.ceil(load.inFlight / callers.length) });
+    return Math.round((await once(node, 'message'))[0]);
+  };
+  return Promise.all(callers.map(ask));
+}
+
+try {
+  await Promise.all(nodes.map((node) => once(node, 'message')));
+  for (const kind of ['write', 'read'] as const) {
+    for (const inFlight of [1, 16, 64, 256]) {
+      for (const [place, callers] of Object.entries(places).filter(([name]) => values.callers.includes(name))) {
+        await measure(callers, { kind, inFlight, durationMs: WARM_UP_MS });
+        const rates = await measure(callers, { kind, inFlight, durationMs: 1000 * Number(values.seconds) });
+        console.log(`${kind} on ${place}, ${inFlight} in flight: ${rates.join(' + ')} /s`);
+      }
+    }
+  }
+} finally {
+  for (const node of nodes.filter(({ connected }) => connected)) {
+    node.disconnect();
+    await once(node, 'exit');
+  }
+  rmSync(root, { recursive: true });
+}
