@@ -19,8 +19,8 @@
  *   105  where its rows begin: at the end of the page : u16
  * ```
  */
-import { closeSync, fsyncSync, linkSync, openSync, unlinkSync, writeFileSync } from 'node:fs';
-import { dirname } from 'node:path';
+import { linkSync, unlinkSync, writeFileSync } from 'node:fs';
+import { syncDirectoryOf } from './sync-directory.ts';
 
 const SQLITE_VERSION = 3_022_000;
 /** Of the databases that nodes make. */
@@ -41,9 +41,7 @@ export function createDatabaseFile(path: string, options: DatabaseFileOptions = 
   } finally {
     unlinkSync(unfinished);
   }
-  const directory = openSync(dirname(path), 'r');
-  fsyncSync(directory);
-  closeSync(directory);
+  syncDirectoryOf(path);
 }
 
 /** How many bytes SQLite uses of the file that begins with this header; 0 for bytes that are no header. */

@@ -8,7 +8,7 @@ import type { PageReader } from './page-reader.ts';
 import type { Group } from './read-group.ts';
 import type { Page } from './wal/wal-format.ts';
 
-const PIECE_BYTES = 1024 * 1024;
+export const PIECE_BYTES: number = 1024 * 1024;
 
 export interface FrozenFileOptions {
   /** Of the file for pages that are put aside. Nothing must be there. */

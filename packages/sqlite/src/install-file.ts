@@ -1,12 +1,12 @@
 /** Puts a copy of a node's file in the place of another one, or of none; or nothing at all. */
-import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync } from 'node:fs';
+import { existsSync, renameSync, rmSync } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
 import { open, rm } from 'node:fs/promises';
-import { dirname } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { SnapshotError } from 'zlayer-consensus';
 import { HEADER_BYTES, readDatabaseBytes } from './database-file.ts';
 import { ReplicaFileError } from './errors.ts';
+import { syncDirectoryOf } from './sync-directory.ts';
 
 /**
  * Writes the copy beside the node's file, which may be in use meanwhile.
@@ -40,9 +40,7 @@ export function installCopy(path: string): void {
   } finally {
     rmSync(copyOf(path), { force: true });
   }
-  const directory = openSync(dirname(path), 'r');
-  fsyncSync(directory);
-  closeSync(directory);
+  syncDirectoryOf(path);
 }
 
 /** SQLite takes a file that was cut off for a smaller database, and finds out when it reads what is missing. */

@@ -2,12 +2,13 @@
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { CommonNodeOptions } from 'zlayer-consensus';
-import { DEFAULT_CONFIG } from 'zlayer-consensus';
+import { ConsensusError, DEFAULT_CONFIG } from 'zlayer-consensus';
 import { Database } from './database/database.ts';
 import type { Migrations } from './database/migrations.ts';
-import { migrate } from './database/migrations.ts';
+import { migrate, START_TIMEOUT_MS } from './database/migrations.ts';
 import { importDatabase, RESTORED_NAME } from './import/import-database.ts';
 import { SqliteStateMachine } from './state-machine/sqlite-state-machine.ts';
+import type { DatabaseNode } from './thread/database-node.ts';
 import { startDatabaseNode } from './thread/start-node.ts';
 
 export interface DatabaseOptions extends CommonNodeOptions {
@@ -57,6 +58,7 @@ export async function openDatabase(options: DatabaseOptions): Promise<Database> 
   const node = await startDatabaseNode(nodeOptions, state);
   state.connect(node);
   try {
+    await confirmFile(node, state, signal);
     const restored = join(directory, RESTORED_NAME);
     const source = existsSync(restored) ? restored : from;
     if (source !== undefined) {
@@ -70,4 +72,23 @@ export async function openDatabase(options: DatabaseOptions): Promise<Database> 
   }
   const timeoutMs = config?.proposeTimeoutMs ?? DEFAULT_CONFIG.proposeTimeoutMs;
   return new Database(node, state, { timeoutMs, rememberedMax });
+}
+
+/** A crash may have left a group that the log never got. Nobody must read that: an empty group brings it to light. */
+async function confirmFile(
+  node: DatabaseNode,
+  state: SqliteStateMachine,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  const options = { signal, timeoutMs: START_TIMEOUT_MS };
+  while (state.condition !== 'sound' && (await node.read(() => state.condition !== 'sound', options))) {
+    await state
+      .transaction(() => undefined, options)
+      .catch((error: unknown) => {
+        // That is how it ends when the file is replaced.
+        if (!ConsensusError.is(error) || error.code !== 'INDETERMINATE') {
+          throw error;
+        }
+      });
+  }
 }

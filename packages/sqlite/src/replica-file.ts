@@ -130,6 +130,12 @@ export class ReplicaFile {
     return this.#failure === null;
   }
 
+  assertUsable(): void {
+    if (this.#failure !== null) {
+      throw this.#failure;
+    }
+  }
+
   get pageBytes(): number {
     return this.#pageBytes;
   }
@@ -172,7 +178,7 @@ export class ReplicaFile {
 
   /** Returns null if nothing was changed. When it throws, the transaction is still open unless the file is unusable. */
   commit(): Group | null {
-    this.#assertUsable();
+    this.assertUsable();
     if (this.#schemaBefore === null) {
       throw new RangeError('no transaction is open');
     }
@@ -200,7 +206,7 @@ export class ReplicaFile {
 
   /** Adds pages to the pending group, which may replace some that it has. SQLite does not know of them. */
   extend({ pages, pageCount }: PageCommit): Group {
-    this.#assertUsable();
+    this.assertUsable();
     if (this.#pending === null) {
       throw new RangeError('no group is pending');
     }
@@ -216,7 +222,7 @@ export class ReplicaFile {
 
   /** SQLite changes this only between two transactions: the lock is free for a moment. */
   enforceForeignKeys(isEnforced: boolean): void {
-    this.#assertUsable();
+    this.assertUsable();
     this.#lock.commit();
     this.#lock.database.exec(`PRAGMA foreign_keys = ${isEnforced ? 'on' : 'off'}`);
     this.#goOn(this.#takeLock());
@@ -224,14 +230,14 @@ export class ReplicaFile {
 
   /** The pending group counts: readers see it from now on. */
   keep(): void {
-    this.#assertUsable();
+    this.assertUsable();
     this.#pending = null;
     this.#reader.renew();
   }
 
   /** Takes the pending group back. Other processes may have seen it. */
   undo(): void {
-    this.#assertUsable();
+    this.assertUsable();
     if (this.#pending === null) {
       return;
     }
@@ -273,7 +279,7 @@ export class ReplicaFile {
    * the end of the file.
    */
   freeze(): FrozenFile {
-    this.#assertUsable();
+    this.assertUsable();
     const pending = this.#pending;
     const pageCount = pending?.replaced.pageCount ?? this.#end.pageCount;
     const frozen = this.#frozen.freeze({ pageBytes: this.#pageBytes, pageCount, pages: this.#pages });
@@ -403,7 +409,7 @@ export class ReplicaFile {
   }
 
   #assertSettled(): void {
-    this.#assertUsable();
+    this.assertUsable();
     if (this.#pending !== null) {
       throw new RangeError('a group is pending: keep or undo it first');
     }
@@ -415,12 +421,6 @@ export class ReplicaFile {
   /** The lock should keep others out, but this process loses it when it closes a descriptor of the file. */
   #assertUntouched(): void {
     this.#goOn(this.#readEnd());
-  }
-
-  #assertUsable(): void {
-    if (this.#failure !== null) {
-      throw this.#failure;
-    }
   }
 
   #fail(code: ReplicaFileErrorCode, message: string, cause?: unknown): ReplicaFileError {

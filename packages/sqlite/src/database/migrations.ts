@@ -17,7 +17,7 @@ const CREATE = sql`CREATE TABLE IF NOT EXISTS zlayer_migration (name TEXT PRIMAR
 const HAS_TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_migration'`;
 
 /** A day: an index of a large table takes its time, and the cluster may have just begun. */
-const TIMEOUT_MS = 24 * 3600 * 1000;
+export const START_TIMEOUT_MS: number = 24 * 3600 * 1000;
 
 const FOREIGN_KEYS = /^\s*PRAGMA\s+(?:defer_)?foreign_keys\s*=\s*\w+\s*;/gim;
 
@@ -33,7 +33,7 @@ export async function migrate(
   state: SqliteStateMachine,
   { migrations, signal }: { readonly migrations: Migrations; readonly signal: AbortSignal | undefined },
 ): Promise<void> {
-  const options = { signal, timeoutMs: TIMEOUT_MS };
+  const options = { signal, timeoutMs: START_TIMEOUT_MS };
   const all = Object.entries(migrations).sort(([left], [right]) => (left < right ? -1 : 1));
   const missing = await node.read((view) => all.filter(([name, text]) => !hasRun(view, name, text)), options);
   for (const [name, text] of missing) {

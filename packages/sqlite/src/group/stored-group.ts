@@ -73,6 +73,11 @@ export function readPart(bytes: Uint8Array, { pageBytes, pageCount }: PageSource
   return { pages, pageCount: Math.max(pageCount, pages.at(-1)?.number ?? 0) };
 }
 
+/** Is it a group in one entry? Only that is certain to count when it follows the newest one. */
+export function isWholeGroup(bytes: Uint8Array): boolean {
+  return bytes[0] !== PART && bytes[0] !== PLACE;
+}
+
 /** As `decodeGroup`, also for a group that came ahead. Null if not all of that is there, on this node as on all. */
 export function decodeAnyGroup(bytes: Uint8Array, database: PageSource): PageCommit | null {
   if (bytes[0] !== PLACE) {

@@ -15,7 +15,7 @@ import type { DatabaseSync } from 'node:sqlite';
 import { readUsedPages } from '../database-file.ts';
 import { ReplicaFileError } from '../errors.ts';
 import { encodeGroup } from '../group/group-bytes.ts';
-import { decodeAnyGroup, readPart, splitGroup } from '../group/stored-group.ts';
+import { decodeAnyGroup, isWholeGroup, readPart, splitGroup } from '../group/stored-group.ts';
 import type { Group } from '../read-group.ts';
 import type { ReplicaFile } from '../replica-file.ts';
 import type { Connection } from '../sql/connection.ts';
@@ -78,7 +78,6 @@ export class Replica {
   #pendingPages: readonly number[] = [];
   /** Is the pending group not in the file at the moment? */
   #isAside = false;
-  /** Whether the log is known to hold the newest group. */
   #isSure: boolean;
 
   private constructor(file: ReplicaFile, position: Position, isSure: boolean) {
@@ -88,8 +87,8 @@ export class Replica {
   }
 
   /** For a file whose newest group is in the log, because it came from there. */
-  static open(file: ReplicaFile): Replica {
-    return new Replica(file, readPosition(file.connection), true);
+  static open(file: ReplicaFile, isSure: boolean = true): Replica {
+    return new Replica(file, readPosition(file.connection), isSure);
   }
 
   /**
@@ -104,6 +103,11 @@ export class Replica {
   /** Of the newest group that counts. */
   get position(): Position {
     return this.#position;
+  }
+
+  /** Is the log known to hold the newest group? After a crash it is not, until that has been applied again. */
+  get isSure(): boolean {
+    return this.#isSure;
   }
 
   /** The numbers of the pages that the newest entry changed, unless it was refused or known. */
@@ -200,12 +204,13 @@ export class Replica {
     }
     const part = readPart(entry.subarray(2 * ID_BYTES), this.#file);
     if (before !== this.#position.groupId) {
-      // A part decides nothing, and comes before its group, which this file may have.
-      if (part === null) {
-        this.#assertSure(before);
+      if (before === this.#position.previousId && isWholeGroup(entry.subarray(2 * ID_BYTES))) {
+        this.#assertSure();
       }
       return 'refused';
     }
+    // Otherwise this node alone would take a group that it has put on top of one which no other node has.
+    this.#assertSure();
     if (part !== null) {
       this.rollBack();
       this.setAside();
@@ -220,7 +225,6 @@ export class Replica {
       this.undo();
       return 'undone';
     }
-    this.#isSure = true;
     this.#pendingId = null;
     this.#isAside = false;
     this.#position = readPosition(this.#file.connection);
@@ -268,8 +272,8 @@ export class Replica {
   }
 
   /** Another program may have made a checkpoint after this process died, with a group that never got into the log. */
-  #assertSure(before: string): void {
-    if (this.#isSure || before !== this.#position.previousId) {
+  #assertSure(): void {
+    if (this.#isSure) {
       return;
     }
     const { groupId } = this.#position;

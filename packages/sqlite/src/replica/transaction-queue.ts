@@ -354,6 +354,10 @@ export class TransactionQueue {
     } catch (error) {
       // The whole group was rolled back: by a deferred constraint, for instance, which SQLite checks at the end.
       this.#fail(group, error);
+      if (error instanceof ReplicaFileError) {
+        // The file is replaced when the next entry is applied, and nobody else may be writing.
+        this.#tell(false);
+      }
     }
   }
 

@@ -7,6 +7,7 @@ import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import type { AppliedState, StoreIdentity } from 'zlayer-consensus';
 import { IdentityError, StorageError } from 'zlayer-consensus';
 import { NO_GROUP_ID } from '../replica/position.ts';
+import { syncDirectoryOf } from '../sync-directory.ts';
 import { decodeAppliedState, encodeAppliedState, NOTHING_APPLIED } from './applied-state-bytes.ts';
 
 /** Of the note, the database file and the entries of the log. */
@@ -56,7 +57,7 @@ export class NodeNote {
     if (found !== keptFor) {
       throw new IdentityError(
         `${databasePath} was kept for ${found}, but the log is that of ${keptFor}: if the log was restored or belongs ` +
-          `here, remove ${databasePath}; if the log was lost, remove all that this node has and add it as a new one`,
+          `here, move ${databasePath} away; if the log was lost, remove all that this node has and add it as a new one`,
       );
     }
     return new NodeNote(path, keptFor, { groupId, applied: decodeAppliedState(Buffer.from(applied)) });
@@ -82,6 +83,7 @@ export class NodeNote {
     };
     writeFileSync(`${this.#path}-new`, JSON.stringify(note), { flush: true });
     renameSync(`${this.#path}-new`, this.#path);
+    syncDirectoryOf(this.#path);
   }
 }
 

@@ -19,6 +19,8 @@ import type {
 import { ConsensusError, SnapshotError, StoppedError, StorageError } from 'zlayer-consensus';
 import { View } from '../database/view.ts';
 import { createDatabaseFile } from '../database-file.ts';
+import type { ReplicaFileError } from '../errors.ts';
+import { isDamage } from '../errors.ts';
 import type { FrozenFile } from '../frozen-file.ts';
 import { ENTRY_BYTES_MAX } from '../group/stored-group.ts';
 import { installCopy, writeCopy } from '../install-file.ts';
@@ -53,6 +55,13 @@ export interface Proposer {
   propose(entry: Uint8Array): Promise<Applied>;
 }
 
+/**
+ * - `sound`: nothing speaks against the file;
+ * - `unsure`: its newest group was not seen in the log since a crash, or another program has written into it;
+ * - `disputed`: a group did not fit, so that either this file is wrong or that of the group's origin.
+ */
+export type FileCondition = 'sound' | 'unsure' | 'disputed';
+
 export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, View> {
   readonly isDurable = true;
   readonly #path: string;
@@ -65,6 +74,8 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
   #nodeId: NodeId | null = null;
   #applied: AppliedState = NOTHING_APPLIED;
   #node: Proposer | null = null;
+  /** Why the file has to be replaced; nothing is written until then. */
+  #damage: ReplicaFileError | null = null;
   #checkpointAtFrames = LOG_FRAMES_MAX;
   /** Null until somebody wants to know. */
   #changes: TableChanges | null = null;
@@ -86,6 +97,20 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
       throw new StoppedError(this.#nodeId);
     }
     return this.#openFile().connection;
+  }
+
+  get condition(): FileCondition {
+    if (!this.#openFile().isUsable || this.#replica?.isSure !== true) {
+      return 'unsure';
+    }
+    return this.#damage === null ? 'sound' : 'disputed';
+  }
+
+  /** As many of these pages as the file has, right or wrong: a copy need not bring those that are right. */
+  readPages(first: number, count: number): Uint8Array {
+    const file = this.#openFile();
+    const length = file.isUsable ? Math.min(count, file.pageCount - first + 1) : 0;
+    return Buffer.concat(Array.from({ length }, (_, index) => file.readPage(first + index).bytes));
   }
 
   /** To be called with the node that was built with this state machine, before the first transaction. */
@@ -132,8 +157,9 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     const noted = this.#note.position;
     this.#file = ReplicaFile.open(this.#path);
     this.#replica = Replica.recover(this.#file, noted.groupId);
-    const { groupId, appliedBefore } = this.#replica.position;
-    if (groupId === noted.groupId) {
+    const { groupId, previousId, appliedBefore } = this.#replica.position;
+    // The log may be cut up to the note, and the origin of the next group may not have applied as much.
+    if (groupId === noted.groupId || previousId === noted.groupId) {
       this.#applied = noted.applied;
     } else if (appliedBefore !== null) {
       this.#applied = decodeAppliedState(appliedBefore);
@@ -152,34 +178,53 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
 
   apply(entries: readonly Entry[]): readonly (Applied | undefined)[] {
     const file = this.#openFile();
-    const responses = entries.map((entry) => {
-      const { kind, payload } = entry;
-      const request: unknown = kind === 'normal' ? this.#codec?.decodeRequest(payload) : undefined;
-      // Comes first, because a snapshot may be taken as soon as a group is settled.
-      this.#applied = appliedAfter(this.#applied, entry);
-      if (kind !== 'normal') {
-        return undefined;
+    try {
+      file.assertUsable();
+      const responses = entries.map((entry) => this.#applyEntry(file, entry));
+      this.#limitLog(file);
+      return responses;
+    } catch (error) {
+      if (isDamage(error)) {
+        this.#damage = error;
+        this.#queue.detach();
       }
-      return request instanceof Uint8Array ? this.#applyGroup(file, request) : 'refused';
-    });
-    this.#limitLog(file);
-    return responses;
+      throw error;
+    }
   }
 
-  #applyGroup(file: ReplicaFile, group: Uint8Array): Applied {
+  #applyEntry(file: ReplicaFile, entry: Entry): Applied | undefined {
+    let response: Applied | undefined;
+    if (entry.kind === 'normal') {
+      const request: unknown = this.#codec?.decodeRequest(entry.payload);
+      response = request instanceof Uint8Array ? this.#applyGroup(file, request, entry.logId.index) : 'refused';
+    }
+    this.#applied = appliedAfter(this.#applied, entry);
+    return response;
+  }
+
+  #applyGroup(file: ReplicaFile, group: Uint8Array, position: number): Applied {
     const applied = this.#queue.apply(group);
     if (this.#changes === null || applied === 'refused' || applied === 'known' || applied === 'ahead') {
       return applied;
     }
     const pageNumbers = this.#replica?.changedPages ?? [];
-    this.#changes.note(file, { position: this.#applied.lastApplied.index, pageNumbers });
+    this.#changes.note(file, { position, pageNumbers });
     return applied;
+  }
+
+  /** Puts all that was applied on the disk: a start goes on from here, and needs none of the log before. */
+  persist(): void {
+    this.#openFile().sync();
+    if (this.#replica !== null) {
+      const { position, isSure } = this.#replica;
+      this.#note?.move({ groupId: isSure ? position.groupId : position.previousId, applied: this.#applied });
+    }
   }
 
   /** Of what the log has decided, while everything goes on. */
   async snapshot(): Promise<StateSnapshot> {
     const frozen = this.#openFile().freeze();
-    const applied = this.#noteApplied();
+    const applied = this.#applied;
     const { promise: closed, resolve } = Promise.withResolvers<void>();
     this.#views.add(closed);
     return {
@@ -202,20 +247,11 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     if (codecId !== SNAPSHOT_CODEC_ID) {
       throw new SnapshotError(`a snapshot of ${codecId} is no SQLite database`);
     }
-    this.#queue.detach();
-    try {
-      await writeCopy(this.#path, chunks);
-      // Somebody may be making a backup, which ends with the file.
-      await Promise.all(this.#views);
-    } catch (error) {
-      this.#reopen(() => undefined);
-      throw error;
-    }
-    this.#reopen(() => {
-      installCopy(this.#path);
-      this.#applied = { lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership };
-    });
-    this.#noteApplied();
+    await writeCopy(this.#path, chunks);
+    // Somebody may be making a backup, which ends with the file.
+    await Promise.all(this.#views);
+    this.#install({ lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership });
+    this.persist();
     this.#changes?.noteAll(this.#openFile(), meta.lastLogId.index);
   }
 
@@ -226,8 +262,8 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     this.#queue.close(new StoppedError(this.#nodeId));
     this.#changes?.end();
     try {
-      if (this.#file.isUsable) {
-        this.#noteApplied();
+      if (this.#file.isUsable && this.#damage === null) {
+        this.persist();
       }
     } finally {
       this.#file.close();
@@ -236,14 +272,21 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
   }
 
   /** In one turn, so that no read finds the database closed. */
-  #reopen(whileClosed: () => void): void {
+  #install(applied: AppliedState): void {
+    let isSure = this.condition !== 'unsure';
+    this.#queue.detach();
     this.#file?.close();
     try {
-      whileClosed();
+      installCopy(this.#path);
+      this.#applied = applied;
+      this.#damage = null;
+      isSure = true;
     } finally {
       this.#file = ReplicaFile.open(this.#path);
-      this.#replica = Replica.open(this.#file);
-      this.#queue.attach(this.#replica);
+      this.#replica = Replica.open(this.#file, isSure);
+      if (this.#damage === null) {
+        this.#queue.attach(this.#replica);
+      }
     }
   }
 
@@ -257,23 +300,12 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     return note;
   }
 
-  /** So that a start goes on from here, and need not ask the log whether the newest group counts. */
-  #noteApplied(): AppliedState {
-    // Parts of a group that comes later may be in the log of the file only.
-    this.#file?.sync();
-    if (this.#replica !== null) {
-      this.#note?.move({ groupId: this.#replica.position.groupId, applied: this.#applied });
-    }
-    return this.#applied;
-  }
-
   #limitLog(file: ReplicaFile): void {
     if (file.logFrames < this.#checkpointAtFrames || this.#queue.hasOpen) {
       return;
     }
     this.#replica?.setAside();
     file.checkpoint();
-    this.#noteApplied();
     // If somebody reads an old state, it is tried again later.
     this.#checkpointAtFrames = file.logFrames + LOG_FRAMES_MAX;
   }

@@ -2,8 +2,8 @@
 import { setTimeout as resolveLater } from 'node:timers/promises';
 
 /** Resolves after so many milliseconds; with 0 after the event loop had its turn. */
-export async function pause(milliseconds: number): Promise<void> {
-  await resolveLater(milliseconds);
+export async function pause(milliseconds: number, signal?: AbortSignal): Promise<void> {
+  await resolveLater(milliseconds, undefined, { signal });
 }
 
 /** Calls `action` after so many milliseconds, unless the function that it returns is called before. */

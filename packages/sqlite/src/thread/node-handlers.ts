@@ -9,10 +9,34 @@ import type {
   ReadOptions,
   RemoveMemberOptions,
 } from 'zlayer-consensus';
+import { resolveConfig, startNode } from 'zlayer-consensus';
+import type { Asker, Question } from '../copy/donor.ts';
+import { Donor } from '../copy/donor.ts';
+import type { NodeOptions } from '../copy/in-place-state.ts';
+import { InPlaceState } from '../copy/in-place-state.ts';
 import type { Applied } from '../replica/replica.ts';
 import type { Handlers } from './calls.ts';
+import type { RemoteFile } from './remote-file.ts';
 
-export function nodeHandlers(node: ConsensusNode<Uint8Array, Applied>): Handlers {
+/** Starts the node over a file, and returns its calls. */
+export async function startNodeOver(file: RemoteFile, options: NodeOptions): Promise<Handlers> {
+  const stateMachine = new InPlaceState(file, options);
+  options.signal?.addEventListener('abort', stateMachine.stop);
+  try {
+    const node = await startNode<undefined, Uint8Array, Applied>({ ...options, stateMachine });
+    const donor = new Donor(file, { nodeId: options.id, idleMs: resolveConfig(options.config).snapshotTimeoutMs });
+    node.answerCalls((question: Question & Asker) => donor.answer(question));
+    node.raft.shutdownSignal.addEventListener('abort', () => {
+      stateMachine.stop();
+      donor.close();
+    });
+    return nodeHandlers(node);
+  } finally {
+    options.signal?.removeEventListener('abort', stateMachine.stop);
+  }
+}
+
+function nodeHandlers(node: ConsensusNode<Uint8Array, Applied>): Handlers {
   return {
     propose: (_signal, entry: Uint8Array) => node.propose(entry),
     // A lease might be over before the state is read in the other thread.

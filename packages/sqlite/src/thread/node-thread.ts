@@ -1,12 +1,11 @@
 /** A thread with a node of zlayer-consensus: the application may block its own without costing a leadership. */
 import { parentPort } from 'node:worker_threads';
-import type { CommonNodeOptions, Logger } from 'zlayer-consensus';
-import { startNode } from 'zlayer-consensus';
-import type { Applied } from '../replica/replica.ts';
+import type { Logger } from 'zlayer-consensus';
+import type { NodeOptions } from '../copy/in-place-state.ts';
 import type { Handlers } from './calls.ts';
 import { Calls } from './calls.ts';
-import { nodeHandlers } from './node-handlers.ts';
-import { RemoteStateMachine } from './remote-state-machine.ts';
+import { startNodeOver } from './node-handlers.ts';
+import { RemoteFile } from './remote-file.ts';
 
 if (parentPort === null) {
   throw new TypeError('this module is the main one of a thread');
@@ -14,15 +13,13 @@ if (parentPort === null) {
 
 const handlers: { [name: string]: Handlers[string] } = {
   /** The other calls of the node are there when this is done. */
-  async start(signal, options: CommonNodeOptions, hasLogger: boolean): Promise<void> {
-    const own = { ...options, signal, stateMachine, ...(hasLogger && { logger }) };
-    const node = await startNode<undefined, Uint8Array, Applied>(own);
-    Object.assign(handlers, nodeHandlers(node));
+  async start(signal, options: NodeOptions, hasLogger: boolean): Promise<void> {
+    Object.assign(handlers, await startNodeOver(file, { ...options, signal, ...(hasLogger && { logger }) }));
   },
-  nextChunk: () => stateMachine.nextChunk(),
+  nextChunk: () => file.nextChunk(),
 };
 const calls = new Calls(parentPort, handlers);
-const stateMachine = new RemoteStateMachine(calls.call);
+const file = new RemoteFile(calls.call);
 
 const tell =
   (level: keyof Logger): Logger[keyof Logger] =>

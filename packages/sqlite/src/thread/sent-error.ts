@@ -1,22 +1,27 @@
-/** Errors between threads: a clone of an error of the library lacks what makes it one, such as its code. */
+/** Errors between threads: a clone of an error of ours lacks what makes it one, such as its code. */
 import type { ErrorCode } from 'zlayer-consensus';
 import { ConsensusError } from 'zlayer-consensus';
+import type { ReplicaFileErrorCode } from '../errors.ts';
+import { ReplicaFileError } from '../errors.ts';
 
-/** Either what is cloned as it is, or the parts of an error of the library. */
 export type SentError =
-  | { readonly code: null; readonly error: unknown }
-  | { readonly code: ErrorCode; readonly message: string; readonly fields: object };
+  | { readonly type: 'cloned'; readonly error: unknown }
+  | { readonly type: 'file'; readonly code: ReplicaFileErrorCode; readonly message: string }
+  | { readonly type: 'library'; readonly code: ErrorCode; readonly message: string; readonly fields: object };
 
 export function toSentError(error: unknown): SentError {
-  if (!ConsensusError.is(error)) {
-    return { code: null, error };
+  if (error instanceof ReplicaFileError) {
+    return { type: 'file', code: error.code, message: error.message };
   }
-  return { code: error.code, message: error.message, fields: { ...error } };
+  if (ConsensusError.is(error)) {
+    return { type: 'library', code: error.code, message: error.message, fields: { ...error } };
+  }
+  return { type: 'cloned', error };
 }
 
 export function fromSentError(sent: SentError): unknown {
-  if (sent.code === null) {
-    return sent.error;
+  if (sent.type === 'file') {
+    return new ReplicaFileError(sent.code, sent.message);
   }
-  return Object.assign(new ConsensusError(sent.code, sent.message), sent.fields);
+  return sent.type === 'cloned' ? sent.error : Object.assign(new ConsensusError(sent.code, sent.message), sent.fields);
 }

@@ -1,19 +1,19 @@
 /** Starts the node of a database: in a thread of its own, unless it needs functions of the application. */
 
 import { Worker } from 'node:worker_threads';
-import type { CommonNodeOptions, Logger } from 'zlayer-consensus';
-import { FatalError, StoppedError, startNode, stopOnSignals } from 'zlayer-consensus';
-import type { View } from '../database/view.ts';
-import type { Applied } from '../replica/replica.ts';
+import type { Logger } from 'zlayer-consensus';
+import { FatalError, StoppedError, stopOnSignals } from 'zlayer-consensus';
+import type { NodeOptions } from '../copy/in-place-state.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
-import type { Call } from './calls.ts';
+import type { Call, Handlers } from './calls.ts';
 import { Calls } from './calls.ts';
 import { DatabaseNode } from './database-node.ts';
-import { nodeHandlers } from './node-handlers.ts';
+import { startNodeOver } from './node-handlers.ts';
+import { RemoteFile } from './remote-file.ts';
 import { stateHandlers } from './state-handlers.ts';
 
 export async function startDatabaseNode(
-  { stopOnSignals: stopsOnSignals = false, ...options }: CommonNodeOptions,
+  { stopOnSignals: stopsOnSignals = false, ...options }: NodeOptions,
   state: SqliteStateMachine,
 ): Promise<DatabaseNode> {
   const hasFunctions = options.listen !== undefined || typeof options.authToken === 'function';
@@ -29,17 +29,20 @@ export async function startDatabaseNode(
   return node;
 }
 
-async function startHere(options: CommonNodeOptions, state: SqliteStateMachine): Promise<Call> {
-  const handlers = nodeHandlers(await startNode<View, Uint8Array, Applied>({ ...options, stateMachine: state }));
+async function startHere(options: NodeOptions, state: SqliteStateMachine): Promise<Call> {
+  const file: RemoteFile = new RemoteFile(
+    callHere(stateHandlers(state, callHere({ nextChunk: () => file.nextChunk() }))),
+  );
+  return callHere(await startNodeOver(file, options));
+}
+
+function callHere(handlers: Handlers): Call {
   // A cast: as between threads, the callers know the arguments.
   return async (name, args, { signal = new AbortController().signal } = {}) =>
     handlers[name]?.(signal, ...(args as never[]));
 }
 
-async function startInThread(
-  { logger, signal, ...options }: CommonNodeOptions,
-  state: SqliteStateMachine,
-): Promise<Call> {
+async function startInThread({ logger, signal, ...options }: NodeOptions, state: SqliteStateMachine): Promise<Call> {
   const isSource = import.meta.url.endsWith('.ts');
   const module = isSource ? new URL('./node-thread.ts', import.meta.url) : new URL('./node-thread.js', import.meta.url);
   // The thread would close files of this process at its end.

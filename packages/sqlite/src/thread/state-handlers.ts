@@ -1,10 +1,11 @@
-/** In the thread of the application: what `RemoteStateMachine` asks of the database. */
-import type { Entry, SnapshotMeta, StateSnapshot, StoreIdentity } from 'zlayer-consensus';
+/** In the thread of the application: what `RemoteFile` asks of the database. */
+import type { AppliedState, Entry, StateSnapshot, StoreIdentity } from 'zlayer-consensus';
 import { msgpackCodec } from 'zlayer-consensus';
 import type { Applied } from '../replica/replica.ts';
+import { SNAPSHOT_CODEC_ID } from '../state-machine/group-entries.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { Call, Handlers } from './calls.ts';
-import type { SnapshotHead } from './remote-state-machine.ts';
+import type { SnapshotHead } from './remote-file.ts';
 
 interface OpenSnapshot {
   readonly snapshot: StateSnapshot;
@@ -28,11 +29,14 @@ export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
   return {
     open: (_signal, identity: StoreIdentity) => state.open(msgpackCodec<Uint8Array, Applied>(), identity),
     apply: (_signal, entries: readonly Entry[]) => state.apply(entries),
+    persist: () => state.persist(),
+    condition: () => state.condition,
+    readPages: (_signal, first: number, count: number) => state.readPages(first, count),
     async snapshot(): Promise<SnapshotHead> {
       const snapshot = await state.snapshot();
       lastId += 1;
       snapshots.set(lastId, { snapshot, chunks: snapshot.chunks()[Symbol.asyncIterator]() });
-      return { id: lastId, applied: snapshot.applied, codecId: snapshot.codecId };
+      return { id: lastId, applied: snapshot.applied };
     },
     async readSnapshot(_signal, id: number): Promise<Uint8Array | null> {
       const next = await snapshots.get(id)?.chunks.next();
@@ -42,7 +46,8 @@ export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
       await snapshots.get(id)?.snapshot.close();
       snapshots.delete(id);
     },
-    restore: (_signal, meta: SnapshotMeta, codecId: string) => state.restore(meta, codecId, readRestored()),
+    restore: (_signal, { lastApplied, ...rest }: AppliedState) =>
+      state.restore({ ...rest, id: '', lastLogId: lastApplied }, SNAPSHOT_CODEC_ID, readRestored()),
     close: () => state.close(),
   };
 }

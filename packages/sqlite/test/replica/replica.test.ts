@@ -79,4 +79,16 @@ describe('a node that was killed while the log had not decided', () => {
     assert.throws(() => replica.apply(first), { code: 'DIVERGED', message: /copy it anew/ });
     file.close();
   });
+
+  test('does not count a group that it puts on top of such a one', (t) => {
+    const { path, first } = leaveFile(t);
+    ReplicaFile.open(path).close();
+    const file = ReplicaFile.open(path);
+    const replica = Replica.recover(file);
+    // A large group whose parts were overwritten has lost on all nodes, and proves nothing.
+    assert.equal(replica.apply(replica.split(first).at(-1) ?? NOTHING), 'refused');
+    const { entry } = replica.execute([insert('acknowledged, and on no other node')], NOTHING);
+    assert.throws(() => replica.apply(entry), { code: 'DIVERGED' });
+    file.close();
+  });
 });

@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
+import type { Logger } from 'zlayer-consensus';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import type { Database } from '../../src/database/database.ts';
 import type { DatabaseOptions } from '../../src/open-database.ts';
@@ -11,13 +12,21 @@ import { openDatabase } from '../../src/open-database.ts';
 /** Long enough for a busy machine. */
 export const CONFIG = { electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 2000, heartbeatIntervalMs: 100 };
 
-const SILENT = { debug: () => undefined, info: () => undefined, warn: () => undefined, error: () => undefined };
+export const SILENT: Logger = {
+  debug: () => undefined,
+  info: () => undefined,
+  warn: () => undefined,
+  error: () => undefined,
+};
 
 /** A node runs in the thread of the test when it needs a function of it. Another thread takes its time to start. */
 export const IN_THIS_THREAD: Partial<DatabaseOptions> = { authToken: () => 'known-to-all-nodes-of-the-test' };
 
 /** Opens node 1, 2, ... of one cluster. */
-export type OpenNode = (id: number, options?: Partial<DatabaseOptions>) => Promise<Database>;
+export interface OpenNode {
+  (id: number, options?: Partial<DatabaseOptions>): Promise<Database>;
+  readonly directoryOf: (id: number) => string;
+}
 
 export async function newCluster(
   t: TestContext,
@@ -31,12 +40,14 @@ export async function newCluster(
     rmSync(root, { recursive: true });
   });
   const peers = await freeAddresses(nodeCount);
-  return async (id, options = {}) => {
-    const own = { id, address: peers[id - 1] ?? '', peers, directory: join(root, `${id}`) };
+  const directoryOf = (id: number): string => join(root, `${id}`);
+  const open = async (id: number, options: Partial<DatabaseOptions> = {}): Promise<Database> => {
+    const own = { id, address: peers[id - 1] ?? '', peers, directory: directoryOf(id) };
     const database = await openDatabase({ ...own, config: CONFIG, logger: SILENT, ...common, ...options });
     databases.push(database);
     return database;
   };
+  return Object.assign(open, { directoryOf });
 }
 
 /** A cluster of one, with a table `item (id, text)`. */

@@ -1,0 +1,223 @@
+/**
+ * The state machine that the library sees. The database file is its own snapshot: what the library stores and sends as one
+ * is only a position. A node whose file is behind that position, or damaged, fetches the pages that differ from a member.
+ *
+ * Such a copy is of the donor's present, so the file is ahead for a while, and entries are skipped until the log is there:
+ *
+ * ```text
+ *   snapshot  <=  applied, as the library knows it  <=  the file  <=  what the cluster has committed
+ * ```
+ */
+import { join } from 'node:path';
+import type {
+  AppliedState,
+  Codec,
+  CommonNodeOptions,
+  Entry,
+  Logger,
+  LogIndex,
+  SnapshotMeta,
+  StateMachine,
+  StateSnapshot,
+  StoreIdentity,
+} from 'zlayer-consensus';
+import { consoleLogger, IN_PLACE_FORMAT, resolveConfig, StoppedError, StorageError } from 'zlayer-consensus';
+import { isDamage } from '../errors.ts';
+import type { Applied } from '../replica/replica.ts';
+import { NOTHING_APPLIED } from '../state-machine/applied-state-bytes.ts';
+import { appliedAfter, checkGroup } from '../state-machine/group-entries.ts';
+import { nowMs, pause } from '../system/pause.ts';
+import type { RemoteFile } from '../thread/remote-file.ts';
+import type { Wanted } from './fetcher.ts';
+import { Fetcher } from './fetcher.ts';
+import { FileMarks } from './file-marks.ts';
+
+export interface NodeOptions extends CommonNodeOptions {
+  readonly directory: string;
+}
+
+type Results = readonly (Applied | undefined)[];
+
+/** Between two attempts to get a copy: it doubles up to the maximum. */
+const RETRY_MIN_MS = 50;
+const RETRY_MAX_MS = 10_000;
+
+const START_ANEW = 'begin a new cluster from the best file, with `zlayer-sqlite check`, `backup` and `restore`';
+
+export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined> {
+  readonly isDurable = true;
+  readonly snapshotFormats: readonly string[] = [IN_PLACE_FORMAT];
+  readonly #file: RemoteFile;
+  readonly #options: NodeOptions;
+  readonly #logger: Logger;
+  readonly #marks: FileMarks;
+  readonly #stopping = new AbortController();
+  #instanceId: string | null = null;
+  #applied: AppliedState = NOTHING_APPLIED;
+  /** Entries and copies change the file one after the other. */
+  #lastChange: Promise<unknown> = Promise.resolve();
+
+  constructor(file: RemoteFile, options: NodeOptions) {
+    this.#file = file;
+    this.#options = options;
+    this.#logger = options.logger ?? consoleLogger;
+    this.#marks = new FileMarks(join(options.directory, 'db'));
+  }
+
+  async open(_codec: Codec<Uint8Array, Applied>, identity: StoreIdentity): Promise<AppliedState> {
+    const isTouched = this.#marks.load();
+    if (isTouched) {
+      this.#marks.markDoubtful();
+    }
+    await this.#file.open(identity);
+    this.#instanceId = identity.instanceId;
+    if (isTouched) {
+      await this.#compare();
+    }
+    this.#marks.markInUse();
+    // The library then goes on from its snapshot, instead of refusing a state that is ahead of the log.
+    this.#applied = this.#marks.isAhead ? NOTHING_APPLIED : this.#file.applied;
+    return this.#applied;
+  }
+
+  applied(): AppliedState {
+    return this.#applied;
+  }
+
+  validate(entry: unknown): void {
+    checkGroup(entry);
+  }
+
+  async apply(entries: readonly Entry[]): Promise<Results> {
+    const applied = entries.reduce(appliedAfter, this.#applied);
+    let results: Results;
+    try {
+      results = await this.#inTurn(() => this.#applyNew(entries));
+    } catch (error) {
+      if (!isDamage(error)) {
+        throw error;
+      }
+      await this.#repair(error, applied);
+      results = entries.map(resultOfKnown);
+    }
+    this.#applied = applied;
+    return results;
+  }
+
+  async snapshot(): Promise<StateSnapshot> {
+    const applied = this.#applied;
+    await this.#file.persist();
+    return { applied, codecId: IN_PLACE_FORMAT, async *chunks() {}, close: async () => undefined };
+  }
+
+  /** The copy is fetched here, not in `restore`: until then the node has its log and its vote, whatever becomes of donors. */
+  verify(meta: SnapshotMeta): Promise<void> {
+    return this.#reach(wantedFor(meta), Number.POSITIVE_INFINITY);
+  }
+
+  /** The file is behind only if it was removed, or replaced by an older one. */
+  async restore(meta: SnapshotMeta): Promise<void> {
+    await this.#reach(wantedFor(meta), this.#patienceMs);
+    this.#applied = { lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership };
+  }
+
+  /** Gives up a copy, for which the end of the node would wait. */
+  readonly stop = (): void => this.#stopping.abort(new StoppedError(this.#options.id));
+
+  async close(): Promise<void> {
+    this.stop();
+    await this.#file.close();
+    if (this.#instanceId !== null) {
+      this.#instanceId = null;
+      this.#marks.markClosed();
+    }
+  }
+
+  get #fileIndex(): LogIndex {
+    return this.#file.applied.lastApplied.index;
+  }
+
+  get #patienceMs(): number {
+    return resolveConfig(this.#options.config).storageTimeoutMs;
+  }
+
+  async #applyNew(entries: readonly Entry[]): Promise<Results> {
+    const { index, term } = this.#file.applied.lastApplied;
+    const known = entries.filter(({ logId }) => logId.index <= index);
+    if (known.some(({ logId }) => logId.term > term)) {
+      throw new StorageError(
+        `the database has entries that this log has lost, as after \`recover-quorum\`: ${START_ANEW}`,
+      );
+    }
+    if (known.length === entries.length) {
+      return known.map(resultOfKnown);
+    }
+    if (this.#marks.isAhead) {
+      this.#marks.markCaughtUp();
+    }
+    return [...known.map(resultOfKnown), ...(await this.#file.apply(entries.slice(known.length)))];
+  }
+
+  /** Only one attempt: somebody may have looked at the files of all nodes, which must not wait for one another then. */
+  async #compare(): Promise<void> {
+    const { membership } = this.#file.applied.membership;
+    await this.#fetch({ atLeast: this.#fileIndex, membership, needsMajority: false }).catch((error: Error) => {
+      this.#stopping.signal.throwIfAborted();
+      const what = 'another program had the database open while the node was down; it is used as it is';
+      this.#logger.warn({}, `${what}, because it can't be compared with another one: ${error.message}`);
+    });
+  }
+
+  async #repair(damage: Error, { lastApplied, membership: { membership } }: AppliedState): Promise<void> {
+    this.#logger.error({}, `node ${this.#options.id} replaces its database by a copy: ${damage.message}`);
+    // If the origin of the group is the damaged one, all others are here, too: they must not copy its file.
+    const needsMajority = (await this.#file.condition()) === 'disputed';
+    if (!needsMajority) {
+      this.#marks.markDoubtful();
+    }
+    await this.#reach({ atLeast: lastApplied.index, membership, needsMajority }, this.#patienceMs);
+    this.#marks.markInUse();
+  }
+
+  /** @throws StorageError when attempts have failed for `patienceMs` */
+  async #reach(wanted: Wanted, patienceMs: number): Promise<void> {
+    const { signal } = this.#stopping;
+    const isBehind = (): boolean => this.#fileIndex < wanted.atLeast;
+    let failsSinceMs: number | null = null;
+    for (let retryMs = RETRY_MIN_MS; isBehind(); retryMs = Math.min(2 * retryMs, RETRY_MAX_MS)) {
+      try {
+        await this.#inTurn(async () => isBehind() && (await this.#fetch(wanted)));
+      } catch (error) {
+        signal.throwIfAborted();
+        const what = `node ${this.#options.id} needs a copy of the database, and gets none (${error})`;
+        failsSinceMs ??= nowMs();
+        if (nowMs() - failsSinceMs >= patienceMs) {
+          throw new StorageError(`${what}: start it again when the others run; if they say the same, ${START_ANEW}`);
+        }
+        this.#logger.warn({}, `${what}; it tries again`);
+        await pause(retryMs, signal);
+      }
+    }
+  }
+
+  async #fetch(wanted: Wanted): Promise<void> {
+    const [options, file, logger] = [this.#options, this.#file, this.#logger];
+    const asker = { nodeId: options.id, instanceId: this.#instanceId ?? '' };
+    const onBegin = (): void => this.#marks.markAhead();
+    await new Fetcher({ options, file, logger, asker, onBegin, signal: this.#stopping.signal }).fetch(wanted);
+  }
+
+  #inTurn<T>(change: () => Promise<T>): Promise<T> {
+    const result = this.#lastChange.then(change);
+    this.#lastChange = result.catch(() => undefined);
+    return result;
+  }
+}
+
+function wantedFor({ lastLogId, membership: { membership } }: SnapshotMeta): Wanted {
+  return { atLeast: lastLogId.index, membership, needsMajority: false };
+}
+
+function resultOfKnown({ kind }: Entry): Applied | undefined {
+  return kind === 'normal' ? 'known' : undefined;
+}
