@@ -12,7 +12,7 @@ export class ReadTransaction {
 
   constructor(path: string, busyTimeoutMs: number) {
     this.database = new DatabaseSync(path, { timeout: busyTimeoutMs });
-    this.connection = new Connection(this.database);
+    this.connection = Connection.of(this.database);
     this.database.exec('PRAGMA query_only = on');
     this.#begin = this.database.prepare('BEGIN');
     // SQLite takes the state with the first read, not with BEGIN.

@@ -2,6 +2,7 @@
 import type { DatabaseSync } from 'node:sqlite';
 import type { CallOptions, LogIndex, ReadOptions } from 'zlayer-consensus';
 import { installCopy, writeCopy } from '../install-file.ts';
+import type { StatementResult } from '../sql/connection.ts';
 import { Connection } from '../sql/connection.ts';
 import type { Sql } from '../sql/sql.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
@@ -10,6 +11,8 @@ import type { TableChange, WatchOptions } from '../watch/table-changes.ts';
 import type { AsyncTransactionOptions } from './async-transaction.ts';
 import { AsyncTransaction } from './async-transaction.ts';
 import { runOnce } from './run-once.ts';
+import type { Statement } from './statement.ts';
+import { runStatement } from './statement.ts';
 import type { Changes, Transaction } from './transaction.ts';
 import { runTransaction } from './transaction.ts';
 import type { Row } from './view.ts';
@@ -39,7 +42,6 @@ export class Database extends View {
   readonly node: DatabaseNode;
   readonly #state: SqliteStateMachine;
   readonly #defaults: DatabaseDefaults;
-  #writer: Connection | null = null;
 
   constructor(node: DatabaseNode, state: SqliteStateMachine, defaults: DatabaseDefaults) {
     super(() => state.connection);
@@ -53,14 +55,19 @@ export class Database extends View {
     return this.node.read(query, options);
   }
 
-  /** One statement as a transaction. Resolves and rejects as `transaction`. */
+  /** One statement as a transaction, which another node may run. Resolves and rejects as `transaction`. */
   run(query: Sql, options?: TransactionOptions): Promise<Changes> {
-    return this.transaction((transaction) => transaction.run(query), options);
+    return this.#send('run', query, options);
   }
 
   /** As `run`, for a statement with RETURNING: resolves with its rows. */
   write<Found = Row>(query: Sql, options?: TransactionOptions): Promise<NoInfer<Found>[]> {
-    return this.transaction((transaction) => transaction.all<Found>(query), options);
+    return this.#send('all', query, options);
+  }
+
+  /** As `run`, for tools: resolves with what `execute` would return. */
+  executeWrite(query: Sql, options?: TransactionOptions): Promise<StatementResult> {
+    return this.#send('execute', query, options);
   }
 
   /**
@@ -78,7 +85,7 @@ export class Database extends View {
     const { rememberedMax } = this.#defaults;
     const runCounted =
       id === undefined ? run : (transaction: Transaction) => runOnce(transaction, run, { id, rememberedMax });
-    return this.#state.transaction((writer) => runTransaction(this.#connectionOf(writer), runCounted), {
+    return this.#state.transaction((writer) => runTransaction(Connection.of(writer), runCounted), {
       signal,
       timeoutMs,
     });
@@ -101,7 +108,7 @@ export class Database extends View {
     const { signal, timeoutMs = this.#defaults.timeoutMs, enforcesForeignKeys = true } = options;
     const all = { signal, timeoutMs, enforcesForeignKeys };
     const open = await this.#state.openTransaction(limitMs, all);
-    return new AsyncTransaction(open, this.#connectionOf(open.writer), all);
+    return new AsyncTransaction(open, Connection.of(open.writer), all);
   }
 
   /**
@@ -151,11 +158,12 @@ export class Database extends View {
     return this.close();
   }
 
-  /** The node has another one after its file was replaced. */
-  #connectionOf(writer: DatabaseSync): Connection {
-    if (this.#writer?.database !== writer) {
-      this.#writer = new Connection(writer);
-    }
-    return this.#writer;
+  #send<T>(method: Statement['method'], query: Sql, options: TransactionOptions = {}): Promise<T> {
+    const { signal, timeoutMs = this.#defaults.timeoutMs, id } = options;
+    const remembering = id === undefined ? null : { id, rememberedMax: this.#defaults.rememberedMax };
+    const statement = { method, query, remembering };
+    // A cast: the caller knows what the method returns.
+    const run = (writer: DatabaseSync): T => runStatement(Connection.of(writer), statement) as T;
+    return this.#state.transaction(run, { signal, timeoutMs, statement });
   }
 }

@@ -47,7 +47,7 @@ export async function migrate(
       transaction.run(sql`INSERT INTO zlayer_migration VALUES (${name}, ${text})`);
       checkForeignKeys(transaction, `migration ${name}`);
     };
-    await state.transaction((writer) => runTransaction(new Connection(writer), run), { ...options, isMigration: true });
+    await state.transaction((writer) => runTransaction(Connection.of(writer), run), { ...options, isMigration: true });
   }
 }
 

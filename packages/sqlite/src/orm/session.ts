@@ -110,7 +110,7 @@ export class Session {
         }
       }
     }
-    return await this.#database.transaction((transaction) => transaction.execute(query));
+    return await this.#database.executeWrite(query);
   }
 
   /** It holds for the next transactions of this session; within one it does nothing, as with SQLite. */

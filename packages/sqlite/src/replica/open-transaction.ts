@@ -1,13 +1,15 @@
 /** A transaction that stays open while its node goes on with other things. Nobody else writes until it ends. */
 import type { DatabaseSync } from 'node:sqlite';
 import { TimeoutError } from 'zlayer-consensus';
+import { ReplicaFileError } from '../errors.ts';
 import { after } from '../system/pause.ts';
 import type { Started } from './started.ts';
 
 /** What is to be done when it ends; each is called once at most. */
 export interface Ending {
-  readonly commit: () => Started<void>;
+  readonly commit: (writer: DatabaseSync) => Started<void>;
   readonly rollBack: () => void;
+  readonly onEnd: () => void;
 }
 
 export class OpenTransaction {
@@ -45,7 +47,7 @@ export class OpenTransaction {
       throw this.#endedBy.reason;
     }
     try {
-      const started = this.#ending.commit();
+      const started = this.#ending.commit(this.#writer);
       this.#end(new TypeError('the transaction was committed'));
       return started;
     } catch (error) {
@@ -60,7 +62,7 @@ export class OpenTransaction {
       return;
     }
     this.#end(new TypeError('the transaction was rolled back'));
-    this.#ending.rollBack();
+    this.#rollBack();
   }
 
   /** As `rollBack`, and tells its owner. */
@@ -70,7 +72,7 @@ export class OpenTransaction {
     }
     this.#end(reason);
     this.#onLost(reason);
-    this.#ending.rollBack();
+    this.#rollBack();
   }
 
   loseByTime(): void {
@@ -80,5 +82,17 @@ export class OpenTransaction {
   #end(reason: unknown): void {
     this.#endedBy = { reason };
     this.#forgetLimit();
+    this.#ending.onEnd();
+  }
+
+  #rollBack(): void {
+    try {
+      this.#ending.rollBack();
+    } catch (error) {
+      // The next change says that the file can't be used.
+      if (!(error instanceof ReplicaFileError)) {
+        throw error;
+      }
+    }
   }
 }

@@ -4,46 +4,29 @@
  *
  * The leader has the shortest way to the log and would win every time. So nodes that write at the same time take turns, see
  * turns.ts. A node that needs more time than others asks for it: its group says how long they are to write nothing.
+ * Statements need not wait for the turn of their node, see errands.ts.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { BusyError, IndeterminateError, TimeoutError } from 'zlayer-consensus';
 import { ReplicaFileError } from '../errors.ts';
 import { ENTRY_BYTES_MAX } from '../group/stored-group.ts';
 import { after, nowMs } from '../system/pause.ts';
+import { Errands, NO_ERRANDS } from './errands.ts';
 import { executeGroup } from './execute-group.ts';
 import { isFaultOfMachine } from './fault-of-machine.ts';
 import { COMMIT_MS, NeededTime } from './needed-time.ts';
 import { OpenTransaction } from './open-transaction.ts';
+import type { EntryLog, StartOptions, TransactionQueueOptions } from './queue-options.ts';
 import type { AddPages, Applied, Executed, ExecuteOptions, Replica } from './replica.ts';
 import type { Outcome, Run } from './run-transactions.ts';
+import type { SentEntry } from './sent-entry.ts';
 import { decodeSent, encodeSent } from './sent-entry.ts';
 import type { Started } from './started.ts';
 import { Turns } from './turns.ts';
-import type { Kind } from './waiting-transaction.ts';
-import { ORDINARY, WaitingTransaction } from './waiting-transaction.ts';
+import type { Kind, WaitingTransaction } from './waiting-transaction.ts';
+import { awaitTransaction, emptyTransaction, ORDINARY } from './waiting-transaction.ts';
 
-/** The replicated log, as far as it is needed to write. */
-export interface EntryLog {
-  /** Appends an entry, at least once, unless the node stops. */
-  readonly append: (entry: Uint8Array) => void;
-  /** How far this node has applied the log, in the words of the log. */
-  readonly appliedState: () => Uint8Array;
-}
-
-export interface TransactionQueueOptions {
-  /** Transactions that may wait; the next ones are refused as `BUSY`. Default: 10,000. */
-  readonly waitingMax?: number;
-  /** Transactions that run as one group, for which nobody else can write. Default: 256. */
-  readonly groupMax?: number;
-  /** How long this node waits for another one whose turn it is; with 0 it never does. Default: 100. */
-  readonly patienceMs?: number;
-}
-
-export interface StartOptions {
-  /** Run alone, and without foreign keys? Default `false`. */
-  readonly isMigration?: boolean;
-}
-
+const OFFERED = 'the statement failed here, but another node may run it yet';
 const GIVEN_UP = 'the time was over or the caller gave up, but the log may take the transaction yet';
 
 export class TransactionQueue {
@@ -54,6 +37,7 @@ export class TransactionQueue {
   readonly #groupMax: number;
   readonly #needed: NeededTime;
   readonly #turns: Turns;
+  readonly #errands: Errands;
   /** An entry from which others learn whether this node wants to write: one of its own, or a group that has lost. */
   #notice: Uint8Array | null = null;
   #forgetPatience: (() => void) | null = null;
@@ -79,6 +63,7 @@ export class TransactionQueue {
     this.#groupLimit = this.#groupMax;
     const { patienceMs = 100 } = options;
     this.#turns = new Turns(patienceMs);
+    this.#errands = new Errands(this.#turns.ownName);
     this.#needed = new NeededTime(patienceMs);
   }
 
@@ -86,13 +71,14 @@ export class TransactionQueue {
    * `run` is called again when another node was faster: it must have no effects but on the database.
    * @throws BusyError when too many transactions wait
    */
-  start<T>(run: (writer: DatabaseSync) => T, { isMigration = false }: StartOptions = {}): Started<T> {
+  start<T>(run: (writer: DatabaseSync) => T, { isMigration = false, statement = null }: StartOptions = {}): Started<T> {
     let last: { readonly value: T } | null = null;
     const keepResult: Run = (writer) => {
       last = { value: run(writer) };
     };
+    const kind = { isMigration, statement, turnMs: 0, addPages: null };
     // A cast: it has run when it is done.
-    return this.#add(keepResult, { ...ORDINARY, isMigration }, () => (last as unknown as { readonly value: T }).value);
+    return this.#add(keepResult, kind, () => (last as unknown as { readonly value: T }).value);
   }
 
   /**
@@ -113,7 +99,7 @@ export class TransactionQueue {
   startPages(addPages: AddPages, turnMs: number): Started<void> {
     return this.#add(
       () => undefined,
-      { isMigration: false, turnMs, addPages },
+      { ...ORDINARY, turnMs, addPages },
       () => undefined,
     );
   }
@@ -129,8 +115,12 @@ export class TransactionQueue {
       throw new TypeError('an entry is applied while the file is replaced');
     }
     const sent = decodeSent(entry);
+    const { groupId } = replica.position;
     const isOwn = sent.sender === this.#turns.ownName;
     const applied = sent.group.byteLength === 0 ? 'refused' : replica.apply(sent.group);
+    if (sent.group.byteLength === 0) {
+      this.#errands.noteOffer(sent, groupId);
+    }
     if (applied === 'refused') {
       this.#turns.note(sent, sent.group.byteLength === 0 ? 'none' : 'lost');
       this.#notice = isOwn ? null : this.#notice;
@@ -140,6 +130,9 @@ export class TransactionQueue {
       return applied;
     }
     this.#turns.note(sent, 'counts', replica.position.turnMs);
+    if (replica.position.groupId !== groupId) {
+      this.#noteAnswers(sent, groupId);
+    }
     const [group, outcomes, own] = [this.#group, this.#outcomes, this.#entry];
     this.#forgetGroup();
     if (applied === 'kept') {
@@ -149,7 +142,7 @@ export class TransactionQueue {
       }
       this.#expectCallers();
       for (const [index, outcome] of outcomes.entries()) {
-        group[index]?.settle(outcome);
+        group[index]?.end(outcome);
       }
     } else {
       this.#open?.loseByTime();
@@ -195,9 +188,8 @@ export class TransactionQueue {
     this.#forgetComing = null;
     const error = new IndeterminateError('the database was closed or replaced before the log had the transaction');
     this.#open?.lose(error);
-    for (const waiting of this.#group) {
-      waiting.settle({ error });
-    }
+    this.#reject([...this.#group, ...this.#errands.offered], error);
+    this.#errands.forget();
     this.#forgetGroup();
     this.#replica = null;
   }
@@ -212,9 +204,7 @@ export class TransactionQueue {
     this.#open?.lose(error);
     this.detach();
     this.#closedBy = error;
-    for (const waiting of this.#waiting.splice(0)) {
-      waiting.settle({ error });
-    }
+    this.#reject(this.#waiting, error);
   }
 
   #add<T>(run: Run, kind: Kind, result: () => T): Started<T> {
@@ -232,14 +222,7 @@ export class TransactionQueue {
   }
 
   #make<T>(run: Run, kind: Kind, result: () => T): { started: Started<T>; waiting: WaitingTransaction } {
-    const { promise: done, resolve, reject } = Promise.withResolvers<T>();
-    const waiting = new WaitingTransaction(run, kind, (outcome) => {
-      if (outcome === null) {
-        resolve(result());
-      } else {
-        reject(outcome.error);
-      }
-    });
+    const { done, waiting } = awaitTransaction(run, kind, result);
     return { started: { done, giveUp: (reason) => this.#giveUp(waiting, reason) }, waiting };
   }
 
@@ -248,26 +231,44 @@ export class TransactionQueue {
     if (index >= 0) {
       this.#waiting.splice(index, 1);
     }
-    const isPerhapsDone = this.#group.includes(waiting) && waiting.kind.turnMs === 0;
-    waiting.giveUp(isPerhapsDone ? new IndeterminateError(GIVEN_UP) : reason);
+    const isSent = this.#group.includes(waiting) || this.#errands.offered.includes(waiting);
+    waiting.end({ error: isSent && waiting.kind.turnMs === 0 ? new IndeterminateError(GIVEN_UP) : reason });
   }
 
-  /** Before all that came later. */
+  /** Who was answered has had its turn. */
+  #noteAnswers(sent: SentEntry, previousId: string): void {
+    for (const sender of this.#errands.noteGroup(sent, previousId)) {
+      this.#turns.note({ sender, wantsTurn: false }, 'none');
+    }
+  }
+
+  /** Before all that came later. Those that are over leave the queue. */
   #runAgain(group: readonly WaitingTransaction[]): void {
-    this.#waiting = [...group.filter(({ isGivenUp }) => !isGivenUp), ...this.#waiting];
+    this.#waiting = [...group, ...this.#waiting].filter(({ isOver }) => !isOver);
   }
 
   /** If one of these transactions takes the others with it, it is found by running fewer at a time. */
   #fail(group: readonly WaitingTransaction[], error: unknown): void {
-    if (group.length <= 1 || isFaultOfMachine(error)) {
-      for (const waiting of group) {
-        waiting.settle({ error });
-      }
+    const { offered } = this.#errands;
+    if (isFaultOfMachine(error) || (group.length <= 1 && !group.some((waiting) => offered.includes(waiting)))) {
+      this.#reject(offered, new IndeterminateError(OFFERED, { cause: error }));
+      this.#reject(group, error);
+    } else if (group.length === 1) {
+      // It might succeed on another node after its caller was told that it failed: an empty group ends the offer first.
+      this.#runAgain([emptyTransaction(), ...group]);
+      this.#groupLimit = 1;
     } else {
       this.#runAgain(group);
       this.#groupLimit = Math.ceil(group.length / 2);
     }
     this.#schedule();
+  }
+
+  #reject(transactions: readonly WaitingTransaction[], error: unknown): void {
+    for (const waiting of transactions) {
+      waiting.end({ error });
+    }
+    this.#waiting = this.#waiting.filter(({ isOver }) => !isOver);
   }
 
   #forgetGroup(): void {
@@ -303,16 +304,19 @@ export class TransactionQueue {
       this.#execute(replica, this.#takeNext());
       return;
     }
-    if (!this.#turns.isKnown) {
-      this.#tell(true);
+    // The next one to write is as fast by itself.
+    const mayOffer = this.#turns.place > 1 && this.#notice === null;
+    const offer = mayOffer ? this.#errands.offer(this.#waiting, replica.position.groupId) : undefined;
+    if (offer !== undefined || !this.#turns.isKnown) {
+      this.#tell(true, offer);
     }
     this.#forgetPatience = after(restMs, () => this.#schedule());
   }
 
   /** Lets others know whether this node wants to write. */
-  #tell(wantsTurn: boolean): void {
+  #tell(wantsTurn: boolean, errands?: Uint8Array): void {
     if (this.#notice === null) {
-      this.#notice = encodeSent({ sender: this.#turns.ownName, wantsTurn, group: new Uint8Array(0) });
+      this.#notice = encodeSent({ sender: this.#turns.ownName, wantsTurn, errands, group: new Uint8Array(0) });
       this.#log.append(this.#notice);
     }
   }
@@ -333,7 +337,10 @@ export class TransactionQueue {
     return this.#waiting.splice(0, Math.min(this.#groupLimit, Math.max(alone, 1)));
   }
 
-  #execute(replica: Replica, group: readonly WaitingTransaction[]): void {
+  #execute(replica: Replica, own: readonly WaitingTransaction[]): void {
+    const isShared = !this.#turns.isGranted && !own.some(({ isAlone }) => isAlone);
+    const { transactions, answers } = isShared ? this.#errands.take() : NO_ERRANDS;
+    const group = [...own, ...transactions];
     try {
       const isAlone = this.#turns.isGranted || group.some(({ kind }) => kind.turnMs > 0);
       if (this.#needed.turnMs > 0 && !isAlone) {
@@ -344,7 +351,7 @@ export class TransactionQueue {
       const executed = executeGroup(replica, group, this.#log.appliedState());
       this.#needed.noteRun(nowMs() - startMs);
       if (this.#turns.isGranted || executed.entry.byteLength <= ENTRY_BYTES_MAX) {
-        this.#append(group, executed);
+        this.#append(group, executed, answers());
       } else {
         // It travels in parts, and others would always be faster.
         replica.undo();
@@ -367,12 +374,12 @@ export class TransactionQueue {
     this.#append([], replica.execute([], this.#log.appliedState(), { turnMs: this.#needed.turnMs }));
   }
 
-  #append(group: readonly WaitingTransaction[], { outcomes, entry }: Executed): void {
+  #append(group: readonly WaitingTransaction[], { outcomes, entry }: Executed, errands?: Uint8Array): void {
     const wantsTurn = this.#hasComeBack || this.#waiting.length > 0;
     this.#hasComeBack = false;
     this.#group = group;
     this.#outcomes = outcomes;
-    this.#entry = encodeSent({ sender: this.#turns.ownName, wantsTurn, group: entry });
+    this.#entry = encodeSent({ sender: this.#turns.ownName, wantsTurn, errands, group: entry });
     this.#log.append(this.#entry);
   }
 
@@ -382,31 +389,25 @@ export class TransactionQueue {
     if (replica === null) {
       throw new TypeError('a transaction is begun while the file is replaced');
     }
-    const writer = replica.begin(options);
-    const commit = (): Started<void> => {
+    // It runs again if others did not wait for its commit.
+    const tooLate = (): never => {
+      throw new TimeoutError('the transaction', limitMs);
+    };
+    const commit = (writer: DatabaseSync): Started<void> => {
       const entry = replica.commit(writer, this.#log.appliedState());
-      this.#open = null;
-      // It runs again if others did not wait for its commit.
-      const tooLate = (): never => {
-        throw new TimeoutError('the transaction', limitMs);
-      };
       const { started, waiting } = this.#make(tooLate, ORDINARY, () => undefined);
       this.#append([waiting], { outcomes: [null], entry });
       return started;
     };
-    const rollBack = (): void => {
+    const onEnd = (): void => {
       this.#open = null;
       this.#schedule();
-      try {
-        replica.rollBack();
-      } catch (error) {
-        // The next change says that the file can't be used.
-        if (!(error instanceof ReplicaFileError)) {
-          throw error;
-        }
-      }
     };
-    this.#open = new OpenTransaction(writer, limitMs, { commit, rollBack });
+    this.#open = new OpenTransaction(replica.begin(options), limitMs, {
+      commit,
+      rollBack: () => replica.rollBack(),
+      onEnd,
+    });
     return this.#open;
   }
 }

@@ -88,6 +88,11 @@ export class Turns {
     return this.#waiting.includes(this.ownName);
   }
 
+  /** How many nodes write before this one. */
+  get place(): number {
+    return this.isKnown ? this.#waiting.indexOf(this.ownName) : this.#waiting.length;
+  }
+
   /** After another state was installed, of which the order is not known. */
   forget(): void {
     this.#waiting = [];

@@ -1,4 +1,5 @@
 /** A transaction that waits to be run, or for the log to decide on it. */
+import type { Statement } from '../database/statement.ts';
 import type { AddPages } from './replica.ts';
 import type { Outcome, Run } from './run-transactions.ts';
 
@@ -10,19 +11,24 @@ export interface Kind {
   readonly turnMs: number;
   /** For a group of pages instead of a transaction. */
   readonly addPages: AddPages | null;
+  /** What it does, if another node could do that as well. */
+  readonly statement: Statement | null;
 }
 
-export const ORDINARY: Kind = { isMigration: false, turnMs: 0, addPages: null };
+/** With a result if another node has run it. */
+type Ending = Outcome | { readonly result: unknown };
+
+export const ORDINARY: Kind = { isMigration: false, turnMs: 0, addPages: null, statement: null };
 
 export class WaitingTransaction {
   readonly run: Run;
   readonly kind: Kind;
-  /** Should its group lose to another, it is not run again. */
-  isGivenUp = false;
-  readonly #settle: (outcome: Outcome) => void;
+  /** Nobody waits for it: should its group lose to another, it is not run again. */
+  isOver = false;
+  readonly #settle: (ending: Ending) => void;
 
   /** `settle` is called once. */
-  constructor(run: Run, kind: Kind, settle: (outcome: Outcome) => void) {
+  constructor(run: Run, kind: Kind, settle: (ending: Ending) => void) {
     this.run = run;
     this.kind = kind;
     this.#settle = settle;
@@ -32,14 +38,36 @@ export class WaitingTransaction {
     return this.kind.isMigration || this.kind.turnMs > 0;
   }
 
-  settle(outcome: Outcome): void {
-    if (!this.isGivenUp) {
-      this.#settle(outcome);
+  /** Only the first call counts. */
+  end(ending: Ending): void {
+    if (!this.isOver) {
+      this.isOver = true;
+      this.#settle(ending);
     }
   }
+}
 
-  giveUp(error: unknown): void {
-    this.settle({ error });
-    this.isGivenUp = true;
-  }
+/** `done` resolves with `result()`, or with the result from another node. */
+export function awaitTransaction<T>(
+  run: Run,
+  kind: Kind,
+  result: () => T,
+): { readonly done: Promise<T>; readonly waiting: WaitingTransaction } {
+  const { promise: done, resolve, reject } = Promise.withResolvers<T>();
+  const waiting = new WaitingTransaction(run, kind, (ending) => {
+    if (ending === null) {
+      resolve(result());
+    } else if ('error' in ending) {
+      reject(ending.error);
+    } else {
+      // A cast: it ran the same statement.
+      resolve(ending.result as T);
+    }
+  });
+  return { done, waiting };
+}
+
+export function emptyTransaction(): WaitingTransaction {
+  const nothing = (): void => undefined;
+  return new WaitingTransaction(nothing, ORDINARY, nothing);
 }

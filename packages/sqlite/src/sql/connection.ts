@@ -26,13 +26,21 @@ const PREPARED_MAX = 500;
 /** The result code of SQLite for a write on a connection that only reads. */
 const SQLITE_READONLY = 8;
 
+const connections = new WeakMap<DatabaseSync, Connection>();
+
 export class Connection {
   readonly database: DatabaseSync;
   readonly #prepared = new Map<string, StatementSync>();
   readonly #rows = new OpenRows();
 
-  constructor(database: DatabaseSync) {
+  private constructor(database: DatabaseSync) {
+    connections.set(database, this);
     this.database = database;
+  }
+
+  /** Always the same one for a database, so that its statements stay prepared. */
+  static of(database: DatabaseSync): Connection {
+    return connections.get(database) ?? new Connection(database);
   }
 
   get(query: Sql): unknown {

@@ -1,6 +1,8 @@
 /** Nodes that share a log in memory, which each of them applies when the test says so. */
 import { DatabaseSync } from 'node:sqlite';
 import type { TestContext } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { runStatement } from '../../src/database/statement.ts';
 import { createDatabaseFile } from '../../src/database-file.ts';
 import type { OpenTransaction } from '../../src/replica/open-transaction.ts';
 import type { Applied } from '../../src/replica/replica.ts';
@@ -9,6 +11,8 @@ import { decodeSent, encodeSent } from '../../src/replica/sent-entry.ts';
 import type { Started } from '../../src/replica/started.ts';
 import { TransactionQueue } from '../../src/replica/transaction-queue.ts';
 import { ReplicaFile } from '../../src/replica-file.ts';
+import { Connection } from '../../src/sql/connection.ts';
+import type { Sql } from '../../src/sql/sql.ts';
 import { newPath } from '../support/replica.ts';
 
 export class SharedLogNode {
@@ -41,6 +45,12 @@ export class SharedLogNode {
     return this.#queue.start(run);
   }
 
+  /** A statement, which another node may run. */
+  send(query: Sql): Started<unknown> {
+    const statement = { method: 'all', query, remembering: null } as const;
+    return this.#queue.start((writer) => runStatement(Connection.of(writer), statement), { statement });
+  }
+
   startOpen(limitMs: number): Started<OpenTransaction> {
     return this.#queue.startOpen(limitMs);
   }
@@ -54,6 +64,11 @@ export class SharedLogNode {
   /** Entries that are in the log and not applied here. */
   get behind(): number {
     return this.#log.length - this.#applied;
+  }
+
+  /** As if one of the newest entries had been proposed twice. */
+  repeat(age: number): void {
+    this.#log.push(...this.#log.slice(-1 - age).slice(0, 1));
   }
 
   /** As if the newest entry had come before the one that it follows. */
@@ -94,4 +109,43 @@ export class SharedLogNode {
     const log = { append, appliedState };
     return [file, new TransactionQueue(replica, log, { patienceMs: this.#patienceMs })];
   }
+}
+
+const CREATE = 'CREATE TABLE account (id INTEGER PRIMARY KEY, balance INTEGER)';
+
+/** Nodes that all have an empty table of accounts. */
+export async function openNodes(
+  t: TestContext,
+  count: number,
+  patienceMs: number = 0,
+): Promise<readonly [SharedLogNode, ...SharedLogNode[]]> {
+  const log: Uint8Array[] = [];
+  const first = new SharedLogNode(t, log, patienceMs);
+  const nodes = [first, ...Array.from({ length: count - 1 }, () => new SharedLogNode(t, log, patienceMs))] as const;
+  const created = first.run((writer) => writer.exec(CREATE));
+  await applyAll(nodes);
+  await created;
+  return nodes;
+}
+
+export async function applyAll(nodes: readonly SharedLogNode[]): Promise<void> {
+  do {
+    for (const node of nodes) {
+      while (node.applyNext() !== null) {}
+    }
+    await setImmediate();
+  } while (nodes.some(({ behind }) => behind > 0));
+}
+
+/** For what needs time besides: a node waits a moment before it gives its turn away. */
+export async function applyUntil<T>(nodes: readonly SharedLogNode[], result: Promise<T>): Promise<T> {
+  let isOver = false;
+  const end = (): void => {
+    isOver = true;
+  };
+  result.then(end, end);
+  while (!isOver) {
+    await applyAll(nodes);
+  }
+  return await result;
 }

@@ -1,54 +1,15 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
-import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import { setImmediate } from 'node:timers/promises';
+import { setImmediate, setTimeout } from 'node:timers/promises';
 import { Random } from '../../../../test/support/random.ts';
 import type { OpenTransaction } from '../../src/replica/open-transaction.ts';
 import { Replica } from '../../src/replica/replica.ts';
 import { TransactionQueue } from '../../src/replica/transaction-queue.ts';
 import { openReplica } from '../support/replica.ts';
-import { SharedLogNode } from './shared-log.ts';
-
-const CREATE = 'CREATE TABLE account (id INTEGER PRIMARY KEY, balance INTEGER)';
-
-/** Nodes that all have an empty table of accounts. */
-async function openNodes(
-  t: TestContext,
-  count: number,
-  patienceMs: number = 0,
-): Promise<readonly [SharedLogNode, ...SharedLogNode[]]> {
-  const log: Uint8Array[] = [];
-  const first = new SharedLogNode(t, log, patienceMs);
-  const nodes = [first, ...Array.from({ length: count - 1 }, () => new SharedLogNode(t, log, patienceMs))] as const;
-  const created = first.run((writer) => writer.exec(CREATE));
-  await applyAll(nodes);
-  await created;
-  return nodes;
-}
-
-async function applyAll(nodes: readonly SharedLogNode[]): Promise<void> {
-  do {
-    for (const node of nodes) {
-      while (node.applyNext() !== null) {}
-    }
-    await setImmediate();
-  } while (nodes.some(({ behind }) => behind > 0));
-}
-
-/** For what needs time besides: a node waits a moment before it gives its turn away. */
-async function applyUntil<T>(nodes: readonly SharedLogNode[], result: Promise<T>): Promise<T> {
-  let isOver = false;
-  const end = (): void => {
-    isOver = true;
-  };
-  result.then(end, end);
-  while (!isOver) {
-    await applyAll(nodes);
-  }
-  return await result;
-}
+import type { SharedLogNode } from './shared-log.ts';
+import { applyAll, applyUntil, openNodes } from './shared-log.ts';
 
 /** Reads, computes, writes: loses updates unless it is alone. */
 function deposit(writer: DatabaseSync, id: number, amount: number): number {
@@ -107,6 +68,8 @@ describe('transactions of several nodes', () => {
   test('wait for those of a node that has lost, so that none loses for ever', async (t) => {
     const [leader, follower] = await openNodes(t, 2, 60_000);
     assert.ok(follower !== undefined);
+    // Fires after the timer until which the leader expects its last caller back, and would ask for another turn.
+    await setTimeout(0);
     const results = [leader.run((writer) => deposit(writer, 1, 1)), follower.run((writer) => deposit(writer, 1, 10))];
     await setImmediate();
     assert.deepEqual([leader.applyNext(), leader.applyNext()], ['kept', 'refused']);

@@ -1,0 +1,22 @@
+/** A transaction of one statement. It is only text and values, so any node can run it. */
+import type { Connection } from '../sql/connection.ts';
+import type { Sql } from '../sql/sql.ts';
+import type { Remembering } from './run-once.ts';
+import { runOnce } from './run-once.ts';
+import { runTransaction } from './transaction.ts';
+
+export interface Statement {
+  /** Of `Transaction`. */
+  readonly method: 'run' | 'all' | 'execute';
+  readonly query: Sql;
+  /** Null if it has no id. */
+  readonly remembering: Remembering | null;
+}
+
+/** Within the transaction that `connection` is in. */
+export function runStatement(connection: Connection, { method, query, remembering }: Statement): unknown {
+  const run = (): unknown => connection[method](query);
+  return remembering === null
+    ? run()
+    : runTransaction(connection, (transaction) => runOnce(transaction, run, remembering));
+}
