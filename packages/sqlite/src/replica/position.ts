@@ -3,7 +3,7 @@
  * is always as true as the data beside it, also when a group is undone or the end of SQLite's log is lost.
  */
 import type { DatabaseSync } from 'node:sqlite';
-import type { Connection } from '../sql/connection.ts';
+import { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
 
 export interface Position {
@@ -40,6 +40,7 @@ export function readPosition(connection: Connection): Position {
 
 /** Gives the group that is being written an id, and returns it. */
 export function movePosition(writer: DatabaseSync, { previousId, appliedBefore, turnMs }: NextPosition): string {
-  writer.exec(CREATE);
-  return String(writer.prepare(MOVE).get(previousId, appliedBefore, turnMs)?.['group_id']);
+  const connection = Connection.of(writer);
+  connection.prepareOwn(CREATE).get();
+  return String(connection.prepareOwn(MOVE).get(previousId, appliedBefore, turnMs)?.['group_id']);
 }

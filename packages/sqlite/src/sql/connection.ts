@@ -31,6 +31,7 @@ const connections = new WeakMap<DatabaseSync, Connection>();
 export class Connection {
   readonly database: DatabaseSync;
   readonly #prepared = new Map<string, StatementSync>();
+  readonly #own = new Map<string, StatementSync>();
   readonly #rows = new OpenRows();
 
   private constructor(database: DatabaseSync) {
@@ -86,6 +87,16 @@ export class Connection {
     const statement = this.#prepare(query);
     statement.setReadBigInts(query.readsBigInts);
     return withStatement(query.text, () => this.#rows.follow(statement.iterate(...query.values)));
+  }
+
+  /** A statement of this package itself, which is not checked. */
+  prepareOwn(text: string): StatementSync {
+    let statement = this.#own.get(text);
+    if (statement === undefined) {
+      statement = this.database.prepare(text);
+      this.#own.set(text, statement);
+    }
+    return statement;
   }
 
   /** Runs all statements of a text. */

@@ -22,6 +22,8 @@ import type { Call } from './calls.ts';
 export class DatabaseNode {
   readonly #call: Call;
   readonly #state: SqliteStateMachine;
+  /** Shared by the reads of one turn. It was not asked for yet, so it covers all that was acknowledged before them. */
+  #nextRound: Promise<void> | null = null;
   #closing: Promise<void> | null = null;
 
   /** Made by `openDatabase`. */
@@ -32,8 +34,10 @@ export class DatabaseNode {
 
   /** Calls `query` when the state of this node is as fresh as wanted. It must be synchronous. */
   async read<T>(query: (view: View) => T, options: ReadOptions = {}): Promise<T> {
-    // What is there can be read without asking.
-    if (options.consistency !== 'stale' || options.maxAgeMs !== undefined) {
+    if (Object.entries(options).every(([name, value]) => name === 'consistency' && value === 'linearizable')) {
+      this.#nextRound ??= this.#askForRound();
+      await this.#nextRound;
+    } else if (options.consistency !== 'stale' || options.maxAgeMs !== undefined) {
       await this.#change('waitUntilFresh', [], options);
     }
     const result = this.#state.read(query);
@@ -81,6 +85,12 @@ export class DatabaseNode {
   shutdown(): Promise<void> {
     this.#closing ??= this.#change('shutdown', []);
     return this.#closing;
+  }
+
+  async #askForRound(): Promise<void> {
+    await Promise.resolve();
+    this.#nextRound = null;
+    await this.#change('waitUntilFresh', []);
   }
 
   async #change(name: string, args: readonly unknown[], { signal, ...options }: CallOptions = {}): Promise<void> {
