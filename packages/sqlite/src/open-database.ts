@@ -6,6 +6,7 @@ import { ConsensusError, DEFAULT_CONFIG } from 'zlayer-consensus';
 import { Database } from './database/database.ts';
 import type { Migrations } from './database/migrations.ts';
 import { migrate, START_TIMEOUT_MS } from './database/migrations.ts';
+import { readMigrations } from './database/read-migrations.ts';
 import { importDatabase, RESTORED_NAME } from './import/import-database.ts';
 import { SqliteStateMachine } from './state-machine/sqlite-state-machine.ts';
 import type { DatabaseNode } from './thread/database-node.ts';
@@ -20,8 +21,8 @@ export interface DatabaseOptions extends CommonNodeOptions {
    * cluster has tables it is ignored.
    */
   readonly from?: string | undefined;
-  /** Run once in the cluster, before the call resolves. */
-  readonly migrations?: Migrations | undefined;
+  /** Run once in the cluster, before the call resolves. A text names a directory for `readMigrations`. */
+  readonly migrations?: Migrations | string | undefined;
   /** How many of the newest transactions with an `id` the cluster remembers, to do each once. Default: 100,000. */
   readonly rememberedMax?: number | undefined;
 }
@@ -46,7 +47,7 @@ export interface DatabaseOptions extends CommonNodeOptions {
  * @throws what `startNode` throws; ReplicaFileError when the database file can't be used; what a migration fails with
  */
 export async function openDatabase(options: DatabaseOptions): Promise<Database> {
-  const { from, migrations = {}, rememberedMax = 100_000, ...nodeOptions } = options;
+  const { from, migrations: given = {}, rememberedMax = 100_000, ...nodeOptions } = options;
   const { directory, config, signal } = options;
   if (typeof directory !== 'string' || directory === '') {
     throw new TypeError('openDatabase needs a directory');
@@ -54,6 +55,7 @@ export async function openDatabase(options: DatabaseOptions): Promise<Database> 
   if (!Number.isSafeInteger(rememberedMax) || rememberedMax < 1) {
     throw new RangeError('rememberedMax must be positive');
   }
+  const migrations = typeof given === 'string' ? readMigrations(given) : given;
   const state = new SqliteStateMachine(join(directory, 'db'));
   const node = await startDatabaseNode(nodeOptions, state);
   state.connect(node);

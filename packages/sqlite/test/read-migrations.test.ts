@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { readMigrations } from '../src/database/read-migrations.ts';
+import { sql } from '../src/sql/sql.ts';
+import { openAlone } from './support/databases.ts';
+import { newPath } from './support/replica.ts';
 
 test('migrations are read as Drizzle and Prisma write them', (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'zlayer-migrations-'));
@@ -20,4 +23,10 @@ test('migrations are read as Drizzle and Prisma write them', (t) => {
     '20260101_items': 'of 20260101_items/migration.sql',
   });
   assert.throws(() => readMigrations(join(directory, 'absent')), { code: 'ENOENT' });
+});
+
+test('openDatabase takes the directory of the migrations', async (t) => {
+  const directory = dirname(newPath(t));
+  writeFileSync(join(directory, '001.sql'), 'CREATE TABLE note (text)');
+  assert.deepEqual((await openAlone(t, { migrations: directory })).all(sql`SELECT * FROM note`), []);
 });

@@ -17,7 +17,7 @@ const REFUSED: ReadonlyMap<string, string> = new Map([
   ...['BEGIN', 'COMMIT', 'END', 'ROLLBACK', 'SAVEPOINT', 'RELEASE'].map((keyword) => [keyword, TRANSACTION] as const),
   ['ATTACH', OTHER_FILES],
   ['DETACH', OTHER_FILES],
-  ['VACUUM', 'all of the file would go through the log'],
+  ['VACUUM', 'all of the file would go through the log; `exec` PRAGMA incremental_vacuum in a transaction'],
 ]);
 
 /** Those that tell something, or set what is in the file. Others would hold for this node's connection only. */
@@ -31,6 +31,7 @@ const PRAGMAS: ReadonlySet<string> = new Set([
   'foreign_key_list',
   'freelist_count',
   'function_list',
+  'incremental_vacuum',
   'index_info',
   'index_list',
   'index_xinfo',
