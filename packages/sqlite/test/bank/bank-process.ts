@@ -2,11 +2,24 @@
  * A node of the bank: transfers money between random accounts, several at a time, until it is told to stop. A transfer of
  * which it does not know what became is repeated with the same id. Tells of each that is done.
  */
+import { on } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import { ConsensusError } from 'zlayer-consensus';
 import type { Transaction } from '../../src/database/transaction.ts';
+import { ReplicaFileError } from '../../src/errors.ts';
+import type { Sql, View } from '../../src/index.ts';
 import { openDatabase } from '../../src/open-database.ts';
 import { sql } from '../../src/sql/sql.ts';
+
+/** A transfer that was answered, or a read. */
+export interface Told {
+  /** Begins with `callAt`; null for a read. */
+  readonly id: string | null;
+  /** How many transfers there were then. */
+  readonly number: number;
+  readonly callAt: number;
+  readonly returnAt: number;
+}
 
 const WORKERS = 4;
 const ACCOUNTS = 10;
@@ -16,21 +29,22 @@ const CONFIG = { electionTimeoutMinMs: 600, electionTimeoutMaxMs: 1200, heartbea
 
 process.on('disconnect', () => process.exit());
 let isStopping = false;
-const isToClose = new Promise<void>((resolve) => {
-  process.on('message', (message) => {
-    isStopping = true;
-    if (message === 'close') {
-      resolve();
-    }
-  });
+const orders = on(process, 'message');
+process.once('message', () => {
+  isStopping = true;
 });
 
 const [options = '', run = ''] = process.argv.slice(2);
 const database = await openDatabase({
   ...JSON.parse(options),
   // Snapshots now and then.
-  config: { ...CONFIG, snapshotLogsSinceLast: 200, maxInSnapshotLogToKeep: 20 },
-  logger: { debug: () => undefined, info: () => undefined, warn: () => undefined, error: console.error },
+  config: { ...CONFIG, snapshotLogsSinceLast: 50, maxInSnapshotLogToKeep: 5 },
+  logger: {
+    debug: () => undefined,
+    info: (fields: object) => 'sentPages' in fields && process.send?.('copied'),
+    warn: () => undefined,
+    error: console.error,
+  },
   migrations: {
     '001': `CREATE TABLE account (id INTEGER PRIMARY KEY, balance INTEGER CHECK (balance >= 0));
       WITH RECURSIVE number (value) AS (SELECT 1 UNION ALL SELECT value + 1 FROM number WHERE value < ${ACCOUNTS})
@@ -40,62 +54,79 @@ const database = await openDatabase({
   },
 });
 
-function transfer(transaction: Transaction, id: string): void {
+/** Fails if it is there already. */
+const note = (id: string): Sql => sql`INSERT INTO transfer VALUES (${id})`;
+
+function transfer(transaction: Transaction, id: string): number {
   const [from, to, amount] = [random(ACCOUNTS), random(ACCOUNTS), random(20)];
   const account = transaction.get<{ balance: number }>(sql`SELECT balance FROM account WHERE id = ${from}`);
   if (account !== undefined && account.balance >= amount) {
     transaction.run(sql`UPDATE account SET balance = balance - ${amount} WHERE id = ${from}`);
     transaction.run(sql`UPDATE account SET balance = balance + ${amount} WHERE id = ${to}`);
   }
-  // Fails if it is there already.
-  transaction.run(sql`INSERT INTO transfer VALUES (${id})`);
+  return Number(transaction.run(note(id)).lastInsertRowid);
 }
 
 /** Too much for one entry of the log. */
-function transferWithStatement(transaction: Transaction, id: string): void {
+function transferWithStatement(transaction: Transaction, id: string): number {
   transaction.run(sql`DELETE FROM statement`);
   transaction.run(sql`INSERT INTO statement VALUES (hex(randomblob(700000)))`);
-  transfer(transaction, id);
+  return transfer(transaction, id);
 }
 
-/** Returns whether it is done; what is not may be done all the same. */
-async function transferSlowly(id: string): Promise<boolean> {
-  const run = async (transaction: Transaction): Promise<void> => {
-    await setImmediate();
-    transfer(transaction, id);
-    await setImmediate();
-  };
-  return await isDone(database.transactionAsync(run, { limitMs: LIMIT_MS }));
+async function transferSlowly(transaction: Transaction, id: string): Promise<number> {
+  await setImmediate();
+  const number = transfer(transaction, id);
+  await setImmediate();
+  return number;
 }
 
-async function isDone(transaction: Promise<void>): Promise<boolean> {
+/** Null if it failed; it may be done all the same. */
+async function attempt(call: Promise<number>): Promise<number | null> {
   try {
-    await transaction;
-    return true;
+    return await call;
   } catch (error) {
-    if (!ConsensusError.is(error) || error.retry === 'never') {
+    const isForeign = error instanceof ReplicaFileError && error.code === 'FOREIGN_WRITE';
+    if (!isForeign && (!ConsensusError.is(error) || error.retry === 'never')) {
       throw error;
     }
-    return false;
+    await setImmediate();
+    return null;
   }
 }
 
-async function work(worker: number): Promise<void> {
-  for (let number = 1; !isStopping; number += 1) {
-    const id = `${run}-${worker}-${number}`;
-    const kind = random(10);
-    if (kind <= 2) {
-      if (!(await transferSlowly(id))) {
-        continue;
-      }
-    } else {
-      const action = kind === 3 ? transferWithStatement : transfer;
-      while (!(await isDone(database.transaction((transaction) => action(transaction, id), { id })))) {
-        await setImmediate();
-      }
-    }
-    process.send?.(id);
+async function transferSomehow(id: string): Promise<number | null> {
+  const kind = random(20);
+  if (kind <= 3) {
+    return await attempt(database.transactionAsync((open) => transferSlowly(open, id), { limitMs: LIMIT_MS }));
   }
+  if (kind <= 12) {
+    return await attempt(database.run(note(id)).then(({ lastInsertRowid }) => Number(lastInsertRowid)));
+  }
+  const action = kind <= 14 ? transferWithStatement : transfer;
+  let number: number | null = null;
+  while (number === null) {
+    number = await attempt(database.transaction((transaction) => action(transaction, id), { id }));
+  }
+  return number;
+}
+
+const count = (view: View): number => Number(view.get(sql`SELECT count(*) AS count FROM transfer`)?.['count']);
+
+async function work(worker: number): Promise<void> {
+  while (!isStopping) {
+    const callAt = now();
+    const id = random(4) === 1 ? null : `${callAt}-${run}-${worker}`;
+    const number = await (id === null ? attempt(database.read(count)) : transferSomehow(id));
+    if (number !== null) {
+      process.send?.({ id, number, callAt, returnAt: now() } satisfies Told);
+    }
+  }
+}
+
+/** Microseconds of a clock that all processes of a machine share. */
+function now(): number {
+  return Number(process.hrtime.bigint() / 1000n);
 }
 
 function random(max: number): number {
@@ -103,8 +134,13 @@ function random(max: number): number {
 }
 
 await Promise.all(Array.from({ length: WORKERS }, (_, worker) => work(worker)));
-process.send?.('idle');
-// What others have begun needs a majority.
-await isToClose;
+// Each step waits for all nodes: to settle what was given up, to apply all there is, to close.
+const patient = { timeoutMs: 120_000 };
+await orders.next();
+for (const step of [() => attempt(database.transaction(count, patient)), () => database.read(count, patient)]) {
+  await step();
+  process.send?.('idle');
+  await orders.next();
+}
 await database.close();
 process.exit();

@@ -7,9 +7,12 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
+import { checkLinearizability, counterModel } from 'zlayer-consensus-testing';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import type { Random } from '../../../../test/support/random.ts';
 import { findDifferences, surveyFile } from '../../src/offline/survey-file.ts';
+import type { Told } from './bank-process.ts';
+import { meddle, tearLog } from './faults.ts';
 
 const IDS = [1, 2, 3] as const;
 /** Between a kill and a start, and the other way round. */
@@ -19,22 +22,45 @@ export interface BankReport {
   /** Transfers that were told as done. */
   readonly told: number;
   readonly kills: number;
+  /** How often what else happened. */
+  readonly tally: ReadonlyMap<string, number>;
 }
 
-export async function runBank(random: Random, kills: number): Promise<BankReport> {
+export interface BankOptions {
+  readonly kills: number;
+  /** The Node.js of each node. Default: this one. */
+  readonly programs?: readonly string[] | undefined;
+  /** Does the `sqlite3` program try to write into the files? Default `false`. */
+  readonly meddles?: boolean;
+}
+
+export async function runBank(
+  random: Random,
+  { kills, programs = [], meddles = false }: BankOptions,
+): Promise<BankReport> {
   const directory = mkdtempSync(join(tmpdir(), 'zlayer-bank-'));
-  const bank = new Bank(directory, await freeAddresses(IDS.length));
+  const bank = new Bank(directory, await freeAddresses(IDS.length), programs);
   try {
     for (const id of IDS) {
       bank.start(id);
     }
     for (let kill = 0; kill < kills; kill += 1) {
       await bank.transfer(TRANSFERS_BETWEEN);
+      if (meddles) {
+        // A node finds what was written while it was down only if another one runs.
+        await bank.whenAllServe();
+      }
       // Now and then all at once, as by a power cut.
       const victims = random.once(8) ? IDS : [random.pick<number>(IDS)];
       await Promise.all(victims.map((id) => bank.end(id, 'SIGKILL')));
+      for (const id of victims) {
+        bank.count(tearLog(random, bank.pathOf(id)) ? 'torn logs' : 'logs that were synced');
+      }
       if (victims.length === 1) {
         await bank.transfer(TRANSFERS_BETWEEN);
+        if (meddles) {
+          bank.count(await meddle(bank.pathOf(random.pick<number>(IDS))));
+        }
       }
       for (const id of victims) {
         bank.start(id);
@@ -43,7 +69,7 @@ export async function runBank(random: Random, kills: number): Promise<BankReport
     await bank.transfer(TRANSFERS_BETWEEN);
     await bank.stop();
     bank.check();
-    return { told: bank.told.size, kills };
+    return { told: bank.told.size, kills, tally: bank.tally };
   } finally {
     await Promise.all(IDS.map((id) => bank.end(id, 'SIGKILL')));
     rmSync(directory, { recursive: true });
@@ -52,6 +78,10 @@ export async function runBank(random: Random, kills: number): Promise<BankReport
 
 class Bank {
   readonly told = new Set<string>();
+  readonly tally = new Map<string, number>();
+  readonly #history: Told[] = [];
+  readonly #programs: readonly string[];
+  readonly #starting = new Set<number>();
   readonly #directory: string;
   readonly #peers: readonly string[];
   readonly #nodes = new Map<number, ChildProcess>();
@@ -60,7 +90,8 @@ class Bank {
   #failure: Error | null = null;
   #onNews: () => void = () => undefined;
 
-  constructor(directory: string, peers: readonly string[]) {
+  constructor(directory: string, peers: readonly string[], programs: readonly string[]) {
+    this.#programs = programs;
     this.#directory = directory;
     this.#peers = peers;
   }
@@ -68,13 +99,22 @@ class Bank {
   start(id: number): void {
     this.#starts += 1;
     const options = { id, address: this.#peers[id - 1], peers: this.#peers, directory: join(this.#directory, `${id}`) };
-    const node = fork(new URL('bank-process.ts', import.meta.url), [JSON.stringify(options), `${this.#starts}`]);
+    const node = fork(new URL('bank-process.ts', import.meta.url), [JSON.stringify(options), `${this.#starts}`], {
+      execPath: this.#programs[id - 1],
+    });
+    this.#starting.add(id);
     this.#nodes.set(id, node);
-    node.on('message', (transfer) => {
-      if (transfer === 'idle') {
+    node.on('message', (message: Told | 'idle' | 'copied') => {
+      if (message === 'idle') {
         this.#idle += 1;
+      } else if (message === 'copied') {
+        this.count('copies');
       } else {
-        this.told.add(String(transfer));
+        this.#starting.delete(id);
+        this.#history.push(message);
+        if (message.id !== null) {
+          this.told.add(message.id);
+        }
       }
       this.#onNews();
     });
@@ -84,6 +124,20 @@ class Bank {
       }
       this.#onNews();
     });
+  }
+
+  pathOf(id: number): string {
+    return join(this.#directory, `${id}`, 'db');
+  }
+
+  count(what: string): void {
+    this.tally.set(what, (this.tally.get(what) ?? 0) + 1);
+  }
+
+  async whenAllServe(): Promise<void> {
+    while (this.#starting.size > 0) {
+      await this.#news();
+    }
   }
 
   /** Resolves after so many more transfers. */
@@ -103,11 +157,14 @@ class Bank {
   /** Lets all nodes end what they have begun. */
   async stop(): Promise<void> {
     const nodes = [...this.#nodes.values()];
-    for (const node of nodes) {
-      node.send('stop');
-    }
-    while (this.#idle < IDS.length) {
-      await this.#news();
+    for (const order of ['stop', 'read']) {
+      this.#idle = 0;
+      for (const node of nodes) {
+        node.send(order);
+      }
+      while (this.#idle < IDS.length) {
+        await this.#news();
+      }
     }
     const ends = nodes.map((node) => once(node, 'exit'));
     for (const node of nodes) {
@@ -125,24 +182,36 @@ class Bank {
     }
   }
 
-  /**
-   * No money came or went, and all that was told is there: on the node that stopped last, as the others may have missed the
-   * end. Those that have applied the same are the same.
-   */
+  /** All files are the same, no money came or went, and all that was told is there, in an order that fits all answers. */
   check(): void {
-    const surveys = IDS.map((id) => surveyFile(join(this.#directory, `${id}`, 'db')));
-    const missing = new Set<unknown>(this.told);
-    for (const survey of surveys) {
-      assert.deepEqual(survey.faults, []);
-      const same = surveys.find(({ groupId }) => groupId === survey.groupId) ?? survey;
-      assert.deepEqual(findDifferences(same, survey), []);
-      const database = new DatabaseSync(survey.path);
-      assert.equal(database.prepare('SELECT sum(balance) AS sum FROM account').get()?.['sum'], 1000);
-      for (const { id } of database.prepare('SELECT id FROM transfer').all()) {
-        missing.delete(id);
-      }
-      database.close();
+    const first = surveyFile(this.pathOf(1));
+    for (const survey of IDS.map((id) => surveyFile(this.pathOf(id)))) {
+      assert.deepEqual([survey.faults, findDifferences(first, survey)], [[], []]);
     }
-    assert.deepEqual([...missing], []);
+    const database = new DatabaseSync(first.path);
+    assert.equal(database.prepare('SELECT sum(balance) AS sum FROM account').get()?.['sum'], 1000);
+    const ids = database
+      .prepare('SELECT id FROM transfer ORDER BY rowid')
+      .all()
+      .map(({ id }) => `${id}`);
+    database.close();
+    assert.deepEqual(
+      this.#history.filter(({ id, number }) => id !== null && ids[number - 1] !== id),
+      [],
+    );
+    const unanswered = ids
+      .map((id, index) => ({
+        id,
+        number: index + 1,
+        callAt: Number.parseInt(id, 10),
+        returnAt: Number.MAX_SAFE_INTEGER,
+      }))
+      .filter(({ id }) => !this.told.has(id));
+    const operations = [...this.#history, ...unanswered].map(({ id, number, ...times }, index) => {
+      const input = id === null ? ({ type: 'get' } as const) : ({ type: 'add', amount: 1 } as const);
+      return { type: 'ok', process: `${index}`, input, output: number, ...times } as const;
+    });
+    assert.equal(checkLinearizability(operations, counterModel()).verdict, 'linearizable');
+    this.tally.set('linearizable operations', operations.length);
   }
 }

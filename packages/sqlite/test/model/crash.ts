@@ -27,10 +27,13 @@ export interface Crash {
   readonly copied: Copied;
   /** Whether the machine dies, too, and with it what the disk did not have. */
   readonly isPowerCut: boolean;
+  /** `false` if the frames were only synced, by no checkpoint. Default `true`. */
+  readonly tearsPages?: boolean;
 }
 
 /** Copies the files; after a power cut the log ends at any byte that was not synced, or goes on with other bytes. */
-export function crash(random: Random, { from, to, pageBytes, frameCount, copied, isPowerCut }: Crash): void {
+export function crash(random: Random, options: Crash): void {
+  const { from, to, pageBytes, frameCount, copied, isPowerCut, tearsPages = true } = options;
   copyFileSync(from, to);
   if (!existsSync(`${from}-wal`)) {
     return;
@@ -42,7 +45,7 @@ export function crash(random: Random, { from, to, pageBytes, frameCount, copied,
   }
   const isSameLog = wal.toString('hex', 16, 24) === copied.salt;
   const syncedBytes = isSameLog && copied.frames > 0 ? frameOffset(copied.frames + 1, pageBytes) : 0;
-  tearCopiedPages(random, to, wal.subarray(0, syncedBytes), pageBytes);
+  tearCopiedPages(random, to, wal.subarray(0, tearsPages ? syncedBytes : 0), pageBytes);
   const cut = syncedBytes + random.below(frameOffset(frameCount + 1, pageBytes) - syncedBytes + 1);
   writeFileSync(`${to}-wal`, tearTail(random, wal, cut));
 }
@@ -61,7 +64,7 @@ function tearCopiedPages(random: Random, path: string, log: Uint8Array, pageByte
 }
 
 /** The log up to `cut`, then its end, zeros, or bytes that were elsewhere in it. */
-function tearTail(random: Random, wal: Buffer, cut: number): Buffer {
+export function tearTail(random: Random, wal: Buffer, cut: number): Buffer {
   const head = wal.subarray(0, cut);
   const kind = random.below(3);
   if (kind === 0) {

@@ -1,0 +1,116 @@
+/**
+ * Two nodes write at the same time over a log in memory. After each step the files of one are copied as a crash or a power
+ * cut would leave them. A node that starts on the copy must need no entry from before its last snapshot, and end with the
+ * bytes of a node that has only applied the log.
+ */
+import assert from 'node:assert/strict';
+import { copyFileSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
+import type { Entry } from 'zlayer-consensus';
+import { msgpackCodec } from 'zlayer-consensus';
+import { Random } from '../../../../test/support/random.ts';
+import { PAGE_BYTES } from '../../src/database-file.ts';
+import type { Applied } from '../../src/replica/replica.ts';
+import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
+import { FRAME_HEADER_BYTES } from '../../src/wal/wal-format.ts';
+import type { Copied } from '../model/crash.ts';
+import { crash, readSalt } from '../model/crash.ts';
+
+const CODEC = msgpackCodec<Uint8Array, Applied>();
+const POINTS_PER_SEED = 200;
+
+interface Node {
+  readonly path: string;
+  readonly machine: SqliteStateMachine;
+  snapshotIndex: number;
+  synced: Copied;
+}
+
+export async function runCrashPoints(firstSeed: number, points: number): Promise<void> {
+  for (let [seed, left] = [firstSeed, points]; left > 0; seed += 1, left -= POINTS_PER_SEED) {
+    const root = mkdtempSync(join(tmpdir(), 'zlayer-sqlite-crash-'));
+    const [random, log] = [new Random(seed), [] as Entry[]];
+    const nodes = await Promise.all([start(join(root, 'a'), log), start(join(root, 'b'), log)]);
+    const witness = await start(join(root, 'witness'), log);
+    try {
+      for (let point = 0; point < Math.min(left, POINTS_PER_SEED); point += 1) {
+        const node = random.pick(nodes);
+        await step(random, node, log);
+        await checkCrash(random, node, { witness, log });
+      }
+    } catch (cause) {
+      throw new Error(`failed with --seed ${seed}`, { cause });
+    } finally {
+      await Promise.all([...nodes, witness].map(({ machine }) => machine.close()));
+      rmSync(root, { recursive: true });
+    }
+  }
+}
+
+async function start(path: string, log: Entry[]): Promise<Node> {
+  const machine = new SqliteStateMachine(path);
+  machine.connect({
+    async propose(group) {
+      const logId = { term: 1, index: log.length + 1 };
+      log.push({ logId, kind: 'normal', timeMs: 0, payload: CODEC.encodeRequest(group), membership: null });
+      return 'known';
+    },
+  });
+  await machine.open(CODEC, { nodeId: 1, clusterName: 'a', instanceId: 'a', clusterId: 'a' });
+  return { path, machine, snapshotIndex: 0, synced: { salt: '', frames: 0 } };
+}
+
+async function step(random: Random, node: Node, log: readonly Entry[]): Promise<void> {
+  const { machine, path } = node;
+  if (random.once(2)) {
+    const text = `CREATE TABLE IF NOT EXISTS item (id INTEGER PRIMARY KEY, body);
+      REPLACE INTO item VALUES (${random.below(5)}, randomblob(${random.below(30_000)})); PRAGMA incremental_vacuum`;
+    // Some still wait when the node is closed.
+    machine.transaction((writer) => writer.exec(text)).catch(({ code }) => assert.match(code, /STOPPED|INDETERMINATE/));
+  }
+  machine.apply(log.slice(indexOf(node), indexOf(node) + random.below(6)));
+  await setImmediate();
+  if (random.once(8)) {
+    machine.persist();
+    node.snapshotIndex = indexOf(node);
+    node.synced = { salt: readSalt(path), frames: framesOf(node) };
+  }
+}
+
+async function checkCrash(
+  random: Random,
+  node: Node,
+  { witness, log }: { readonly witness: Node; readonly log: readonly Entry[] },
+): Promise<void> {
+  const [from, to, isPowerCut] = [node.path, `${node.path}-crashed`, !random.once(4)];
+  // What the crashed node has proposed last may never have arrived.
+  const arrived = log.slice(0, Math.max(indexOf(node), indexOf(witness)));
+  crash(random, {
+    from,
+    to,
+    pageBytes: PAGE_BYTES,
+    frameCount: framesOf(node),
+    copied: node.synced,
+    isPowerCut,
+    tearsPages: false,
+  });
+  copyFileSync(`${from}-node`, `${to}-node`);
+  const restarted = await start(to, []);
+  assert.ok(indexOf(restarted) >= node.snapshotIndex, 'it needs entries that were cut');
+  for (const each of [restarted, witness]) {
+    each.machine.apply(arrived.slice(indexOf(each)));
+  }
+  assert.equal(restarted.machine.condition, 'sound');
+  await restarted.machine.close();
+  assert.ok(readFileSync(to).equals(witness.machine.readPages(1, Number.POSITIVE_INFINITY)), 'the files differ');
+}
+
+function indexOf({ machine }: Node): number {
+  return machine.applied().lastApplied.index;
+}
+
+function framesOf({ path }: Node): number {
+  return Math.floor(statSync(`${path}-wal`).size / (FRAME_HEADER_BYTES + PAGE_BYTES));
+}
