@@ -36,12 +36,11 @@ import { nowMs, pause } from '../system/pause.ts';
 import type { TableChange, WatchOptions } from '../watch/table-changes.ts';
 import { TableChanges } from '../watch/table-changes.ts';
 import { decodeAppliedState, encodeAppliedState, NOTHING_APPLIED } from './applied-state-bytes.ts';
+import { CheckpointPlan } from './checkpoint-plan.ts';
 import { appliedAfter, checkGroup, SNAPSHOT_CODEC_ID } from './group-entries.ts';
 import { NodeNote } from './node-note.ts';
 import { checkTime, settleInTime } from './settle-in-time.ts';
 
-/** Each group of another node makes SQLite read all of the file's log: a longer one costs more than the checkpoints. */
-const LOG_FRAMES_MAX = 250;
 /** Parts of a large group that are on their way at the same time. */
 const PARTS_MAX = 8;
 /** Between two attempts to append the same entry. */
@@ -76,7 +75,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
   #node: Proposer | null = null;
   /** Why the file has to be replaced; nothing is written until then. */
   #damage: ReplicaFileError | null = null;
-  #checkpointAtFrames = LOG_FRAMES_MAX;
+  readonly #checkpoints = new CheckpointPlan();
   /** Null until somebody wants to know. */
   #changes: TableChanges | null = null;
   /** Resolve when a snapshot that is being read has been closed. */
@@ -204,6 +203,9 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
 
   #applyGroup(file: ReplicaFile, group: Uint8Array, position: number): Applied {
     const applied = this.#queue.apply(group);
+    if (applied === 'applied' || applied === 'undone') {
+      this.#checkpoints.noteAppend(file.logFrames);
+    }
     if (this.#changes === null || applied === 'refused' || applied === 'known' || applied === 'ahead') {
       return applied;
     }
@@ -301,13 +303,12 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
   }
 
   #limitLog(file: ReplicaFile): void {
-    if (file.logFrames < this.#checkpointAtFrames || this.#queue.hasOpen) {
+    if (!this.#checkpoints.isDue(file.logFrames) || this.#queue.hasOpen) {
       return;
     }
     this.#replica?.setAside();
     file.checkpoint();
-    // If somebody reads an old state, it is tried again later.
-    this.#checkpointAtFrames = file.logFrames + LOG_FRAMES_MAX;
+    this.#checkpoints.noteCheckpoint(file.logFrames);
   }
 
   #openFile(): ReplicaFile {

@@ -144,7 +144,7 @@ describe('a SQLite database on three nodes', () => {
     await node.bootstrap();
     await state.transaction((writer) => writer.exec('CREATE TABLE text (text)'));
     const insert = "INSERT INTO text VALUES (printf('%400000c', 'x'))";
-    for (let count = 0; count < 15; count += 1) {
+    for (let count = 0; count < 24; count += 1) {
       await state.transaction((writer) => writer.exec(insert));
     }
     assert.ok(statSync(`${cluster.path(1)}-wal`).size < 450 * 4120);
