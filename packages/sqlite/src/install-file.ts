@@ -8,6 +8,9 @@ import { HEADER_BYTES, readDatabaseBytes } from './database-file.ts';
 import { ReplicaFileError } from './errors.ts';
 import { syncDirectoryOf } from './sync-directory.ts';
 
+/** One sync of a gigabyte would hold up those of the replicated log, and so all writes. */
+const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
+
 /**
  * Writes the copy beside the node's file, which may be in use meanwhile.
  * @throws SnapshotError when it is not a whole database
@@ -15,8 +18,14 @@ import { syncDirectoryOf } from './sync-directory.ts';
 export async function writeCopy(path: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
   const file = await open(copyOf(path), 'w+');
   try {
+    let unsyncedBytes = 0;
     for await (const chunk of chunks) {
       await file.writeFile(chunk);
+      unsyncedBytes += chunk.byteLength;
+      if (unsyncedBytes >= UNSYNCED_BYTES_MAX) {
+        await file.datasync();
+        unsyncedBytes = 0;
+      }
     }
     await checkSize(file);
     await file.sync();
