@@ -1,11 +1,18 @@
 /** A node whose application does nothing at all for a while when it is told to, and then tells how the node is. */
+import { existsSync } from 'node:fs';
 import { openDatabase } from '../../src/open-database.ts';
 
 process.on('disconnect', () => process.exit());
 
-const { node } = await openDatabase(JSON.parse(process.argv[2] ?? ''));
-process.on('message', async (milliseconds: number) => {
+const options = JSON.parse(process.argv[2] ?? '');
+const { node } = await openDatabase(options);
+const block = (milliseconds: number): unknown =>
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, milliseconds);
+process.on('message', async (milliseconds: number) => {
+  block(milliseconds);
+  while (existsSync(`${options.directory}/stay-blocked`)) {
+    block(10);
+  }
   const { currentTerm, state } = await node.metrics();
   process.send?.({ currentTerm, state });
 });

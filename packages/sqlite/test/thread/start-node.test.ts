@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
+import { rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { describe, test } from 'node:test';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
@@ -11,7 +12,7 @@ import { newPath } from '../support/replica.ts';
 const INSERT = sql`INSERT INTO item (text) VALUES ('a')`;
 
 describe('the node of a database', () => {
-  test('keeps its leadership while the application blocks for longer than an election takes', async (t) => {
+  test('leads and serves the others while the application blocks for longer than an election takes', async (t) => {
     const peers = await freeAddresses(3);
     const open = await newCluster(t, 3);
     const directory = dirname(newPath(t));
@@ -37,7 +38,15 @@ describe('the node of a database', () => {
     }
     const before = await tell(0);
     assert.equal(Object(before).state, 'leader');
-    assert.deepEqual(await tell(3 * CONFIG.electionTimeoutMaxMs), before);
+    writeFileSync(`${directory}/stay-blocked`, '');
+    const after = tell(3 * CONFIG.electionTimeoutMaxMs);
+    for (const [index, other] of others.entries()) {
+      await other.run(sql`CREATE TABLE IF NOT EXISTS item (text)`);
+      await other.run(INSERT);
+      assert.equal(await other.read((view) => view.all(sql`SELECT * FROM item`).length), index + 1);
+    }
+    rmSync(`${directory}/stay-blocked`);
+    assert.deepEqual(await after, before);
   });
 
   test('tells of itself, and changes members, with the errors of the library', async (t) => {
