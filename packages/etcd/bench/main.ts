@@ -1,89 +1,141 @@
 /**
- * `npm run bench:etcd`: the etcd of this machine and this one under the same load, in turns, so that whatever else the
- * machine does slows down both.
+ * `npm run bench:etcd`: etcd and this one under the same load, in turns, so that whatever else the machine does slows down
+ * both. This process is the client.
  */
-import { execFile } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
-import { promisify } from 'node:util';
-import { decimal, integer, readArguments } from '../../../tools/shared/arguments.ts';
+import { mkdirSync, mkdtempSync } from 'node:fs';
+import { decimal, integer, readArguments, several, text } from '../../../tools/shared/arguments.ts';
 import { runCommand } from '../../../tools/shared/command.ts';
 import { percentile } from '../../../tools/shared/percentile.ts';
-import type { Load } from './load-process.ts';
-import { PROGRAMS, Servers } from './servers.ts';
+import { tableLine } from '../../../tools/shared/table.ts';
+import type { Program } from '../test/support/cluster.ts';
+import { Cluster, OWN_PROGRAM } from '../test/support/cluster.ts';
+import type { Caller } from './callers.ts';
+import { grpcCaller, KEYS, keysCaller } from './callers.ts';
 
-const HELP = `Compares the speed of the etcd on this machine with that of zlayer-etcd, in turns.
+const HELP = `Compares the speed of etcd with that of zlayer-etcd, over gRPC and through KeysClient, in turns.
 
-  --members N     of each cluster. Default: 1
+  --etcd PROGRAM  may be given several times; ratios are to the first. Default: etcd
+  --members N     of each cluster. Default: 3
   --rounds N      Default: 5; the figures are medians
   --seconds N     of each load. Default: 2`;
 
 const FOLDER = '.bench';
-const LOAD = fileURLToPath(new URL('load-process.ts', import.meta.url));
-const FIRST_PORT = 23_790;
 const IN_FLIGHT = [1, 64, 256];
-const OPERATIONS = ['put', 'get'];
+const OPERATIONS = ['put', 'get'] as const;
+const WIDTHS = [22, 10, 7, 7, 12, 20];
 
 interface Settings {
+  readonly etcd: readonly string[];
   readonly members: number;
   readonly rounds: number;
   readonly seconds: number;
 }
 
-async function compare({ members, rounds, seconds }: Settings): Promise<void> {
+interface Contender {
+  readonly name: string;
+  readonly cluster: Cluster;
+  readonly caller: Caller;
+}
+
+interface Load {
+  readonly operation: (typeof OPERATIONS)[number];
+  readonly inFlight: number;
+  readonly isDone: (calls: number, tookMs: number) => boolean;
+}
+
+type Figures = Readonly<Record<'perSecond' | 'medianMs' | 'p99Ms' | 'processorUs', number>>;
+
+async function run(settings: Settings): Promise<void> {
   mkdirSync(FOLDER, { recursive: true });
-  const directory = mkdtempSync(`${FOLDER}/etcd-`);
-  const servers: Servers[] = [];
+  const start = (program: Program) =>
+    Cluster.start(program, { count: settings.members, directory: mkdtempSync(`${FOLDER}/etcd-`) });
+  const contenders: Contender[] = [];
   try {
-    for (const [index, [name, program]] of Object.entries(PROGRAMS).entries()) {
-      const port = FIRST_PORT + 2 * members * index;
-      servers.push(await Servers.start(program, { directory: `${directory}/${name}`, count: members, port }));
+    for (const program of settings.etcd) {
+      const cluster = await start([program]);
+      const { etcdserver } = JSON.parse(await pageOf(cluster.addresses[0], 'version'));
+      contenders.push({ name: `etcd ${etcdserver}`, cluster, caller: grpcCaller(cluster.addresses) });
     }
-    const load = async (operation: string, inFlight: number): Promise<readonly Load[]> => {
-      const loads: Load[] = [];
-      for (const { addresses } of servers) {
-        loads.push(await runLoad([operation, `${inFlight}`, `${seconds}`, ...addresses]));
-      }
-      return loads;
-    };
-    // Nobody counts the first time: code is compiled, and all keys are there afterwards.
-    for (const operation of [...OPERATIONS, ...OPERATIONS]) {
-      await load(operation, 64);
-    }
-    console.log(`${'in flight'.padEnd(12)}${Object.keys(PROGRAMS).join(' | ')} | ratio (lowest to highest)`);
-    for (const operation of OPERATIONS) {
-      for (const inFlight of IN_FLIGHT) {
-        const measured: (readonly Load[])[] = [];
-        for (let round = 0; round < rounds; round += 1) {
-          measured.push(await load(operation, inFlight));
-        }
-        console.log(`${`${operation} ${inFlight}`.padEnd(12)}${lineOf(measured)}`);
-      }
-    }
+    const cluster = await start(OWN_PROGRAM);
+    contenders.push({ name: 'zlayer-etcd', cluster, caller: grpcCaller(cluster.addresses) });
+    contenders.push({ name: 'KeysClient', cluster, caller: keysCaller(cluster.peers) });
+    await compare(contenders, settings);
   } finally {
-    await Promise.all(servers.map((each) => each.stop()));
-    rmSync(directory, { recursive: true });
+    await Promise.all(contenders.map(({ caller }) => caller.close()));
+    for (const { cluster } of contenders) {
+      await cluster.stop();
+    }
   }
 }
 
-async function runLoad(args: readonly string[]): Promise<Load> {
-  const { stdout } = await promisify(execFile)(process.execPath, [...process.execArgv, LOAD, ...args]);
-  return JSON.parse(stdout);
+async function compare(contenders: readonly Contender[], { rounds, seconds }: Settings): Promise<void> {
+  const inTurns = async (load: Load): Promise<readonly Figures[]> => {
+    const all: Figures[] = [];
+    for (const contender of contenders) {
+      all.push(await measure(contender, load));
+    }
+    return all;
+  };
+  console.log(tableLine(['in flight', 'per second', 'p50 ms', 'p99 ms', 'members, us', 'ratio (range)'], WIDTHS));
+  for (const operation of OPERATIONS) {
+    // Not counted: code is compiled, and all keys are there afterwards.
+    await inTurns({ operation, inFlight: 16, isDone: (calls) => calls >= 2 * KEYS });
+    for (const inFlight of IN_FLIGHT.toReversed()) {
+      const measured: (readonly Figures[])[] = [];
+      while (measured.length < rounds) {
+        measured.push(await inTurns({ operation, inFlight, isDone: (_, tookMs) => tookMs >= 1000 * seconds }));
+      }
+      for (const [index, { name }] of contenders.entries()) {
+        console.log(tableLine([`${operation} ${inFlight} ${name}`, ...cellsOf(measured, index)], WIDTHS));
+      }
+    }
+  }
 }
 
-function lineOf(rounds: readonly (readonly Load[])[]): string {
-  const median = (values: readonly number[]): number =>
-    percentile(
-      values.toSorted((left, right) => left - right),
-      0.5,
-    );
-  const shown = Object.keys(PROGRAMS).map((_, program) => {
-    const of = (field: keyof Load): number => median(rounds.map((round) => round[program]?.[field] ?? Number.NaN));
-    return `${of('perSecond').toFixed(0)}/s, ${of('medianMs').toFixed(2)} ms, p99 ${of('p99Ms').toFixed(1)} ms`;
-  });
-  const ratios = rounds.map(([etcd, own]) => (own?.perSecond ?? 0) / (etcd?.perSecond ?? 0));
-  const [lowest, highest] = [Math.min(...ratios), Math.max(...ratios)].map((ratio) => ratio.toFixed(2));
-  return `${shown.join(' | ')} | ${median(ratios).toFixed(2)} (${lowest} to ${highest})`;
+async function measure({ cluster, caller }: Contender, { operation, inFlight, isDone }: Load): Promise<Figures> {
+  const usedBefore = await processorSeconds(cluster);
+  const durationsMs: number[] = [];
+  const startMs = performance.now();
+  let calls = 0;
+  const work = async (): Promise<void> => {
+    for (let nowMs = startMs; !isDone(calls, nowMs - startMs); nowMs = performance.now()) {
+      calls += 1;
+      await caller[operation](calls);
+      durationsMs.push(performance.now() - nowMs);
+    }
+  };
+  await Promise.all(Array.from({ length: inFlight }, work));
+  const perSecond = (calls * 1000) / (performance.now() - startMs);
+  const processorUs = (((await processorSeconds(cluster)) - usedBefore) * 1e6) / calls;
+  return { perSecond, processorUs, medianMs: rank(durationsMs, 0.5), p99Ms: rank(durationsMs, 0.99) };
+}
+
+/** What all members have used so far. */
+async function processorSeconds({ addresses }: Cluster): Promise<number> {
+  const pages = await Promise.all(addresses.map((address) => pageOf(address, 'metrics')));
+  return pages.reduce((sum, page) => sum + Number(/^process_cpu_seconds_total (.+)$/m.exec(page)?.[1]), 0);
+}
+
+async function pageOf(address: string | undefined, name: string): Promise<string> {
+  return await (await fetch(`http://${address}/${name}`)).text();
+}
+
+function cellsOf(rounds: readonly (readonly Figures[])[], index: number): readonly string[] {
+  const median = (field: keyof Figures, digits: number): string => {
+    const values = rounds.map((round) => round[index]?.[field] ?? Number.NaN);
+    return rank(values, 0.5).toFixed(digits);
+  };
+  const ratios = rounds.map((round) => (round[index]?.perSecond ?? 0) / (round[0]?.perSecond ?? 0));
+  const [ratio, lowest, highest] = [rank(ratios, 0.5), Math.min(...ratios), Math.max(...ratios)].map((each) =>
+    each.toFixed(2),
+  );
+  const compared = index === 0 ? '' : `${ratio} (${lowest} to ${highest})`;
+  return [median('perSecond', 0), median('medianMs', 2), median('p99Ms', 1), median('processorUs', 0), compared];
+}
+
+function rank(values: readonly number[], share: number): number {
+  const sorted = values.toSorted((left, right) => left - right);
+  return percentile(sorted, share);
 }
 
 await runCommand({
@@ -91,11 +143,12 @@ await runCommand({
   help: HELP,
   run: async (given) => {
     const options = {
-      members: integer({ min: 1 }, 1),
+      etcd: several(text('etcd'), ['etcd']),
+      members: integer({ min: 1 }, 3),
       rounds: integer({ min: 1 }, 5),
       seconds: decimal({ min: 0.1 }, 2),
     };
-    await compare(readArguments(given, options));
+    await run(readArguments(given, options));
     return 0;
   },
 });

@@ -1,0 +1,68 @@
+/** The clients of the comparison. */
+import type { ClientHttp2Session, IncomingHttpHeaders } from 'node:http2';
+import { connect } from 'node:http2';
+import { KeysClient } from 'zlayer-coordination';
+import { encodeMessage } from '../src/wire/schema.ts';
+
+/** Calls are counted: the number chooses the key. Reads are linearizable. */
+export interface Caller {
+  put(number: number): Promise<unknown>;
+  get(number: number): Promise<unknown>;
+  close(): unknown;
+}
+
+export const KEYS = 10_000;
+const VALUE = Buffer.alloc(256, 'x');
+
+const keyOf = (number: number): string => `key ${number % KEYS}`;
+
+/** Does as little as it can for each call, and asks each member in its turn, as etcd's own client does. */
+export function grpcCaller(addresses: readonly string[]): Caller {
+  const sessions = addresses.map((address) => connect(`http://${address}`));
+  const method = (name: string, fields: object) => {
+    const messages = Array.from({ length: KEYS }, (_, number) => {
+      const encoded = encodeMessage(`${name}Request`, { key: Buffer.from(keyOf(number)), ...fields });
+      const prefix = Buffer.alloc(5);
+      prefix.writeUInt32BE(encoded.byteLength, 1);
+      return Buffer.concat([prefix, encoded]);
+    });
+    const path = `/etcdserverpb.KV/${name}`;
+    // Casts: both indexes are within their lists.
+    return (number: number) =>
+      call(sessions[number % sessions.length] as ClientHttp2Session, path, messages[number % KEYS] as Buffer);
+  };
+  return {
+    put: method('Put', { value: VALUE }),
+    get: method('Range', {}),
+    close: () => sessions.map((session) => session.destroy()),
+  };
+}
+
+/** The client of zlayer-coordination, which members serve at their addresses for peers. */
+export function keysCaller(endpoints: readonly string[]): Caller {
+  const keys = new KeysClient({ endpoints, clusterName: 'etcd-cluster' });
+  return {
+    put: (number) => keys.put(keyOf(number), VALUE),
+    get: (number) => keys.get(keyOf(number)),
+    close: () => keys.close(),
+  };
+}
+
+function call(session: ClientHttp2Session, path: string, message: Buffer): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const onStatus = (received: IncomingHttpHeaders): void => {
+      if (received['grpc-status'] === '0') {
+        resolve();
+      } else if (received['grpc-status'] !== undefined) {
+        reject(new Error(`a call failed: ${received['grpc-message']}`));
+      }
+    };
+    session
+      .request({ ':method': 'POST', ':path': path, 'content-type': 'application/grpc', te: 'trailers' })
+      .on('response', onStatus)
+      .on('trailers', onStatus)
+      .on('error', reject)
+      .resume()
+      .end(message);
+  });
+}

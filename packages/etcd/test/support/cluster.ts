@@ -1,0 +1,118 @@
+/** Members in processes of their own, of etcd or of this package: both programs take the same flags. */
+import type { ChildProcess } from 'node:child_process';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { ApiClient } from './api-client.ts';
+import { quickDirectory } from './quick-directory.ts';
+
+export type Program = readonly [command: string, ...args: string[]];
+
+export const OWN_PROGRAM: Program = [
+  process.execPath,
+  ...process.execArgv,
+  fileURLToPath(new URL('../../src/cli/main.ts', import.meta.url)),
+];
+
+export interface ClusterOptions {
+  readonly count: number;
+  /** Removed at the end. Default: one in memory. */
+  readonly directory?: string;
+  readonly flags?: readonly string[];
+}
+
+export class Cluster {
+  /** Where the members serve clients. */
+  readonly addresses: readonly string[];
+  readonly peers: readonly string[];
+  readonly #program: Program;
+  readonly #directory: string;
+  readonly #children = new Map<number, ChildProcess>();
+
+  private constructor(program: Program, directory: string, addresses: readonly string[]) {
+    this.#program = program;
+    this.#directory = directory;
+    this.addresses = addresses.slice(0, addresses.length / 2);
+    this.peers = addresses.slice(addresses.length / 2);
+  }
+
+  /** Resolves when all members are ready. */
+  static async start(program: Program, options: ClusterOptions): Promise<Cluster> {
+    const { count, directory = quickDirectory(), flags = [] } = options;
+    const cluster = new Cluster([...program, ...flags], directory, await freeAddresses(2 * count));
+    try {
+      await Promise.all(cluster.addresses.map((_, index) => cluster.startMember(index)));
+    } catch (error) {
+      await cluster.stop();
+      throw error;
+    }
+    return cluster;
+  }
+
+  /** Those of `flags` count more than the usual ones. */
+  async startMember(index: number, flags: readonly string[] = []): Promise<void> {
+    const [command, ...args] = this.#program;
+    const [client, peer] = [`http://${this.addresses[index]}`, `http://${this.peers[index]}`];
+    const usual = [
+      ...[`--name=n${index}`, `--data-dir=${join(this.#directory, `n${index}`)}`],
+      `--initial-cluster=${this.peers.map((each, at) => `n${at}=http://${each}`).join(',')}`,
+      ...[`--listen-client-urls=${client}`, `--advertise-client-urls=${client}`],
+      ...[`--listen-peer-urls=${peer}`, `--initial-advertise-peer-urls=${peer}`],
+    ];
+    const child = spawn(command, [...args, ...usual, ...flags], { stdio: ['ignore', 'pipe', 'pipe'] });
+    this.#children.set(index, child);
+    await whenReady(child);
+  }
+
+  async endMember(index: number, signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
+    const child = this.#children.get(index);
+    this.#children.delete(index);
+    if (child?.kill(signal) === true) {
+      await once(child, 'exit');
+    }
+  }
+
+  /** Of those that run. */
+  get processIds(): readonly number[] {
+    return [...this.#children.values()].flatMap(({ pid }) => pid ?? []);
+  }
+
+  /** Resolves with its index, when there is one. */
+  async leader(): Promise<number> {
+    for (;;) {
+      for (const index of this.#children.keys()) {
+        const client = new ApiClient(this.addresses[index] ?? '');
+        const status: { header?: { memberId: bigint }; leader?: bigint } = await client.ask('Maintenance.Status', {});
+        client.close();
+        if (status.header !== undefined && status.header.memberId === status.leader) {
+          return index;
+        }
+      }
+    }
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all([...this.#children.keys()].map((index) => this.endMember(index, 'SIGKILL')));
+    rmSync(this.#directory, { recursive: true, force: true });
+  }
+}
+
+/** One says so in its log, the other one on its standard output. */
+function whenReady(child: ChildProcess): Promise<void> {
+  return new Promise((resolve, reject) => {
+    let said = '';
+    for (const output of [child.stdout, child.stderr]) {
+      output?.on('data', (data) => {
+        said = said.slice(-4000) + data;
+        if (said.includes('ready to serve client')) {
+          resolve();
+        }
+      });
+    }
+    child.on('error', reject);
+    child.on('close', () => reject(new Error(`a member ended before it was ready:\n${said}`)));
+  });
+}
