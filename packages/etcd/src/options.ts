@@ -9,6 +9,8 @@ export interface EtcdOptions {
   readonly listenClientUrls?: readonly string[];
   /** Where clients find this member, as others tell them. Default: where it listens. */
   readonly advertiseClientUrls?: readonly string[];
+  /** Where probes and metrics are served, too, and no keys. Default: nowhere else. */
+  readonly listenMetricsUrls?: readonly string[];
   /** All members at the first start, by name, with the URL for its peers. Default: this one at `http://localhost:2380`. */
   readonly initialCluster?: Readonly<Record<string, string>>;
   /**
@@ -28,18 +30,24 @@ export interface EtcdOptions {
   readonly trustedCaFile?: string | undefined;
   /** Insists on `trustedCaFile`, which is enough by itself. Default `false`. */
   readonly clientCertAuth?: boolean;
-  /** For peers: files in PEM. They always show their certificates to each other. */
+  /** For peers: files in PEM. All three or none: whoever shows a certificate of that authority is a peer. */
   readonly peerCertFile?: string | undefined;
   readonly peerKeyFile?: string | undefined;
   readonly peerTrustedCaFile?: string | undefined;
-  /** Serves clients on other machines although they show no certificate. Default `false`. */
+  /** Serves clients and peers on other machines although they show no certificate. Default `false`. */
   readonly allowUnauthenticated?: boolean;
-  /** A leader tells the others so often that it is alive, ms. Default 200. */
+  /** A leader tells the others so often that it is alive, ms. Default 100. */
   readonly heartbeatIntervalMs?: number;
-  /** After a silence of once to twice as long a new leader is elected, ms. Default 1500. */
+  /** After a silence of once to twice as long a new leader is elected, ms. Default 1000. */
   readonly electionTimeoutMs?: number;
   /** Watches that ask for it are told the revision so often, when nothing has happened, ms. Default 600,000. */
   readonly watchProgressIntervalMs?: number;
   /** So many old revisions stay; the default keeps all until a client compacts. */
   readonly keptRevisions?: number;
+  /** Old revisions stay for so long, ms. Default: until a client compacts. */
+  readonly keptRevisionsMs?: number;
+  /** Of a request over gRPC. Default 1.5 MiB; the log takes none above 8 MiB. */
+  readonly maxRequestBytes?: number;
+  /** Comparisons or operations of a transaction. Default 128. */
+  readonly maxTxnOps?: number;
 }

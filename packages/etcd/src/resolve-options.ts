@@ -1,9 +1,13 @@
 /** What the options of a member mean for its node and for the ports that serve clients. */
-import { readFileSync } from 'node:fs';
+
+import { X509Certificate } from 'node:crypto';
+import { existsSync, readFileSync } from 'node:fs';
 import { isIPv4 } from 'node:net';
-import type { SecureContextOptions, TlsOptions } from 'node:tls';
+import { join } from 'node:path';
+import type { SecureContextOptions } from 'node:tls';
+import { createSecureContext } from 'node:tls';
 import type { CommonNodeOptions } from 'zlayer-consensus';
-import { ConfigError, DEFAULT_CONFIG } from 'zlayer-consensus';
+import { ConfigError } from 'zlayer-consensus';
 import type { MemberTimes } from './member/member.ts';
 import { memberIdOf } from './member/member-id.ts';
 import { metadataOf } from './member/member-list.ts';
@@ -13,6 +17,7 @@ import type { ClientPortOptions } from './rpc/client-port.ts';
 const LISTEN_CLIENT_URLS = ['http://localhost:2379'];
 const PROGRESS_INTERVAL_MS = 600_000;
 const PROGRESS_INTERVAL_MS_MIN = 100;
+const CLUSTER_TOKEN = 'etcd-cluster';
 const PEER_URL = 'http://localhost:2380';
 
 /** Besides elections. Clients of etcd take a slow answer better than 'too many requests', and send no fewer after that. */
@@ -24,42 +29,39 @@ const SNAPSHOT_ENTRIES = 100_000;
 export interface ResolvedOptions {
   readonly node: CommonNodeOptions & { readonly directory: string };
   readonly clientPorts: readonly ClientPortOptions[];
+  readonly metricsPorts: readonly ClientPortOptions[];
   readonly times: MemberTimes;
 }
 
-/** @throws ConfigError, and what reading the certificates throws */
+/** Defaults are those of etcd. @throws ConfigError */
 export function resolveOptions(options: EtcdOptions): ResolvedOptions {
   const { name = 'default', dataDir = `${name}.etcd`, listenClientUrls = LISTEN_CLIENT_URLS } = options;
-  const { initialCluster = { [name]: options.advertisePeerUrl ?? PEER_URL }, advertiseClientUrls = listenClientUrls } =
-    options;
-  const own = initialCluster[name];
-  if (own === undefined) {
-    throw wrong('initialCluster', Object.keys(initialCluster), `must have the URL of this member, ${name}`);
-  }
-  const { host: address, port } = urlOf('initialCluster', own);
-  if (options.listenPeerUrl !== undefined && urlOf('listenPeerUrl', options.listenPeerUrl).port !== port) {
+  const { advertiseClientUrls = listenClientUrls, listenMetricsUrls = [] } = options;
+  const { heartbeatIntervalMs = 100, electionTimeoutMs = 1000 } = options;
+  if (heartbeatIntervalMs >= electionTimeoutMs) {
     throw wrong(
-      'listenPeerUrl',
-      options.listenPeerUrl,
-      `must have the port under which peers find this member, ${port}`,
+      'electionTimeoutMs',
+      electionTimeoutMs,
+      `must be several times heartbeatIntervalMs, ${heartbeatIntervalMs}`,
     );
   }
-  const peerUrls = Object.values(initialCluster).map((url) => urlOf('initialCluster', url));
-  const tls = filesOf({ cert: options.peerCertFile, key: options.peerKeyFile, ca: options.peerTrustedCaFile });
-  const { heartbeatIntervalMs = DEFAULT_CONFIG.heartbeatIntervalMs } = options;
-  const { electionTimeoutMs = DEFAULT_CONFIG.electionTimeoutMinMs } = options;
-  const scheme = tls === null ? 'http' : 'https';
+  // To begin without keys beside them would look as if all were lost.
+  if (existsSync(join(dataDir, 'member', 'snap'))) {
+    const cure = 'take another directory, and bring the keys over from a running etcd with etcdctl make-mirror';
+    throw wrong('dataDir', dataDir, `has the files of etcd, which only etcd reads: ${cure}`);
+  }
+  const { own, all } = peerUrlsOf(name, options);
   return {
     node: {
       id: memberIdOf(name),
-      address,
-      peers: peerUrls.map(({ host }) => host),
+      address: own.host,
+      peers: all.map(({ host }) => host),
       directory: dataDir,
       join: options.initialClusterState === 'existing',
-      metadata: metadataOf({ name, clientUrls: advertiseClientUrls, peerScheme: scheme }),
-      ...(tls && { tls }),
+      metadata: metadataOf({ name, clientUrls: advertiseClientUrls, peerScheme: own.protocol.slice(0, -1) }),
+      ...peerCredentials(all, options),
       config: {
-        clusterName: options.initialClusterToken ?? 'etcd-cluster',
+        clusterName: options.initialClusterToken ?? CLUSTER_TOKEN,
         heartbeatIntervalMs,
         electionTimeoutMinMs: electionTimeoutMs,
         electionTimeoutMaxMs: 2 * electionTimeoutMs,
@@ -73,40 +75,116 @@ export function resolveOptions(options: EtcdOptions): ResolvedOptions {
       leaseMsMin: 1000 * Math.ceil((1.5 * electionTimeoutMs) / 1000),
       progressMs: progressMsOf(options),
     },
-    clientPorts: listenClientUrls.map((url) => clientPort(urlOf('listenClientUrls', url), options)),
+    clientPorts: listenClientUrls.map((url) => clientPort(url, options)),
+    metricsPorts: listenMetricsUrls.map((url) => portOf('listenMetricsUrls', url, options)),
   };
 }
 
+function peerUrlsOf(name: string, options: EtcdOptions): { readonly own: URL; readonly all: readonly URL[] } {
+  const { advertisePeerUrl, listenPeerUrl, initialCluster = { [name]: advertisePeerUrl ?? PEER_URL } } = options;
+  const advertised = advertisePeerUrl === undefined ? null : urlOf('advertisePeerUrl', advertisePeerUrl);
+  const listed = initialCluster[name];
+  if (listed === undefined) {
+    throw wrong('initialCluster', Object.keys(initialCluster).join(), `must have the URL of this member, ${name}`);
+  }
+  const own = urlOf('initialCluster', listed);
+  if (advertised !== null && advertised.port !== own.port) {
+    throw wrong('advertisePeerUrl', advertisePeerUrl, `must be what initialCluster has for ${name}, ${listed}`);
+  }
+  if (listenPeerUrl !== undefined && urlOf('listenPeerUrl', listenPeerUrl).port !== own.port) {
+    throw wrong('listenPeerUrl', listenPeerUrl, `must have the port under which peers find this member, ${own.port}`);
+  }
+  const all = Object.values(initialCluster).map((url) => urlOf('initialCluster', url));
+  return { own, all };
+}
+
+/**
+ * As with etcd, a peer is whoever has a certificate of the authority. The library wants one that names a node, or else a
+ * token: that of the cluster stands in for it, and need be no secret, as nobody gets that far without a certificate.
+ */
+function peerCredentials(urls: readonly URL[], options: EtcdOptions): Pick<CommonNodeOptions, 'tls' | 'authToken'> {
+  const tls = filesOf(options, { cert: 'peerCertFile', key: 'peerKeyFile', ca: 'peerTrustedCaFile' });
+  const files = 'peerCertFile, peerKeyFile and peerTrustedCaFile';
+  const unfit = urls.find(({ protocol }) => (protocol === 'https:' ? tls?.ca === undefined : tls !== null));
+  if (unfit !== undefined) {
+    throw wrong('initialCluster', unfit.origin, `takes https with all of ${files}, or http with none of them`);
+  }
+  const authToken = encodeURIComponent(options.initialClusterToken ?? CLUSTER_TOKEN);
+  if (tls !== null) {
+    return { tls, authToken };
+  }
+  const distant = urls.find(({ hostname }) => !isLoopback(hostname));
+  if (distant !== undefined && options.allowUnauthenticated !== true) {
+    throw wrong(
+      'initialCluster',
+      distant.origin,
+      `lets other machines in: take https with ${files}, or allowUnauthenticated`,
+    );
+  }
+  return distant === undefined ? {} : { authToken };
+}
+
 /** Whoever reaches the port can read and change all keys, so others than this machine have to show who they are. */
-function clientPort(url: URL, options: EtcdOptions): ClientPortOptions {
-  const { certFile, keyFile, trustedCaFile, allowUnauthenticated = false } = options;
-  const isSecure = url.protocol === 'https:';
-  const isKnown = isSecure && trustedCaFile !== undefined;
-  if (!isKnown && !allowUnauthenticated && !isLoopback(url.hostname)) {
+function clientPort(url: string, options: EtcdOptions): ClientPortOptions {
+  const { trustedCaFile, allowUnauthenticated = false } = options;
+  const { protocol, hostname } = urlOf('listenClientUrls', url);
+  const isKnown = protocol === 'https:' && trustedCaFile !== undefined;
+  if (!isKnown && !allowUnauthenticated && !isLoopback(hostname)) {
     const rule =
       'lets other machines in: take https and a trustedCaFile for their certificates, or allowUnauthenticated';
-    throw wrong('listenClientUrls', url.href, rule);
+    throw wrong('listenClientUrls', url, rule);
   }
   if (options.clientCertAuth === true && trustedCaFile === undefined) {
     throw wrong('clientCertAuth', true, 'needs a trustedCaFile, by which certificates are checked');
   }
-  const files = filesOf({ cert: certFile, key: keyFile, ca: trustedCaFile });
-  if (isSecure && files === null) {
-    throw wrong('listenClientUrls', url.href, 'needs a certFile and a keyFile');
+  return portOf('listenClientUrls', url, options);
+}
+
+function portOf(field: string, url: string, options: EtcdOptions): ClientPortOptions {
+  const { protocol, hostname, port } = urlOf(field, url);
+  const place = { host: hostname.replace(/^\[|\]$/g, ''), port: Number(port) };
+  if (protocol === 'http:') {
+    return place;
   }
-  const tls: TlsOptions | null = isSecure ? { ...files, requestCert: isKnown, rejectUnauthorized: isKnown } : null;
-  const host = url.hostname.replace(/^\[|\]$/g, '');
-  return { host, port: Number(url.port), ...(tls && { tls }) };
+  const files = filesOf(options, { cert: 'certFile', key: 'keyFile', ca: 'trustedCaFile' });
+  if (files === null) {
+    throw wrong(field, url, 'needs a certFile and a keyFile');
+  }
+  const isChecked = files.ca !== undefined;
+  return { ...place, tls: { ...files, requestCert: isChecked, rejectUnauthorized: isChecked } };
 }
 
 function isLoopback(hostname: string): boolean {
   return hostname === 'localhost' || hostname === '[::1]' || (isIPv4(hostname) && hostname.startsWith('127.'));
 }
 
+type FileOption = Extract<keyof EtcdOptions, `${string}File`>;
+
 /** `null` if none of them is named. */
-function filesOf(paths: Readonly<Record<'cert' | 'key' | 'ca', string | undefined>>): SecureContextOptions | null {
-  const named = Object.entries(paths).filter((entry): entry is [string, string] => entry[1] !== undefined);
-  return named.length === 0 ? null : Object.fromEntries(named.map(([field, path]) => [field, readFileSync(path)]));
+function filesOf(
+  options: EtcdOptions,
+  fields: Readonly<Record<'cert' | 'key' | 'ca', FileOption>>,
+): SecureContextOptions | null {
+  const read = (field: FileOption, what: string, check: (pem: Buffer) => unknown): Buffer => {
+    const path = options[field];
+    if (path === undefined) {
+      throw new ConfigError([{ field, rule: `is missing: it names the file with ${what}` }]);
+    }
+    try {
+      const pem = readFileSync(path);
+      check(pem);
+      return pem;
+    } catch (error) {
+      throw wrong(field, path, `must be a file with ${what}, in PEM (${String(error)})`);
+    }
+  };
+  if (Object.values(fields).every((field) => options[field] === undefined)) {
+    return null;
+  }
+  const certificate = (field: FileOption): Buffer => read(field, 'a certificate', (pem) => new X509Certificate(pem));
+  const cert = certificate(fields.cert);
+  const key = read(fields.key, `the key of ${fields.cert}`, (pem) => createSecureContext({ cert, key: pem }));
+  return { cert, key, ...(options[fields.ca] !== undefined && { ca: certificate(fields.ca) }) };
 }
 
 function urlOf(field: string, text: string): URL {

@@ -1,13 +1,14 @@
 /** Starts a member: a node of the library with the keys as its state, and the API on top. */
 import { join } from 'node:path';
-import { startNode } from 'zlayer-consensus';
+import { ConfigError, startNode } from 'zlayer-consensus';
 import type { Coordination } from 'zlayer-coordination';
-import { coordinate, diskStateMachine } from 'zlayer-coordination';
+import { coordinate, diskStateMachine, OPERATIONS_MAX } from 'zlayer-coordination';
 import { httpPages } from './http/http-pages.ts';
 import { Member } from './member/member.ts';
+import { compactPeriodically } from './member/periodic-compaction.ts';
 import type { EtcdOptions } from './options.ts';
 import { resolveOptions } from './resolve-options.ts';
-import type { ClientPort } from './rpc/client-port.ts';
+import type { ClientPort, ClientPortOptions } from './rpc/client-port.ts';
 import { openClientPort } from './rpc/client-port.ts';
 import { clusterService } from './rpc/cluster-service.ts';
 import { GrpcServer } from './rpc/grpc-server.ts';
@@ -16,6 +17,8 @@ import { leaseService } from './rpc/lease-service.ts';
 import { electionService, lockService } from './rpc/lock-service.ts';
 import { maintenanceService } from './rpc/maintenance-service.ts';
 import { watchService } from './rpc/watch-service.ts';
+
+const REQUEST_BYTES_MAX = 1.5 * 1024 * 1024;
 
 export interface Etcd {
   /** Where clients are served: `host:port`, with the ports that were taken. */
@@ -31,13 +34,15 @@ export interface Etcd {
  * @throws ConfigError, and what `startNode` throws
  */
 export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
-  const { node: nodeOptions, clientPorts, times } = resolveOptions(options);
+  const { node: nodeOptions, clientPorts, metricsPorts, times } = resolveOptions(options);
   const stateDirectory = join(nodeOptions.directory, 'state');
   const state = diskStateMachine({ directory: stateDirectory });
   const node = await startNode({ ...nodeOptions, stateMachine: state });
   const keys = coordinate(node, state, { keptRevisions: options.keptRevisions ?? Number.POSITIVE_INFINITY });
   const member = new Member({ keys, state, stateDirectory, times });
-  const server = grpcServer(member);
+  if (options.keptRevisionsMs !== undefined) {
+    node.raft.shutdownSignal.addEventListener('abort', compactPeriodically(member, options.keptRevisionsMs));
+  }
   const open: ClientPort[] = [];
   const shutdown = async (): Promise<void> => {
     for (const port of open) {
@@ -48,26 +53,36 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
       port.close();
     }
   };
-  try {
-    for (const port of clientPorts) {
-      open.push(
-        await openClientPort(port, (stream, headers) => server.accept(stream, headers), httpPages(member, server)),
-      );
+  const listen = async (field: string, ports: readonly ClientPortOptions[], server: GrpcServer): Promise<void> => {
+    for (const port of ports) {
+      try {
+        open.push(await openClientPort(port, server.accept.bind(server), httpPages(member, server)));
+      } catch (error) {
+        await shutdown();
+        const rule = `must be an address of this machine that is free (${String(error)})`;
+        throw new ConfigError([{ field, value: `${port.host}:${port.port}`, rule }]);
+      }
     }
-  } catch (error) {
-    await shutdown();
-    throw error;
-  }
-  return { clientAddresses: open.map(({ address }) => address), keys, shutdown };
+  };
+  await listen('listenClientUrls', clientPorts, grpcServer(member, options));
+  const clientAddresses = open.map(({ address }) => address);
+  await listen('listenMetricsUrls', metricsPorts, new GrpcServer(0));
+  return { clientAddresses, keys, shutdown };
 }
 
-function grpcServer(member: Member): GrpcServer {
-  const server = new GrpcServer();
-  server.add('etcdserverpb.KV', kvService(member));
+function grpcServer(
+  member: Member,
+  { maxRequestBytes = REQUEST_BYTES_MAX, maxTxnOps = OPERATIONS_MAX }: EtcdOptions,
+): GrpcServer {
+  const server = new GrpcServer(maxRequestBytes);
+  server.add('etcdserverpb.KV', kvService(member, maxTxnOps));
   server.add('etcdserverpb.Watch', watchService(member));
   server.add('etcdserverpb.Lease', leaseService(member));
   server.add('etcdserverpb.Cluster', clusterService(member));
-  server.add('etcdserverpb.Maintenance', maintenanceService(member));
+  server.add(
+    'etcdserverpb.Maintenance',
+    maintenanceService(member, (line) => process.stderr.write(`${line}\n`)),
+  );
   server.add('v3lockpb.Lock', lockService(member));
   server.add('v3electionpb.Election', electionService(member));
   return server;

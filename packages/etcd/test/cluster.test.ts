@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
 import { credentials } from '@grpc/grpc-js';
+import { Etcd3 } from 'etcd3';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
 import { ApiClient } from './support/api-client.ts';
@@ -21,6 +22,7 @@ describe('three members with certificates', () => {
   const root = quickDirectory();
   // Its own authority, and good for everybody here.
   const { cert, key } = makeCertificate('member');
+  let peers: string[];
   let members: EtcdProcess[];
   let clients: ApiClient[];
 
@@ -28,7 +30,7 @@ describe('three members with certificates', () => {
     const [certFile, keyFile] = [join(root, 'cert.pem'), join(root, 'key.pem')];
     writeFileSync(certFile, cert);
     writeFileSync(keyFile, key);
-    const peers = await freeAddresses(NAMES.length);
+    peers = await freeAddresses(NAMES.length);
     const cluster = NAMES.map((name, index) => `${name}=https://${peers[index]}`).join(',');
     const start = (name: string) =>
       EtcdProcess.start([
@@ -58,12 +60,32 @@ describe('three members with certificates', () => {
     await assert.rejects(once(get(url, { ca: cert, agent: false }), 'response'), /certificate required|ECONNRESET/);
   });
 
-  test('a lost leader is a slow answer for clients of the others, and each write is done once', async () => {
+  test('take for a peer who has one, also from another machine and although it names no node', async () => {
+    const url = `https://${peers[0]}/raft/metrics`;
+    // What comes through a proxy counts as coming from another machine.
+    const headers = { via: '1.1 proxy', authorization: 'Bearer etcd-cluster' };
+    const [response] = await once(get(url, { ca: cert, cert, key, headers }), 'response');
+    assert.equal(response.resume().statusCode, 200);
+    await assert.rejects(
+      once(get(url, { ca: cert, headers, agent: false }), 'response'),
+      /certificate required|ECONNRESET/,
+    );
+  });
+
+  test('a lost leader is a slow answer for clients of the others, and each write is done once', async (t) => {
     const status = async (client: ApiClient) => (await client.ask('Maintenance.Status', {})) as Status;
     const states = await Promise.all(clients.map(status));
     const leaderIndex = states.findIndex(({ header, leader }) => header.memberId === leader);
     const [first, second] = clients.filter((_, index) => index !== leaderIndex);
     assert.ok(first !== undefined && second !== undefined);
+
+    // It would send a put again after UNAVAILABLE, and refuse all calls for 5 s after one that failed.
+    const etcd3 = new Etcd3({
+      hosts: `https://${members[clients.indexOf(first)]?.address}`,
+      credentials: { rootCertificate: Buffer.from(cert), certChain: Buffer.from(cert), privateKey: Buffer.from(key) },
+      grpcOptions: { 'grpc.ssl_target_name_override': 'localhost' },
+    });
+    t.after(() => etcd3.close());
 
     const watch = new WatchTalk(second);
     watch.send({ createRequest: { key: Buffer.from('k'), rangeEnd: Buffer.from('l') } });
@@ -75,7 +97,9 @@ describe('three members with certificates', () => {
           void members[leaderIndex]?.end('SIGKILL');
         }
         const client = writer % 2 === 0 ? first : second;
-        assert.ok('header' in (await client.ask('KV.Put', { key, value: Buffer.from(`${count}`) })), 'a put failed');
+        const value = Buffer.from(`${count}`);
+        const put = writer === 0 ? etcd3.put(key).value(value).exec() : client.ask('KV.Put', { key, value });
+        assert.ok('header' in (await put), 'a put failed');
         const { kvs } = (await client.ask('KV.Range', { key })) as { kvs: readonly { version: bigint }[] };
         assert.equal(kvs[0]?.version, BigInt(count));
       }

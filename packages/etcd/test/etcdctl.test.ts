@@ -103,12 +103,14 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
     assert.match(etcdctl('member remove 1'), /member not found/);
   });
 
-  test('adds a member, which votes when it was started as it says', async () => {
+  test('adds a member, which votes when it was started as it says, and ends when it is removed', async () => {
     const [peer] = await freeAddresses(1);
     const url = `http://${peer}`;
     const said = etcdctl(`member add n2 --peer-urls=${url}`);
     assert.match(etcdctl(`member add n3 --peer-urls=${url}`), /Peer URLs already exists/);
     assert.match(etcdctl('member list'), /, unstarted, , http/);
+    const [, announced] = /^Member +([0-9a-f]+) added/.exec(said) ?? [];
+    assert.match(etcdctl(`member promote ${announced}`), /which is in sync with leader/);
     const flags = [...said.matchAll(/^ETCD_(.+)="(.+)"$/gm)].map(
       ([, name = '', value]) => `--${name.toLowerCase().replaceAll('_', '-')}=${value}`,
     );
@@ -120,9 +122,10 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
     while (!new RegExp(`started, n2, ${url}, .*, false`).test(etcdctl('member list'))) {
       // The calls take long enough.
     }
+    assert.match(etcdctl(`member promote ${announced}`), /can only promote a learner member\n/);
     const [, id = ''] = /^([0-9a-f]+), started, n2/m.exec(etcdctl('member list')) ?? [];
     assert.match(etcdctl(`member remove ${id}`), /removed from cluster/);
-    await added.end('SIGKILL');
+    assert.deepEqual(await added.whenEnded(), [0, null]);
     rmSync(`${dataDir}-n2`, { recursive: true });
   });
 

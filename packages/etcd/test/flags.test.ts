@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { readFlags } from '../src/cli/flags.ts';
+import { readFlags, withFlags } from '../src/cli/flags.ts';
 
 test('takes the flags of etcd, as Go writes them', () => {
   const args = [
@@ -20,7 +20,7 @@ test('takes the flags of etcd, as Go writes them', () => {
       heartbeatIntervalMs: 100,
     },
     commands: [],
-    withoutEffect: ['pre-vote', 'logger'],
+    withoutEffect: ['--pre-vote', '--logger'],
   });
 });
 
@@ -32,20 +32,45 @@ test('takes its variables, which count less than flags', () => {
     ETCD_VERSION: '3',
     HOME: '/',
   };
-  const { options } = readFlags(['--name=n2'], environment);
+  const { options, withoutEffect } = readFlags(['--name=n2'], environment);
   assert.deepEqual(options, { name: 'n2', dataDir: 'd', allowUnauthenticated: true });
+  assert.deepEqual(withoutEffect, ['ETCD_VERSION']);
 });
 
 test('names what it does not know or can not read', () => {
   const refused: readonly (readonly [string, RegExp])[] = [
     ['--wal-dir=w', /--wal-dir is not known/],
     ['start', /start is no flag/],
+    ['--name --data-dir=d', /--name needs a value/],
+    ['--initial-cluster=n1=http://a:1,n1=http://b:1', /a name or a URL twice/],
+    ['--auto-compaction-mode=daily --auto-compaction-retention=1', /periodic or revision, not daily/],
     ['--name', /--name needs a value/],
     ['--client-cert-auth=yes', /true or false, not yes/],
     ['--election-timeout=1s', /whole number of milliseconds, not 1s/],
     ['--initial-cluster=http://a:1', /NAME=URL,NAME=URL/],
   ];
   for (const [arg, message] of refused) {
-    assert.throws(() => readFlags([arg], {}), message);
+    assert.throws(() => readFlags(arg.split(' '), {}), message);
   }
+});
+
+test('reads what is kept of old revisions as etcd does', () => {
+  const kept = (retention: string, ...more: string[]) =>
+    readFlags(['--auto-compaction-retention', retention, ...more], {}).options;
+  assert.deepEqual(
+    [kept('2'), kept('5m'), kept('0'), kept('2', '--auto-compaction-mode=revision')],
+    [{ keptRevisionsMs: 7_200_000 }, { keptRevisionsMs: 300_000 }, {}, { keptRevisions: 2 }],
+  );
+});
+
+test('takes flags by the names that they had as experiments', () => {
+  const { options } = readFlags(['--experimental-watch-progress-notify-interval=5s'], {});
+  assert.deepEqual(options, { watchProgressIntervalMs: 5000 });
+});
+
+test('speaks of flags where an error speaks of options', () => {
+  assert.equal(
+    withFlags('wrong: listenPeerUrl = "dataDir": see initialCluster and addVoter'),
+    'wrong: --listen-peer-urls = "dataDir": see --initial-cluster and addVoter',
+  );
 });

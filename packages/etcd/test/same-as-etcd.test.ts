@@ -11,13 +11,13 @@ import { startEtcd } from '../src/start-etcd.ts';
 import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 import { randomCall } from './support/random-messages.ts';
-import { hasEtcd, RealEtcd } from './support/real-etcd.ts';
+import { etcdVersion, hasEtcd, RealEtcd } from './support/real-etcd.ts';
 import { WatchTalk } from './support/watch-talk.ts';
 
 const hasEtcdctl = spawnSync('etcdctl', ['version']).status === 0;
 const CALLS = 300;
 
-describe('beside the etcd of Debian', { skip: !hasEtcd && 'needs Debian package etcd-server' }, () => {
+describe(`beside etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian package etcd-server' }, () => {
   const dataDir = quickDirectory();
   let real: RealEtcd;
   let own: Etcd;

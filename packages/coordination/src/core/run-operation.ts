@@ -14,6 +14,7 @@ import type {
 import type { Row } from './rows.ts';
 import { keyText, keyValueOf, leaseOf, spanOf } from './rows.ts';
 import { runRange } from './run-range.ts';
+import type { StateReader } from './state.ts';
 import type { StateWriter } from './state-writer.ts';
 
 /** @throws CoordinationError `LEASE_NOT_FOUND` or `KEY_NOT_FOUND` */
@@ -34,16 +35,33 @@ export function runDelete(state: StateWriter, request: DeleteRequest): DeleteRes
 export function runTransaction(state: StateWriter, request: TransactionRequest): TransactionResponse {
   const plan = planOf(state, request);
   checkPlan(state, plan);
-  return runPlan(state, plan);
+  return runPlan(state, plan, (step) => {
+    if (step.type === 'put') {
+      return put(state, step);
+    }
+    return step.type === 'delete' ? runDelete(state, step) : runRange(state, step);
+  });
 }
+
+/** @throws CoordinationError as a range does, and `MALFORMED` when it would change something */
+export function readTransaction(state: StateReader, request: TransactionRequest): TransactionResponse {
+  return runPlan(state, planOf(state, request), (step) => {
+    if (step.type !== 'range') {
+      throw new CoordinationError('MALFORMED', `a transaction with a ${step.type} can't be read: propose it`);
+    }
+    return runRange(state, step);
+  });
+}
+
+type Step = Exclude<Operation, TransactionRequest>;
 
 /** The branches that are taken. Chosen before anything changes, as etcd does. */
 interface Plan {
   readonly succeeded: boolean;
-  readonly steps: readonly (Exclude<Operation, TransactionRequest> | Plan)[];
+  readonly steps: readonly (Step | Plan)[];
 }
 
-function planOf(state: StateWriter, { compare, success, failure }: TransactionRequest): Plan {
+function planOf(state: StateReader, { compare, success, failure }: TransactionRequest): Plan {
   const succeeded = compare.every((comparison) => holds(state, comparison));
   const operations = succeeded ? success : failure;
   const steps = operations.map((operation) =>
@@ -64,16 +82,12 @@ function checkPlan(state: StateWriter, { steps }: Plan): void {
   }
 }
 
-function runPlan(state: StateWriter, { succeeded, steps }: Plan): TransactionResponse {
-  const responses = steps.map((step): OperationResponse => {
-    if ('steps' in step) {
-      return runPlan(state, step);
-    }
-    if (step.type === 'put') {
-      return put(state, step);
-    }
-    return step.type === 'delete' ? runDelete(state, step) : runRange(state, step);
-  });
+function runPlan(
+  state: StateReader,
+  { succeeded, steps }: Plan,
+  run: (step: Step) => OperationResponse,
+): TransactionResponse {
+  const responses = steps.map((step) => ('steps' in step ? runPlan(state, step, run) : run(step)));
   return { type: 'transaction', revision: state.revision, succeeded, responses };
 }
 
@@ -98,7 +112,7 @@ function put(state: StateWriter, { key, value, lease = 0n, withPrevious = false 
 
 const NOTHING: Row = [new Uint8Array(0), 0, 0, 0, 0];
 
-function holds(state: StateWriter, comparison: Comparison): boolean {
+function holds(state: StateReader, comparison: Comparison): boolean {
   let isEmpty = true;
   for (const [, row] of state.range(spanOf(comparison))) {
     if (!holdsFor(row, comparison)) {

@@ -10,8 +10,11 @@ import type {
   Response,
   SingleRequest,
   SingleResponse,
+  TransactionRequest,
+  TransactionResponse,
 } from '../core/requests.ts';
 import { keyBytes } from '../core/rows.ts';
+import { readTransaction } from '../core/run-operation.ts';
 import { runRange } from '../core/run-range.ts';
 import type { LeaseState } from '../core/state.ts';
 import { StateReader } from '../core/state.ts';
@@ -91,6 +94,12 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
   range(request: RangeRequest): RangeResponse {
     checkRequest(request);
     return this.#read((state) => runRange(state, request));
+  }
+
+  /** The same for a transaction that only compares and reads: it needs no entry in the log. */
+  readTransaction(request: TransactionRequest): TransactionResponse {
+    checkRequest(request, { operationsMax: Number.POSITIVE_INFINITY });
+    return this.#read((state) => readTransaction(state, request));
   }
 
   /** The newest revision of this node, and the oldest that is kept. */

@@ -2,11 +2,12 @@
 import type { EtcdOptions } from '../options.ts';
 
 /** What a flag sets. Lists have commas in between. */
-const SETTINGS = new Map<string, (value: string, name: string) => EtcdOptions>([
+const SETTINGS = new Map<string, (value: string, name: string, all: ReadonlyMap<string, string>) => EtcdOptions>([
   ['name', (name) => ({ name })],
   ['data-dir', (dataDir) => ({ dataDir })],
   ['listen-client-urls', (value) => ({ listenClientUrls: value.split(',') })],
   ['advertise-client-urls', (value) => ({ advertiseClientUrls: value.split(',') })],
+  ['listen-metrics-urls', (value) => ({ listenMetricsUrls: value.split(',') })],
   ['listen-peer-urls', (listenPeerUrl) => ({ listenPeerUrl })],
   ['initial-advertise-peer-urls', (advertisePeerUrl) => ({ advertisePeerUrl })],
   ['initial-cluster', (value) => ({ initialCluster: clusterOf(value) })],
@@ -21,6 +22,10 @@ const SETTINGS = new Map<string, (value: string, name: string) => EtcdOptions>([
   ['watch-progress-notify-interval', (value, name) => ({ watchProgressIntervalMs: durationOf(value, name) })],
   ['heartbeat-interval', (value, name) => ({ heartbeatIntervalMs: numberOf(value, name) })],
   ['election-timeout', (value, name) => ({ electionTimeoutMs: numberOf(value, name) })],
+  ['max-request-bytes', (value, name) => ({ maxRequestBytes: numberOf(value, name, 'bytes') })],
+  ['max-txn-ops', (value, name) => ({ maxTxnOps: numberOf(value, name, 'operations') })],
+  ['auto-compaction-mode', () => ({})],
+  ['auto-compaction-retention', (value, name, all) => retentionOf(value, name, all.get('auto-compaction-mode'))],
 ]);
 
 /** Switches stand alone, or have `=true` or `=false`. */
@@ -31,19 +36,19 @@ const SWITCHES = new Map<string, (isOn: boolean) => EtcdOptions>([
 
 /** Flags of etcd that many command lines have, and that have nothing to set here. */
 const WITHOUT_EFFECT: ReadonlySet<string> = new Set([
-  ...['logger', 'log-level', 'log-outputs', 'log-format', 'metrics', 'snapshot-count'],
+  ...['logger', 'log-level', 'log-outputs', 'log-format', 'metrics', 'snapshot-count', 'feature-gates'],
   ...['quota-backend-bytes', 'max-wals', 'max-snapshots', 'backend-batch-interval', 'backend-batch-limit'],
 ]);
 const SWITCHES_WITHOUT_EFFECT: ReadonlySet<string> = new Set([
   ...['pre-vote', 'strict-reconfig-check', 'enable-v2', 'enable-grpc-gateway', 'initial-election-tick-advance'],
-  ...['peer-client-cert-auth', 'debug'],
+  ...['peer-client-cert-auth', 'debug', 'initial-corrupt-check'],
 ]);
 
 export interface Flags {
   readonly options: EtcdOptions;
   /** `--help`, `--version` and `--demo`. */
   readonly commands: readonly string[];
-  /** Those that change nothing here. */
+  /** Flags and variables that change nothing here. */
   readonly withoutEffect: readonly string[];
 }
 
@@ -53,31 +58,57 @@ const PREFIX = 'ETCD_';
 /** A flag counts more than its variable. @throws TypeError naming what is not known */
 export function readFlags(args: readonly string[], environment: Readonly<Record<string, string | undefined>>): Flags {
   const given = [...fromEnvironment(environment), ...fromArguments(args)];
-  const options = given.map(([name, value]) => settingOf(name, value));
+  const all = new Map(given);
+  const options = [...all].map(([name, value]) => settingOf(name, value, all));
+  const unread = Object.keys(environment).filter(
+    (variable) => variable.startsWith(PREFIX) && flagOf(variable) === null,
+  );
   return {
     options: Object.assign({}, ...options),
-    commands: given.map(([name]) => name).filter((name) => COMMANDS.includes(name)),
-    withoutEffect: given.map(([name]) => name).filter(hasNoEffect),
+    commands: [...all.keys()].filter((name) => COMMANDS.includes(name)),
+    withoutEffect: [...[...all.keys()].filter(hasNoEffect).map((name) => `--${name}`), ...unread],
   };
+}
+
+/** Options, also those of the node below, whose flags are not just their names with dashes. */
+const FLAGS_OF_OPTIONS = new Map([
+  ['listenPeerUrl', 'listen-peer-urls'],
+  ['advertisePeerUrl', 'initial-advertise-peer-urls'],
+  ['watchProgressIntervalMs', 'watch-progress-notify-interval'],
+  ['heartbeatIntervalMs', 'heartbeat-interval'],
+  ['electionTimeoutMs', 'election-timeout'],
+  ['clusterName', 'initial-cluster-token'],
+]);
+
+/** A message about options, for somebody who has given flags. */
+export function withFlags(message: string): string {
+  return message.replaceAll(/(?<= )[a-z]+[A-Z]\w+/g, (word) => {
+    const name = FLAGS_OF_OPTIONS.get(word) ?? word.replaceAll(/[A-Z]/g, '-$&').toLowerCase();
+    return SETTINGS.has(name) || SWITCHES.has(name) ? `--${name}` : word;
+  });
 }
 
 type Given = readonly [name: string, value: string];
 
 function fromEnvironment(environment: Readonly<Record<string, string | undefined>>): readonly Given[] {
   return Object.entries(environment).flatMap(([variable, value]) => {
-    const name = variable.slice(PREFIX.length).toLowerCase().replaceAll('_', '-');
-    // Others have variables with this beginning, too, as the image of etcd and its client.
-    const isKnown = variable.startsWith(PREFIX) && (SETTINGS.has(name) || SWITCHES.has(name));
-    return isKnown && value !== undefined && value !== '' ? [[name, value] as const] : [];
+    const name = flagOf(variable);
+    return name !== null && value !== undefined && value !== '' ? [[name, value] as const] : [];
   });
 }
 
-/** As Go has them: one dash or two, and the value after `=` or as the next argument. */
+/** One that is not known is no error: others have variables with this beginning, too, as the image of etcd. */
+function flagOf(variable: string): string | null {
+  const name = variable.slice(PREFIX.length).toLowerCase().replaceAll('_', '-');
+  return variable.startsWith(PREFIX) && (SETTINGS.has(name) || SWITCHES.has(name)) ? name : null;
+}
+
+/** As Go has them: one dash or two, and the value after `=` or as the next argument. Some flags began as `experimental-`. */
 function fromArguments(args: readonly string[]): readonly Given[] {
   const given: Given[] = [];
   for (let i = 0; i < args.length; i += 1) {
     const text = args[i] ?? '';
-    const [, name, , value] = /^--?([a-z0-9-]+)(=(.*))?$/s.exec(text) ?? [];
+    const [, name, , value] = /^--?(?:experimental-)?([a-z0-9-]+)(=(.*))?$/s.exec(text) ?? [];
     if (name === undefined) {
       throw new TypeError(`${text} is no flag: see --help`);
     }
@@ -87,19 +118,20 @@ function fromArguments(args: readonly string[]): readonly Given[] {
       given.push([name, 'true']);
     } else {
       i += 1;
-      given.push([name, args[i] ?? '']);
+      const next = args[i] ?? '';
+      given.push([name, next.startsWith('--') ? '' : next]);
     }
   }
   return given;
 }
 
-function settingOf(name: string, value: string): EtcdOptions {
+function settingOf(name: string, value: string, all: ReadonlyMap<string, string>): EtcdOptions {
   const setting = SETTINGS.get(name);
   if (setting !== undefined) {
     if (value === '') {
       throw new TypeError(`--${name} needs a value`);
     }
-    return setting(value, name);
+    return setting(value, name, all);
   }
   if (!SWITCHES.has(name) && !hasNoEffect(name) && !COMMANDS.includes(name)) {
     throw new TypeError(`--${name} is not known here: see --help for the flags of etcd that are`);
@@ -118,9 +150,9 @@ function isOn(name: string, value: string): boolean {
   return value === 'true';
 }
 
-function numberOf(value: string, name: string): number {
+function numberOf(value: string, name: string, unit = 'milliseconds'): number {
   if (!/^[0-9]+$/.test(value)) {
-    throw new TypeError(`--${name} is a whole number of milliseconds, not ${value}`);
+    throw new TypeError(`--${name} is a whole number of ${unit}, not ${value}`);
   }
   return Number(value);
 }
@@ -134,6 +166,19 @@ function durationOf(value: string, name: string): number {
     throw new TypeError(`--${name} is a time such as 10m or 5s, not ${value}`);
   }
   return parts.reduce((sum, [, count, unit = '']) => sum + Number(count) * (UNIT_MS[unit] ?? 0), 0);
+}
+
+/** As in etcd, a bare number is hours unless revisions are counted, and 0 keeps all. */
+function retentionOf(value: string, name: string, mode = 'periodic'): EtcdOptions {
+  if (mode === 'revision') {
+    const keptRevisions = numberOf(value, name, 'revisions');
+    return keptRevisions === 0 ? {} : { keptRevisions };
+  }
+  if (mode !== 'periodic') {
+    throw new TypeError(`--auto-compaction-mode is periodic or revision, not ${mode}`);
+  }
+  const keptRevisionsMs = durationOf(/^[0-9]+$/.test(value) ? `${value}h` : value, name);
+  return keptRevisionsMs === 0 ? {} : { keptRevisionsMs };
 }
 
 function clusterStateOf(value: string): 'new' | 'existing' {
@@ -151,5 +196,8 @@ function clusterOf(value: string): Readonly<Record<string, string>> {
     }
     return [name, url] as const;
   });
+  if (new Set(members.flat()).size < 2 * members.length) {
+    throw new TypeError(`--initial-cluster has a name or a URL twice, but each member has one of its own: ${value}`);
+  }
   return Object.fromEntries(members);
 }

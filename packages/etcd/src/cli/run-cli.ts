@@ -1,9 +1,13 @@
 /** What `zlayer-etcd` does: starts a member, and lets it run until a signal comes. */
+
+import { once } from 'node:events';
 import { stopOnSignals } from 'zlayer-consensus';
+import type { EtcdOptions } from '../options.ts';
 import { startEtcd } from '../start-etcd.ts';
+import { every } from '../system/timers.ts';
 import { API_VERSION } from '../version.ts';
 import { runDemo } from './demo.ts';
-import { readFlags } from './flags.ts';
+import { readFlags, withFlags } from './flags.ts';
 
 const HELP = `An etcd on Node.js. Without flags it starts one member for this machine.
 
@@ -12,19 +16,26 @@ const HELP = `An etcd on Node.js. Without flags it starts one member for this ma
   --data-dir DIRECTORY                Default: NAME.etcd
   --listen-client-urls URL,URL        Default: http://localhost:2379
   --advertise-client-urls URL,URL     what others tell clients. Default: where it listens
+  --listen-metrics-urls URL,URL       probes and metrics only
   --initial-cluster NAME=URL,...      all members with their URLs for peers, the same at every start
   --initial-advertise-peer-urls URL   the same for this member alone, without --initial-cluster
-  --initial-cluster-state existing    joins a cluster that is there; then: etcdctl member promote ID
+  --initial-cluster-state existing    joins a cluster that is there, after etcdctl member add
   --initial-cluster-token TEXT        what no other cluster has. Default: etcd-cluster
-  --heartbeat-interval MS, --election-timeout MS
+  --heartbeat-interval MS, --election-timeout MS   Defaults: 100, 1000
+  --auto-compaction-retention TIME    how long old revisions stay. Default: until a client compacts
+  --auto-compaction-mode revision     the retention is a number of revisions then
+  --max-request-bytes N               Default: 1572864; none above 8 MiB is taken
+  --max-txn-ops N                     Default: 128
   --watch-progress-notify-interval TIME   Default: 10m
 
 Others than this machine need certificates:
   --cert-file, --key-file, --trusted-ca-file                 for clients
   --peer-cert-file, --peer-key-file, --peer-trusted-ca-file  between members
-  --allow-unauthenticated             serves clients of other machines without
+  --allow-unauthenticated             serves clients and peers of other machines without
 
 Each can be given as a variable, too: ETCD_DATA_DIR for --data-dir.`;
+
+const LOOK_INTERVAL_MS = 1000;
 
 export async function runCli(
   args: readonly string[],
@@ -40,15 +51,34 @@ export async function runCli(
       print(HELP);
     } else {
       for (const name of withoutEffect) {
-        print(`--${name} changes nothing here`);
+        print(`${name} changes nothing here`);
       }
-      const etcd = await startEtcd(options);
-      stopOnSignals(() => etcd.shutdown());
-      print(`ready to serve clients at ${etcd.clientAddresses.join(' and ')}`);
+      await serve(options);
     }
   } catch (error) {
-    process.stderr.write(`zlayer-etcd: ${error instanceof Error ? error.message : String(error)}\n`);
+    process.stderr.write(`zlayer-etcd: ${withFlags(error instanceof Error ? error.message : String(error))}\n`);
     process.exitCode = 1;
+  }
+}
+
+/** A member that can't go on ends, as one of etcd does: else its clients would stay, and watch in vain. */
+async function serve(options: EtcdOptions): Promise<void> {
+  const etcd = await startEtcd(options);
+  const { node } = etcd.keys;
+  stopOnSignals(() => etcd.shutdown());
+  print(`ready to serve clients at ${etcd.clientAddresses.join(' and ')}`);
+  const stopLooking = every(LOOK_INTERVAL_MS, () => {
+    if (!node.metrics().committedMembership.membership.nodes.has(node.nodeId)) {
+      stopLooking();
+      print('this member was removed from its cluster, and ends');
+      void etcd.shutdown();
+    }
+  });
+  await once(node.raft.shutdownSignal, 'abort');
+  const { stopped } = node.metrics();
+  if (stopped?.code === 'FATAL') {
+    await etcd.shutdown();
+    throw stopped;
   }
 }
 

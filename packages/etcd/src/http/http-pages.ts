@@ -1,14 +1,15 @@
-/** What etcd answers to those who speak HTTP/1.1: `/health`, `/version`, `/metrics`, and its API as JSON. */
-import type { IncomingMessage, ServerResponse } from 'node:http';
+/** What etcd answers to those who speak HTTP/1.1: probes, `/version`, `/metrics`, and its API as JSON. */
+import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import type { Member } from '../member/member.ts';
 import type { GrpcServer } from '../rpc/grpc-server.ts';
+import { statusOf } from '../rpc/status.ts';
 import { API_VERSION } from '../version.ts';
 import { answerJson, findRoute } from './json-gateway.ts';
 import { metricsText } from './metrics.ts';
 
 /** For probes: it takes a quorum, unless `?serializable=true` asks for this member alone. */
 async function health(member: Member, isSerializable: boolean): Promise<{ health: string; reason: string }> {
-  if (member.metrics().currentLeader === null) {
+  if (!isSerializable && member.metrics().currentLeader === null) {
     return { health: 'false', reason: 'RAFT NO LEADER' };
   }
   try {
@@ -24,31 +25,47 @@ function isOfOtherSite({ headers: { origin, host } }: IncomingMessage): boolean 
   return origin !== undefined && !(URL.canParse(origin) && new URL(origin).host === host);
 }
 
-export function httpPages(
-  member: Member,
-  server: GrpcServer,
-): (request: IncomingMessage, response: ServerResponse) => Promise<void> {
-  return async (request, response) => {
-    const { pathname, searchParams } = new URL(request.url ?? '/', 'http://member');
-    const answer = (code: number, body: object): void => {
-      response.writeHead(code, { 'content-type': 'application/json' }).end(`${JSON.stringify(body)}\n`);
-    };
-    const route = findRoute(server, pathname);
-    if (route !== undefined && isOfOtherSite(request)) {
-      answer(403, { error: 'pages of other sites may not use this member' });
-    } else if (route !== undefined && request.method === 'POST') {
-      await answerJson(route, request, response);
-    } else if (route !== undefined) {
-      answer(405, { error: `${pathname} takes a POST with JSON` });
-    } else if (pathname === '/version') {
-      answer(200, { etcdserver: API_VERSION, etcdcluster: API_VERSION });
-    } else if (pathname === '/health') {
-      const body = await health(member, searchParams.get('serializable') === 'true');
-      answer(body.health === 'true' ? 200 : 503, body);
-    } else if (pathname === '/metrics') {
-      response.writeHead(200, { 'content-type': 'text/plain; version=0.0.4' }).end(await metricsText(member));
+/** The API is what `server` has of it. */
+export function httpPages(member: Member, server: GrpcServer): RequestListener {
+  return (request, response) => {
+    const [path = '', query = ''] = (request.url ?? '/').split('?');
+    const route = findRoute(server, path);
+    if (route === undefined) {
+      showPage(member, { path, query }, response).catch((error: unknown) =>
+        answer(response, 503, { error: statusOf(error).details }),
+      );
+    } else if (isOfOtherSite(request)) {
+      answer(response, 403, { error: 'pages of other sites may not use this member' });
+    } else if (request.method === 'POST') {
+      void answerJson(route, request, response);
     } else {
-      answer(404, { error: `there is no ${pathname} here, only /health, /version, /metrics and the API below /v3` });
+      answer(response, 405, { error: `${path} takes a POST with JSON` });
     }
   };
+}
+
+async function showPage(
+  member: Member,
+  { path, query }: Readonly<Record<'path' | 'query', string>>,
+  response: ServerResponse,
+): Promise<void> {
+  if (path === '/version') {
+    answer(response, 200, { etcdserver: API_VERSION, etcdcluster: API_VERSION });
+  } else if (path === '/health') {
+    const body = await health(member, new URLSearchParams(query).get('serializable') === 'true');
+    answer(response, body.health === 'true' ? 200 : 503, body);
+  } else if (path === '/livez' || path === '/readyz') {
+    const { reason } = await health(member, path === '/livez');
+    response.writeHead(reason === '' ? 200 : 503, { 'content-type': 'text/plain' }).end(`${reason || 'ok'}\n`);
+  } else if (path === '/metrics') {
+    const text = await metricsText(member);
+    response.writeHead(200, { 'content-type': 'text/plain; version=0.0.4' }).end(text);
+  } else {
+    const pages = '/health, /livez, /readyz, /version, /metrics, and at the URLs for clients the API below /v3';
+    answer(response, 404, { error: `there is no ${path} here, only ${pages}` });
+  }
+}
+
+function answer(response: ServerResponse, code: number, body: object): void {
+  response.writeHead(code, { 'content-type': 'application/json' }).end(`${JSON.stringify(body)}\n`);
 }

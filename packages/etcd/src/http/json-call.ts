@@ -1,9 +1,10 @@
 /** A call over HTTP/1.1: its answers are JSON, many of them one in a line. */
-import { once } from 'node:events';
+
 import type { ServerResponse } from 'node:http';
 import type { Call } from '../rpc/grpc-call.ts';
 import { statusOf } from '../rpc/status.ts';
 import { status } from '../rpc/status-codes.ts';
+import { whenDrained } from '../rpc/when-drained.ts';
 import { toJson } from '../wire/json.ts';
 import type { MethodDescription } from '../wire/schema.ts';
 
@@ -22,13 +23,10 @@ export class JsonCall implements Call {
   readonly headers = {};
   readonly #response: ServerResponse;
   readonly #method: MethodDescription;
-  #answersLeft: number;
 
-  /** Ends by itself after `answersMax`. */
-  constructor(response: ServerResponse, method: MethodDescription, answersMax: number = Number.POSITIVE_INFINITY) {
+  constructor(response: ServerResponse, method: MethodDescription) {
     this.#response = response;
     this.#method = method;
-    this.#answersLeft = answersMax;
   }
 
   get isOver(): boolean {
@@ -38,15 +36,11 @@ export class JsonCall implements Call {
   send(message: object): void {
     const json = toJson(this.#method.response, message);
     this.#write(200, this.#method.isResponseStream ? { result: json } : json);
-    this.#answersLeft -= 1;
-    if (this.#answersLeft === 0) {
-      this.end();
-    }
   }
 
   async whenRoom(): Promise<void> {
     if (this.#response.writableNeedDrain && !this.isOver) {
-      await Promise.race([once(this.#response, 'drain'), once(this.#response, 'close')]);
+      await whenDrained(this.#response);
     }
   }
 

@@ -48,9 +48,6 @@ export function findRoute(server: GrpcServer, path: string): Method | undefined 
   return route === undefined ? undefined : server.find(route);
 }
 
-/** A lease is renewed once for each message; who watches goes on until he leaves. */
-const KEEP_ALIVE = '/etcdserverpb.Lease/LeaseKeepAlive';
-
 export async function answerJson(
   { description, handler }: Method,
   request: IncomingMessage,
@@ -58,12 +55,13 @@ export async function answerJson(
 ): Promise<void> {
   try {
     const messages = messagesIn(await bodyOf(request)).map((json) => fromJson(description.request, json));
-    const call = new JsonCall(response, description, description.path === KEEP_ALIVE ? messages.length : undefined);
+    const call = new JsonCall(response, description);
     const listener = handler(call);
     response.once('close', () => listener.onGone());
     for (const message of messages) {
       listener.onMessage(message);
     }
+    listener.onEnd();
   } catch (error) {
     const message = error instanceof Error ? error.message : String(error);
     new JsonCall(response, description).fail(

@@ -8,8 +8,7 @@ import { status } from '../rpc/status-codes.ts';
 import { every } from '../system/timers.ts';
 import type { MemberMessage } from '../wire/messages.ts';
 import type { Member } from './member.ts';
-import { memberIdOf } from './member-id.ts';
-import { membersOf } from './member-list.ts';
+import { announcedIdOf, membersOf } from './member-list.ts';
 
 const LOOK_INTERVAL_MS = 500;
 
@@ -24,12 +23,17 @@ export class ExpectedMembers {
 
   /** Known to this member alone, as long as it runs. */
   list(): readonly MemberMessage[] {
-    return [...this.#expected.values()];
+    return [...this.#expected.values()].filter(({ peerURLs: [url = ''] }) => this.#find(url) === undefined);
+  }
+
+  /** Was it announced, and has not joined yet? */
+  has(id: bigint): boolean {
+    return this.list().some(({ ID }) => ID === id);
   }
 
   /** Returns whether it was expected. */
   delete(id: bigint): boolean {
-    return this.#expected.delete(id);
+    return this.has(id) && this.#expected.delete(id);
   }
 
   /** @throws StatusError for an address that is none, or belongs to a member */
@@ -41,7 +45,7 @@ export class ExpectedMembers {
     if (this.#find(url) !== undefined || this.list().some((each) => each.peerURLs.includes(url))) {
       throw new StatusError(status.FAILED_PRECONDITION, 'etcdserver: Peer URLs already exists');
     }
-    const member = { ID: BigInt(memberIdOf(url)), name: '', peerURLs, clientURLs: [], isLearner };
+    const member = { ID: announcedIdOf(peerURLs), name: '', peerURLs, clientURLs: [], isLearner };
     this.#expected.set(member.ID, member);
     this.#stopLooking ??= every(LOOK_INTERVAL_MS, () => this.#look());
     return member;
@@ -54,7 +58,7 @@ export class ExpectedMembers {
   }
 
   #look(): void {
-    for (const { ID, peerURLs, isLearner } of this.list()) {
+    for (const { ID, peerURLs, isLearner } of this.#expected.values()) {
       const [url = ''] = peerURLs;
       const joined = this.#find(url);
       if (joined !== undefined) {

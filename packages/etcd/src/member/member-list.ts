@@ -4,6 +4,7 @@ import type { BasicNode, JsonValue, RaftMetrics } from 'zlayer-consensus';
 import { StatusError } from '../rpc/status.ts';
 import { status } from '../rpc/status-codes.ts';
 import type { MemberMessage } from '../wire/messages.ts';
+import { memberIdOf } from './member-id.ts';
 
 /** What a member tells of itself when it joins, kept with the membership. */
 export interface MemberMetadata {
@@ -26,9 +27,14 @@ export function membersOf({ committedMembership }: RaftMetrics): readonly Member
     .map(([id, node]) => ({ ID: BigInt(id), isLearner: !voters.has(id), ...describe(node) }));
 }
 
-/** @throws StatusError when there is no such member */
+/** The id that a member is announced with, before anybody knows its name. */
+export function announcedIdOf([url = '']: readonly string[]): bigint {
+  return BigInt(memberIdOf(new URL(url).host));
+}
+
+/** Also by the id that it was announced with. @throws StatusError when there is no such member */
 export function findMember(metrics: RaftMetrics, id: bigint): MemberMessage {
-  const found = membersOf(metrics).find((member) => member.ID === id);
+  const found = membersOf(metrics).find((member) => member.ID === id || announcedIdOf(member.peerURLs) === id);
   if (found === undefined) {
     throw new StatusError(status.NOT_FOUND, 'etcdserver: member not found');
   }

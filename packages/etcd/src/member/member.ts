@@ -9,7 +9,7 @@ import type {
   SingleRequest,
   SingleResponse,
 } from 'zlayer-coordination';
-import { refusal } from '../rpc/status.ts';
+import { refusal, statusOfWrite } from '../rpc/status.ts';
 import { nextTurn } from '../system/timers.ts';
 import type { ResponseHeader } from '../wire/messages.ts';
 import { ChangeQueue } from './change-queue.ts';
@@ -59,7 +59,9 @@ export class Member {
 
   /** Changes the state once, although leaders are lost meanwhile. @throws StatusError when it is refused */
   async change<R extends SingleRequest>(request: R): Promise<Answer<R>> {
-    const response = await this.#changes.propose(request);
+    const response = await this.#changes.propose(request).catch((error: unknown) => {
+      throw statusOfWrite(error);
+    });
     if (response.type === 'refused') {
       throw refusal(response.code, response.message);
     }

@@ -34,6 +34,8 @@ const HTTP2_OPTIONS = {
   // is enough for that.
   streamResetBurst: 100_000,
   streamResetRate: 10_000,
+  // MB of answers that a client has not taken yet; beyond it, its new calls are refused. One list exceeds the default, 10.
+  maxSessionMemory: 2048,
 };
 
 /** What every connection of HTTP/2 begins with: `PRI * HTTP/2.0`. No method of HTTP/1.1 begins so. */

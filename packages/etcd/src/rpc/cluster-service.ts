@@ -41,11 +41,17 @@ export function clusterService(member: Member): Service {
       return list();
     }),
     MemberPromote: unary(async ({ ID }: MemberChangeMessage) => {
-      const { peerURLs, isLearner } = findMember(member.metrics(), ID);
+      if (expected.has(ID)) {
+        throw new StatusError(
+          status.FAILED_PRECONDITION,
+          'etcdserver: can only promote a learner member which is in sync with leader',
+        );
+      }
+      const { ID: id, peerURLs, isLearner } = findMember(member.metrics(), ID);
       if (!isLearner) {
         throw new StatusError(status.FAILED_PRECONDITION, 'etcdserver: can only promote a learner member');
       }
-      await node.addVoter(Number(ID), new URL(peerURLs[0] ?? '').host);
+      await node.addVoter(Number(id), new URL(peerURLs[0] ?? '').host);
       return list();
     }),
     MemberList: unary(async ({ linearizable }: { readonly linearizable: boolean }) => {

@@ -7,8 +7,8 @@ import { status } from './status-codes.ts';
 
 /** Before each message: whether it is compressed, and how long it is. */
 const PREFIX_BYTES = 5;
-/** As etcd: a request of 1.5 MiB, and what is around it. */
-const MESSAGE_BYTES_MAX = 2 * 1024 * 1024;
+/** So much more than a request may have gets through etcd's gRPC, and is refused in other words. */
+const OVERHEAD_BYTES = 512 * 1024;
 
 /** Characters of a reason: headers have a limit. */
 const DETAILS_MAX = 1000;
@@ -91,17 +91,22 @@ export class MessageReader implements StreamListener {
   readonly #call: GrpcCall;
   readonly #method: MethodDescription;
   readonly #listener: CallListener;
+  readonly #bytesMax: number;
   #parts: Buffer[] = [];
   #bytes = 0;
   #needed = PREFIX_BYTES;
 
-  constructor(call: GrpcCall, method: MethodDescription, listener: CallListener) {
+  constructor(call: GrpcCall, method: MethodDescription, listener: CallListener, bytesMax: number) {
+    this.#bytesMax = bytesMax;
     this.#call = call;
     this.#method = method;
     this.#listener = listener;
   }
 
   onData(chunk: Buffer): void {
+    if (this.#call.isOver) {
+      return;
+    }
     this.#parts.push(chunk);
     this.#bytes += chunk.byteLength;
     try {
@@ -109,18 +114,23 @@ export class MessageReader implements StreamListener {
         this.#readNext();
       }
     } catch (error) {
-      this.#call.fail(error);
+      this.#refuse(error);
     }
   }
 
   onEnd(): void {
     if (this.#bytes > 0 && !this.#call.isOver) {
-      this.#call.fail(new StatusError(status.INTERNAL, 'the last message is not complete'));
+      this.#refuse(new StatusError(status.INTERNAL, 'the last message is not complete'));
     }
     this.#listener.onEnd();
   }
 
   onGone(): void {
+    this.#listener.onGone();
+  }
+
+  #refuse(error: unknown): void {
+    this.#call.fail(error);
     this.#listener.onGone();
   }
 
@@ -130,11 +140,8 @@ export class MessageReader implements StreamListener {
     if (bytes[0] !== 0) {
       throw new StatusError(status.UNIMPLEMENTED, 'messages are taken without compression only');
     }
-    if (end > MESSAGE_BYTES_MAX) {
-      throw new StatusError(
-        status.RESOURCE_EXHAUSTED,
-        `grpc: received message larger than max (${end - PREFIX_BYTES} vs. ${MESSAGE_BYTES_MAX})`,
-      );
+    if (end - PREFIX_BYTES > this.#bytesMax) {
+      throw tooLarge(end - PREFIX_BYTES, this.#bytesMax + OVERHEAD_BYTES);
     }
     const isWhole = bytes.byteLength >= end;
     const rest = isWhole ? bytes.subarray(end) : bytes;
@@ -148,6 +155,15 @@ export class MessageReader implements StreamListener {
       this.#listener.onMessage(request.decode(isRequestStream ? Buffer.from(encoded) : encoded));
     }
   }
+}
+
+function tooLarge(bytes: number, messageBytesMax: number): StatusError {
+  return bytes > messageBytesMax
+    ? new StatusError(
+        status.RESOURCE_EXHAUSTED,
+        `grpc: received message larger than max (${bytes} vs. ${messageBytesMax})`,
+      )
+    : new StatusError(status.INVALID_ARGUMENT, 'etcdserver: request is too large');
 }
 
 const EMPTY = Buffer.alloc(0);

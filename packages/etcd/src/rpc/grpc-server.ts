@@ -27,6 +27,11 @@ export interface Method {
 
 export class GrpcServer {
   readonly #methods = new Map<string, Method>();
+  readonly #requestBytesMax: number;
+
+  constructor(requestBytesMax: number) {
+    this.#requestBytesMax = requestBytesMax;
+  }
 
   /** `name`: as in `etcdserverpb.KV`. @throws TypeError for a method that it does not have there */
   add(name: string, service: Service): void {
@@ -58,6 +63,6 @@ export class GrpcServer {
       return NO_LISTENER;
     }
     const call = new GrpcCall(stream, headers, method.description);
-    return new MessageReader(call, method.description, method.handler(call));
+    return new MessageReader(call, method.description, method.handler(call), this.#requestBytesMax);
   }
 }

@@ -1,6 +1,6 @@
 /** A request of HTTP/2 and its answer, as calls of gRPC need them. */
-import { once } from 'node:events';
 import type { IncomingHttpHeaders, OutgoingHttpHeaders, ServerHttp2Stream } from 'node:http2';
+import { whenDrained } from './when-drained.ts';
 
 /** Whoever deals with a request. */
 export interface StreamListener {
@@ -18,6 +18,8 @@ export type Accept = (stream: ServerStream, headers: IncomingHttpHeaders) => Str
 export class ServerStream {
   readonly #stream: ServerHttp2Stream;
   #hasEnded = false;
+  /** For all who wait: a call may have thousands of watches. */
+  #drained: Promise<void> | null = null;
 
   /** Hands a request to whoever answers it. */
   static serve(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, accept: Accept): void {
@@ -42,7 +44,7 @@ export class ServerStream {
 
   /** Nothing more is sent. */
   get isOver(): boolean {
-    return this.#hasEnded || this.#stream.destroyed;
+    return this.#hasEnded || this.#stream.destroyed || this.#stream.closed;
   }
 
   sendHeaders(headers: OutgoingHttpHeaders): void {
@@ -73,16 +75,11 @@ export class ServerStream {
 
   /** Resolves when there is room for more data, or no use for it. */
   async whenRoom(): Promise<void> {
-    while (!this.isOver && this.#stream.writableNeedDrain) {
-      const waiting = new AbortController();
-      const { signal } = waiting;
-      const news = ['drain', 'close'].map((event) => once(this.#stream, event, { signal }));
-      await Promise.race(news).finally(() => {
-        for (const each of news) {
-          each.catch(() => undefined);
-        }
-        waiting.abort();
+    if (!this.isOver && this.#stream.writableNeedDrain) {
+      this.#drained ??= whenDrained(this.#stream).then(() => {
+        this.#drained = null;
       });
+      await this.#drained;
     }
   }
 }

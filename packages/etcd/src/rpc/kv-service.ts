@@ -1,5 +1,7 @@
 /** `etcdserverpb.KV`: keys and values. */
 
+import type { Operation } from 'zlayer-coordination';
+import { checkRequest } from 'zlayer-coordination';
 import { rangeStream } from '../kv/range-stream.ts';
 import { compactRequest, deleteRequest, putRequest, rangeRequest, transactionRequest } from '../kv/to-request.ts';
 import { deleteMessage, putMessage, rangeMessage, transactionMessage } from '../kv/to-response.ts';
@@ -8,7 +10,7 @@ import type { CompactionMessage, DeleteRangeMessage, PutMessage, RangeMessage, T
 import type { Service } from './grpc-server.ts';
 import { stream, unary } from './methods.ts';
 
-export function kvService(member: Member): Service {
+export function kvService(member: Member, operationsMax: number): Service {
   return {
     Range: unary(async (message: RangeMessage) => {
       const request = rangeRequest(message);
@@ -27,7 +29,11 @@ export function kvService(member: Member): Service {
       return deleteMessage(response, member.header(response.revision));
     }),
     Txn: unary(async (message: TxnMessage) => {
-      const response = await member.change(transactionRequest(message));
+      const request = transactionRequest(message);
+      checkRequest(request, { operationsMax });
+      const response = await (isRead(request)
+        ? member.read(isSerializable(message) ? 'stale' : 'linearizable', (state) => state.readTransaction(request))
+        : member.change(request));
       return transactionMessage(response, member.header(response.revision));
     }),
     // What was given up is removed later in any case, so that there is no use in waiting for it.
@@ -36,4 +42,16 @@ export function kvService(member: Member): Service {
       return { header: member.header(response.revision) };
     }),
   };
+}
+
+function isRead(operation: Operation): boolean {
+  return operation.type === 'transaction'
+    ? operation.success.every(isRead) && operation.failure.every(isRead)
+    : operation.type === 'range';
+}
+
+/** One that only compares has not asked for that, although etcd takes it so. */
+function isSerializable({ success, failure }: TxnMessage): boolean {
+  const operations = [...success, ...failure];
+  return operations.length > 0 && operations.every(({ requestRange }) => requestRange?.serializable === true);
 }

@@ -51,8 +51,15 @@ function keepAlive(member: Member, call: Dialogue): Listener<LeaseMessage> {
     const ttlMs = renewed.length === 0 ? 0 : (member.state.lease(ID)?.ttlMs ?? 0);
     await call.send({ header, ID, TTL: ttlMs / 1000 });
   };
+  const underWay = new Set<Promise<void>>();
   return {
-    onMessage: ({ ID }) => void renew(ID).catch(call.fail),
+    onMessage: ({ ID }) => {
+      const renewal = renew(ID)
+        .catch(call.fail)
+        .finally(() => underWay.delete(renewal));
+      underWay.add(renewal);
+    },
+    finish: () => Promise.all(underWay),
     onEnd: () => undefined,
   };
 }

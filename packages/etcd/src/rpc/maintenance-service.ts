@@ -14,7 +14,9 @@ import { stream, unary } from './methods.ts';
 import { StatusError } from './status.ts';
 import { status } from './status-codes.ts';
 
-export function maintenanceService(member: Member): Service {
+const ACTIVATE = 1;
+
+export function maintenanceService(member: Member, say: (line: string) => void): Service {
   const hash = async (atRevision: number) => {
     const { newest, oldest } = member.state.revisions;
     const revision = atRevision === 0 ? newest : atRevision;
@@ -23,9 +25,17 @@ export function maintenanceService(member: Member): Service {
   };
   return {
     // There are none: a disk that is full refuses writes by itself, and takes them again by itself.
-    Alarm: unary(() => ({ header: member.header(), alarms: [] })),
-    // The files of the state need none: what is free in them is used again.
-    Defragment: unary(() => ({ header: member.header() })),
+    Alarm: unary(({ action }: { readonly action: number }) => {
+      if (action === ACTIVATE) {
+        throw new StatusError(status.UNIMPLEMENTED, 'there are no alarms here, and writes go on');
+      }
+      return { header: member.header(), alarms: [] };
+    }),
+    // Its answer has no place for words, and an error would fail the jobs that operators have for etcd.
+    Defragment: unary(() => {
+      say('defragmenting does nothing here: what is free in the files is used again, and they never shrink');
+      return { header: member.header() };
+    }),
     Hash: unary(async () => ({ header: member.header(), ...(await hash(0)) })),
     HashKV: unary(async ({ revision }: { readonly revision: bigint }) => {
       const answer = await hash(revisionOf(revision));
@@ -36,10 +46,11 @@ export function maintenanceService(member: Member): Service {
       if (!member.node.isLeader()) {
         throw new StatusError(status.FAILED_PRECONDITION, 'etcdserver: not leader');
       }
-      if (findMember(member.metrics(), targetID).isLearner) {
+      const { ID, isLearner } = findMember(member.metrics(), targetID);
+      if (isLearner) {
         throw new StatusError(status.FAILED_PRECONDITION, 'etcdserver: bad leader transferee');
       }
-      await member.node.transferLeadership(Number(targetID));
+      await member.node.transferLeadership(Number(ID));
       return { header: member.header() };
     }),
     Status: unary(async () => {

@@ -83,6 +83,8 @@ export interface Dialogue {
 
 export interface Listener<Request> {
   onMessage(message: Request): void;
+  /** The client sends nothing more. The call ends when this resolves; without it, the call goes on. */
+  finish?(): Promise<unknown>;
   /** Whoever ended it. */
   onEnd(): void;
 }
@@ -125,7 +127,7 @@ export function dialogue<Request>(
     return {
       // A cast: each method is given the messages that belong to it.
       onMessage: (message) => listener.onMessage(message as Request),
-      onEnd: () => end(() => call.end()),
+      onEnd: () => void listener.finish?.().then(() => end(() => call.end())),
       onGone: () => end(() => undefined),
     };
   };

@@ -18,6 +18,8 @@ export class StatusError extends Error {
   }
 }
 
+const TIMED_OUT = 'etcdserver: request timed out';
+
 /** The texts are those of etcd's `rpctypes`; a code without one keeps its own message. */
 const REFUSALS: Readonly<Partial<Record<CoordinationErrorCode, readonly [code: number, details: string]>>> = {
   EMPTY_KEY: [status.INVALID_ARGUMENT, 'etcdserver: key is not provided'],
@@ -67,7 +69,14 @@ export function statusOf(error: unknown): StatusError {
     default:
       // A read, or a write that certainly was not applied.
       return error.retry === 'safe'
-        ? new StatusError(status.UNAVAILABLE, 'etcdserver: request timed out')
+        ? new StatusError(status.UNAVAILABLE, TIMED_OUT)
         : new StatusError(status.UNKNOWN, error.message);
   }
+}
+
+/** As in etcd, a write whose time is over ends the same way whether it may have been applied or not. */
+export function statusOfWrite(error: unknown): StatusError {
+  const usual = statusOf(error);
+  const isLate = usual.details === TIMED_OUT || usual.code === status.DEADLINE_EXCEEDED;
+  return isLate ? new StatusError(status.DEADLINE_EXCEEDED, 'context deadline exceeded') : usual;
 }

@@ -8,6 +8,7 @@ import { statusOf } from '../rpc/status.ts';
 import { every } from '../system/timers.ts';
 import type { WatchCreateMessage, WatchMessage } from '../wire/messages.ts';
 import { eventMessage } from './event-message.ts';
+import { fragmentsOf } from './fragments.ts';
 import { watchRequest } from './watch-request.ts';
 
 /** For answers that belong to no watch, or to none that there is. */
@@ -20,6 +21,7 @@ interface OpenWatch {
   readonly abort: AbortController;
   /** Wants to know how far the state is, when nothing has happened to its keys. */
   readonly wantsProgress: boolean;
+  readonly takesFragments: boolean;
   /** Since it was last told. */
   hadEvents: boolean;
 }
@@ -67,7 +69,8 @@ export class WatchStream implements Listener<WatchMessage> {
       const request = watchRequest(message, revision);
       const watched = state.watch(request, { signal: abort.signal });
       const startRevision = revisionOf(message.startRevision);
-      const open = { watched, startRevision, abort, wantsProgress: message.progressNotify, hadEvents: false };
+      const { progressNotify: wantsProgress, fragment: takesFragments } = message;
+      const open = { watched, startRevision, abort, wantsProgress, takesFragments, hadEvents: false };
       this.#watches.set(id, open);
       this.#announce(id, message, revision);
       void this.#show(id, open);
@@ -99,7 +102,12 @@ export class WatchStream implements Listener<WatchMessage> {
       for await (const { revision, newestRevision, events } of open.watched) {
         open.hadEvents = true;
         const header = this.#member.header(newestRevision);
-        await this.#call.send({ header, watchId: id, events: events.map((event) => eventMessage(event, revision)) });
+        // All parts at once: Go's client can't put them together when those of another watch come in between.
+        const sent = (open.takesFragments ? fragmentsOf(events) : [events]).map((part, index, { length }) => {
+          const shown = part.map((event) => eventMessage(event, revision));
+          return this.#call.send({ header, watchId: id, events: shown, fragment: index < length - 1 });
+        });
+        await Promise.all(sent);
       }
     } catch (error) {
       if (error instanceof CompactedError) {

@@ -87,6 +87,7 @@ export interface WatchCreateMessage {
   readonly filters: readonly number[];
   readonly prevKv: boolean;
   readonly watchId: bigint;
+  readonly fragment: boolean;
 }
 
 export interface WatchMessage {

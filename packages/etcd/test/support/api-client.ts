@@ -1,6 +1,6 @@
 /** Calls the API with plain messages, and takes refusals for answers: to ask two servers the same. */
 import type { ChannelCredentials, ClientDuplexStream } from '@grpc/grpc-js';
-import { Client, credentials } from '@grpc/grpc-js';
+import { Client, credentials, Metadata } from '@grpc/grpc-js';
 import type { MethodDescription } from '../../src/wire/schema.ts';
 import { methodsOf } from '../../src/wire/schema.ts';
 
@@ -8,15 +8,34 @@ export class ApiClient {
   readonly #client: Client;
 
   constructor(address: string, channel: ChannelCredentials = credentials.createInsecure()) {
-    // With TLS, an address is no name that it could ask for.
-    this.#client = new Client(address, channel, { 'grpc.ssl_target_name_override': 'localhost' });
+    // With TLS, an address is no name that it could ask for. Each client has a connection of its own.
+    this.#client = new Client(address, channel, {
+      'grpc.ssl_target_name_override': 'localhost',
+      'grpc.use_local_subchannel_pool': 1,
+    });
   }
 
   /** `method`: as in `KV.Range`. Resolves with what came back: a message, or `{ code, details }`. */
-  ask(method: string, request: object): Promise<object> {
-    const { path, request: sent, response: received } = descriptionOf(method);
+  ask(method: string, request: object, metadata: Metadata = new Metadata()): Promise<object> {
+    return this.#ask(descriptionOf(method), request, metadata);
+  }
+
+  /** Sends an empty message to a method that this package does not describe: `Auth/UserList`. */
+  askUnknown(method: string): Promise<object> {
+    return this.#ask(
+      { ...descriptionOf('Maintenance.Defragment'), path: `/etcdserverpb.${method}` },
+      {},
+      new Metadata(),
+    );
+  }
+
+  #ask(
+    { path, request: sent, response: received }: MethodDescription,
+    request: object,
+    metadata: Metadata,
+  ): Promise<object> {
     return new Promise((resolve) => {
-      this.#client.makeUnaryRequest(path, sent.encode, received.decode, request, (error, response) => {
+      this.#client.makeUnaryRequest(path, sent.encode, received.decode, request, metadata, (error, response) => {
         resolve(error === null ? { ...response } : { code: error.code, details: error.details });
       });
     });

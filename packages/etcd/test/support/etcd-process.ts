@@ -37,11 +37,14 @@ export class EtcdProcess {
 
   /** Resolves with how it ended. */
   async end(signal: 'SIGTERM' | 'SIGKILL'): Promise<unknown[]> {
+    this.#child.kill(signal);
+    return await this.whenEnded();
+  }
+
+  async whenEnded(): Promise<unknown[]> {
     if (this.#child.exitCode !== null || this.#child.signalCode !== null) {
       return [this.#child.exitCode, this.#child.signalCode];
     }
-    const ended = once(this.#child, 'exit');
-    this.#child.kill(signal);
-    return await ended;
+    return await once(this.#child, 'exit');
   }
 }

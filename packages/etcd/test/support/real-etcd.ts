@@ -1,4 +1,4 @@
-/** The etcd that Debian has, for comparison. */
+/** The etcd of this machine, for comparison: Debian's, or one of `npm run interop`. */
 import type { ChildProcess } from 'node:child_process';
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -7,7 +7,11 @@ import { createInterface } from 'node:readline';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { quickDirectory } from './quick-directory.ts';
 
-export const hasEtcd: boolean = spawnSync('etcd', ['--version']).status === 0;
+/** As in `3.4`. */
+export const etcdVersion: string | undefined = /Version: (\d+\.\d+)/.exec(
+  `${spawnSync('etcd', ['--version']).stdout}`,
+)?.[1];
+export const hasEtcd: boolean = etcdVersion !== undefined;
 
 export class RealEtcd {
   readonly address: string;
@@ -36,7 +40,10 @@ export class RealEtcd {
       rmSync(directory, { recursive: true });
       const peerFlags = [`--initial-advertise-peer-urls=http://${peer}`, `--initial-cluster=default=http://${peer}`];
       const args = ['snapshot', 'restore', snapshot, `--data-dir=${directory}`, ...peerFlags];
-      execFileSync('etcdctl', args, { env: { ...process.env, ETCDCTL_API: '3' }, stdio: 'ignore' });
+      execFileSync(etcdVersion === '3.4' ? 'etcdctl' : 'etcdutl', args, {
+        env: { ...process.env, ETCDCTL_API: '3' },
+        stdio: 'ignore',
+      });
     }
     const given = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
     const child = spawn('etcd', given, { stdio: ['ignore', 'ignore', 'pipe'] });

@@ -11,12 +11,15 @@ export interface Seen {
 interface Message {
   readonly header: unknown;
   readonly watchId: bigint;
+  readonly fragment: boolean;
   readonly events: readonly { readonly kv: { readonly modRevision: bigint } }[];
 }
 
 export class WatchTalk {
   /** By watch. How changes are put together into answers is up to the server. */
   readonly seen: Map<bigint, Seen[]> = new Map<bigint, Seen[]>();
+  /** For each message with events: does the next one continue it? */
+  readonly areFragments: boolean[] = [];
   readonly #stream: ClientDuplexStream<object, object>;
   #onSeen: () => void = () => undefined;
 
@@ -32,6 +35,11 @@ export class WatchTalk {
     for (const message of messages) {
       this.#stream.write(message);
     }
+  }
+
+  /** Watches go on after that. */
+  sendNoMore(): void {
+    this.#stream.end();
   }
 
   /** Resolves when something with these fields was seen. */
@@ -50,6 +58,9 @@ export class WatchTalk {
 
   #add({ header, events, ...rest }: Message): void {
     const { watchId } = rest;
+    if (events.length > 0) {
+      this.areFragments.push(rest.fragment);
+    }
     const found =
       events.length === 0 ? [rest] : events.map((event) => ({ watchId, ...event, modRevision: event.kv.modRevision }));
     this.seen.set(watchId, [...(this.seen.get(watchId) ?? []), ...found]);

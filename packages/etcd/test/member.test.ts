@@ -1,0 +1,120 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { rmSync } from 'node:fs';
+import { connect, constants } from 'node:http2';
+import { after, before, describe, test } from 'node:test';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import type { Etcd } from '../src/start-etcd.ts';
+import { startEtcd } from '../src/start-etcd.ts';
+import { pause } from '../src/system/timers.ts';
+import { encodeMessage } from '../src/wire/schema.ts';
+import { ApiClient } from './support/api-client.ts';
+import { quickDirectory } from './support/quick-directory.ts';
+
+const MIB = 1024 * 1024;
+
+describe('a member', () => {
+  const dataDir = quickDirectory();
+  let etcd: Etcd;
+  let client: ApiClient;
+  let url: string;
+  let metricsUrl: string;
+
+  before(async () => {
+    const [peer, metrics] = await freeAddresses(2);
+    metricsUrl = `http://${metrics}`;
+    etcd = await startEtcd({
+      dataDir,
+      listenClientUrls: ['http://127.0.0.1:0'],
+      listenMetricsUrls: [metricsUrl],
+      advertisePeerUrl: `http://${peer}`,
+      keptRevisionsMs: 200,
+      maxRequestBytes: 5 * MIB,
+      maxTxnOps: 200,
+    });
+    url = `http://${etcd.clientAddresses[0]}`;
+    client = new ApiClient(etcd.clientAddresses[0] ?? '');
+  });
+  after(async () => {
+    client.close();
+    await etcd.shutdown();
+    rmSync(dataDir, { recursive: true });
+  });
+
+  /** For calls whose answers nobody takes. */
+  function slowClient() {
+    const session = connect(url);
+    const call = async (method: string, type: string, message: object) => {
+      const headers = { ':method': 'POST', ':path': `/etcdserverpb.${method}`, 'content-type': 'application/grpc' };
+      const encoded = encodeMessage(type, message);
+      const stream = session.request(headers).on('error', () => undefined);
+      stream.write(Buffer.concat([Buffer.of(0, 0, 0, 0, encoded.byteLength), encoded]));
+      await once(stream, 'response');
+      return stream;
+    };
+    return { session, call };
+  }
+
+  test('takes requests as large as it was told to', async () => {
+    const key = Buffer.from('allowed');
+    assert.ok('header' in (await client.ask('KV.Put', { key, value: Buffer.alloc(3 * MIB) })));
+    assert.ok('header' in (await client.ask('KV.Txn', { failure: new Array(200).fill({ requestRange: { key } }) })));
+  });
+
+  test('takes calls of a client to which a large answer is under way', async () => {
+    await Promise.all([1, 2, 3].map((index) => etcd.keys.put(`list/${index}`, Buffer.alloc(4 * MIB))));
+    const { session, call } = slowClient();
+    await call('KV/Range', 'RangeRequest', { key: Buffer.from('list/'), rangeEnd: Buffer.from('list0') });
+    await call('KV/Range', 'RangeRequest', { key: Buffer.from('other') }).finally(() => session.destroy());
+  });
+
+  test('goes on when a watcher that is behind breaks off', async () => {
+    const { session, call } = slowClient();
+    const watch = await call('Watch/Watch', 'WatchRequest', { createRequest: { key: Buffer.from('seen') } });
+    await etcd.keys.put('seen', Buffer.alloc(MIB));
+    watch.close(constants.NGHTTP2_INTERNAL_ERROR);
+    await call('KV/Range', 'RangeRequest', { key: Buffer.from('other') }).finally(() => session.destroy());
+  });
+
+  test('answers the renewals of a client that sends no more', async () => {
+    await client.ask('Lease.LeaseGrant', { ID: 7, TTL: 1000 });
+    const answers = await client.talk('Lease.LeaseKeepAlive').end({ ID: 7 }).toArray();
+    assert.deepEqual(
+      answers.map(({ TTL }) => TTL),
+      [1000n],
+    );
+  });
+
+  test('has no page for a path that is no URL', async () => {
+    assert.equal((await fetch(`${url}//`)).status, 404);
+  });
+
+  test('shows probes and metrics at their own URL, and no keys', async () => {
+    const answers = await Promise.all([
+      ...['readyz', 'metrics'].map((page) => fetch(`${metricsUrl}/${page}`)),
+      fetch(`${metricsUrl}/v3/kv/range`, { method: 'POST', body: '{"key": "YQ=="}' }),
+    ]);
+    assert.deepEqual(
+      answers.map(({ status }) => status),
+      [200, 200, 404],
+    );
+  });
+
+  test('says that defragmenting does nothing', async (t) => {
+    const { mock } = t.mock.method(process.stderr, 'write', () => true);
+    await client.ask('Maintenance.Defragment', {});
+    assert.match(mock.calls.map((call) => call.arguments[0]).join(), /defragmenting does nothing/);
+  });
+
+  test('gives up old revisions when their time is over', async () => {
+    const old = { key: Buffer.from('aged'), revision: await etcd.keys.put('aged', '1') };
+    await etcd.keys.put('aged', '2');
+    while ('header' in (await client.ask('KV.Range', old))) {
+      await pause(20);
+    }
+    assert.deepEqual(await client.ask('KV.Range', old), {
+      code: 11,
+      details: 'etcdserver: mvcc: required revision has been compacted',
+    });
+  });
+});
