@@ -1,3 +1,4 @@
+export { ChangeQueue } from './client/change-queue.ts';
 export type { Config, ConfigSchema } from './client/config.ts';
 export type { CoordinateOptions, Coordination } from './client/coordination.ts';
 export { coordinate } from './client/coordination.ts';

@@ -61,6 +61,16 @@ describe('a member', () => {
     assert.ok('header' in (await client.ask('KV.Txn', { failure: new Array(200).fill({ requestRange: { key } }) })));
   });
 
+  test('makes one entry of puts that arrive together', async () => {
+    const { session, call } = slowClient();
+    const put = () => call('KV/Put', 'PutRequest', { key: Buffer.from('together') });
+    await put();
+    const before = etcd.keys.node.metrics().lastApplied.index;
+    await Promise.all(Array.from({ length: 50 }, put)).finally(() => session.destroy());
+    // Compactions are entries, too.
+    assert.ok(etcd.keys.node.metrics().lastApplied.index - before < 25);
+  });
+
   test('takes calls of a client to which a large answer is under way', async () => {
     await Promise.all([1, 2, 3].map((index) => etcd.keys.put(`list/${index}`, Buffer.alloc(4 * MIB))));
     const { session, call } = slowClient();

@@ -238,11 +238,17 @@ export class ValueReader {
     if (Type === undefined) {
       throw this.damage(`binary data of type ${type}`);
     }
+    if (Type === Buffer) {
+      // Small ones lie in the heap, which is several times cheaper, until somebody asks for their `buffer`.
+      const copy = Buffer.allocUnsafeSlow(bytes.byteLength);
+      copy.set(bytes);
+      return copy;
+    }
     const { buffer } = new Uint8Array(bytes);
     if (Type === ArrayBuffer) {
       return buffer;
     }
-    return Type === Buffer ? Buffer.from(buffer) : new (Type as new (memory: ArrayBuffer) => object)(buffer);
+    return new (Type as new (memory: ArrayBuffer) => object)(buffer);
   }
 
   /** It may be referred to from now on, also by what is in it. */

@@ -62,6 +62,10 @@ function copyOfContainer(value: object, prototype: unknown, copies: Map<object, 
   if (Buffer.isBuffer(value)) {
     return Buffer.from(value);
   }
+  if (prototype === Uint8Array.prototype) {
+    // A tenth of the time of `structuredClone`.
+    return (value as Uint8Array).slice();
+  }
   const isLeaf = ArrayBuffer.isView(value) || value instanceof ArrayBuffer || prototype === Date.prototype;
   return isLeaf ? structuredClone(value) : value;
 }

@@ -37,7 +37,7 @@ export async function* itemsOf(watched: AsyncIterable<WatchedRevision>): AsyncGe
 }
 
 function textOf(key: Uint8Array): string {
-  return Buffer.from(key.buffer, key.byteOffset, key.byteLength).toString();
+  return Buffer.from(key).toString();
 }
 
 /** Keys that begin with it belong to locks and the like: no prefix of an application shows them. */

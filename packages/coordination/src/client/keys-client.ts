@@ -12,6 +12,7 @@ import { CLIENT_PORTS } from '../system/system-ports.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
 import type { WatchedRevision, WatchRequest } from '../watch/watcher.ts';
 import type { KeysAccess } from './access.ts';
+import { ChangeQueue } from './change-queue.ts';
 import type { ConfigSchema } from './config.ts';
 import { Config, parserOf } from './config.ts';
 import { Keys } from './keys.ts';
@@ -87,8 +88,16 @@ export class KeysClient extends Keys {
 }
 
 function accessOf(client: ConsensusClient<Request, Response>, ports: Ports): KeysAccess {
-  const propose = (request: Request, options: CallOptions): Promise<Response> =>
-    translated(client.propose(request, options));
+  const changes = new ChangeQueue((request) => translated(client.propose(request)), ports.timers);
+  const propose = (request: Request, options: CallOptions): Promise<Response> => {
+    // A deadline, a signal or a trace of its own can't be shared.
+    const isPlain = Object.keys(options).length === 0 && client.tracing === null;
+    if (isPlain && (request.type === 'put' || request.type === 'delete')) {
+      return changes.propose(request);
+    }
+    changes.flush();
+    return translated(client.propose(request, options));
+  };
   const ask = <T>(call: ClientCall, options: CallOptions): Promise<T> => translated(client.ask<T>(call, options));
   const range = (request: RangeRequest, options?: ReadOptions): Promise<RangeResponse> =>
     translated(client.query<RangeResponse>(request, options));

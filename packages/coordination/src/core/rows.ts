@@ -23,8 +23,9 @@ export interface Span {
   readonly to: KeyText | null;
 }
 
+/** Of a copy: to ask a small key for its `buffer` would move it out of the heap. */
 export function keyText(key: Uint8Array): KeyText {
-  return Buffer.from(key.buffer, key.byteOffset, key.byteLength).toString('latin1');
+  return Buffer.from(key).toString('latin1');
 }
 
 export function keyBytes(key: KeyText): Uint8Array {

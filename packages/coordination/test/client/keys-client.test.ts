@@ -40,6 +40,19 @@ describe('the keys from outside', () => {
     await assert.rejects(client.put('', 'x'), { name: 'CoordinationError', code: 'EMPTY_KEY' });
   });
 
+  test('are changed by one entry for the puts of a turn, in the order of the calls', async (t) => {
+    const cluster = await Cluster.start(t);
+    const client = clientOf(t, cluster);
+    const first = await client.put('a', '0');
+    const { mock } = t.mock.method(client.client, 'propose');
+    const puts = [client.put('a', '1'), client.put('a', '2'), client.put('a', '3', { timeoutMs: 60_000 })];
+    assert.deepEqual(await Promise.all(puts), [first + 1, first + 2, first + 3]);
+    assert.deepEqual(
+      mock.calls.map((call) => call.arguments[0].type),
+      ['batch', 'put'],
+    );
+  });
+
   test('are watched without gap or repeat when the node is lost that tells of them', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second] = await cluster.roles();

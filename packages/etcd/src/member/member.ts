@@ -9,11 +9,12 @@ import type {
   SingleRequest,
   SingleResponse,
 } from 'zlayer-coordination';
+import { ChangeQueue } from 'zlayer-coordination';
 import { refusal, statusOfWrite } from '../rpc/status.ts';
-import { nextTurn } from '../system/timers.ts';
+import { afterThisTurn } from '../system/timers.ts';
 import type { ResponseHeader } from '../wire/messages.ts';
-import { ChangeQueue } from './change-queue.ts';
 import { clusterIdOf } from './member-id.ts';
+import { proposePatiently } from './propose-patiently.ts';
 
 /** A request that only tells that it is done has no answer of its own kind. */
 type Answer<R extends SingleRequest> = R['type'] extends SingleResponse['type']
@@ -54,7 +55,9 @@ export class Member {
     this.node = keys.node;
     this.stateDirectory = stateDirectory;
     this.times = times;
-    this.#changes = new ChangeQueue(this.node.session(), times.requestMs);
+    const session = this.node.session();
+    const propose = (request: Request) => proposePatiently(session, request, times.requestMs);
+    this.#changes = new ChangeQueue(propose, { nextTurn: afterThisTurn });
   }
 
   /** Changes the state once, although leaders are lost meanwhile. @throws StatusError when it is refused */
@@ -87,7 +90,7 @@ export class Member {
   }
 
   #readCluster(): Omit<ResponseHeader, 'revision'> {
-    void nextTurn().then(() => {
+    afterThisTurn(() => {
       this.#cluster = null;
     });
     const { currentTerm, clusterId } = this.node.metrics();

@@ -17,9 +17,9 @@ export async function pause(durationMs: number): Promise<void> {
   await setTimeout(durationMs);
 }
 
-/** Calls when all that is going on now is done, promises included, and before anything new is read. */
-export function afterThis(callback: () => void): void {
-  process.nextTick(callback);
+/** Calls when all that has arrived was read. `process.nextTick` is too early: HTTP/2 runs those after each request. */
+export function afterThisTurn(callback: () => void): void {
+  globalThis.setImmediate(callback);
 }
 
 /** Positive, of 63 bits: nobody else has it. */

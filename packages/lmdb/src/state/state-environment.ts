@@ -29,7 +29,8 @@ type Root = Omit<RootDatabase<Buffer, RowKey>, keyof Untyped> & Untyped;
 
 /** Parts of the package that its types lack. */
 interface Untyped {
-  getBinary(key: RowKey, options?: { readonly transaction: Transaction }): Buffer | undefined;
+  /** In memory that the next call uses again, and that may go on behind `length`. */
+  getBinaryFast(key: RowKey, options?: { readonly transaction: Transaction }): Buffer | undefined;
   putSync(key: RowKey, value: Buffer, options: { readonly append: boolean }): boolean;
   sync(callback: (error: unknown) => void): void;
 }
@@ -212,7 +213,9 @@ export class StateEnvironment {
 
   #getBytes(key: RowKey, view: Transaction | null): Buffer | undefined {
     try {
-      return this.#root.getBinary(key, view === null ? undefined : { transaction: view });
+      const shared = this.#root.getBinaryFast(key, view === null ? undefined : { transaction: view });
+      // Small copies come from a pool: `getBinary` allocates for each, which takes as long as finding the row.
+      return shared && Buffer.from(shared.subarray(0, shared.length));
     } catch (error) {
       throw lmdbError('read the state', this.place, error);
     }

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { BusyError, PayloadTooLargeError } from 'zlayer-consensus';
-import type { Request, Response, SingleRequest, SingleResponse } from 'zlayer-coordination';
-import { ChangeQueue } from '../src/member/change-queue.ts';
+import { PayloadTooLargeError } from 'zlayer-consensus';
+import { ChangeQueue } from '../../src/client/change-queue.ts';
+import type { Request, Response, SingleRequest, SingleResponse } from '../../src/core/requests.ts';
 
 const revoke = (lease: bigint): SingleRequest => ({ type: 'revoke', lease });
 /** Tells by its revision which request it answers. */
@@ -12,15 +12,15 @@ const answerTo = (request: SingleRequest): SingleResponse => ({
 });
 
 /** A queue, and how many requests each entry had that it proposed; `refuse` may throw. */
-function queueWith(refuse: (count: number, attempt: number) => void = () => undefined) {
+function queueWith(refuse: (count: number) => void = () => undefined) {
   const counts: number[] = [];
   const propose = async (request: Request): Promise<Response> => {
     const requests = request.type === 'batch' ? request.requests : [request];
     counts.push(requests.length);
-    refuse(requests.length, counts.length);
+    refuse(requests.length);
     return request.type === 'batch' ? { type: 'batch', responses: requests.map(answerTo) } : answerTo(request);
   };
-  return { queue: new ChangeQueue({ propose }, 1000), counts };
+  return { queue: new ChangeQueue(propose, { nextTurn: setImmediate }), counts };
 }
 
 async function revisionsOf(queue: ChangeQueue, count: number): Promise<readonly unknown[]> {
@@ -38,14 +38,14 @@ describe('changes', () => {
     assert.deepEqual(counts, [3, 1, 128, 128, 44]);
   });
 
-  test('go by themselves when they read, as their answers may be large', async () => {
+  test('go by themselves when they read, as their answers may be large, and overtake nothing', async () => {
     const { queue, counts } = queueWith();
     const range = { type: 'range', key: Buffer.from('a') } as const;
     const reading = { type: 'transaction', compare: [], success: [], failure: [range] } as const;
     const remove = { type: 'delete', key: range.key } as const;
-    const requests = [remove, reading, { ...remove, withPrevious: true }, remove];
+    const requests = [remove, remove, reading, { ...remove, withPrevious: true }, remove];
     await Promise.all(requests.map((request) => queue.propose(request)));
-    assert.deepEqual(counts, [1, 1, 2]);
+    assert.deepEqual(counts, [2, 1, 1, 1]);
   });
 
   test('that are too large together are sent one by one', async () => {
@@ -56,16 +56,5 @@ describe('changes', () => {
     });
     assert.deepEqual(await revisionsOf(queue, 3), [1, 2, 3]);
     assert.deepEqual(counts, [3, 1, 1, 1]);
-  });
-
-  test('wait while a leader hands over, and for nothing else', async () => {
-    const { queue, counts } = queueWith((_, attempt) => {
-      if (attempt !== 3) {
-        throw new BusyError(attempt < 3 ? 'transfer' : 'maxUncommittedBytes', 'retry in a moment');
-      }
-    });
-    assert.deepEqual(await revisionsOf(queue, 2), [1, 2]);
-    assert.deepEqual(counts, [2, 2, 2]);
-    await assert.rejects(revisionsOf(queue, 2), { code: 'BUSY' });
   });
 });

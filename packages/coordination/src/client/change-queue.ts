@@ -1,60 +1,47 @@
 /** Changes that arrive together go into the log as one entry: that costs more than most of them by themselves. */
-import type { Session } from 'zlayer-consensus';
-import { BusyError, ConsensusError } from 'zlayer-consensus';
-import type { Request, Response, SingleRequest, SingleResponse } from 'zlayer-coordination';
-import { afterThis, pause } from '../system/timers.ts';
+import type { Timers } from 'zlayer-consensus';
+import { ConsensusError } from 'zlayer-consensus';
+import type { Request, Response, SingleRequest, SingleResponse } from '../core/requests.ts';
 
 /** More in one entry would keep others waiting while they are applied. */
 const REQUESTS_MAX = 128;
-const PAUSE_MS = 20;
 
 interface Waiting extends PromiseWithResolvers<SingleResponse> {
   readonly request: SingleRequest;
 }
 
+/** For whoever proposes on behalf of many, as a gateway does. */
 export class ChangeQueue {
-  readonly #session: Pick<Session<Request, Response>, 'propose'>;
-  readonly #timeoutMs: number;
+  readonly #propose: (request: Request) => Promise<Response>;
+  readonly #timers: Pick<Timers, 'nextTurn'>;
   #waiting: Waiting[] = [];
 
-  constructor(session: Pick<Session<Request, Response>, 'propose'>, timeoutMs: number) {
-    this.#session = session;
-    this.#timeoutMs = timeoutMs;
+  constructor(propose: (request: Request) => Promise<Response>, timers: Pick<Timers, 'nextTurn'>) {
+    this.#propose = propose;
+    this.#timers = timers;
   }
 
-  /** Changes the state once, although leaders are lost meanwhile. */
+  /** In the order of the calls, at the end of this turn at the latest: until then the request must stay as it is. */
   propose(request: SingleRequest): Promise<SingleResponse> {
     const waiting = { request, ...Promise.withResolvers<SingleResponse>() };
     if (!hasSmallAnswer(request)) {
+      this.flush();
       void this.#send([waiting]);
       return waiting.promise;
     }
     if (this.#waiting.length === 0) {
-      afterThis(() => this.#sendAll());
+      this.#timers.nextTurn(() => this.flush());
     }
     this.#waiting.push(waiting);
     return waiting.promise;
   }
 
-  #sendAll(): void {
+  /** Proposes what waits, so that nothing overtakes it. */
+  flush(): void {
     const all = this.#waiting;
     this.#waiting = [];
     for (let from = 0; from < all.length; from += REQUESTS_MAX) {
       void this.#send(all.slice(from, from + REQUESTS_MAX));
-    }
-  }
-
-  /** A leader that hands over takes nothing more: whoever asks waits for the next one, as when a leader is lost. */
-  async #proposeToLeader(request: Request): Promise<Response> {
-    for (let waitedMs = 0; ; waitedMs += PAUSE_MS) {
-      try {
-        return await this.#session.propose(request, { timeoutMs: this.#timeoutMs });
-      } catch (error) {
-        if (!(error instanceof BusyError && error.limit === 'transfer') || waitedMs >= this.#timeoutMs) {
-          throw error;
-        }
-      }
-      await pause(PAUSE_MS);
     }
   }
 
@@ -63,7 +50,7 @@ export class ChangeQueue {
     const requests = batch.map(({ request }) => request);
     const request = first === undefined || batch.length > 1 ? { type: 'batch' as const, requests } : first.request;
     try {
-      const response = await this.#proposeToLeader(request);
+      const response = await this.#propose(request);
       const responses = response.type === 'batch' ? response.responses : [response];
       for (const [index, { resolve }] of batch.entries()) {
         // A cast: there is a response for each request.
