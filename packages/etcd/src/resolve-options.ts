@@ -51,6 +51,9 @@ export function resolveOptions(options: EtcdOptions): ResolvedOptions {
     throw wrong('dataDir', dataDir, `has the files of etcd, which only etcd reads: ${cure}`);
   }
   const { own, all } = peerUrlsOf(name, options);
+  if (options.initialClusterState === 'existing' && all.length === 1 && !existsSync(join(dataDir, 'log'))) {
+    throw wrong('initialClusterState', 'existing', 'needs the members of that cluster in initialCluster');
+  }
   return {
     node: {
       id: memberIdOf(name),

@@ -1,9 +1,13 @@
 /** Starts a member: a node of the library with the keys as its state, and the API on top. */
+import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import type { JsonValue, Logger } from 'zlayer-consensus';
 import { ConfigError, startNode } from 'zlayer-consensus';
 import type { Coordination } from 'zlayer-coordination';
 import { coordinate, diskStateMachine, OPERATIONS_MAX } from 'zlayer-coordination';
 import { httpPages } from './http/http-pages.ts';
+import { inEtcdWords } from './member/etcd-words.ts';
 import { Member } from './member/member.ts';
 import { compactPeriodically } from './member/periodic-compaction.ts';
 import type { EtcdOptions } from './options.ts';
@@ -35,9 +39,12 @@ export interface Etcd {
  */
 export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const { node: nodeOptions, clientPorts, metricsPorts, times } = resolveOptions(options);
+  const logger = loggerOf(options);
+  // For its owner alone, as etcd's: secrets are kept there. If it can't be made, the node says why.
+  await mkdir(nodeOptions.directory, { recursive: true, mode: 0o700 }).catch(() => undefined);
   const stateDirectory = join(nodeOptions.directory, 'state');
   const state = diskStateMachine({ directory: stateDirectory });
-  const node = await startNode({ ...nodeOptions, stateMachine: state });
+  const node = await startNode({ ...nodeOptions, stateMachine: state, logger });
   const keys = coordinate(node, state, { keptRevisions: options.keptRevisions ?? Number.POSITIVE_INFINITY });
   const member = new Member({ keys, state, stateDirectory, times });
   if (options.keptRevisionsMs !== undefined) {
@@ -67,7 +74,28 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   await listen('listenClientUrls', clientPorts, grpcServer(member, options));
   const clientAddresses = open.map(({ address }) => address);
   await listen('listenMetricsUrls', metricsPorts, new GrpcServer(0));
+  await publish(member, nodeOptions.metadata).catch((error: unknown) => {
+    logger.warn({}, `the list of members keeps the old client URLs of this one until its next start: ${String(error)}`);
+  });
   return { clientAddresses, keys, shutdown };
+}
+
+/** Tells the cluster its name and client URLs, if that knows others, or none, as after a restore. */
+async function publish({ node }: Member, metadata: JsonValue | undefined): Promise<void> {
+  const known = node.metrics().committedMembership.membership.nodes.get(node.nodeId);
+  if (known !== undefined && !isDeepStrictEqual(known.metadata, metadata)) {
+    // A voter stays one.
+    await node.addLearner(node.nodeId, node.address, { metadata, blocking: false });
+  }
+}
+
+function loggerOf(options: EtcdOptions): Logger {
+  const write = (_fields: object, message: string): void => say(inEtcdWords(message, options));
+  return { debug: () => undefined, info: write, warn: write, error: write };
+}
+
+function say(line: string): void {
+  process.stderr.write(`${line}\n`);
 }
 
 function grpcServer(
@@ -79,10 +107,7 @@ function grpcServer(
   server.add('etcdserverpb.Watch', watchService(member));
   server.add('etcdserverpb.Lease', leaseService(member));
   server.add('etcdserverpb.Cluster', clusterService(member));
-  server.add(
-    'etcdserverpb.Maintenance',
-    maintenanceService(member, (line) => process.stderr.write(`${line}\n`)),
-  );
+  server.add('etcdserverpb.Maintenance', maintenanceService(member, say));
   server.add('v3lockpb.Lock', lockService(member));
   server.add('v3electionpb.Election', electionService(member));
   return server;

@@ -23,6 +23,7 @@ describe('three members with certificates', () => {
   // Its own authority, and good for everybody here.
   const { cert, key } = makeCertificate('member');
   let peers: string[];
+  let start: (name: string, ...flags: string[]) => Promise<EtcdProcess>;
   let members: EtcdProcess[];
   let clients: ApiClient[];
 
@@ -32,14 +33,15 @@ describe('three members with certificates', () => {
     writeFileSync(keyFile, key);
     peers = await freeAddresses(NAMES.length);
     const cluster = NAMES.map((name, index) => `${name}=https://${peers[index]}`).join(',');
-    const start = (name: string) =>
+    start = (name, ...flags) =>
       EtcdProcess.start([
         ...[`--name=${name}`, `--data-dir=${join(root, name)}`, `--initial-cluster=${cluster}`],
         ...[`--peer-cert-file=${certFile}`, `--peer-key-file=${keyFile}`, `--peer-trusted-ca-file=${certFile}`],
         ...['--listen-client-urls=https://127.0.0.1:0', '--election-timeout=500', '--heartbeat-interval=100'],
         ...[`--cert-file=${certFile}`, `--key-file=${keyFile}`, `--trusted-ca-file=${certFile}`],
+        ...flags,
       ]);
-    members = await Promise.all(NAMES.map(start));
+    members = await Promise.all(NAMES.map((name) => start(name)));
     const channel = credentials.createSsl(Buffer.from(cert), Buffer.from(key), Buffer.from(cert));
     clients = members.map(({ address }) => new ApiClient(address, channel));
   });
@@ -72,7 +74,7 @@ describe('three members with certificates', () => {
     );
   });
 
-  test('a lost leader is a slow answer for clients of the others, and each write is done once', async (t) => {
+  test('a lost leader is a slow answer for clients of the others, and each write is done once; without its data it is told what to do', async (t) => {
     const status = async (client: ApiClient) => (await client.ask('Maintenance.Status', {})) as Status;
     const states = await Promise.all(clients.map(status));
     const leaderIndex = states.findIndex(({ header, leader }) => header.memberId === leader);
@@ -119,6 +121,10 @@ describe('three members with certificates', () => {
     const [hash, other] = hashes.map((answer) => (answer as { hash?: number }).hash);
     assert.ok(hash !== undefined);
     assert.equal(hash, other);
+
+    const name = NAMES[leaderIndex] ?? '';
+    const advice = new RegExp(`node ${name} .* data was lost.*etcdctl member remove`);
+    await assert.rejects(start(name, `--data-dir=${join(root, 'empty')}`), advice);
   });
 });
 

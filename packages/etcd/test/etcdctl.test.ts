@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { rmSync } from 'node:fs';
+import { rmSync, statSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { after, before, describe, test } from 'node:test';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
@@ -99,6 +99,7 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
     assert.notEqual(hash(), before);
     assert.match(etcdctl('defrag'), /^Finished defragmenting/);
     assert.equal(etcdctl('alarm list'), '');
+    assert.match(etcdctl('--user=a:b get h'), /show a certificate, and name no user/);
     assert.match(etcdctl('move-leader 1'), /member not found/);
     assert.match(etcdctl('member remove 1'), /member not found/);
   });
@@ -123,6 +124,7 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
       // The calls take long enough.
     }
     assert.match(etcdctl(`member promote ${announced}`), /can only promote a learner member\n/);
+    assert.equal(statSync(`${dataDir}-n2`).mode & 0o777, 0o700);
     const [, id = ''] = /^([0-9a-f]+), started, n2/m.exec(etcdctl('member list')) ?? [];
     assert.match(etcdctl(`member remove ${id}`), /removed from cluster/);
     assert.deepEqual(await added.whenEnded(), [0, null]);

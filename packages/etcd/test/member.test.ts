@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { rmSync } from 'node:fs';
-import { connect, constants } from 'node:http2';
+import { connect } from 'node:http2';
 import { after, before, describe, test } from 'node:test';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import type { Etcd } from '../src/start-etcd.ts';
@@ -46,9 +46,8 @@ describe('a member', () => {
     const session = connect(url);
     const call = async (method: string, type: string, message: object) => {
       const headers = { ':method': 'POST', ':path': `/etcdserverpb.${method}`, 'content-type': 'application/grpc' };
-      const encoded = encodeMessage(type, message);
       const stream = session.request(headers).on('error', () => undefined);
-      stream.write(Buffer.concat([Buffer.of(0, 0, 0, 0, encoded.byteLength), encoded]));
+      stream.write(framed(type, message));
       await once(stream, 'response');
       return stream;
     };
@@ -82,7 +81,9 @@ describe('a member', () => {
     const { session, call } = slowClient();
     const watch = await call('Watch/Watch', 'WatchRequest', { createRequest: { key: Buffer.from('seen') } });
     await etcd.keys.put('seen', Buffer.alloc(MIB));
-    watch.close(constants.NGHTTP2_INTERNAL_ERROR);
+    watch.write(framed('WatchRequest', { cancelRequest: { watchId: 0 } }));
+    await call('KV/Range', 'RangeRequest', { key: Buffer.from('other') });
+    await new Promise((resolve) => watch.destroy(new Error('gone')).on('close', resolve));
     await call('KV/Range', 'RangeRequest', { key: Buffer.from('other') }).finally(() => session.destroy());
   });
 
@@ -128,3 +129,9 @@ describe('a member', () => {
     });
   });
 });
+
+/** For messages of up to 255 bytes. */
+function framed(type: string, message: object): Buffer {
+  const encoded = encodeMessage(type, message);
+  return Buffer.concat([Buffer.of(0, 0, 0, 0, encoded.byteLength), encoded]);
+}

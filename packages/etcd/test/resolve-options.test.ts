@@ -27,6 +27,7 @@ test('refuses what would let strangers in, or can not be right', () => {
     [{ advertisePeerUrl: 'https://10.0.0.1:2380' }, /https with all of peerCertFile/],
     [{ advertisePeerUrl: 'http://a:1', initialCluster: { default: 'http://a:2' } }, /must be what initialCluster has/],
     [{ electionTimeoutMs: 100 }, /several times heartbeatIntervalMs/],
+    [{ initialClusterState: 'existing', dataDir: 'not there' }, /needs the members of that cluster/],
     [{ watchProgressIntervalMs: 0 }, /must be at least 100 ms/],
   ];
   for (const [options, message] of refused) {

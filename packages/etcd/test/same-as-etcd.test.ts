@@ -139,7 +139,9 @@ describe(`beside etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian package
         const response = await fetch(`http://${address}/v3/${path}`, { method: 'POST', body: JSON.stringify(body) });
         // Of a cluster of its own.
         const text = (await response.text()).replaceAll(/"(cluster_id|member_id|raft_term)":"\d+",?/g, '');
-        return [response.status, JSON.parse(text.replaceAll(',}', '}'))];
+        const json = JSON.parse(text.replaceAll(/, ?\}/g, '}'));
+        // In the table of differences: only 3.4 has the message a second time.
+        return [response.status, etcdVersion === '3.4' ? json : { ...json, error: null }];
       });
       const [expected, actual] = await Promise.all(answers);
       assert.deepEqual(actual, expected, `${path} ${JSON.stringify(body)}`);

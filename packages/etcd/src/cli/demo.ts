@@ -16,7 +16,7 @@ const MEMBERS = [
   { name: 'n3', clientPort: 32379, peerPort: 32380 },
 ];
 
-/** Resolves when all have ended. */
+/** Resolves when all have ended. One that is killed leaves the others; one that fails ends them. */
 export async function runDemo(print: (line: string) => void): Promise<void> {
   const cluster = MEMBERS.map(({ name, peerPort }) => `${name}=http://127.0.0.1:${peerPort}`).join(',');
   const children = MEMBERS.map(({ name, clientPort }): ChildProcess => {
@@ -36,5 +36,12 @@ export async function runDemo(print: (line: string) => void): Promise<void> {
   };
   process.once('SIGTERM', stop);
   process.once('SIGINT', stop);
-  await Promise.all(children.map((child) => once(child, 'exit')));
+  const ends = children.map(async (child) => {
+    const [code] = await once(child, 'exit');
+    if (code === 1) {
+      process.exitCode = 1;
+      stop();
+    }
+  });
+  await Promise.all(ends);
 }

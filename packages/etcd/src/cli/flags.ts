@@ -8,7 +8,7 @@ const SETTINGS = new Map<string, (value: string, name: string, all: ReadonlyMap<
   ['listen-client-urls', (value) => ({ listenClientUrls: value.split(',') })],
   ['advertise-client-urls', (value) => ({ advertiseClientUrls: value.split(',') })],
   ['listen-metrics-urls', (value) => ({ listenMetricsUrls: value.split(',') })],
-  ['listen-peer-urls', (listenPeerUrl) => ({ listenPeerUrl })],
+  ['listen-peer-urls', (value) => ({ listenPeerUrl: value.replace(/,.*/s, '') })],
   ['initial-advertise-peer-urls', (advertisePeerUrl) => ({ advertisePeerUrl })],
   ['initial-cluster', (value) => ({ initialCluster: clusterOf(value) })],
   ['initial-cluster-state', (value) => ({ initialClusterState: clusterStateOf(value) })],
@@ -70,14 +70,13 @@ export function readFlags(args: readonly string[], environment: Readonly<Record<
   };
 }
 
-/** Options, also those of the node below, whose flags are not just their names with dashes. */
+/** Options whose flags are not just their names with dashes. */
 const FLAGS_OF_OPTIONS = new Map([
   ['listenPeerUrl', 'listen-peer-urls'],
   ['advertisePeerUrl', 'initial-advertise-peer-urls'],
   ['watchProgressIntervalMs', 'watch-progress-notify-interval'],
   ['heartbeatIntervalMs', 'heartbeat-interval'],
   ['electionTimeoutMs', 'election-timeout'],
-  ['clusterName', 'initial-cluster-token'],
 ]);
 
 /** A message about options, for somebody who has given flags. */

@@ -2,6 +2,7 @@
 
 import { once } from 'node:events';
 import { stopOnSignals } from 'zlayer-consensus';
+import { inEtcdWords } from '../member/etcd-words.ts';
 import type { EtcdOptions } from '../options.ts';
 import { startEtcd } from '../start-etcd.ts';
 import { every } from '../system/timers.ts';
@@ -41,8 +42,11 @@ export async function runCli(
   args: readonly string[],
   environment: Readonly<Record<string, string | undefined>>,
 ): Promise<void> {
+  let options: EtcdOptions = {};
   try {
-    const { options, commands, withoutEffect } = readFlags(args, environment);
+    const flags = readFlags(args, environment);
+    const { commands, withoutEffect } = flags;
+    options = flags.options;
     if (commands.includes('version')) {
       print(`zlayer-etcd speaks the API of etcd ${API_VERSION}`);
     } else if (commands.includes('demo')) {
@@ -56,7 +60,8 @@ export async function runCli(
       await serve(options);
     }
   } catch (error) {
-    process.stderr.write(`zlayer-etcd: ${withFlags(error instanceof Error ? error.message : String(error))}\n`);
+    const message = withFlags(error instanceof Error ? error.message : String(error));
+    process.stderr.write(`zlayer-etcd: ${inEtcdWords(message, options)}\n`);
     process.exitCode = 1;
   }
 }

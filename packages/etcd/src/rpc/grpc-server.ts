@@ -59,7 +59,8 @@ export class GrpcServer {
     const path = headers[':path'] ?? '';
     const method = this.find(path);
     if (method === undefined) {
-      endCall(stream, new StatusError(status.UNIMPLEMENTED, `there is no method ${path} here`));
+      const cure = path.startsWith('/etcdserverpb.Auth/') ? ': clients show a certificate, and name no user' : '';
+      endCall(stream, new StatusError(status.UNIMPLEMENTED, `there is no method ${path} here${cure}`));
       return NO_LISTENER;
     }
     const call = new GrpcCall(stream, headers, method.description);

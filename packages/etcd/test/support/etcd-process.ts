@@ -3,9 +3,8 @@ import type { ChildProcess } from 'node:child_process';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { fileURLToPath } from 'node:url';
-
-const PROGRAM = fileURLToPath(new URL('../../src/cli/main.ts', import.meta.url));
+import { finished } from 'node:stream/promises';
+import { OWN_PROGRAM } from './cluster.ts';
 
 export class EtcdProcess {
   /** Where it serves clients. */
@@ -19,7 +18,8 @@ export class EtcdProcess {
 
   /** Resolves when it is ready. */
   static async start(flags: readonly string[]): Promise<EtcdProcess> {
-    const child = spawn(process.execPath, [...process.execArgv, PROGRAM, ...flags], {
+    const [command, ...args] = OWN_PROGRAM;
+    const child = spawn(command, [...args, ...flags], {
       stdio: ['ignore', 'pipe', 'pipe'],
     });
     let errors = '';
@@ -32,6 +32,7 @@ export class EtcdProcess {
         return new EtcdProcess(address, child);
       }
     }
+    await finished(child.stderr);
     throw new Error(`zlayer-etcd ended: ${errors}`);
   }
 
