@@ -29,7 +29,7 @@ export interface Etcd {
   readonly clientAddresses: readonly string[];
   /** For programs that want the keys without a detour. */
   readonly keys: Coordination;
-  /** Takes no more calls, hands over its leadership, and closes everything. */
+  /** Takes no more calls, answers those that it has, hands over its leadership, and closes everything. */
   shutdown(): Promise<void>;
 }
 
@@ -50,11 +50,13 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   if (options.keptRevisionsMs !== undefined) {
     node.raft.shutdownSignal.addEventListener('abort', compactPeriodically(member, options.keptRevisionsMs));
   }
+  const api = grpcServer(member, options);
   const open: ClientPort[] = [];
   const shutdown = async (): Promise<void> => {
     for (const port of open) {
       port.drain();
     }
+    await api.shortCalls.whenAnswered(times.requestMs);
     await keys.shutdown();
     for (const port of open) {
       port.close();
@@ -71,7 +73,7 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
       }
     }
   };
-  await listen('listenClientUrls', clientPorts, grpcServer(member, options));
+  await listen('listenClientUrls', clientPorts, api);
   const clientAddresses = open.map(({ address }) => address);
   await listen('listenMetricsUrls', metricsPorts, new GrpcServer(0));
   await publish(member, nodeOptions.metadata).catch((error: unknown) => {

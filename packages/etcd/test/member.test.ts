@@ -44,14 +44,17 @@ describe('a member', () => {
   /** For calls whose answers nobody takes. */
   function slowClient() {
     const session = connect(url);
-    const call = async (method: string, type: string, message: object) => {
+    const begin = (method: string) => {
       const headers = { ':method': 'POST', ':path': `/etcdserverpb.${method}`, 'content-type': 'application/grpc' };
-      const stream = session.request(headers).on('error', () => undefined);
+      return session.request(headers).on('error', () => undefined);
+    };
+    const call = async (method: string, type: string, message: object) => {
+      const stream = begin(method);
       stream.write(framed(type, message));
       await once(stream, 'response');
       return stream;
     };
-    return { session, call };
+    return { session, begin, call };
   }
 
   test('takes requests as large as it was told to', async () => {
@@ -127,6 +130,18 @@ describe('a member', () => {
       code: 11,
       details: 'etcdserver: mvcc: required revision has been compacted',
     });
+  });
+
+  test('answers the calls that it has taken before it stops', async () => {
+    const { session, begin, call } = slowClient();
+    const put = begin('KV/Put');
+    (await call('KV/Range', 'RangeRequest', { key: Buffer.from('other') })).resume().end();
+    const stopped = etcd.shutdown();
+    await once(session, 'goaway');
+    put.resume().end(framed('PutRequest', { key: Buffer.from('last') }));
+    const [trailers] = await Promise.race([once(put, 'trailers'), once(put, 'close')]);
+    assert.equal(trailers?.['grpc-status'], '0');
+    await stopped;
   });
 });
 

@@ -37,6 +37,7 @@ export function httpPages(member: Member, server: GrpcServer): RequestListener {
     } else if (isOfOtherSite(request)) {
       answer(response, 403, { error: 'pages of other sites may not use this member' });
     } else if (request.method === 'POST') {
+      server.shortCalls.add(route.description, response);
       void answerJson(route, request, response);
     } else {
       answer(response, 405, { error: `${path} takes a POST with JSON` });

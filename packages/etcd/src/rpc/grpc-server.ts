@@ -5,6 +5,7 @@ import { methodsOf } from '../wire/schema.ts';
 import type { Call, CallListener } from './grpc-call.ts';
 import { endCall, GrpcCall, MessageReader } from './grpc-call.ts';
 import type { ServerStream, StreamListener } from './http2-stream.ts';
+import { ShortCalls } from './short-calls.ts';
 import { StatusError } from './status.ts';
 import { status } from './status-codes.ts';
 
@@ -26,6 +27,7 @@ export interface Method {
 }
 
 export class GrpcServer {
+  readonly shortCalls: ShortCalls = new ShortCalls();
   readonly #methods = new Map<string, Method>();
   readonly #requestBytesMax: number;
 
@@ -63,6 +65,7 @@ export class GrpcServer {
       endCall(stream, new StatusError(status.UNIMPLEMENTED, `there is no method ${path} here${cure}`));
       return NO_LISTENER;
     }
+    this.shortCalls.add(method.description, stream);
     const call = new GrpcCall(stream, headers, method.description);
     return new MessageReader(call, method.description, method.handler(call), this.#requestBytesMax);
   }

@@ -47,6 +47,10 @@ export class ServerStream {
     return this.#hasEnded || this.#stream.destroyed || this.#stream.closed;
   }
 
+  on(event: 'close', listener: () => void): void {
+    this.#stream.on(event, listener);
+  }
+
   sendHeaders(headers: OutgoingHttpHeaders): void {
     if (!this.isOver) {
       this.#stream.respond(headers, { waitForTrailers: true });

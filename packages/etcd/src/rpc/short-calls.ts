@@ -1,0 +1,37 @@
+/** Calls that a member answers before it stops. Others, such as watches and locks, last as long as their clients like. */
+import { every } from '../system/timers.ts';
+import type { MethodDescription } from '../wire/schema.ts';
+
+export class ShortCalls {
+  #count = 0;
+  readonly #waiting = new Set<() => void>();
+
+  /** Counts it, if it is a short one, until its answer has left. */
+  add(
+    { path, isResponseStream }: MethodDescription,
+    answer: { on(event: 'close', listener: () => void): unknown },
+  ): void {
+    if (!isResponseStream && path.startsWith('/etcdserverpb.')) {
+      this.#count += 1;
+      answer.on('close', this.#onClose);
+    }
+  }
+
+  /** Resolves when there are none, or the time is over. */
+  async whenAnswered(timeoutMs: number): Promise<void> {
+    if (this.#count > 0) {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      this.#waiting.add(resolve);
+      await promise.finally(every(timeoutMs, resolve));
+    }
+  }
+
+  readonly #onClose = (): void => {
+    this.#count -= 1;
+    if (this.#count === 0) {
+      for (const resolve of this.#waiting) {
+        resolve();
+      }
+    }
+  };
+}
