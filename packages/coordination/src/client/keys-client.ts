@@ -13,6 +13,7 @@ import type { WatchOptions } from '../watch/change-feed.ts';
 import type { WatchedRevision, WatchRequest } from '../watch/watcher.ts';
 import type { KeysAccess } from './access.ts';
 import { ChangeQueue } from './change-queue.ts';
+import { clientRanges } from './client-ranges.ts';
 import type { ConfigSchema } from './config.ts';
 import { Config, parserOf } from './config.ts';
 import { Keys } from './keys.ts';
@@ -88,6 +89,7 @@ export class KeysClient extends Keys {
 }
 
 function accessOf(client: ConsensusClient<Request, Response>, ports: Ports): KeysAccess {
+  const ranges = clientRanges(client, ports.timers);
   const changes = new ChangeQueue((request) => translated(client.propose(request)), ports.timers);
   const propose = (request: Request, options: CallOptions): Promise<Response> => {
     // A deadline, a signal or a trace of its own can't be shared.
@@ -100,7 +102,7 @@ function accessOf(client: ConsensusClient<Request, Response>, ports: Ports): Key
   };
   const ask = <T>(call: ClientCall, options: CallOptions): Promise<T> => translated(client.ask<T>(call, options));
   const range = (request: RangeRequest, options?: ReadOptions): Promise<RangeResponse> =>
-    translated(client.query<RangeResponse>(request, options));
+    translated(ranges(request, options));
   const renew = (leases: readonly bigint[], options: CallOptions): Promise<readonly bigint[] | null> =>
     ask({ type: 'renew', leases }, options);
   const wait: Wait = (call, signal) => lasting(ports, signal, (options) => ask(call, options));

@@ -1,6 +1,6 @@
 /** What a node does for clients: reads, and what one waits for, so that nobody has to ask again and again. */
 import type { ConsensusNode } from 'zlayer-consensus';
-import type { RangeRequest, Request, Response } from '../core/requests.ts';
+import type { RangeRequest, Request, Response, TransactionRequest } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import type { LeaseClock } from '../lease/lease-clock.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
@@ -47,7 +47,9 @@ export function leadersClock({ node, leaseClock }: Pick<ServedNode, 'node' | 'le
 
 export function serveClients(served: ServedNode): void {
   const { node, state, queues, leaseClock, timers } = served;
-  node.answerQueries((_view, request: RangeRequest) => state.range(request));
+  node.answerQueries((_view, request: RangeRequest | TransactionRequest) =>
+    request?.type === 'transaction' ? state.readTransaction(request) : state.range(request),
+  );
   node.answerCalls(async (call: ClientCall, { signal, timeoutMs }) => {
     if (call.type === 'renew') {
       // Once only: two nodes may take each other for the leader.

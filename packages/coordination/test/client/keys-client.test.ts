@@ -53,6 +53,27 @@ describe('the keys from outside', () => {
     );
   });
 
+  test('are read by one question for the gets of a turn, of which a wrong one fails alone', async (t) => {
+    const client = clientOf(t, await Cluster.start(t));
+    await client.put('a', '1');
+    const { mock } = t.mock.method(client.client, 'query');
+    const gets = ['a', '', 'b'].map((key) =>
+      client.get(key).then(
+        (item) => item?.value.toString(),
+        ({ code }) => code,
+      ),
+    );
+    assert.deepEqual(await Promise.all(gets), ['1', 'EMPTY_KEY', undefined]);
+    assert.equal(mock.callCount(), 1);
+    const writing = {
+      type: 'transaction',
+      compare: [],
+      success: [{ type: 'delete', key: Buffer.from('a') }],
+      failure: [],
+    };
+    await assert.rejects(client.client.query(writing), /can't be read: propose it/);
+  });
+
   test('are watched without gap or repeat when the node is lost that tells of them', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second] = await cluster.roles();
