@@ -11,7 +11,7 @@ const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 /** About tools that only this repository has, and about other packages. */
 const OF_THE_REPOSITORY = [
   ...['CHAOS.md', 'ETCD.md', 'FUZZING.md', 'HACKING.md', 'MUTANTS.md', 'SIMULATOR.md'],
-  ...['pictures/chaos-run.png', 'pictures/stale-read.png'],
+  ...['pictures/chaos-run.png', 'pictures/dashboard-failover-dark.png', 'pictures/stale-read.png'],
 ];
 const DOCUMENTS = ['README.md', 'LICENSE', ...manifest.files.filter((name) => name !== 'dist')];
 
