@@ -52,7 +52,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
       },
     ],
     options,
-    pinned: [7],
+    pinned: [17],
   },
   {
     name: 'session-gap-accepted',
@@ -66,7 +66,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
       },
     ],
     options,
-    pinned: [14],
+    pinned: [2],
   },
   {
     name: 'session-answers-given-up-early',
