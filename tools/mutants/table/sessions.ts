@@ -52,7 +52,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
       },
     ],
     options,
-    pinned: [17],
+    pinned: [25],
   },
   {
     name: 'session-gap-accepted',
