@@ -90,7 +90,7 @@ const layers = [
     mayImport: [entryPoints, '^packages/$1/'],
   },
   { name: 'examples', from: '^examples/', mayImport: [entryPoints] },
-  { name: 'bench', from: '^tools/bench/', mayImport: [entryPoints, internal, '^test/support/free-addresses'] },
+  { name: 'bench', from: '^tools/bench/', mayImport: [entryPoints, internal] },
   { name: 'chaos', from: '^tools/chaos/', mayImport: [entryPoints, shared] },
   { name: 'mutants', from: '^tools/mutants/', mayImport: [] },
 ];

@@ -7,7 +7,7 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { startTestCluster } from '../../packages/testing/src/index.ts';
-import { freeAddresses } from '../support/free-addresses.ts';
+import { freeAddresses } from '../../tools/shared/free-addresses.ts';
 import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));

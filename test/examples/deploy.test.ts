@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { ConsensusClient } from '../../packages/consensus/src/client/index.ts';
-import { freeAddresses } from '../support/free-addresses.ts';
+import { freeAddresses } from '../../tools/shared/free-addresses.ts';
 
 const PROGRAM = new URL('../../examples/deploy/orders.ts', import.meta.url).pathname;
 

@@ -10,8 +10,8 @@ import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import manifest from '../../package.json' with { type: 'json' };
 import library from '../../packages/consensus/package.json' with { type: 'json' };
+import { freeAddresses } from '../../tools/shared/free-addresses.ts';
 import { findCodeBlocks, findLinks, readRepositoryFile } from '../docs/markdown.ts';
-import { freeAddresses } from '../support/free-addresses.ts';
 import { NPM_ELSEWHERE } from '../support/npm-elsewhere.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));

@@ -13,7 +13,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { freeAddresses } from '../support/free-addresses.ts';
+import { freeAddresses } from '../../tools/shared/free-addresses.ts';
 
 type News =
   | { readonly type: 'ready' }

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { TestContext } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { freeAddresses } from './free-addresses.ts';
+import { freeAddresses } from '../../tools/shared/free-addresses.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const IDS = [1, 2, 3];

@@ -6,7 +6,7 @@ import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
-import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { LmdbStateMachine } from '../../lmdb/src/index.ts';
 import type { ConsensusNode, Logger } from '../src/index.ts';
 import { ConfigError, startNode } from '../src/index.ts';

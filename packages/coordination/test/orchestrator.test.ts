@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { movesFor } from '../examples/orchestrator/scheduler.ts';
 import type { Item } from '../src/client/items.ts';
 

@@ -10,7 +10,7 @@ import { chromium } from 'playwright-core';
 import type { ConsensusNode } from 'zlayer-consensus';
 import { startNode } from 'zlayer-consensus';
 import { operationsService } from 'zlayer-consensus/operations';
-import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { clusterStatus } from '../../consensus/src/node/cluster-status.ts';
 import { closeServer, listen } from '../../consensus/test/network/http/http-world.ts';
 import { buildPage, TARGET } from '../build-page.ts';

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { rmSync, statSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { after, before, describe, test } from 'node:test';
-import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { EtcdProcess } from './support/etcd-process.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { rmSync } from 'node:fs';
 import { connect } from 'node:http2';
 import { after, before, describe, test } from 'node:test';
-import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import type { Etcd } from '../src/start-etcd.ts';
 import { startEtcd } from '../src/start-etcd.ts';
 import { pause } from '../src/system/timers.ts';

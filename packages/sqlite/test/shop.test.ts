@@ -10,7 +10,7 @@ import { DatabaseSync } from 'node:sqlite';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 
 const PROGRAM = fileURLToPath(new URL('../examples/shop.ts', import.meta.url));
 const IDS = [1, 2, 3];

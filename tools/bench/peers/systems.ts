@@ -4,7 +4,7 @@ import { execFileSync, fork, spawn, spawnSync } from 'node:child_process';
 import { mkdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { freeAddresses } from '../../shared/free-addresses.ts';
 import { HttpCluster } from '../support/http-cluster.ts';
 import type { NodeCommands, NodeStatus } from '../support/node-commands.ts';
 import { NodeHandle } from '../support/node-handle.ts';

@@ -2,7 +2,7 @@
 import { ConsensusError } from '../../../packages/consensus/src/errors.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import { startNode } from '../../../packages/consensus/src/start-node.ts';
-import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { freeAddresses } from '../../shared/free-addresses.ts';
 import { Finding } from '../run/target.ts';
 import type { Victim } from './attack.ts';
 import { askIntroduction } from './hostile-line.ts';

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { runCli } from '../../src/cli/run-cli.ts';
 import type { ConsensusNode, Logger } from '../../src/index.ts';
 import { startNode } from '../../src/index.ts';

@@ -4,7 +4,7 @@ import { execFile } from 'node:child_process';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { promisify } from 'node:util';
-import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { SOURCE_FLAGS } from '../../../../tools/shared/source-flags.ts';
 import { ConsensusClient } from '../../src/client/index.ts';
 import type { CommonNodeOptions } from '../../src/index.ts';

@@ -1,7 +1,7 @@
 /** Nodes that ask to become members, in the place of an operator. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { startNode } from '../../src/index.ts';
 import type { ClusterDoor } from '../../src/node/join-cluster.ts';
 import { joinCluster } from '../../src/node/join-cluster.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { createServer, request } from 'node:http';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { ConfigError, startNode } from '../../src/index.ts';
 import type { OperationsOptions, OperationsTarget, StatusUpdate } from '../../src/operations/index.ts';
 import { operationsService } from '../../src/operations/index.ts';

@@ -10,7 +10,7 @@ import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { setInterval } from 'node:timers/promises';
 import { findCodeBlocks, readRepositoryFile } from '../../../../test/docs/markdown.ts';
-import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { operationsService } from '../../src/operations/index.ts';
 import { closeServer, listen } from '../network/http/http-world.ts';
 import { startCluster, writeMany } from '../support/cluster.ts';

@@ -4,7 +4,7 @@ import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { rmSync } from 'node:fs';
 import { createInterface } from 'node:readline';
-import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { quickDirectory } from './quick-directory.ts';
 
 /** As in `3.4`. */

@@ -9,7 +9,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import type { Load } from './node-process.ts';
 
 const WARM_UP_MS = 300;

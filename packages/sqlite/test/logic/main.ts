@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setImmediate } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import type { Database, SqlValue, View } from '../../src/index.ts';
 import { openDatabase } from '../../src/index.ts';
 import { Connection } from '../../src/sql/connection.ts';

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { describe, test } from 'node:test';
-import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { sql } from '../../src/sql/sql.ts';
 import { CONFIG, IN_THIS_THREAD, newCluster, openAlone } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';
