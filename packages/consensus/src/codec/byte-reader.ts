@@ -5,10 +5,17 @@ import type { MakeError } from './make-error.ts';
 
 const TWO_TO_32 = 0x1_0000_0000;
 
+const UTF_8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+
+/** Reads what `putU32` wrote. */
+export function u32At(bytes: Uint8Array, at: number): number {
+  const low = (bytes[at] ?? 0) | ((bytes[at + 1] ?? 0) << 8);
+  return (low | ((bytes[at + 2] ?? 0) << 16) | ((bytes[at + 3] ?? 0) << 24)) >>> 0;
+}
+
 /** Throws what `makeError` makes, and nothing else, whatever the bytes are. */
 export class ByteReader {
   readonly #bytes: Uint8Array;
-  readonly #view: DataView;
   readonly #makeError: MakeError;
   readonly #counterMax: number;
   #offset = 0;
@@ -17,7 +24,6 @@ export class ByteReader {
   constructor(bytes: Uint8Array, makeError: MakeError, counterMax: number = Number.MAX_SAFE_INTEGER) {
     this.#counterMax = counterMax;
     this.#bytes = bytes;
-    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     this.#makeError = makeError;
   }
 
@@ -27,15 +33,15 @@ export class ByteReader {
   }
 
   u8(): number {
-    return this.#view.getUint8(this.#skip(1));
+    return this.#bytes[this.#skip(1)] ?? 0;
   }
 
   u16(): number {
-    return this.#view.getUint16(this.#skip(2), true);
+    return u32At(this.#bytes, this.#skip(2)) & 0xffff;
   }
 
   u32(): number {
-    return this.#view.getUint32(this.#skip(4), true);
+    return u32At(this.#bytes, this.#skip(4));
   }
 
   counter(): number {
@@ -56,7 +62,8 @@ export class ByteReader {
   }
 
   duration(): number {
-    const value = this.#view.getFloat64(this.#skip(8), true);
+    const { buffer, byteOffset } = this.#bytes;
+    const value = new DataView(buffer, byteOffset).getFloat64(this.#skip(8), true);
     if (!(Number.isFinite(value) && value >= 0) || Object.is(value, -0)) {
       throw this.problem(`${value} is not a duration`);
     }
@@ -86,7 +93,7 @@ export class ByteReader {
   string(): string {
     const bytes = this.bytes();
     try {
-      return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
+      return UTF_8.decode(bytes);
     } catch (error) {
       throw this.problem('text that is not UTF-8', error);
     }
@@ -119,7 +126,7 @@ export class ByteReader {
 
   #integer(max: number): number {
     const at = this.#skip(8);
-    const value = this.#view.getUint32(at + 4, true) * TWO_TO_32 + this.#view.getUint32(at, true);
+    const value = u32At(this.#bytes, at + 4) * TWO_TO_32 + u32At(this.#bytes, at);
     if (value > max) {
       throw this.problem(`the integer at ${at} is beyond ${max}`);
     }

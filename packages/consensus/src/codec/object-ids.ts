@@ -5,7 +5,7 @@ import { ObjectMap } from './object-map.ts';
 const LISTED_MAX = 8;
 
 export class ObjectIds {
-  readonly #listed: object[] = [];
+  #listed: object[] = [];
   #others: ObjectMap<number> | null = null;
   #count = 0;
 
@@ -35,7 +35,7 @@ export class ObjectIds {
   }
 
   clear(): void {
-    this.#listed.length = 0;
+    this.#listed = [];
     this.#others = null;
     this.#count = 0;
   }

@@ -11,8 +11,9 @@
  * ```
  */
 import { ProtocolError } from '../errors.ts';
+import { u32At } from './byte-reader.ts';
 import { putU32 } from './byte-writer.ts';
-import { crcOf } from './crc.ts';
+import { crcIn, crcOf } from './crc.ts';
 import { hex } from './sealed-bytes.ts';
 
 /** Who sends what is up to the network adapter. A number is never reused. */
@@ -58,6 +59,8 @@ const JOINED_BYTES_MAX = 1024;
 /** What is reserved at a time for an announced frame: more than most have, and no more than a small part of the largest. */
 const PIECE_BYTES = 2 * 1024 * 1024;
 
+const NO_BYTES: Uint8Array = new Uint8Array();
+
 const typesByNumber: ReadonlyMap<number, FrameType> = new Map(
   Object.entries(FRAME_TYPES).map(([type, number]) => [number, type as FrameType]),
 );
@@ -88,7 +91,7 @@ export function encodeFrame({ type, id, body }: OutgoingFrame): Uint8Array[] {
     offset += chunk.byteLength;
   }
   const rest = body.slice(joinedChunks);
-  putU32(head, CRC_AT, crcOf([head.subarray(0, CRC_AT), head.subarray(FRAME_HEADER_BYTES), ...rest]));
+  putU32(head, CRC_AT, crcOf(rest, crcIn(head, FRAME_HEADER_BYTES, offset, crcIn(head, 0, CRC_AT))));
   return [head, ...rest];
 }
 
@@ -113,6 +116,9 @@ export class FrameReader {
   /** What is here of its body; all but the last piece have `PIECE_BYTES`. */
   #pieces: Buffer[] = [];
   #keptBytes = 0;
+  /** What came last, and how much of it was read. */
+  #chunk = NO_BYTES;
+  #offset = 0;
   #failure: Error | null = null;
 
   /** `maxFrameBytes` counts header and body; a longer frame is refused as soon as it is announced. */
@@ -125,45 +131,56 @@ export class FrameReader {
     return this.#keptBytes;
   }
 
+  /** Takes the next bytes, when `next` has returned `null`. Bodies may be views of them: they must not change any more. */
+  add(chunk: Uint8Array): void {
+    this.#chunk = chunk;
+    this.#offset = 0;
+  }
+
   /**
-   * Takes the next bytes and yields the frames that they complete, each read when it is asked for: all of them before the
-   * next call. The reader may keep views of the chunk and return them as bodies: it must not change any more.
+   * The next frame; `null` when more bytes are needed.
    * @throws ProtocolError when the stream is damaged or a frame too long. It can't be read any further: later calls
    * throw the same, and the connection should be closed.
    */
-  *read(chunk: Uint8Array): Generator<Frame, void> {
+  next(): Frame | null {
     if (this.#failure !== null) {
       throw this.#failure;
     }
     try {
-      yield* this.#read(chunk);
+      return this.#next();
     } catch (error) {
       this.#failure = error as Error;
       throw error;
     }
   }
 
-  /** As `read`, all of them at once. */
+  /** All frames that these bytes complete. */
   push(chunk: Uint8Array): Frame[] {
-    return [...this.read(chunk)];
+    this.add(chunk);
+    const frames: Frame[] = [];
+    for (let frame = this.next(); frame !== null; frame = this.next()) {
+      frames.push(frame);
+    }
+    return frames;
   }
 
-  *#read(chunk: Uint8Array): Generator<Frame, void> {
-    let offset = 0;
-    while (offset < chunk.byteLength) {
-      const left = chunk.byteLength - offset;
-      const size = this.#keptBytes === 0 && left >= FRAME_HEADER_BYTES ? this.#frameBytes(chunk, offset) : null;
+  #next(): Frame | null {
+    const chunk = this.#chunk;
+    while (this.#offset < chunk.length) {
+      const at = this.#offset;
+      const left = chunk.length - at;
+      const size = this.#keptBytes === 0 && left >= FRAME_HEADER_BYTES ? this.#frameBytes(chunk, at) : null;
       if (size !== null && size <= left) {
-        const header = chunk.subarray(offset, offset + FRAME_HEADER_BYTES);
-        yield toFrame(header, chunk.subarray(offset + FRAME_HEADER_BYTES, offset + size));
-        offset += size;
-      } else {
-        offset += this.#keep(chunk.subarray(offset));
-        if (this.#keptBytes >= FRAME_HEADER_BYTES && this.#keptBytes === this.#frameBytes(this.#header, 0)) {
-          yield this.#takeKept();
-        }
+        this.#offset += size;
+        return toFrame(chunk, at, viewOf(chunk, at + FRAME_HEADER_BYTES, at + size));
+      }
+      this.#offset += this.#keep(chunk.subarray(at));
+      if (this.#keptBytes >= FRAME_HEADER_BYTES && this.#keptBytes === this.#frameBytes(this.#header, 0)) {
+        return this.#takeKept();
       }
     }
+    this.add(NO_BYTES);
+    return null;
   }
 
   /** Adds bytes to the frame that is not whole, as many as fit into one piece; returns their number. */
@@ -188,12 +205,15 @@ export class FrameReader {
     const [first = Buffer.alloc(0), ...more] = this.#pieces;
     this.#pieces = [];
     this.#keptBytes = 0;
-    return toFrame(this.#header, more.length === 0 ? first : Buffer.concat([first, ...more]));
+    return toFrame(this.#header, 0, viewOf(more.length === 0 ? first : Buffer.concat([first, ...more])));
   }
 
   /** The length of the frame that begins at `at`, whose header is there. */
   #frameBytes(bytes: Uint8Array, at: number): number {
-    const [magic, version, type, flags] = bytes.subarray(at, at + 4);
+    const magic = bytes[at];
+    const version = bytes[at + 1];
+    const type = bytes[at + 2];
+    const flags = bytes[at + 3];
     if (magic !== FRAME_MAGIC) {
       throw new ProtocolError(`not a frame: it begins with ${magic}`);
     }
@@ -203,11 +223,11 @@ export class FrameReader {
     if (type === undefined || !typesByNumber.has(type) || flags !== 0) {
       throw new ProtocolError(`a frame of unknown type ${type} or with unknown flags ${flags}`);
     }
-    const group = readU32(bytes, at + GROUP_AT);
+    const group = u32At(bytes, at + GROUP_AT);
     if (group !== 0) {
       throw new ProtocolError(`a frame for group ${group}, but this release has only group 0`);
     }
-    const size = FRAME_HEADER_BYTES + readU32(bytes, at + 8);
+    const size = FRAME_HEADER_BYTES + u32At(bytes, at + 8);
     if (size > this.#maxFrameBytes) {
       throw new ProtocolError(`a frame of ${size} bytes, but at most ${this.#maxFrameBytes} are allowed`);
     }
@@ -215,18 +235,18 @@ export class FrameReader {
   }
 }
 
-function toFrame(header: Uint8Array, body: Uint8Array): Frame {
-  const expectedCrc = readU32(header, CRC_AT);
-  const crc = crcOf([header.subarray(0, CRC_AT), body]);
-  const type = typesByNumber.get(header[2] ?? 0);
+/** Its header lies in `bytes`, from `at` on. */
+function toFrame(bytes: Uint8Array, at: number, body: Uint8Array): Frame {
+  const expectedCrc = u32At(bytes, at + CRC_AT);
+  const crc = crcIn(body, 0, body.length, crcIn(bytes, at, at + CRC_AT));
+  const type = typesByNumber.get(bytes[at + 2] ?? 0);
   if (crc !== expectedCrc || type === undefined) {
     throw new ProtocolError(`a damaged frame: the checksum is ${hex(crc)} instead of ${hex(expectedCrc)}`);
   }
-  // No `Buffer`, which has methods of its own.
-  return { type, id: readU32(header, 4), body: new Uint8Array(body.buffer, body.byteOffset, body.byteLength) };
+  return { type, id: u32At(bytes, at + 4), body };
 }
 
-function readU32(bytes: Uint8Array, at: number): number {
-  const [a = 0, b = 0, c = 0, d = 0] = bytes.subarray(at, at + 4);
-  return (a | (b << 8) | (c << 16) | (d << 24)) >>> 0;
+/** No `Buffer`, which has methods of its own. */
+function viewOf(bytes: Uint8Array, start = 0, end = bytes.length): Uint8Array {
+  return new Uint8Array(bytes.buffer, bytes.byteOffset + start, end - start);
 }

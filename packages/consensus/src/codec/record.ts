@@ -12,11 +12,12 @@
  * The first five bytes mean this in all versions, for ever. The checksum comes first so that it is one call over one
  * range.
  */
-import { crc32 } from 'node:zlib';
 import type { Entry, EntryKind } from '../core/entry.ts';
 import { blankEntry, membershipEntry, normalEntry } from '../core/entry.ts';
 import { logId } from '../core/ids.ts';
+import { u32At } from './byte-reader.ts';
 import { putCounter, putU32 } from './byte-writer.ts';
+import { crcIn } from './crc.ts';
 import type { MakeError } from './make-error.ts';
 import { corruptionErrorIn } from './make-error.ts';
 import { decodeMembership, encodeMembership } from './membership-bytes.ts';
@@ -38,8 +39,10 @@ const HIGH_MAX = 0x1f_ffff;
 
 const corruption = corruptionErrorIn('log record');
 
-/** What was encoded already, by the identity of the array. */
-const encodedBytes = new WeakMap<readonly Entry[], Uint8Array>();
+/** An array that was encoded has its bytes under this key. In a `WeakMap` they would outlive it by a collection. */
+const ENCODED = Symbol('records');
+
+type Entries = readonly Entry[] & { readonly [ENCODED]?: Uint8Array };
 
 /** The bytes belong to the caller. */
 export function encodeRecord(entry: Entry): Uint8Array {
@@ -65,7 +68,7 @@ export function decodeRecord(bytes: Uint8Array, offset: number): { entry: Entry;
  * a call with the result of `decodeEntries`. Neither the array nor the bytes may change afterwards.
  */
 export function encodeEntries(entries: readonly Entry[]): Uint8Array {
-  const known = encodedBytes.get(entries);
+  const known = knownBytes(entries);
   if (known !== undefined) {
     return known;
   }
@@ -82,7 +85,7 @@ export function encodeEntries(entries: readonly Entry[]): Uint8Array {
   for (const entry of entries) {
     offset = putRecord(bytes, offset, entry, payloads[i++] ?? entry.payload);
   }
-  encodedBytes.set(entries, bytes);
+  remember(entries, bytes);
   return bytes;
 }
 
@@ -95,7 +98,7 @@ export function joinEntries(lists: readonly (readonly Entry[])[]): readonly Entr
   const entries = lists.flat();
   let size = 0;
   for (const list of lists) {
-    const bytes = encodedBytes.get(list);
+    const bytes = knownBytes(list);
     if (bytes === undefined) {
       return entries;
     }
@@ -108,7 +111,7 @@ export function joinEntries(lists: readonly (readonly Entry[])[]): readonly Entr
     joined.set(bytes, offset);
     offset += bytes.byteLength;
   }
-  encodedBytes.set(entries, joined);
+  remember(entries, joined);
   return entries;
 }
 
@@ -128,8 +131,16 @@ export function decodeEntries(bytes: Uint8Array, count: number, makeError: MakeE
   if (cursor.offset !== bytes.byteLength) {
     throw makeError(`${bytes.byteLength - cursor.offset} bytes after the last of ${count} records`);
   }
-  encodedBytes.set(entries, bytes);
+  remember(entries, bytes);
   return entries;
+}
+
+function knownBytes(entries: Entries): Uint8Array | undefined {
+  return entries[ENCODED];
+}
+
+function remember(entries: Entries, bytes: Uint8Array): void {
+  Reflect.defineProperty(entries, ENCODED, { value: bytes });
 }
 
 /** Memory that lives as long as a batch is on its way; small pieces come from Node's pool. */
@@ -169,7 +180,7 @@ function putRecord(bytes: Uint8Array, at: number, entry: Entry, payload: Uint8Ar
   putCounter(bytes, at + 28, entry.timeMs);
   bytes.set(payload, at + RECORD_HEADER_BYTES);
   const end = at + RECORD_HEADER_BYTES + payload.byteLength;
-  putU32(bytes, at, crc32(bytes.subarray(at + CRC_BYTES, end)));
+  putU32(bytes, at, crcIn(bytes, at + CRC_BYTES, end));
   return end;
 }
 
@@ -177,21 +188,21 @@ function putRecord(bytes: Uint8Array, at: number, entry: Entry, payload: Uint8Ar
 class RecordCursor {
   offset: number;
   readonly #bytes: Uint8Array;
-  readonly #view: DataView;
+  readonly #buffer: ArrayBufferLike;
   readonly #problem: MakeError;
 
   constructor(bytes: Uint8Array, offset: number, makeError: MakeError) {
     this.offset = offset;
     this.#bytes = bytes;
-    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+    this.#buffer = bytes.buffer;
     this.#problem = (problem, cause) => makeError(`at byte ${this.offset}: ${problem}`, cause);
   }
 
   next(): Entry {
     const at = this.offset;
     const size = this.#checkedSize();
-    const expectedCrc = this.#view.getUint32(at, true);
-    const crc = crc32(this.#bytes.subarray(at + CRC_BYTES, at + size));
+    const expectedCrc = u32At(this.#bytes, at);
+    const crc = crcIn(this.#bytes, at + CRC_BYTES, at + size);
     if (crc !== expectedCrc) {
       throw this.#problem(`the checksum is ${hex(crc)} instead of ${hex(expectedCrc)}`);
     }
@@ -206,11 +217,11 @@ class RecordCursor {
     if (left < RECORD_HEADER_BYTES) {
       throw this.#problem(`a header has ${RECORD_HEADER_BYTES} bytes, but only ${left} are left`);
     }
-    const version = this.#view.getUint8(this.offset + 4);
+    const version = this.#bytes[this.offset + 4];
     if (version !== RECORD_FORMAT_VERSION) {
       throw this.#problem(`format version ${version}, but this release reads only version ${RECORD_FORMAT_VERSION}`);
     }
-    const size = RECORD_HEADER_BYTES + this.#view.getUint32(this.offset + 8, true);
+    const size = RECORD_HEADER_BYTES + u32At(this.#bytes, this.offset + 8);
     if (size > MAX_RECORD_BYTES) {
       throw this.#problem(`a record of ${size} bytes, but at most ${MAX_RECORD_BYTES} are allowed`);
     }
@@ -222,11 +233,11 @@ class RecordCursor {
 
   #entry(payloadBytes: number): Entry {
     const at = this.offset;
-    const kind = this.#view.getUint8(at + 5);
-    const group = this.#view.getUint16(at + 6, true);
+    const kind = this.#bytes[at + 5];
+    const group = u32At(this.#bytes, at + 4) >>> 16;
     const id = logId(this.#counter(at + 12), this.#counter(at + 20));
     const timeMs = this.#counter(at + 28);
-    const payload = new Uint8Array(this.#bytes.buffer, this.#bytes.byteOffset + at + RECORD_HEADER_BYTES, payloadBytes);
+    const payload = new Uint8Array(this.#buffer, this.#bytes.byteOffset + at + RECORD_HEADER_BYTES, payloadBytes);
     if (group === 0 && id.index > 0) {
       if (kind === KIND_NUMBERS.normal) {
         return normalEntry(id, timeMs, payload);
@@ -242,10 +253,10 @@ class RecordCursor {
   }
 
   #counter(at: number): number {
-    const high = this.#view.getUint32(at + 4, true);
+    const high = u32At(this.#bytes, at + 4);
     if (high > HIGH_MAX) {
       throw this.#problem('an integer beyond 2^53 - 1');
     }
-    return high * TWO_TO_32 + this.#view.getUint32(at, true);
+    return high * TWO_TO_32 + u32At(this.#bytes, at);
   }
 }

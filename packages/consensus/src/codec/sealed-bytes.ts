@@ -10,7 +10,7 @@
  */
 import { ByteReader } from './byte-reader.ts';
 import { ByteWriter, putU32 } from './byte-writer.ts';
-import { crcOf } from './crc.ts';
+import { crcIn, crcOf } from './crc.ts';
 import type { MakeError } from './make-error.ts';
 
 /** What can be sealed, and the version of its format. A number is never reused. */
@@ -49,7 +49,7 @@ export function beginSealed(kind: SealedKind, capacity = 256): ByteWriter {
 /** Fills in the checksum over what was written and over `tail`, which follows it but is not copied. */
 export function seal(writer: ByteWriter, tail: readonly Uint8Array[] = []): Uint8Array {
   const head = writer.finish();
-  putU32(head, 0, crcOf([head.subarray(CRC_BYTES), ...tail]));
+  putU32(head, 0, crcOf(tail, crcIn(head, CRC_BYTES, head.length)));
   return head;
 }
 
@@ -60,7 +60,7 @@ export function openSealed(kind: SealedKind, bytes: Uint8Array, makeError: MakeE
   const { number, version } = SEALED_FORMATS[kind];
   const foundNumber = reader.u8();
   const foundVersion = reader.u8();
-  const crc = crcOf([bytes.subarray(CRC_BYTES)]);
+  const crc = crcIn(bytes, CRC_BYTES, bytes.length);
   if (crc !== expectedCrc) {
     throw makeError(`the checksum is ${hex(crc)} instead of ${hex(expectedCrc)}`);
   }

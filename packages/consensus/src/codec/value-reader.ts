@@ -21,7 +21,7 @@ export class ValueReader {
   protected bytes: Buffer = NO_BYTES;
   protected at = 0;
   /** In the order in which they began. */
-  protected readonly objects: object[] = [];
+  protected objects: object[] = [];
   readonly #rules: ValueRules;
   readonly #names: (string | undefined)[] = new Array(CACHED_NAMES);
 
@@ -43,7 +43,7 @@ export class ValueReader {
       return value;
     } finally {
       this.bytes = NO_BYTES;
-      this.objects.length = 0;
+      this.objects = [];
     }
   }
 

@@ -65,12 +65,31 @@ export class RaftCore {
     return this.#core.state.role.name === 'leader';
   }
 
+  /** `null` also for a leader of which this node knows no address. */
+  get leaderId(): NodeId | null {
+    const { leaderId, membership } = this.#core.state;
+    return leaderId !== null && membership.effective.membership.nodes.has(leaderId) ? leaderId : null;
+  }
+
   get lastIndex(): LogIndex {
     return this.#core.state.log.lastIndex;
   }
 
   get durableIndex(): LogIndex {
     return this.#core.state.durableIndex;
+  }
+
+  get commitIndex(): LogIndex {
+    return this.#core.state.commitIndex;
+  }
+
+  /** What is durable here, and on all peers to which this node is sending its log. */
+  get replicatedIndex(): LogIndex {
+    let index = this.durableIndex;
+    for (const { state, matchIndex } of this.#leader()?.progress.values() ?? []) {
+      index = state === 'replicate' ? Math.min(index, matchIndex) : index;
+    }
+    return index;
   }
 
   /** Does it know a membership, also one that it is no part of any more? */

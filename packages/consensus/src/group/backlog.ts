@@ -13,12 +13,19 @@ import { Pace, QUEUE_MIN } from './pace.ts';
 import { Refusals } from './refusals.ts';
 
 /** A request that waits. */
-export interface Waiting {
+export class Waiting {
   readonly bytes: number;
   readonly sinceMs: number;
   /** How many waited when it came. */
   readonly ahead: number;
   readonly isOwn: boolean;
+
+  constructor({ bytes, sinceMs, ahead, isOwn }: Waiting) {
+    this.bytes = bytes;
+    this.sinceMs = sinceMs;
+    this.ahead = ahead;
+    this.isOwn = isOwn;
+  }
 }
 
 export interface BacklogParts {
@@ -109,7 +116,7 @@ export class Backlog {
       throw tooLong(delayMs);
     }
     this.#pace.onCall(nowMs, this.#count);
-    const waiting: Waiting = { bytes, sinceMs: nowMs, ahead: this.#count, isOwn };
+    const waiting = new Waiting({ bytes, sinceMs: nowMs, ahead: this.#count, isOwn });
     this.#bytes += bytes;
     this.#count += 1;
     this.#ownCount += isOwn ? 1 : 0;

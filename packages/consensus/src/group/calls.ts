@@ -3,14 +3,16 @@
  */
 
 import type { ConsensusConfig } from '../config.ts';
-import type { LogId } from '../core/ids.ts';
 import type { Message } from '../core/message.ts';
 import { BusyError, ConsensusError, IndeterminateError, TimeoutError } from '../errors.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { Backlog, Waiting } from './backlog.ts';
+import type { Awaited } from './call.ts';
+import { Call } from './call.ts';
 import { Deadlines } from './deadlines.ts';
 import type { LeaderHint } from './refusal-error.ts';
+import { SerialMap } from './serial-map.ts';
 import { whenAborted } from './when-aborted.ts';
 
 export interface CallOptions {
@@ -26,42 +28,6 @@ export interface WaitOptions extends CallOptions {
   readonly payload?: Uint8Array | null;
   /** `false`: it counts in the backlog of another node, too. */
   readonly isOwn?: boolean;
-}
-
-/** What a call waits for; one object for all calls of a kind. */
-export interface Awaited {
-  /** As in "the request did not finish in time". */
-  readonly what: string;
-  /**
-   * May it be done although its answer is missing, from the beginning? Only `IndeterminateError` tells the truth then.
-   */
-  readonly mayBeDone?: boolean;
-  /** What a deadline leaves behind. Default: nothing was changed. */
-  readonly outcome?: string;
-  /** Of reads, `maxPendingReads` may wait. */
-  readonly countedAs?: 'read' | 'request';
-}
-
-/** One call, while it waits. */
-export interface Call {
-  /** Names it to whoever will answer. */
-  readonly id: number;
-  readonly awaited: Awaited;
-  /** As in `Awaited`; a request becomes that when the core gets it. */
-  mayBeDone: boolean;
-  /** Where it stands in the log, once it does. */
-  logId: LogId | null;
-  /** What kept it waiting. At its deadline, that says more than a `TimeoutError`. */
-  obstacle: Error | null;
-  readonly deadlineMs: number;
-}
-
-interface WaitingCall extends Call {
-  readonly waiting: Waiting | null;
-  readonly timeoutMs: number;
-  readonly resolve: (value: unknown) => void;
-  readonly reject: (error: unknown) => void;
-  readonly stopListening: (() => void) | null;
 }
 
 export interface CallsParts {
@@ -84,7 +50,7 @@ const SWEPT_PER_MS = 500;
 export class Calls {
   readonly #parts: CallsParts;
   readonly #deadlines: Deadlines;
-  readonly #calls = new Map<number, WaitingCall>();
+  readonly #calls = new SerialMap<Call>();
   readonly #questions = new Map<number, Reply>();
   #lastId = 0;
   readonly #counts = { read: 0, request: 0 };
@@ -136,21 +102,9 @@ export class Calls {
     }
     this.#lastId += 1;
     const id = this.#lastId;
-    const mayBeDone = awaited.mayBeDone === true;
-    const stopListening = signal === undefined ? null : whenAborted(signal, () => this.#onAbort(id, signal.reason));
-    const call = {
-      id,
-      awaited,
-      mayBeDone,
-      logId: null,
-      obstacle: null,
-      waiting,
-      deadlineMs,
-      timeoutMs,
-      resolve,
-      reject,
-      stopListening,
-    };
+    const call = new Call(id, awaited, { deadlineMs, timeoutMs }, { resolve, reject });
+    call.waiting = waiting;
+    call.stopListening = signal === undefined ? null : this.#listen(id, signal);
     this.#calls.set(id, call);
     if (awaited.countedAs !== undefined) {
       this.#counts[awaited.countedAs] += 1;
@@ -218,7 +172,7 @@ export class Calls {
   }
 
   isWaiting(id: number): boolean {
-    return this.#calls.has(id);
+    return this.#calls.get(id) !== undefined;
   }
 
   /** Returns whether the call still waited. */
@@ -250,7 +204,7 @@ export class Calls {
 
   /** `abandon`s all calls of a kind. */
   abandonAll(awaited: Awaited, reason: string): void {
-    for (const call of [...this.#calls.values()]) {
+    for (const call of this.#calls.values()) {
       if (call.awaited === awaited) {
         this.abandon(call.id, reason);
       }
@@ -260,7 +214,7 @@ export class Calls {
   /** The node ends: so does everything that waits, and every call from now on. */
   stop(error: Error): void {
     this.#stopped = error;
-    for (const { id, awaited } of [...this.#calls.values()]) {
+    for (const { id, awaited } of this.#calls.values()) {
       this.#end(id, `the node stopped before ${awaited.what} was decided`, error);
     }
     this.#questions.clear();
@@ -282,8 +236,10 @@ export class Calls {
     throw new BusyError('maxPendingReads', `${read} reads wait already; retry later`);
   }
 
-  #onAbort(id: number, reason: unknown): void {
-    this.#end(id, `the caller stopped waiting for ${this.#calls.get(id)?.awaited.what}`, reason);
+  #listen(id: number, signal: AbortSignal): () => void {
+    return whenAborted(signal, () =>
+      this.#end(id, `the caller stopped waiting for ${this.#calls.get(id)?.awaited.what}`, signal.reason),
+    );
   }
 
   /** Without an answer. `error` is for calls that certainly had no effect. */
@@ -295,12 +251,11 @@ export class Calls {
     }
   }
 
-  #take(id: number, isAnswered: boolean = false): WaitingCall | undefined {
-    const call = this.#calls.get(id);
+  #take(id: number, isAnswered: boolean = false): Call | undefined {
+    const call = this.#calls.take(id);
     if (call === undefined) {
       return undefined;
     }
-    this.#calls.delete(id);
     if (call.awaited.countedAs !== undefined) {
       this.#counts[call.awaited.countedAs] -= 1;
     }

@@ -6,7 +6,8 @@ import type { NodeId } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
 import type { MembershipChange } from '../core/membership/change.ts';
 import type { BasicNode, StoredMembership } from '../core/membership/membership.ts';
-import type { Awaited, CallOptions, Calls } from './calls.ts';
+import type { Awaited } from './call.ts';
+import type { CallOptions, Calls } from './calls.ts';
 import { refusalError } from './refusal-error.ts';
 
 export interface ChangesParts {

@@ -126,7 +126,10 @@ export class Group {
    * who wait, and hands the rest to `execute`, in the order of the core.
    */
   step(time: StepTime, execute: (effect: HostEffect) => void): void {
-    const inputs = this.#mailbox.take(this.proposals);
+    const inputs = this.#mailbox.take(this.proposals, this.calls.requestCount);
+    if (this.#mailbox.hasMail) {
+      this.#onMail();
+    }
     for (const effect of this.core.stepAll(inputs, time)) {
       // What was executed before may have stopped the node.
       if (this.#isStopped) {

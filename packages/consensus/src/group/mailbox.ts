@@ -2,6 +2,13 @@
 import type { Input } from '../core/input.ts';
 import type { Proposal, Proposals } from './proposals.ts';
 
+/**
+ * So many requests go in two halves, if they are most of those that wait. Callers that are answered together ask again
+ * together, and then leader, peers and disks would each wait for the others. For fewer, the second write costs more.
+ */
+const CROWD_MIN = 192;
+const CROWD_SHARE = 0.75;
+
 export class Mailbox {
   /** Requests that came one after the other are one input. */
   #mail: (Input | Proposal[])[] = [];
@@ -21,14 +28,30 @@ export class Mailbox {
     this.#newest.push(proposal);
   }
 
-  /** Everything so far. `proposals` says what the core gets of requests. */
-  take(proposals: Pick<Proposals, 'submit'>): Input[] {
+  /** Is anything left for the next turn? */
+  get hasMail(): boolean {
+    return this.#mail.length > 0;
+  }
+
+  /** Everything so far, or up to the middle of a crowd. `proposals` says what the core gets of requests. */
+  take(proposals: Pick<Proposals, 'submit'>, waitingRequests: number): Input[] {
+    const mail = this.#mail;
+    const crowd = Math.max(CROWD_MIN, CROWD_SHARE * waitingRequests);
     const inputs: Input[] = [];
-    for (const item of this.#mail) {
-      inputs.push(Array.isArray(item) ? { type: 'propose', payloads: proposals.submit(item) } : item);
-    }
     this.#mail = [];
     this.#newest = null;
+    for (const item of mail) {
+      if (this.hasMail) {
+        this.#mail.push(item);
+      } else if (Array.isArray(item)) {
+        if (item.length >= crowd) {
+          this.#mail.push(item.splice(item.length >> 1));
+        }
+        inputs.push({ type: 'propose', payloads: proposals.submit(item) });
+      } else {
+        inputs.push(item);
+      }
+    }
     return inputs;
   }
 }

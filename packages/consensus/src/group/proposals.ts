@@ -6,9 +6,11 @@ import type { Effect } from '../core/effect.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import { logId, NO_LOG_ID } from '../core/ids.ts';
 import { NotLeaderError } from '../errors.ts';
-import type { Awaited, Call, CallOptions, Calls } from './calls.ts';
+import type { Awaited, Call } from './call.ts';
+import type { CallOptions, Calls } from './calls.ts';
 import type { LeaderHint } from './refusal-error.ts';
 import { refusalError } from './refusal-error.ts';
+import { SerialMap } from './serial-map.ts';
 import { UnclaimedResults } from './unclaimed-results.ts';
 
 /**
@@ -18,14 +20,21 @@ import { UnclaimedResults } from './unclaimed-results.ts';
 export type ProposalAnswer<T> = (logId: LogId, response: unknown) => T;
 
 /** A request on its way into the log. */
-export interface Proposal {
+export class Proposal {
   readonly call: Call;
   /** The bytes must not change any more. */
   readonly payload: Uint8Array;
   /** `null` for another node, which learns the response by itself. */
   readonly answer: ProposalAnswer<unknown> | null;
   /** Is told where it stands, before anybody knows whether it stays there. */
-  readonly onPlaced?: (at: LogId) => void;
+  readonly onPlaced: ((at: LogId) => void) | null;
+
+  constructor(call: Call, payload: Uint8Array, answer: Proposal['answer'], onPlaced: Proposal['onPlaced'] = null) {
+    this.call = call;
+    this.payload = payload;
+    this.answer = answer;
+    this.onPlaced = onPlaced;
+  }
 }
 
 /** Where a request stands, or why it does not. */
@@ -54,7 +63,8 @@ export class Proposals {
   readonly #parts: ProposalsParts;
   /** Handed to the core, oldest first; each batch gets one `proposed` effect. */
   readonly #submitted: Proposal[][] = [];
-  readonly #appended = new Map<LogIndex, Proposal>();
+  /** By their index. */
+  readonly #appended = new SerialMap<Proposal>();
   readonly #unclaimed = new UnclaimedResults();
   #applied: LogId = NO_LOG_ID;
 
@@ -69,7 +79,7 @@ export class Proposals {
     const waiting = { signal, timeoutMs, deadlineMs, payload: isCounted === true ? null : payload };
     return calls.wait(REQUEST, waiting, (call) => {
       check(payload);
-      post({ call, payload, answer });
+      post(new Proposal(call, payload, answer));
     });
   }
 
@@ -78,7 +88,7 @@ export class Proposals {
     const { signal, timeoutMs, deadlineMs } = options;
     const { calls, forward } = this.#parts;
     return calls.wait(REQUEST, { signal, timeoutMs, deadlineMs, payload }, (call) =>
-      forward({ call, payload, answer }),
+      forward(new Proposal(call, payload, answer)),
     );
   }
 
@@ -126,7 +136,7 @@ export class Proposals {
           );
           checkSent(payload);
           check(payload);
-          post({ call, payload, answer: null, onPlaced });
+          post(new Proposal(call, payload, null, onPlaced));
         }
       } catch (error) {
         if (call === null) {
@@ -208,12 +218,11 @@ export class Proposals {
       this.#dropOlder(applied);
     }
     this.#applied = applied;
-    const proposal = this.#appended.get(applied.index);
+    const proposal = this.#appended.take(applied.index);
     if (proposal === undefined) {
       this.#unclaimed.add(applied, response);
       return;
     }
-    this.#appended.delete(applied.index);
     this.#answer(proposal, applied, response);
   }
 
@@ -223,26 +232,32 @@ export class Proposals {
       return;
     }
     this.#applied = applied;
-    for (const [index, { call }] of this.#appended) {
-      if (index <= applied.index) {
-        this.#appended.delete(index);
-        this.#parts.calls.abandon(call.id, 'this node got its state from another one meanwhile');
-      }
+    for (const { id } of this.#takeAppended(({ index }) => index <= applied.index)) {
+      this.#parts.calls.abandon(id, 'this node got its state from another one meanwhile');
     }
   }
 
   /** There has been no leader for too long: what was appended may be committed when there is one again, or never. */
   giveUp(): void {
-    for (const { call } of this.#appended.values()) {
-      this.#parts.calls.abandon(call.id, 'no node leads');
+    for (const { id } of this.#takeAppended(() => true)) {
+      this.#parts.calls.abandon(id, 'no node leads');
     }
-    this.#appended.clear();
+  }
+
+  #takeAppended(isMeant: (at: LogId) => boolean): Call[] {
+    const taken: Call[] = [];
+    for (const { call } of this.#appended.values()) {
+      if (call.logId !== null && isMeant(call.logId)) {
+        this.#appended.take(call.logId.index);
+        taken.push(call);
+      }
+    }
+    return taken;
   }
 
   /** Another leader may have had one there. It may still come back with that. */
   #await(proposal: Proposal, index: LogIndex): void {
-    const before = this.#appended.get(index);
-    this.#appended.set(index, proposal);
+    const before = this.#appended.set(index, proposal);
     if (before !== undefined) {
       this.#parts.calls.abandon(before.call.id, 'another leader has its own entry in its place');
     }
@@ -252,12 +267,9 @@ export class Proposals {
   #dropOlder(applied: LogId): void {
     // There may be thousands: they share what they fail with.
     let error: NotLeaderError | null = null;
-    for (const [index, { call }] of this.#appended) {
-      if (index > applied.index && (call.logId?.term ?? 0) < applied.term) {
-        this.#appended.delete(index);
-        error ??= this.#lostError();
-        this.#parts.calls.reject(call.id, error);
-      }
+    for (const { id } of this.#takeAppended(({ index, term }) => index > applied.index && term < applied.term)) {
+      error ??= this.#lostError();
+      this.#parts.calls.reject(id, error);
     }
   }
 

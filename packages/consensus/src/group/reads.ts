@@ -3,7 +3,8 @@
 import type { Effect } from '../core/effect.ts';
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import type { Input, ReadPolicy } from '../core/input.ts';
-import type { Awaited, CallOptions, Calls } from './calls.ts';
+import type { Awaited } from './call.ts';
+import type { CallOptions, Calls } from './calls.ts';
 import { IndexQueue } from './index-queue.ts';
 import { refusalError } from './refusal-error.ts';
 
@@ -47,7 +48,7 @@ export class Reads {
    * It stays like that for this turn of the event loop. An index of 0 is any state that is whole.
    */
   async whenApplied(index: LogIndex, options: CallOptions): Promise<void> {
-    if (!this.#hasApplied(index)) {
+    if (!this.hasApplied(index)) {
       await this.#wait(APPLIED, index, options);
     }
   }
@@ -57,7 +58,7 @@ export class Reads {
    * @throws BusyError when too many wait already
    */
   async whenReadable(index: LogIndex, options: CallOptions): Promise<void> {
-    if (!this.#hasApplied(index)) {
+    if (!this.hasApplied(index)) {
       await this.#wait(READABLE, index, options);
     }
   }
@@ -93,7 +94,8 @@ export class Reads {
     return this.#parts.calls.wait(awaited, options, ({ id }) => this.#waiting.add(index, id));
   }
 
-  #hasApplied(index: LogIndex): boolean {
+  /** Would `whenApplied` resolve at once? */
+  hasApplied(index: LogIndex): boolean {
     const wholeIndex = this.#parts.wholeIndex();
     return wholeIndex !== null && wholeIndex >= index;
   }

@@ -3,6 +3,7 @@
  * says can take longer to get here than the entry.
  */
 import type { LogId, LogIndex } from '../core/ids.ts';
+import { SerialMap } from './serial-map.ts';
 
 export interface AppliedResult {
   readonly logId: LogId;
@@ -13,7 +14,9 @@ export interface AppliedResult {
 const RESULTS_MAX = 16_384;
 
 export class UnclaimedResults {
-  readonly #results = new Map<LogIndex, AppliedResult>();
+  readonly #results = new SerialMap<AppliedResult>();
+  /** None has a lower index. */
+  #firstIndex: LogIndex = 0;
   /** What was applied when each question began that is not answered yet. */
   readonly #questions = new Set<{ readonly appliedIndex: LogIndex }>();
 
@@ -36,10 +39,9 @@ export class UnclaimedResults {
     if (!this.areKept) {
       return;
     }
+    this.#forgetUpTo(logId.index - RESULTS_MAX);
+    this.#firstIndex = this.#results.size === 0 ? logId.index : Math.min(this.#firstIndex, logId.index);
     this.#results.set(logId.index, { logId, response });
-    if (this.#results.size > RESULTS_MAX) {
-      this.#forgetUpTo(logId.index - RESULTS_MAX);
-    }
   }
 
   get(index: LogIndex): AppliedResult | undefined {
@@ -49,19 +51,12 @@ export class UnclaimedResults {
   /** What no question can be about. */
   #forget(): void {
     const [oldest] = this.#questions;
-    if (oldest === undefined) {
-      this.#results.clear();
-    } else {
-      this.#forgetUpTo(oldest.appliedIndex);
-    }
+    this.#forgetUpTo(oldest?.appliedIndex ?? Number.POSITIVE_INFINITY);
   }
 
   #forgetUpTo(upTo: LogIndex): void {
-    for (const index of this.#results.keys()) {
-      if (index > upTo) {
-        return;
-      }
-      this.#results.delete(index);
+    for (; this.#firstIndex <= upTo && this.#results.size > 0; this.#firstIndex += 1) {
+      this.#results.take(this.#firstIndex);
     }
   }
 }

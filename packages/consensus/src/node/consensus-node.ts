@@ -148,7 +148,7 @@ export class ConsensusNode<Request, Response, View = unknown> {
    */
   async ensureLinearizable(options: CallOptions = NO_OPTIONS): Promise<LogId> {
     this.#assertMember();
-    return await this.#reader.confirm(this.#budget(options));
+    return { ...(await this.#reader.confirm(this.#budget(options))) };
   }
 
   /**

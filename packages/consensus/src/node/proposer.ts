@@ -6,7 +6,7 @@ import type { CallOptions as PendingOptions } from '../group/calls.ts';
 import type { ProposalOptions } from '../group/proposals.ts';
 import type { OptionNames } from '../ports/option-names.ts';
 import type { CallOptions } from '../raft/call-options.ts';
-import { CALL_OPTIONS, CallBudget, pendingOptions } from '../raft/call-options.ts';
+import { CALL_OPTIONS, CallBudget } from '../raft/call-options.ts';
 import { isCoreLeader } from '../raft/leadership.ts';
 import { retry } from '../raft/retry.ts';
 import type { PayloadAnswer } from '../runtime/apply/response-carrier.ts';
@@ -64,10 +64,8 @@ export class Proposer {
     recover: Recover<T, ProposeOptions>,
   ): Promise<T> {
     const { clock, config } = this.#runtime.parts;
-    const { signal, timeoutMs } = pendingOptions(options, config.proposeTimeoutMs, PROPOSE_OPTIONS);
-    const deadlineMs = clock.nowMs() + timeoutMs;
-    const pending = { signal, timeoutMs, deadlineMs };
-    const onFailure = (error: unknown): T | Promise<T> => recover(error, payload, options, deadlineMs);
+    const pending = new CallBudget(clock, options, config.proposeTimeoutMs, PROPOSE_OPTIONS);
+    const onFailure = (error: unknown): T | Promise<T> => recover(error, payload, options, pending.deadlineMs);
     if (options.forward === false) {
       return this.#here(payload, pending, answer).catch(onFailure);
     }
@@ -106,7 +104,7 @@ export class Proposer {
    */
   async #there<T>(
     payload: Uint8Array,
-    pending: PendingOptions & { readonly deadlineMs: number },
+    pending: CallBudget,
     answer: PayloadAnswer<T>,
     isAwaitedHere: boolean,
   ): Promise<T> {
@@ -125,7 +123,7 @@ export class Proposer {
     }
     // Where there was an attempt, it took its part of the time.
     const timeoutMs = Math.max(1, pending.deadlineMs - parts.clock.nowMs());
-    return await this.#follow(payload, { ...pending, timeoutMs }, answer, isAwaitedHere);
+    return await this.#follow(payload, { signal: pending.signal, timeoutMs }, answer, isAwaitedHere);
   }
 
   #leave(): void {

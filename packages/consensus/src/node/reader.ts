@@ -1,5 +1,4 @@
 /** Reads of the state machine, each as fresh as its caller asks for. */
-import { frozen } from '../core/frozen.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import { ConsensusError, describeValue } from '../errors.ts';
 import type { OptionNames } from '../ports/option-names.ts';
@@ -37,6 +36,9 @@ const LEVELS: readonly unknown[] = ['linearizable', 'lease', 'leader', 'stale'] 
 
 const RETRIED: ReadonlySet<string> = new Set(['NOT_LEADER', 'QUORUM_NOT_ENOUGH', 'UNREACHABLE']);
 
+/** So many are answered without a turn. A loop of more would keep the node from renewing the lease. */
+const LEASE_READS_PER_TURN = 1024;
+
 /** Gets what the state machine shows of itself. */
 type Query<T> = (view: unknown) => T;
 
@@ -46,6 +48,7 @@ export class Reader {
   readonly #position: SharedPosition;
   /** The own state holds everything that was acknowledged before this monotonic time. */
   #freshAsOfMs = Number.NEGATIVE_INFINITY;
+  #leaseReads = 0;
 
   constructor(runtime: Runtime) {
     this.#runtime = runtime;
@@ -54,49 +57,65 @@ export class Reader {
 
   async read<T>(query: Query<T>, options: ReadOptions): Promise<T> {
     const { clock, config } = this.#runtime.parts;
+    const { reads } = this.#runtime.group;
     const budget = new CallBudget(clock, options, config.proposeTimeoutMs, READ_OPTIONS);
     const consistency = checkConsistency(options);
     checkFunction('the query', query);
     if (consistency === 'lease') {
-      return await this.#readByLease(query, budget);
-    }
-    if (consistency === 'leader') {
+      if (!this.#isLeased(budget)) {
+        await this.#confirmByLease(budget);
+      }
+    } else if (consistency === 'leader') {
       await this.#waitForOwnTerm(budget);
     } else if (consistency === 'linearizable' || this.#isTooOld(options.maxAgeMs)) {
       await this.confirm(budget);
     } else {
       const index = typeof consistency === 'object' ? indexOf(consistency.atLeast) : 0;
-      await this.#runtime.group.reads.whenReadable(index, budget.rest);
+      await reads.whenReadable(index, budget);
     }
-    return await this.#run(query, budget);
+    // Looked at in the very step that reads: on the way here the next entries may have come from the disk.
+    while (!reads.isWhole) {
+      await reads.whenReadable(0, budget);
+    }
+    return this.#run(query);
   }
 
   /** Resolves when everything that was committed at the time of the call is applied on this node. */
-  async confirm(budget: CallBudget): Promise<LogId> {
+  confirm(budget: CallBudget): Promise<LogId> {
     const runtime = this.#runtime;
-    const { parts, group } = runtime;
-    const { reads } = group;
-    return await retry({ runtime, budget, mayRetry }, async () => {
-      const askedMs = parts.clock.nowMs();
+    const { reads } = runtime.group;
+    return retry({ runtime, budget, mayRetry }, async (askedMs) => {
       const readLogId = isCoreLeader(runtime)
-        ? (await reads.position('read-index', budget.rest)).readLogId
-        : await this.#position.ask(budget.rest);
-      await reads.whenReadable(readLogId.index, budget.rest);
+        ? (await reads.position('read-index', budget)).readLogId
+        : await this.#position.ask(budget);
+      if (!reads.hasApplied(readLogId.index)) {
+        await reads.whenReadable(readLogId.index, budget);
+      }
       this.#freshAsOfMs = Math.max(this.#freshAsOfMs, askedMs);
-      return frozen(readLogId);
+      return readLogId;
     });
   }
 
-  async #readByLease<T>(query: Query<T>, budget: CallBudget): Promise<T> {
+  /** Did the lease hold when the call began, and is all applied that was committed then? */
+  #isLeased({ startedMs }: CallBudget): boolean {
+    const { parts, group } = this.#runtime;
+    const { core, reads } = group;
+    this.#leaseReads += 1;
+    const mayHurry = parts.config.leaseReads && this.#leaseReads <= LEASE_READS_PER_TURN;
+    return mayHurry && startedMs < core.leaseUntilMs() && reads.hasApplied(core.commitIndex);
+  }
+
+  async #confirmByLease(budget: CallBudget): Promise<void> {
     const { parts, group } = this.#runtime;
     const { reads } = group;
     if (parts.config.leaseReads && isCoreLeader(this.#runtime)) {
       try {
-        const { readLogId, leaseUntilMs } = await reads.position('lease', budget.rest);
-        await reads.whenReadable(readLogId.index, budget.rest);
+        const { readLogId, leaseUntilMs } = await reads.position('lease', budget);
+        this.#leaseReads = 0;
+        await reads.whenReadable(readLogId.index, budget);
         // At the moment of use, in the same turn as the query: the node may have slept since the lease was granted.
         if (leaseUntilMs !== null && parts.clock.nowMs() < leaseUntilMs) {
-          return await this.#run(query, budget);
+          return;
         }
       } catch (error) {
         if (!ConsensusError.is(error) || (error.code !== 'LEASE_EXPIRED' && error.code !== 'NOT_LEADER')) {
@@ -105,7 +124,6 @@ export class Reader {
       }
     }
     await this.confirm(budget);
-    return await this.#run(query, budget);
   }
 
   /** A new leader may not have applied yet what its predecessor acknowledged: its own first entry comes after that. */
@@ -125,14 +143,8 @@ export class Reader {
     return maxAgeMs !== undefined && this.#runtime.parts.clock.nowMs() - this.#freshAsOfMs > maxAgeMs;
   }
 
-  async #run<T>(query: Query<T>, budget: CallBudget): Promise<T> {
-    const { parts, group } = this.#runtime;
-    const { reads } = group;
-    const { stateMachine } = parts;
-    // Looked at in the very step that reads: on the way here the next entries may have come from the disk.
-    while (!reads.isWhole) {
-      await reads.whenReadable(0, budget.rest);
-    }
+  #run<T>(query: Query<T>): T {
+    const { stateMachine } = this.#runtime.parts;
     this.#runtime.assertRunning();
     const result = stateMachine.read === undefined ? query(undefined) : stateMachine.read(query);
     if (result instanceof Promise) {

@@ -1,7 +1,8 @@
 /** Read positions from the leader, one question for all reads that wait on this node (thesis §6.4). */
 import type { LogId } from '../core/ids.ts';
 import { ConsensusError } from '../errors.ts';
-import type { Awaited, CallOptions as PendingOptions } from '../group/calls.ts';
+import type { Awaited } from '../group/call.ts';
+import type { CallOptions as PendingOptions } from '../group/calls.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 
 const POSITION: Awaited = Object.freeze({ what: 'asking the leader for a read position', countedAs: 'read' });

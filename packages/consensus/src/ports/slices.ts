@@ -2,7 +2,7 @@
 import type { Clock, Timers } from './clock.ts';
 
 /** Longest uninterrupted work, ms. */
-const SLICE_MS = 5;
+const SLICE_MS = 2;
 
 export class Slices {
   readonly #clock: Pick<Clock, 'nowMs'>;

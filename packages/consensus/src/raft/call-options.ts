@@ -45,6 +45,7 @@ export function pendingOptions(
 export class CallBudget {
   readonly signal: AbortSignal | undefined;
   readonly timeoutMs: number;
+  readonly startedMs: number;
   readonly deadlineMs: number;
   readonly #clock: Clock;
 
@@ -55,7 +56,8 @@ export class CallBudget {
     this.#clock = clock;
     this.signal = signal;
     this.timeoutMs = timeoutMs;
-    this.deadlineMs = clock.nowMs() + timeoutMs;
+    this.startedMs = clock.nowMs();
+    this.deadlineMs = this.startedMs + timeoutMs;
   }
 
   /** Milliseconds that are left; 0 when the time is over. */

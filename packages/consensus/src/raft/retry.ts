@@ -18,10 +18,10 @@ export interface RetryOptions {
  * attempts lies a heartbeat interval, or less when there is news. Without a leader nothing is tried: many may wait for one,
  * and must not keep this node from electing it.
  */
-export async function retry<T>(options: RetryOptions, attempt: () => Promise<T>): Promise<T> {
+export async function retry<T>(options: RetryOptions, attempt: (nowMs: number) => Promise<T>): Promise<T> {
   const { runtime, budget, mayRetry } = options;
   const { clock, config } = runtime.parts;
-  const isLed = (): boolean => runtime.leaderHint().leaderId !== null;
+  const isLed = (): boolean => runtime.group.core.leaderId !== null;
   if (options.hasNews === undefined && !isLed()) {
     // An attempt would only make an error, with all that belongs to one, and ten thousand may call.
     await news(runtime, { signal: budget.signal, ms: budget.leftMs, hasNews: isLed });
@@ -29,9 +29,9 @@ export async function retry<T>(options: RetryOptions, attempt: () => Promise<T>)
   for (;;) {
     runtime.assertRunning();
     const startedMs = clock.nowMs();
-    const askedLeader = runtime.leaderHint().leaderId;
+    const askedLeader = runtime.group.core.leaderId;
     try {
-      return await attempt();
+      return await attempt(startedMs);
     } catch (error) {
       if (!mayRetry(error)) {
         throw error;
@@ -48,7 +48,7 @@ export async function retry<T>(options: RetryOptions, attempt: () => Promise<T>)
 }
 
 function isOtherLeader(runtime: Runtime, askedLeader: NodeId | null): boolean {
-  const { leaderId } = runtime.leaderHint();
+  const { leaderId } = runtime.group.core;
   return leaderId !== null && leaderId !== askedLeader;
 }
 

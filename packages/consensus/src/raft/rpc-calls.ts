@@ -15,7 +15,7 @@ import type {
   VoteResponse,
 } from '../core/message.ts';
 import { ConsensusError, describeValue, ProtocolError } from '../errors.ts';
-import type { Awaited } from '../group/calls.ts';
+import type { Awaited } from '../group/call.ts';
 import type { SnapshotHeader } from '../ports/network.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 import { streamSnapshot } from '../runtime/snapshots/snapshot-stream.ts';

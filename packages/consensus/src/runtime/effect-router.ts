@@ -80,10 +80,11 @@ export class EffectRouter {
   }
 
   #persist(effect: PersistEffect): void {
-    const { cache, persister, group } = this.#parts;
+    const { cache, persister, group, applier } = this.#parts;
     if (effect.truncateFrom !== null) {
       cache.truncate(effect.truncateFrom);
     }
+    cache.releaseTo(Math.min(group.core.replicatedIndex, applier.applied.index));
     cache.append(effect.entries);
     cache.evictTo(group.core.durableIndex);
     persister.enqueue(effect);

@@ -185,7 +185,7 @@ describe('golden bytes', () => {
 
   test('frame', () => {
     assert.equal(toHex(join(encodeFrame(frame))), goldenHex['frame']);
-    const [read] = [...new FrameReader({ maxFrameBytes: 100 }).read(fromHex(goldenHex['frame'] ?? ''))];
+    const [read] = new FrameReader({ maxFrameBytes: 100 }).push(fromHex(goldenHex['frame'] ?? ''));
     assert.deepStrictEqual(read, { type: frame.type, id: frame.id, body: Uint8Array.of(1, 2) });
   });
 

@@ -31,7 +31,7 @@ function cut(stream: Uint8Array, places: readonly number[]): Uint8Array[] {
 
 function received(chunks: readonly Uint8Array[]): Frame[] {
   const reader = new FrameReader({ maxFrameBytes });
-  return chunks.flatMap((chunk) => [...reader.read(chunk)]);
+  return chunks.flatMap((chunk) => reader.push(chunk));
 }
 
 function expected(sent: readonly Sent[]): Frame[] {
@@ -45,10 +45,10 @@ function streamOf(sent: readonly Sent[]): Uint8Array {
 /** Complete and nothing else, or it counts as refused. */
 function readWhole(bytes: Uint8Array): Frame[] {
   const reader = new FrameReader({ maxFrameBytes });
-  const found = [...reader.read(bytes)];
+  const found = reader.push(bytes);
   if (found.length === 0) {
     // Nothing was taken for a frame: the rest is awaited, and the next frame shows that this one never ends well.
-    found.push(...reader.read(new Uint8Array(maxFrameBytes)));
+    found.push(...reader.push(new Uint8Array(maxFrameBytes)));
   }
   return found;
 }
@@ -71,7 +71,7 @@ describe('frames', () => {
     const reader = new FrameReader({ maxFrameBytes });
     const completedAt: number[] = [];
     streamOf(sent).forEach((byte, i) => {
-      if ([...reader.read(Uint8Array.of(byte))].length > 0) {
+      if (reader.push(Uint8Array.of(byte)).length > 0) {
         completedAt.push(i);
       }
     });
@@ -85,7 +85,7 @@ describe('frames', () => {
     const allocate = t.mock.method(Buffer, 'allocUnsafeSlow');
     const found: Frame[] = [];
     for (let at = 0; at < stream.byteLength; at += 1000) {
-      found.push(...reader.read(stream.subarray(at, at + 1000)));
+      found.push(...reader.push(stream.subarray(at, at + 1000)));
     }
     assert.equal(found.length, 1);
     assert.equal(Buffer.compare(found[0]?.body ?? new Uint8Array(0), body), 0);
@@ -95,7 +95,7 @@ describe('frames', () => {
 
   test('are views of the chunk that holds them whole', () => {
     const stream = streamOf([{ type: 'message', id: 0, body: [new Uint8Array(100)] }]);
-    const [frame] = [...new FrameReader({ maxFrameBytes }).read(stream)];
+    const [frame] = new FrameReader({ maxFrameBytes }).push(stream);
     assert.equal(frame?.body.buffer, stream.buffer);
   });
 
@@ -111,16 +111,16 @@ describe('frames', () => {
   test('cut short are never taken for frames', () => {
     const stream = streamOf([{ type: 'message', id: 7, body: [new Uint8Array(50).fill(1)] }]);
     for (let length = 0; length < stream.byteLength; length++) {
-      assert.deepEqual([...new FrameReader({ maxFrameBytes }).read(stream.slice(0, length))], []);
+      assert.deepEqual(new FrameReader({ maxFrameBytes }).push(stream.slice(0, length)), []);
     }
   });
 
   test('that are too long are refused as soon as they are announced', () => {
     const limit = FRAME_HEADER_BYTES + 10;
     const fits = streamOf([{ type: 'message', id: 7, body: [new Uint8Array(10)] }]);
-    assert.equal([...new FrameReader({ maxFrameBytes: limit }).read(fits)].length, 1);
+    assert.equal(new FrameReader({ maxFrameBytes: limit }).push(fits).length, 1);
     const tooLong = streamOf([{ type: 'message', id: 7, body: [new Uint8Array(11)] }]);
-    const decode = (bytes: Uint8Array): Frame[] => [...new FrameReader({ maxFrameBytes: limit }).read(bytes)];
+    const decode = (bytes: Uint8Array): Frame[] => new FrameReader({ maxFrameBytes: limit }).push(bytes);
     assertRefused(tooLong.slice(0, FRAME_HEADER_BYTES), { decode, error: ProtocolError }, 'the header alone');
     assert.throws(() => decode(tooLong), /a frame of 31 bytes, but at most 30 are allowed/);
   });
@@ -149,9 +149,9 @@ describe('frames', () => {
     const bad = Uint8Array.from(good);
     bad[FRAME_HEADER_BYTES - 1] = (bad[FRAME_HEADER_BYTES - 1] ?? 0) ^ 1;
     const reader = new FrameReader({ maxFrameBytes });
-    assert.equal([...reader.read(good)].length, 1);
-    assert.throws(() => [...reader.read(bad)], ProtocolError);
-    assert.throws(() => [...reader.read(good)], ProtocolError);
+    assert.equal(reader.push(good).length, 1);
+    assert.throws(() => reader.push(bad), ProtocolError);
+    assert.throws(() => reader.push(good), ProtocolError);
   });
 
   test('travel in one piece when they are small, and without a copy of a large chunk otherwise', () => {

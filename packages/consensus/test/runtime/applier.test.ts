@@ -77,13 +77,13 @@ test('applies in order, each entry once, and at once when everything is at hand'
   assert.equal(applier.applied.index, 5);
 });
 
-test('after about 5 ms of work it lets the loop have a turn, whatever an entry costs', async () => {
+test('after about 2 ms of work it lets the loop have a turn, whatever an entry costs', async () => {
   for (const costMs of [0.01, 0.3, 4]) {
     const { time, applier, machine, applied } = await makeKit(3000);
     machine.onApply = () => time.spend(costMs);
     applier.commit(3000);
-    assert.ok(time.nowMs() >= 5, `only ${time.nowMs()} ms of work at ${costMs} ms an entry`);
-    assert.ok(time.nowMs() < 5 + Math.max(0.5, costMs), `${time.nowMs()} ms of work at ${costMs} ms an entry`);
+    assert.ok(time.nowMs() >= 2, `only ${time.nowMs()} ms of work at ${costMs} ms an entry`);
+    assert.ok(time.nowMs() < 2 + Math.max(0.5, costMs), `${time.nowMs()} ms of work at ${costMs} ms an entry`);
     await time.runTurns();
     assert.deepEqual([applier.applied.index, applied.at(-1)], [3000, 3000]);
     assert.deepEqual(journal(machine), upTo(3000));
@@ -107,7 +107,7 @@ test('entries from the log are applied in slices too', async () => {
   machine.onApply = () => time.spend(4);
   applier.commit(100);
   await settle();
-  assert.deepEqual([journal(machine), time.nowMs()], [[1, 2], 8]);
+  assert.deepEqual([journal(machine), time.nowMs()], [[1], 4]);
   await time.runTurns();
   assert.deepEqual([journal(machine), store.gate.count('read')], [upTo(100), 1]);
 });

@@ -1,13 +1,17 @@
 /** Linearizable reads without a log entry (thesis §6.4). */
 import type { Core } from '../context.ts';
+import type { NodeId } from '../ids.ts';
 import { logId } from '../ids.ts';
 import type { ReadPolicy } from '../input.ts';
-import { startRound } from '../leader/heartbeat-round.ts';
+import { startRound, startRoundWith } from '../leader/heartbeat-round.ts';
 import type { Leader } from '../leader/leader.ts';
 import { leaseUntilMs } from '../leader/lease.ts';
 import { voterIds } from '../membership/membership.ts';
-import { quorumValue } from '../quorum/joint.ts';
+import { isQuorum, quorumValue } from '../quorum/joint.ts';
 import { notLeader } from '../role/own-role.ts';
+
+/** So much longer a read takes when one of the few that were asked for it has failed. */
+const WITNESS_MS = 2;
 
 export function handleRead(core: Core, id: number, policy: ReadPolicy): void {
   const { state, options, out } = core;
@@ -46,21 +50,50 @@ export function advanceReads(core: Core, leader: Leader): void {
   const { reads } = leader;
   if (reads.open !== null && confirmedRound(core, leader) >= reads.open.round) {
     const { readIndex } = reads.open;
+    reads.witnesses ??= witnessesOf(core, leader, reads.open.round);
     grant(core, reads.closeRound(), readIndex, null);
   }
   if (reads.open !== null || !reads.hasWaiting) {
     return;
   }
-  const round = startRound(core, leader);
+  const round = startReadRound(core, leader);
   reads.bind(round, readIndexOf(core, leader), core.time.nowMs + core.options.heartbeatIntervalMs);
   if (confirmedRound(core, leader) >= round) {
     advanceReads(core, leader);
   }
 }
 
-/** Gives up on a round that a quorum did not answer within a heartbeat interval. */
+/** Divergence: a round for reads goes to no more peers than make a quorum, as long as these answer at once. */
+function startReadRound(core: Core, leader: Leader): number {
+  const { reads } = leader;
+  if (reads.witnesses === null || !core.state.tickEnabled) {
+    return startRound(core, leader);
+  }
+  reads.askAllMs = core.time.nowMs + WITNESS_MS;
+  return startRoundWith(core, leader, reads.witnesses);
+}
+
+/** Of the voters that have answered the round, no more than a quorum needs. */
+function witnessesOf({ state }: Core, leader: Leader, round: number): NodeId[] {
+  const { membership } = state.membership.effective;
+  const witnesses: NodeId[] = [];
+  for (const voter of voterIds(membership)) {
+    const areEnough = isQuorum(membership.configs, (id) => id === state.nodeId || witnesses.includes(id));
+    if (!areEnough && (leader.progress.get(voter)?.ackedRound ?? 0) >= round) {
+      witnesses.push(voter);
+    }
+  }
+  return witnesses;
+}
+
+/** Asks everybody when the witnesses are late. Gives up on a round that a quorum did not answer within a heartbeat interval. */
 export function expireReads(core: Core, leader: Leader): void {
-  const { open } = leader.reads;
+  const { reads } = leader;
+  if (core.time.nowMs >= reads.askAllMs) {
+    reads.askAllMs = Number.POSITIVE_INFINITY;
+    startRound(core, leader);
+  }
+  const { open } = reads;
   if (open === null || core.time.nowMs < open.deadlineMs) {
     return;
   }

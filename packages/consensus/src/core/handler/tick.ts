@@ -23,7 +23,7 @@ export function nextDeadlineMs(core: Core): number {
     return Math.min(transferMs, electionDeadlineMs(core));
   }
   const { nextHeartbeatMs, reads } = state.role.leader;
-  return Math.min(transferMs, nextHeartbeatMs, reads.open?.deadlineMs ?? Number.POSITIVE_INFINITY);
+  return Math.min(transferMs, nextHeartbeatMs, reads.askAllMs, reads.open?.deadlineMs ?? Number.POSITIVE_INFINITY);
 }
 
 /**

@@ -1,15 +1,29 @@
 /** Heartbeat rounds: they keep followers from campaigning, prove leadership for reads, and carry the commit index. */
 import type { Core } from '../context.ts';
+import type { NodeId } from '../ids.ts';
 import type { Leader } from './leader.ts';
 import type { Progress } from './progress.ts';
 
 /** Sends a heartbeat to every peer and restarts the heartbeat timer. Returns the number of the round. */
 export function startRound(core: Core, leader: Leader): number {
+  leader.reads.witnesses = null;
   const { nowMs } = core.time;
   const round = leader.rounds.start(nowMs);
   leader.nextHeartbeatMs = nowMs + core.options.heartbeatIntervalMs;
   for (const progress of leader.progress.values()) {
     sendHeartbeat(core, leader, progress);
+  }
+  return round;
+}
+
+/** A round for some peers only. The others get theirs when the heartbeat timer says so. */
+export function startRoundWith(core: Core, leader: Leader, peers: readonly NodeId[]): number {
+  const round = leader.rounds.start(core.time.nowMs);
+  for (const peer of peers) {
+    const progress = leader.progress.get(peer);
+    if (progress !== undefined) {
+      sendHeartbeat(core, leader, progress);
+    }
   }
   return round;
 }

@@ -1,5 +1,5 @@
 /** Reads that wait for a heartbeat round: all that arrive while one is under way share the next one (thesis §6.4). */
-import type { LogIndex } from '../ids.ts';
+import type { LogIndex, NodeId } from '../ids.ts';
 
 /** Reads whose round is under way. */
 export interface OpenReads {
@@ -10,6 +10,13 @@ export interface OpenReads {
 }
 
 export class ReadQueue {
+  /**
+   * The peers that made a quorum first after the last round to all. Reads ask only them; `null` when they ask everybody.
+   * Only speed depends on it: what confirms a read is always a quorum of the membership in effect.
+   */
+  witnesses: readonly NodeId[] | null = null;
+  /** When everybody is asked after all, if the round under way went to the witnesses. */
+  askAllMs: number = Number.POSITIVE_INFINITY;
   #waiting: number[] = [];
   #open: OpenReads | null = null;
 
@@ -39,6 +46,7 @@ export class ReadQueue {
   closeRound(): readonly number[] {
     const ids = this.#open?.ids ?? [];
     this.#open = null;
+    this.askAllMs = Number.POSITIVE_INFINITY;
     return ids;
   }
 

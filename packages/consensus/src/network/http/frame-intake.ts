@@ -29,11 +29,10 @@ export class FrameIntake {
   readonly #socket: Duplex;
   readonly #options: FrameIntakeOptions;
   #reader: FrameReader | null;
-  /** Those that are here and not taken yet; `null` when there are none. */
-  #frames: Iterator<Frame, void> | null = null;
   #takenFrames = 0;
-  #leftBytes = 0;
-  #isTurnKnown = false;
+  /** Since it last let others have their turn. */
+  #takenBytes = 0;
+  #isResting = false;
 
   constructor(socket: Duplex, options: FrameIntakeOptions) {
     this.#socket = socket;
@@ -61,29 +60,22 @@ export class FrameIntake {
   /** What still comes is dropped. */
   close(): void {
     this.#reader = null;
-    this.#frames = null;
     this.#take();
   }
 
   #onData(chunk: Uint8Array): void {
-    this.#knowTurn();
-    this.#leftBytes -= chunk.byteLength;
-    this.#frames = this.#reader?.read(chunk) ?? null;
+    // What is dropped has its share, too.
+    this.#count(chunk.byteLength);
+    this.#reader?.add(chunk);
     this.#take();
   }
 
   #take(): void {
-    this.#knowTurn();
     try {
-      while (this.#frames !== null && !this.#mustWait) {
-        const { value: frame } = this.#frames.next();
-        if (frame === undefined) {
-          this.#frames = null;
-        } else {
-          this.#takenFrames += 1;
-          this.#leftBytes -= FRAME_COST_BYTES;
-          this.#options.onFrame(frame);
-        }
+      for (let frame = this.#next(); frame !== null; frame = this.#next()) {
+        this.#takenFrames += 1;
+        this.#count(FRAME_COST_BYTES);
+        this.#options.onFrame(frame);
       }
     } catch (error) {
       this.#options.onError(error);
@@ -95,24 +87,23 @@ export class FrameIntake {
     }
   }
 
-  /** What is dropped has its share, too. */
-  get #mustWait(): boolean {
-    return this.#leftBytes <= 0 || (this.#reader !== null && this.isHeldUp);
+  #next(): Frame | null {
+    return this.#reader === null || this.#mustWait ? null : this.#reader.next();
   }
 
-  /** Begins to count anew in each turn in which something is taken. */
-  #knowTurn(): void {
-    if (this.#isTurnKnown) {
-      return;
-    }
-    const { timers, shareBytes } = this.#options;
-    this.#isTurnKnown = true;
-    this.#leftBytes = shareBytes();
-    timers.nextTurn(() => {
-      this.#isTurnKnown = false;
-      if (this.#leftBytes <= 0) {
+  get #mustWait(): boolean {
+    return this.#isResting || (this.#reader !== null && this.isHeldUp);
+  }
+
+  #count(bytes: number): void {
+    this.#takenBytes += bytes;
+    if (!this.#isResting && this.#takenBytes >= this.#options.shareBytes()) {
+      this.#isResting = true;
+      this.#options.timers.nextTurn(() => {
+        this.#isResting = false;
+        this.#takenBytes = 0;
         this.#take();
-      }
-    });
+      });
+    }
   }
 }

@@ -25,8 +25,8 @@ interface WaitingFrame {
   readonly onWritten: (() => void) | null;
 }
 
-/** Up to this size the small frames of a turn are copied together: a write for each costs 6 % more for a message. */
-const JOINED_BYTES_MAX = 64 * 1024;
+/** Up to this size the frames of a turn are copied together: that costs less than a write of several pieces. */
+const JOINED_BYTES_MAX = 16 * 1024;
 
 /** Room that only small frames may use, so that a queue full of appends drops no heartbeat. */
 const SMALL_RESERVE_BYTES = 1024 * 1024;
@@ -37,17 +37,13 @@ export class FrameWriter {
   #small: Uint8Array[] = [];
   #large: WaitingFrame[] = [];
   #queuedBytes = 0;
-  #isBlocked = false;
   #isScheduled = false;
   #isClosed = false;
 
   constructor(socket: Duplex, options: { readonly maxQueueBytes: number }) {
     this.#socket = socket;
     this.#maxQueueBytes = options.maxQueueBytes;
-    socket.on('drain', () => {
-      this.#isBlocked = false;
-      this.flush();
-    });
+    socket.on('drain', this.flush);
   }
 
   /** Bytes that wait here and in the socket. */
@@ -76,7 +72,8 @@ export class FrameWriter {
     }
     if (!this.#isScheduled) {
       this.#isScheduled = true;
-      queueMicrotask(() => this.flush());
+      // Cheaper than `queueMicrotask`, which makes a resource for async hooks.
+      void Promise.resolve().then(this.flush);
     }
     return true;
   }
@@ -90,42 +87,39 @@ export class FrameWriter {
   }
 
   /** Hands to the socket now what would go at the end of this turn. */
-  flush(): void {
+  readonly flush = (): void => {
+    const socket = this.#socket;
     this.#isScheduled = false;
-    if (this.#isClosed || this.#socket.destroyed || this.#socket.writableEnded) {
+    if (this.#isClosed || socket.destroyed || socket.writableEnded) {
       return;
     }
-    this.#socket.cork();
-    this.#flushSmall();
-    while (!this.#isBlocked) {
-      const frame = this.#large.shift();
-      if (frame === undefined) {
-        break;
-      }
-      this.#queuedBytes -= frame.bytes;
-      frame.onWritten?.();
-      this.#write(frame.chunks);
-    }
-    this.#socket.uncork();
-  }
-
-  #flushSmall(): void {
-    const chunks = this.#small;
-    if (chunks.length === 0) {
-      return;
-    }
-    const bytes = chunks.reduce((sum, chunk) => sum + chunk.byteLength, 0);
-    this.#small = [];
-    this.#queuedBytes -= bytes;
-    this.#write(chunks.length > 1 && bytes <= JOINED_BYTES_MAX ? [Buffer.concat(chunks, bytes)] : chunks);
-  }
+    do {
+      this.#writeNext();
+    } while (this.#large.length > 0 && socket.writable && !socket.writableNeedDrain);
+  };
 
   /** Small frames are written to a full socket too, but they keep it full for the large ones. */
-  #write(chunks: readonly Uint8Array[]): void {
-    for (const chunk of chunks) {
-      if (!this.#socket.write(chunk)) {
-        this.#isBlocked = true;
+  #writeNext(): void {
+    const socket = this.#socket;
+    const chunks = this.#small;
+    this.#small = [];
+    let bytes = chunks.reduce((sum, chunk) => sum + chunk.byteLength, 0);
+    while (this.#large.length > 0 && !socket.writableNeedDrain && bytes < socket.writableHighWaterMark) {
+      // A cast: there is one.
+      const frame = this.#large.shift() as WaitingFrame;
+      bytes += frame.bytes;
+      frame.onWritten?.();
+      chunks.push(...frame.chunks);
+    }
+    this.#queuedBytes -= bytes;
+    if (bytes > JOINED_BYTES_MAX) {
+      socket.cork();
+      for (const chunk of chunks) {
+        socket.write(chunk);
       }
+      socket.uncork();
+    } else if (bytes > 0) {
+      socket.write(chunks.length === 1 ? chunks[0] : Buffer.concat(chunks, bytes));
     }
   }
 }

@@ -1,8 +1,13 @@
 /** What was found in payloads when they were checked, for the moment when they are applied. */
 
-interface Found<Value> {
+class Found<Value> {
   readonly payload: Uint8Array;
   readonly value: Value;
+
+  constructor(payload: Uint8Array, value: Value) {
+    this.payload = payload;
+    this.value = value;
+  }
 }
 
 /** Of payloads. What was refused after all is not applied, and stays until others are, which may be never. */
@@ -23,7 +28,7 @@ export class FoundPayloads<Value> {
       this.#found = [];
       this.#bytes = 0;
     }
-    this.#found.push({ payload, value });
+    this.#found.push(new Found(payload, value));
     this.#bytes += payload.byteLength + OVERHEAD_BYTES;
   }
 

@@ -9,6 +9,12 @@ import type { LogIndex } from '../../core/ids.ts';
 /** The objects that an entry consists of take so much more memory than it counts for on its way. */
 const OBJECTS_BYTES = 208;
 
+/**
+ * So much stays although nobody is known to need it: for change feeds, and for the peers of a new leader. What stays for
+ * longer is moved twice by the garbage collector, while everything else stands still.
+ */
+const TAIL_BYTES = 256 * 1024;
+
 /** Evicted slots are given back in bulk. */
 const COMPACT_AT = 4096;
 
@@ -93,6 +99,11 @@ export class LogCache {
    */
   evictTo(index: LogIndex): void {
     this.#evict(index, this.#maxBytes);
+  }
+
+  /** Disk, state machine and peers have the entries up to `index`. */
+  releaseTo(index: LogIndex): void {
+    this.#evict(index, TAIL_BYTES);
   }
 
   /** The log was purged up to `index`: nobody will ask for these any more. */

@@ -13,7 +13,7 @@
  * 24 zeros follow, in the same write, where the head of the next batch will be. Whatever else is found there was torn.
  */
 import { putCounter, putU32 } from '../../codec/byte-writer.ts';
-import { crcOf } from '../../codec/crc.ts';
+import { crcIn, crcOf } from '../../codec/crc.ts';
 import { FRAME_VERSION } from './log-change.ts';
 
 export const BATCH_HEAD_BYTES = 24;
@@ -61,8 +61,7 @@ export class BatchBuffer {
     leadBytes = 0,
   ): Uint8Array {
     const bytes = this.#take(leadBytes + batchBytes(frames));
-    const lead = bytes.subarray(0, leadBytes).fill(0);
-    const seed = typeof crc === 'number' ? crc : crc(lead);
+    const seed = typeof crc === 'number' ? crc : crc(bytes.subarray(0, leadBytes).fill(0));
     let end = leadBytes + BATCH_HEAD_BYTES;
     for (const frame of frames) {
       bytes.set(frame, end);
@@ -72,8 +71,8 @@ export class BatchBuffer {
     batch.set(MARK, MARK_AT);
     putU32(batch, 8, batch.byteLength - BATCH_HEAD_BYTES);
     putCounter(batch, 12, number);
-    putU32(batch, HEAD_CRC_AT, crcOf([batch.subarray(MARK_AT, HEAD_CRC_AT)], seed));
-    putU32(batch, 0, crcOf([batch.subarray(MARK_AT)], seed));
+    putU32(batch, HEAD_CRC_AT, crcIn(batch, MARK_AT, HEAD_CRC_AT, seed));
+    putU32(batch, 0, crcIn(batch, MARK_AT, batch.length, seed));
     bytes.fill(0, end);
     return bytes;
   }

@@ -1,5 +1,6 @@
 /** Writes to the disk what waits for it, all of it in one go, while the next writes gather. */
 
+import { u32At } from '../../codec/byte-reader.ts';
 import { crcOf } from '../../codec/crc.ts';
 import { encodeEntries, RECORD_HEADER_BYTES } from '../../codec/record.ts';
 import type { Entry } from '../../core/entry.ts';
@@ -56,7 +57,9 @@ export class LogWriter {
         this.#isRunning = true;
         // What is called in the same turn goes together. What the node tells its peers in that turn leaves before: they
         // have to write it, too, and this thread is busy for a while with putting a batch together.
-        queueMicrotask(() => queueMicrotask(() => void this.#run()));
+        void Promise.resolve()
+          .then()
+          .then(() => this.#run());
       }
     });
   }
@@ -166,13 +169,12 @@ export class LogWriter {
       }
       return;
     }
-    const view = new DataView(frame.buffer, frame.byteOffset, frame.byteLength);
     let at = 0;
     for (const { logId } of write.entries) {
       if (!this.#image.tryAdd(logId, this.#segments.number, offset + at)) {
         throw new Error(`entry ${logId.index} was written to a log in which it is not the next one`);
       }
-      at += RECORD_HEADER_BYTES + view.getUint32(at + 8, true);
+      at += RECORD_HEADER_BYTES + u32At(frame, at + 8);
     }
   }
 }

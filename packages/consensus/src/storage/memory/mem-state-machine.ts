@@ -293,7 +293,8 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     const request = decodeRequest(codec, payload);
     let response: Synchronous<Response>;
     try {
-      response = this.#options.apply(this.#state, request, { logId: { ...logId }, timeMs, version: this.#version });
+      const { term, index } = logId;
+      response = this.#options.apply(this.#state, request, { logId: { term, index }, timeMs, version: this.#version });
     } catch (error) {
       if (this.#options.isThrowFatal === true) {
         throw error;

@@ -58,6 +58,36 @@ test('L-01 a read needs the leader and a quorum that confirms it', () => {
   });
 });
 
+test('reads ask the quorum that answered first, and everybody when that is late', () => {
+  const cluster = new CoreCluster({ voters: [1, 2, 3, 4, 5] });
+  const leader = cluster.elect(1);
+  const asked = (id: number): number[] => {
+    const before = leader.history.length;
+    leader.step({ type: 'read', id, policy: 'read-index' });
+    const peers = effectsOf(leader.history.slice(before), 'send').map(({ to }) => to);
+    cluster.advance(2);
+    assert.equal(outcomeOf(leader.history, id).type, 'read-granted');
+    return peers;
+  };
+  assert.deepEqual(asked(1), [2, 3, 4, 5]);
+  assert.deepEqual(asked(2), [2, 3]);
+  cluster.isolate(2);
+  assert.deepEqual(asked(3), [2, 3]);
+  assert.deepEqual(asked(4), [3, 4]);
+});
+
+test('a voter that reads do not ask gets its heartbeats all the same', () => {
+  const cluster = new CoreCluster({ voters: [1, 2, 3] });
+  const leader = cluster.elect(1);
+  const before = leader.history.length;
+  for (let id = 1; id <= 40; id += 1) {
+    leader.step({ type: 'read', id, policy: 'read-index' });
+    cluster.advance(HEARTBEAT_MS / 10);
+  }
+  const sent = effectsOf(leader.history.slice(before), 'send').filter(({ to }) => to === 3);
+  assert.ok(sent.length >= 4 && sent.length <= 9, `${sent.length} heartbeats`);
+});
+
 test('L-04 a single voter reads at once, without any message', () => {
   const node = new SoloCore({ voters: [1] });
   node.becomeSettledLeader();

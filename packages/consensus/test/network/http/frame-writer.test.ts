@@ -45,7 +45,7 @@ class SlowSocket extends Duplex {
     this.writes += 1;
     const accept = (): void => {
       for (const chunk of chunks) {
-        this.frames.push(...this.#reader.read(Uint8Array.from(chunk)));
+        this.frames.push(...this.#reader.push(Uint8Array.from(chunk)));
       }
       done();
     };

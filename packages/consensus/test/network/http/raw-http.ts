@@ -91,7 +91,7 @@ export async function framesUntilClosed(
 ): Promise<readonly Frame[]> {
   const reader = new FrameReader({ maxFrameBytes });
   const frames: Frame[] = [];
-  socket.on('data', (chunk: Uint8Array) => frames.push(...reader.read(Uint8Array.from(chunk))));
+  socket.on('data', (chunk: Uint8Array) => frames.push(...reader.push(Uint8Array.from(chunk))));
   await once(socket, 'close');
   return frames;
 }
