@@ -32,7 +32,7 @@ export interface ConsensusConfig {
   readonly maxInflightAppends: number;
   /** Most unanswered bytes to one peer. Default 16 MiB: at 1 ms of round trip that is 16 GB/s, at 100 ms 160 MB/s. */
   readonly maxInflightBytes: number;
-  /** Most bytes proposed and not yet applied; beyond it `propose` fails with `BUSY`. Default 64 MiB. */
+  /** Most bytes proposed and not yet applied; beyond it `propose` fails with `BUSY`. Default 32 MiB. */
   readonly maxUncommittedBytes: number;
   /** Requests that would wait for longer, because of all that wait already, fail with `BUSY`. Default 500. */
   readonly maxQueueDelayMs: number;
@@ -84,7 +84,7 @@ export const DEFAULT_CONFIG: ConsensusConfig = Object.freeze({
   maxPayloadBytes: 1024 * 1024,
   maxInflightAppends: 64,
   maxInflightBytes: 16 * 1024 * 1024,
-  maxUncommittedBytes: 64 * 1024 * 1024,
+  maxUncommittedBytes: 32 * 1024 * 1024,
   maxQueueDelayMs: 500,
   maxRequestBytes: 8 * 1024 * 1024,
   maxPendingReads: 65_536,

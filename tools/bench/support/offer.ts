@@ -21,6 +21,8 @@ export interface OfferResult {
   readonly seconds: number;
   /** Of those that were done. */
   readonly p99Ms: number;
+  /** The same for each thousandth of them, in ascending order; other systems don't tell. */
+  readonly quantilesMs?: readonly number[];
   /** Of the event loop of this process. */
   readonly loopDelayP99Ms: number;
   readonly loopDelayMaxMs: number;
@@ -72,5 +74,22 @@ export async function offer(operation: () => Promise<unknown>, options: OfferOpt
   const seconds = (performance.now() - startMs) / 1000;
   await Promise.all(repeaters);
   const p99Ms = latenciesUs.percentile(99) / 1000;
-  return { ...counts, seconds, p99Ms, loopDelayP99Ms: delay.percentile(99) / 1e6, loopDelayMaxMs: delay.max / 1e6 };
+  const quantilesMs = Array.from({ length: 1000 }, (_, at) => latenciesUs.percentile((at + 1) / 10) / 1000);
+  const loop = { loopDelayP99Ms: delay.percentile(99) / 1e6, loopDelayMaxMs: delay.max / 1e6 };
+  return { ...counts, ...loop, seconds, p99Ms, quantilesMs };
+}
+
+/** Of the calls of all processes together; never less than it is. */
+export function commonP99Ms(results: readonly OfferResult[]): number {
+  const parts = results.flatMap(({ done, p99Ms, quantilesMs = [p99Ms] }) =>
+    quantilesMs.map((ms) => ({ ms, calls: done / quantilesMs.length })),
+  );
+  let slower = 0.01 * results.reduce((all, { done }) => all + done, 0);
+  for (const { ms, calls } of parts.sort((a, b) => b.ms - a.ms)) {
+    slower -= calls;
+    if (slower < 0) {
+      return ms;
+    }
+  }
+  return 0;
 }

@@ -6,7 +6,6 @@ import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { ClientCalls } from '../clients/client-calls.ts';
 import { stateHash } from '../kv/apply-kv.ts';
 import type { KvState } from '../kv/kv-types.ts';
-import { CROWD_PATIENCE_MS } from '../schedule/overload.ts';
 import { timeUnitMs } from '../settings.ts';
 import type { Operator } from '../world/operator.ts';
 import type { SimCluster } from '../world/sim-cluster.ts';
@@ -42,6 +41,8 @@ export interface HealedPhaseParts {
   readonly operator: Operator;
   readonly calls: ClientCalls;
   readonly forever: ReadonlySet<SimNode>;
+  /** How long the callers of an overload wait; 0 if there was none. */
+  readonly crowdPatienceMs: number;
   readonly repairOverlooked: () => void;
 }
 
@@ -60,7 +61,7 @@ export class HealedPhase {
     await this.#until('elects', HEALED_LIMITS.elect, () => this.#leader() !== null);
     await this.#until('is repaired', HEALED_LIMITS.repair, () => !operator.isBusy);
     // On a node that was removed without hearing of it, a call waits for a leader until its deadline.
-    const patience = HEALED_LIMITS.repair + Math.ceil(CROWD_PATIENCE_MS / this.#unitMs);
+    const patience = HEALED_LIMITS.repair + Math.ceil(this.#parts.crowdPatienceMs / this.#unitMs);
     await this.#until('answers all calls', patience, () => !operator.isBusy && calls.openCount === 0);
     await this.#until('converges', HEALED_LIMITS.converge, () => this.#hasConverged());
     this.#compareStates();

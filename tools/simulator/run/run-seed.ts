@@ -127,6 +127,7 @@ class SeedRun {
       operator: this.#operator,
       calls: this.#calls,
       forever: this.#director.forever,
+      crowdPatienceMs: this.#director.overloads.patienceMs,
       repairOverlooked: () => this.#director.repairOverlooked(),
     };
     await new HealedPhase(healed).run();

@@ -29,7 +29,7 @@ const CROWD = 99;
 const FIRST_VALUE = 900_000_000;
 
 /** So long no request waits that was taken. */
-export const CROWD_PATIENCE_MS = 60_000;
+const CROWD_PATIENCE_MS = 60_000;
 
 /** A time without any success, in election timeouts. */
 const SILENCE_MAX = 2;
@@ -51,6 +51,11 @@ export class Overloads {
     const overload = new Overload({ ...this.#parts, random }, action);
     this.#overloads.push(overload);
     return () => overload.end();
+  }
+
+  /** How long their callers wait. */
+  get patienceMs(): number {
+    return this.#overloads.length === 0 ? 0 : CROWD_PATIENCE_MS;
   }
 
   /** What they did besides their excess. `null`: nothing, or other faults may have done it. */

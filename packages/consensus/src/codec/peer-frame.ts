@@ -126,9 +126,9 @@ export class FrameReader {
     this.#maxFrameBytes = maxFrameBytes;
   }
 
-  /** What is here of a frame whose end is not. */
+  /** What a frame whose end is not here will take, as far as that is known. */
   get keptBytes(): number {
-    return this.#keptBytes;
+    return this.#pieces.length === 0 ? this.#keptBytes : FRAME_HEADER_BYTES + u32At(this.#header, 8);
   }
 
   /** Takes the next bytes, when `next` has returned `null`. Bodies may be views of them: they must not change any more. */

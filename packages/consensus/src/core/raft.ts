@@ -83,11 +83,17 @@ export class RaftCore {
     return this.#core.state.commitIndex;
   }
 
-  /** What is durable here, and on all peers to which this node is sending its log. */
-  get replicatedIndex(): LogIndex {
+  /** What the leader has committed, as far as this node was told; its own log may end before that. */
+  get knownCommitIndex(): LogIndex {
+    const { commitIndex, leaderCommitIndex } = this.#core.state;
+    return this.isLeader ? commitIndex : Math.max(commitIndex, leaderCommitIndex);
+  }
+
+  /** What is durable here, and was sent to all peers that are less than `entriesMax` behind that. */
+  handedOnIndex(entriesMax: number): LogIndex {
     let index = this.durableIndex;
-    for (const { state, matchIndex } of this.#leader()?.progress.values() ?? []) {
-      index = state === 'replicate' ? Math.min(index, matchIndex) : index;
+    for (const { nextIndex } of this.#leader()?.progress.values() ?? []) {
+      index = this.durableIndex - nextIndex < entriesMax ? Math.min(index, nextIndex - 1) : index;
     }
     return index;
   }

@@ -9,6 +9,7 @@ import type { ConsensusConfig } from '../config.ts';
 import type { LogIndex } from '../core/ids.ts';
 import { BusyError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
+import { ApplyLag } from './apply-lag.ts';
 import { Pace, QUEUE_MIN } from './pace.ts';
 import { Refusals } from './refusals.ts';
 
@@ -48,6 +49,9 @@ const UNSETTLED_ENTRIES_MAX = 65_536;
 /** So many may wait for longer than `maxQueueDelayMs`: a disk that stands still for a moment is no overload. */
 const LATE_ENTRIES_MAX = 4096;
 
+/** Fewer are no overload: they may wait for a node that catches up. */
+const FEW_CALLERS = 32;
+
 /** So many bytes keep a node busy, however few requests they are. */
 const QUEUE_BYTES_MIN: number = 16 * 1024 * 1024;
 
@@ -61,12 +65,15 @@ export class Backlog {
   readonly #parts: BacklogParts;
   readonly #pace: Pace;
   readonly #refusals: Refusals;
+  readonly #lag = new ApplyLag();
   #count = 0;
   #ownCount = 0;
   #bytes = 0;
+  #lastTookMs = 0;
   /** The end of the log at some time. When that is settled, the next request takes a new one. */
   #markIndex: LogIndex = 0;
   #markMs = 0;
+  #lastRefusal: BusyError | null = null;
   #standing: { readonly error: BusyError; readonly untilMs: number; readonly isLeaders: boolean } | null = null;
 
   constructor(parts: BacklogParts) {
@@ -101,7 +108,7 @@ export class Backlog {
   ): Waiting {
     const bytes = byteLength + OVERHEAD_BYTES;
     const isLasting = this.#refusals.areLasting(nowMs);
-    const delayMs = isLasting ? this.#pace.msFor(this.#count) : this.#pace.expectedMs(nowMs, this.#count);
+    const delayMs = this.#delayMs(nowMs, isLasting);
     const isQueue = this.#ownCount >= QUEUE_MIN || (this.#ownCount > 0 && this.#bytes >= QUEUE_BYTES_MIN);
     const isKeptShort = isLasting && isOwn && isQueue;
     const isTooLong =
@@ -109,12 +116,14 @@ export class Backlog {
     const error = this.#lackOfRoom(bytes) ?? this.#lateLog(nowMs) ?? (isTooLong ? tooLong(delayMs) : null);
     if (error !== null) {
       this.#refusals.onRefusal(nowMs, this.#count);
+      this.#lastRefusal = error;
       this.#standing = { error, untilMs: nowMs + REFUSAL_MS, isLeaders: false };
       throw error;
     }
     if (delayMs > timeoutMs) {
       throw tooLong(delayMs);
     }
+    this.#refusals.onChange(nowMs, this.#count);
     this.#pace.onCall(nowMs, this.#count);
     const waiting = new Waiting({ bytes, sinceMs: nowMs, ahead: this.#count, isOwn });
     this.#bytes += bytes;
@@ -127,13 +136,22 @@ export class Backlog {
   leave(waiting: Waiting, answeredMs: number | null): void {
     if (answeredMs !== null) {
       this.#pace.onAnswer(answeredMs, waiting, this.#count - 1);
-      this.#refusals.onAnswer(answeredMs, this.#count - 1);
+      this.#refusals.onChange(answeredMs, this.#count - 1);
+      this.#lastTookMs = answeredMs - waiting.sinceMs;
     }
     this.#bytes -= waiting.bytes;
     this.#count -= 1;
     this.#ownCount -= waiting.isOwn ? 1 : 0;
     if (this.#standing?.isLeaders === false) {
       this.#standing = null;
+    }
+  }
+
+  onApplied(appliedIndex: LogIndex, committedIndex: LogIndex): void {
+    if (appliedIndex < committedIndex) {
+      this.#lag.onApplied(this.#parts.clock.nowMs(), appliedIndex, committedIndex);
+    } else {
+      this.#lag.onCaughtUp();
     }
   }
 
@@ -145,8 +163,26 @@ export class Backlog {
       const nowMs = clock.nowMs();
       const untilMs = nowMs + LEADER_SHARE * Math.min(error.retryAfterMs, config.maxQueueDelayMs);
       this.#refusals.onRefusal(nowMs, this.#count);
+      this.#lastRefusal = error;
       this.#standing = { error, untilMs, isLeaders: true };
     }
+  }
+
+  /** For one that has not left this node yet: why it goes no further, if an overload has kept it here for too long. */
+  overdue({ sinceMs }: Waiting, nowMs: number): BusyError | null {
+    const isOverdue = nowMs - sinceMs > this.#parts.config.maxQueueDelayMs && this.#refusals.areLasting(nowMs);
+    return isOverdue ? this.#lastRefusal : null;
+  }
+
+  /** For how long one would wait that comes now. */
+  #delayMs(nowMs: number, isLasting: boolean): number {
+    const queueMs = isLasting ? this.#pace.msFor(this.#count) : this.#pace.expectedMs(nowMs, this.#count);
+    if (this.#count < FEW_CALLERS) {
+      return queueMs;
+    }
+    // A node that lags answers many at once, which looks fast. Few go first, and show whether it still does.
+    const isLate = isLasting && this.#lastTookMs > this.#parts.config.maxQueueDelayMs;
+    return Math.max(queueMs, this.#lag.ms, isLate ? this.#lastTookMs : 0);
   }
 
   #lackOfRoom(bytes: number): BusyError | null {

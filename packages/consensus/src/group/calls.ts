@@ -51,7 +51,7 @@ export class Calls {
   readonly #parts: CallsParts;
   readonly #deadlines: Deadlines;
   readonly #calls = new SerialMap<Call>();
-  readonly #questions = new Map<number, Reply>();
+  #questions = new SerialMap<Reply>();
   #lastId = 0;
   readonly #counts = { read: 0, request: 0 };
   #stopped: Error | null = null;
@@ -132,10 +132,7 @@ export class Calls {
     this.#lastId += 1;
     this.#questions.set(this.#lastId, reply);
     if (this.#questions.size > QUESTIONS_MAX) {
-      for (const oldest of this.#questions.keys()) {
-        this.#questions.delete(oldest);
-        break;
-      }
+      this.#questions.dropDisplaced();
     }
     return this.#lastId;
   }
@@ -150,13 +147,21 @@ export class Calls {
     return true;
   }
 
+  /** As `handOver`, to the leader. What an overload has kept here for too long is refused instead, as CoDel does. */
+  sendOff({ id, waiting }: Call, nowMs: number): boolean {
+    const refusal = waiting === null ? null : this.#parts.backlog.overdue(waiting, nowMs);
+    if (refusal !== null) {
+      this.reject(id, refusal);
+    }
+    return this.handOver(id);
+  }
+
   /** Brings a message of the core to where the question came from. Returns whether anybody waits for it. */
   answer(id: number, message: Message): boolean {
-    const reply = this.#questions.get(id);
+    const reply = this.#questions.take(id);
     if (reply === undefined) {
       return this.resolve(id, message);
     }
-    this.#questions.delete(id);
     reply(message);
     return true;
   }
@@ -217,7 +222,7 @@ export class Calls {
     for (const { id, awaited } of this.#calls.values()) {
       this.#end(id, `the node stopped before ${awaited.what} was decided`, error);
     }
-    this.#questions.clear();
+    this.#questions = new SerialMap();
     this.#deadlines.stop();
   }
 

@@ -2,7 +2,7 @@
 
 import type { ConsensusConfig } from '../config.ts';
 import type { Effect } from '../core/effect.ts';
-import type { LogIndex, NodeId } from '../core/ids.ts';
+import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import type { Input, StepTime } from '../core/input.ts';
 import type { CoreOptions } from '../core/options.ts';
 import { RaftCore } from '../core/raft.ts';
@@ -111,6 +111,13 @@ export class Group {
   /** For news that nobody waits for: it is stepped with whatever comes next. */
   postQuietly(input: Input): void {
     this.#mailbox.post(input);
+  }
+
+  /** The state machine has everything up to here. */
+  onApplied(applied: LogId): void {
+    this.proposals.onApplied(applied);
+    this.backlog.onApplied(applied.index, this.core.knownCommitIndex);
+    this.postQuietly({ type: 'applied', logId: applied });
   }
 
   /** A leader lets another voter take over, if there is one. */

@@ -1,6 +1,7 @@
 /** Tells an overload from a burst: refusals go on, and the queue does not stay short between them (CoDel, RFC 8289). */
 
-/** A queue that has been at less than half of its length for so long is over. */
+/** A queue that has stayed at less than this part of its length for so long is over. */
+const SHORT_SHARE = 0.25;
 const RELIEF_MS = 200;
 
 /** So is one that has led to no refusal for so many times the length of a burst. */
@@ -10,7 +11,7 @@ export class Refusals {
   readonly #burstMs: number;
   #firstMs = Number.NEGATIVE_INFINITY;
   #lastMs = Number.NEGATIVE_INFINITY;
-  /** How many waited at the last refusal, and since when less than half as many do. */
+  /** How many waited at the last refusal, and since when few do. */
   #waiting = 0;
   #shortSinceMs = Number.POSITIVE_INFINITY;
 
@@ -25,9 +26,12 @@ export class Refusals {
     this.#shortSinceMs = waiting === 0 ? nowMs : Number.POSITIVE_INFINITY;
   }
 
-  onAnswer(nowMs: number, waiting: number): void {
-    if (2 * waiting < this.#waiting) {
+  /** One came, or was answered. */
+  onChange(nowMs: number, waiting: number): void {
+    if (waiting <= SHORT_SHARE * this.#waiting) {
       this.#shortSinceMs = Math.min(this.#shortSinceMs, nowMs);
+    } else if (!this.#areOver(nowMs)) {
+      this.#shortSinceMs = Number.POSITIVE_INFINITY;
     }
   }
 

@@ -56,6 +56,14 @@ export class SerialMap<Value extends object> {
     return value;
   }
 
+  /** Forgets the first of those that later keys have moved into the `Map`. */
+  dropDisplaced(): void {
+    const [key] = this.#displaced.keys();
+    if (key !== undefined) {
+      this.take(key);
+    }
+  }
+
   /** Those that are there now, in ascending order. */
   keys(): number[] {
     const keys = [...this.#displaced.keys()];

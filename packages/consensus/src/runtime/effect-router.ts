@@ -22,6 +22,9 @@ export interface EffectRouterParts extends DivergedLogParts {
   readonly peers: Peers;
 }
 
+/** A peer that is more entries behind gets them from the log: a slow one must not cost the leader its memory. */
+const CACHED_LAG_MAX = 4096;
+
 export class EffectRouter {
   readonly #parts: EffectRouterParts;
   readonly #refusedClaims: RefusedClaims;
@@ -84,7 +87,7 @@ export class EffectRouter {
     if (effect.truncateFrom !== null) {
       cache.truncate(effect.truncateFrom);
     }
-    cache.releaseTo(Math.min(group.core.replicatedIndex, applier.applied.index));
+    cache.releaseTo(Math.min(group.core.handedOnIndex(CACHED_LAG_MAX), applier.applied.index));
     cache.append(effect.entries);
     cache.evictTo(group.core.durableIndex);
     persister.enqueue(effect);

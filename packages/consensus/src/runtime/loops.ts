@@ -137,7 +137,7 @@ export abstract class Loops {
     this.movedMembers = new MovedMembers({ ...parts, ...own, identity: () => this.identity.local, onMoved });
     this.inbound = this.#makeInbound();
     this.#ticker = new Ticker(clock, timers, () => post({ type: 'tick' }));
-    this.#watchdog = this.#makeWatchdog();
+    this.#watchdog = this.#makeWatchdog(connection);
     this.#copiedStore = new CopiedStore({ ...parts, ...own, identity: () => this.identity.local });
     this.#router = new EffectRouter({
       ...parts,
@@ -255,8 +255,7 @@ export abstract class Loops {
 
   #onApplied(applied: LogId): void {
     this.#trace?.onApplied(applied.index);
-    this.group.proposals.onApplied(applied);
-    this.group.postQuietly({ type: 'applied', logId: applied });
+    this.group.onApplied(applied);
     this.group.reads.onApplied(this.snapshots.readableIndex ?? 0);
     this.#gate.advance();
     this.snapshots.onApplied(applied.index);
@@ -389,13 +388,13 @@ export abstract class Loops {
     });
   }
 
-  #makeWatchdog(): Watchdog {
+  #makeWatchdog(connection: (peer: NodeId) => PeerConnection | null): Watchdog {
     const { parts, events, health, group } = this;
     const { config } = parts;
     const oldestWriteMs = (): number | null => this.#persister.oldestWriteMs;
     const appliedIndex = (): LogIndex => this.appliedLogId.index;
     const lossOf = (peer: NodeId): string | null => this.#peers.lossOf(peer);
-    const looks = makeLooks({ ...parts, events, health, group, lossOf, oldestWriteMs, appliedIndex });
+    const looks = makeLooks({ ...parts, events, health, group, lossOf, oldestWriteMs, appliedIndex, connection });
     const looking = [...looks, this.forwarder, this.movedMembers, this.diskRoom, this.drains];
     return new Watchdog({
       ...this.parts,

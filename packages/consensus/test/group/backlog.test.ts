@@ -73,7 +73,68 @@ test('small entries are limited by their number, and sooner when the oldest wait
   assert.throws(() => backlog.enter(SMALL, TIMEOUT_MS), busy('LATE_ENTRIES_MAX'));
 });
 
-test('so are requests that wait for a leader', () => {
+test('a crowd is refused before any answer is late when the node falls behind what is committed', () => {
+  const { time, backlog } = makeKit(Number.MAX_SAFE_INTEGER);
+  for (let ms = 1; ms <= 60; ms += 1) {
+    time.spend(1);
+    backlog.onApplied(ms, 100 + 10 * ms);
+  }
+  Array.from({ length: 32 }, () => backlog.enter(SMALL, TIMEOUT_MS));
+  assert.throws(() => backlog.enter(SMALL, TIMEOUT_MS), busy('maxQueueDelayMs', 640));
+  backlog.onApplied(700, 700);
+  backlog.enter(SMALL, TIMEOUT_MS);
+});
+
+/** Refuses for 600 ms, while the first of a crowd waits. */
+function overload() {
+  const { time, backlog } = makeKit(100_000);
+  const first = backlog.enter(SMALL, TIMEOUT_MS);
+  const others = Array.from({ length: 99 }, () => backlog.enter(SMALL, TIMEOUT_MS));
+  for (let count = 0; count < 7; count += 1) {
+    assert.equal(backlog.overdue(first, time.nowMs()), null);
+    time.spend(100);
+    assert.throws(() => backlog.enter(new Uint8Array(100_000), TIMEOUT_MS), busy('maxUncommittedBytes'));
+  }
+  return { time, backlog, first, others };
+}
+
+test('what has waited for too long is not sent on, but only under an overload that lasts', () => {
+  const { time, backlog, first } = overload();
+  assert.equal(backlog.overdue(first, time.nowMs())?.code, 'BUSY');
+  assert.equal(backlog.overdue(backlog.enter(SMALL, TIMEOUT_MS), time.nowMs()), null);
+});
+
+test('an overload is not over because the queue was short for a moment', () => {
+  const { time, backlog, first, others } = overload();
+  for (const each of others) {
+    backlog.leave(each, time.nowMs());
+  }
+  Array.from({ length: 30 }, () => backlog.enter(SMALL, TIMEOUT_MS));
+  time.spend(300);
+  assert.equal(backlog.overdue(first, time.nowMs())?.code, 'BUSY');
+});
+
+test('after late answers under an overload only few are taken, until one is answered in time', () => {
+  const { time, backlog, others } = overload();
+  for (const each of others) {
+    backlog.leave(each, time.nowMs());
+  }
+  Array.from({ length: 30 }, () => backlog.enter(SMALL, TIMEOUT_MS));
+  const last = backlog.enter(SMALL, TIMEOUT_MS);
+  assert.throws(() => backlog.enter(SMALL, TIMEOUT_MS), busy('maxQueueDelayMs', 700));
+  backlog.leave(last, time.nowMs());
+  assert.doesNotThrow(() => Array.from({ length: 100 }, () => backlog.enter(SMALL, TIMEOUT_MS)));
+});
+
+test('one costly request does not make those behind it count as costly', () => {
+  const { time, backlog } = makeKit(Number.MAX_SAFE_INTEGER);
+  backlog.onApplied(1, 5000);
+  time.spend(400);
+  backlog.onApplied(2, 5000);
+  assert.doesNotThrow(() => Array.from({ length: 100 }, () => backlog.enter(SMALL, TIMEOUT_MS)));
+});
+
+test('requests that wait for a leader are limited by their number', () => {
   const { backlog } = makeKit(Number.MAX_SAFE_INTEGER);
   Array.from({ length: 131_072 }, () => backlog.enter(SMALL, TIMEOUT_MS));
   assert.throws(() => backlog.enter(SMALL, TIMEOUT_MS), busy('WAITING_REQUESTS_MAX'));

@@ -46,6 +46,26 @@ test('a leader whose disk is as slow as all others leads on', async () => {
   await cluster.close();
 });
 
+for (const { costsMs, leaderId } of [
+  { costsMs: [9, 8, 2], leaderId: 3 },
+  { costsMs: [9, 7, 7], leaderId: 1 },
+  { costsMs: [3, 0, 0], leaderId: 1 },
+]) {
+  test(`where the nodes apply for ${costsMs} of 10 ms, node ${leaderId} leads in the end`, async () => {
+    const cluster = await new FakeCluster().form();
+    for (const { id, stateMachine } of cluster.nodes.values()) {
+      const apply = stateMachine.apply.bind(stateMachine);
+      stateMachine.apply = async (entries) => {
+        await new Promise<void>((resolve) => cluster.time.setTimer(entries.length * (costsMs[id - 1] ?? 0), resolve));
+        return await apply(entries);
+      };
+    }
+    const { electionTimeoutMaxMs } = cluster.leader.runtime.parts.config;
+    assert.equal((await load(cluster, 21 * electionTimeoutMaxMs)).leaderId, leaderId);
+    await cluster.close();
+  });
+}
+
 test('what others commit without the disk of the leader counts against its limit', async () => {
   const cluster = await new FakeCluster({ config: { maxUncommittedBytes: 10_000, maxRequestBytes: 1000 } }).form();
   const { time, leader } = cluster;

@@ -114,7 +114,14 @@ test('a healed cluster that elects nobody in time fails, and says how the nodes 
   node.start();
   const calls = new ClientCalls({ ...cluster, onUnexpected: assert.fail });
   const operator = new Operator(cluster, new SeededRandom('operator'));
-  const phase = new HealedPhase({ cluster, operator, calls, forever: new Set(), repairOverlooked: () => undefined });
+  const phase = new HealedPhase({
+    cluster,
+    operator,
+    calls,
+    forever: new Set(),
+    crowdPatienceMs: 0,
+    repairOverlooked: () => undefined,
+  });
   const failure = assert.rejects(phase.run(), (error) => {
     return error instanceof LivenessFailure && error.property === 'elects' && error.message.includes('n1 learner');
   });

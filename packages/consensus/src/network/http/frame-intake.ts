@@ -47,7 +47,7 @@ export class FrameIntake {
     return this.#takenFrames;
   }
 
-  /** What is here of a frame whose end is not. */
+  /** See `FrameReader.keptBytes`. */
   get keptBytes(): number {
     return this.#reader?.keptBytes ?? 0;
   }

@@ -27,6 +27,9 @@ import type { PeerStreams } from './peer-streams.ts';
 /** The id of frames that belong to no request. */
 export const NO_REQUEST = 0;
 
+/** Answers above this size wait for the socket. */
+export const LARGE_ANSWER_BYTES: number = 64 * 1024;
+
 /** Requests that may have any size. */
 const LARGE: ReadonlySet<PeerRequest['type']> = new Set(['propose', 'place', 'snapshot', 'call']);
 
@@ -136,6 +139,8 @@ export interface IncomingRequestsOptions {
   /** The largest frame that the peer takes. */
   readonly maxSendBytes: number;
   readonly inbound: InboundHandler;
+  /** For answers, besides those that the peer has not read yet. */
+  readonly roomBytes: () => number;
   readonly respond: (id: number, body: readonly Uint8Array[]) => void;
 }
 
@@ -190,16 +195,23 @@ export class IncomingRequests {
   }
 
   #respond(id: number, request: PeerRequest, response: PeerResponse): void {
-    const { maxSendBytes, respond } = this.#options;
+    const { maxSendBytes, roomBytes, respond } = this.#options;
     const body = encodePeerResponse(response);
     const bytes = frameBytes(body);
-    respond(id, bytes <= maxSendBytes ? body : encodePeerResponse(tooLarge(request, response, bytes, maxSendBytes)));
+    if (bytes <= maxSendBytes && (bytes <= LARGE_ANSWER_BYTES || bytes <= roomBytes())) {
+      respond(id, body);
+      return;
+    }
+    const error =
+      bytes > maxSendBytes
+        ? new PayloadTooLargeError(bytes, maxSendBytes, 'the maxFrameBytes of whoever asked', true)
+        : new BusyError('maxQueueBytes', `no room for an answer of ${bytes} bytes: ask for fewer large ones at a time`);
+    respond(id, encodePeerResponse(notSent(request, response, error)));
   }
 }
 
-/** The same answer would come again, so that whoever asked must not repeat it. */
-function tooLarge(request: PeerRequest, response: PeerResponse, bytes: number, limitBytes: number): PeerResponse {
-  const error = new PayloadTooLargeError(bytes, limitBytes, 'the maxFrameBytes of whoever asked', true);
+/** That an answer can't travel must not look as if the request had changed nothing. */
+function notSent(request: PeerRequest, response: PeerResponse, error: Error): PeerResponse {
   if (isRead(request)) {
     return { type: 'failed', error: toRemoteFailure(error) };
   }

@@ -16,11 +16,8 @@ import { FrameWriter } from './frame-writer.ts';
 import type { PeerStream, PeerStreams } from './peer-streams.ts';
 import { LOOK_INTERVAL_MS } from './peer-streams.ts';
 import { toRefusal } from './refusal.ts';
-import { IncomingRequests, NO_REQUEST } from './requests.ts';
+import { IncomingRequests, LARGE_ANSWER_BYTES, NO_REQUEST } from './requests.ts';
 import { maxFrameBytesOf } from './wire.ts';
-
-/** Answers above this size wait for the socket. */
-const LARGE_ANSWER_BYTES = 64 * 1024;
 
 /** How long the reason of a refusal may take to reach the peer. */
 const LINGER_MS = 1000;
@@ -55,6 +52,7 @@ export class ServerStream implements PeerStream {
     this.#requests = new IncomingRequests({
       ...options,
       maxSendBytes: maxFrameBytesOf(request.headers),
+      roomBytes: () => config.maxQueueBytes - this.keptBytes,
       respond: (id, body) => this.#write('response', body, id),
     });
     this.#intake = new FrameIntake(socket, {

@@ -1,13 +1,17 @@
 /** Who of a node answers what another one asks. */
-import type { NodeId } from '../../core/ids.ts';
+import type { LogId, NodeId } from '../../core/ids.ts';
 import type { PeerRequest, PeerResponse } from '../../ports/network.ts';
 import type { DiskRoom } from '../disk/disk-room.ts';
+import type { CheckedParts } from '../runtime-parts.ts';
 import type { SnapshotReceiver } from '../snapshots/snapshot-receiver.ts';
 import type { StateCheck } from '../snapshots/state-check.ts';
+import { APPLY_TIME, answerApplyTime } from '../watch/slow-apply.ts';
 import type { Drains } from './drains.ts';
 import type { Forwarder } from './forwarding.ts';
 
 export interface RequestAnswerers {
+  readonly parts: Pick<CheckedParts, 'observer'>;
+  readonly appliedLogId: LogId;
   readonly forwarder: Forwarder;
   readonly diskRoom: DiskRoom;
   readonly drains: Drains;
@@ -15,11 +19,14 @@ export interface RequestAnswerers {
 }
 
 export async function answerRequest(
-  { forwarder, diskRoom, drains, snapshots }: RequestAnswerers,
+  { parts, appliedLogId, forwarder, diskRoom, drains, snapshots }: RequestAnswerers,
   from: NodeId,
   request: PeerRequest,
   signal: AbortSignal,
 ): Promise<PeerResponse> {
+  if (request.type === 'call' && request.call === APPLY_TIME) {
+    return answerApplyTime(parts.observer, appliedLogId);
+  }
   switch (request.type) {
     case 'compare-state':
     case 'want-state':

@@ -82,13 +82,14 @@ export class RequestBatches {
   }
 
   #send(next: readonly Proposal[]): void {
-    const { calls, proposals, hint } = this.#parts;
+    const { clock, calls, proposals, hint } = this.#parts;
     const { nodeId, leaderId } = hint();
     if (leaderId === nodeId) {
       proposals.adopt(next);
       return;
     }
-    const wanted = next.filter(({ call }) => calls.handOver(call.id));
+    const nowMs = clock.nowMs();
+    const wanted = next.filter(({ call }) => calls.sendOff(call, nowMs));
     let batch: Proposal[] = [];
     let bytes = 0;
     for (const proposal of wanted) {

@@ -6,6 +6,8 @@ import type { CatchingUpParts } from './catching-up.ts';
 import { CatchingUp } from './catching-up.ts';
 import type { EventLogParts } from './event-log.ts';
 import { EventLog } from './event-log.ts';
+import type { SlowApplyParts } from './slow-apply.ts';
+import { SlowApply } from './slow-apply.ts';
 import type { SlowDiskParts } from './slow-disk.ts';
 import { SlowDisk } from './slow-disk.ts';
 import type { SlowLeaderParts } from './slow-leader.ts';
@@ -17,6 +19,7 @@ type Parts = Omit<EventLogParts, 'electionMs'> &
   Omit<StalledLogParts, 'core'> &
   VersionSwitchParts &
   CatchingUpParts &
+  SlowApplyParts &
   SlowDiskParts &
   Omit<SlowLeaderParts, 'status' | 'changes'> & { readonly group: Group };
 
@@ -26,6 +29,7 @@ export function makeLooks(parts: Parts): readonly { look(): void }[] {
     new EventLog({ ...parts, electionMs: 2 * config.electionTimeoutMaxMs }),
     new StalledLog({ ...parts, core: group.core }),
     new SlowLeader({ ...parts, status: () => group.status, changes: group.changes }),
+    new SlowApply(parts),
     new CatchingUp(parts),
     new SlowDisk(parts),
     new VersionSwitch(parts),

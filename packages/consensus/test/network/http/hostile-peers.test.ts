@@ -9,7 +9,7 @@ import { append, heartbeat } from '../../../../testing/src/conformance/network-w
 import { decodePeerResponse, decodeRemoteFailure, encodePeerRequest } from '../../../src/codec/envelope-bytes.ts';
 import { encodeMessage } from '../../../src/codec/message-bytes.ts';
 import type { Frame } from '../../../src/codec/peer-frame.ts';
-import { encodeFrame } from '../../../src/codec/peer-frame.ts';
+import { encodeFrame, FrameReader } from '../../../src/codec/peer-frame.ts';
 import type { Message } from '../../../src/core/message.ts';
 import type { RaftServiceOptions } from '../../../src/network/http/options.ts';
 import type { Served } from './http-world.ts';
@@ -99,6 +99,34 @@ test('when unfinished frames take too much memory, the stream that takes most en
   }
   assert.match(await reasonOf(closed[1] ?? Promise.resolve([])), /not complete.* most of them for node 3/);
   assert.equal(started.service.stats().openStreams, 2);
+});
+
+test('a frame counts with all that it announces, before that is here', async (t) => {
+  const started = await start(t, { maxQueueBytes: MIB });
+  const socket = await openStream(started.addr, 3);
+  const closed = framesUntilClosed(socket);
+  socket.write(frameOf(append(1, 1, 2 * MIB)).subarray(0, KIB));
+  assert.match(await reasonOf(closed), /not complete/);
+});
+
+test('a large answer that finds no room is refused, and not lost', async (t) => {
+  const { addr, handler } = await start(t, { maxQueueBytes: MIB });
+  const socket = await openStream(addr, 3);
+  const body = encodePeerRequest({ type: 'call', call: { type: 'query' }, payload: new Uint8Array(), timeoutMs: 1000 });
+  socket.write(Buffer.concat([1, 2].flatMap((id) => encodeFrame({ type: 'request', id, body }))));
+  await handler.requests.reach(2);
+  for (const { respond } of handler.requests.items) {
+    respond({ type: 'answered', leader: null, logId: { term: 1, index: 1 }, payload: new Uint8Array(600 * KIB) });
+  }
+  const reader = new FrameReader({ maxFrameBytes: MIB });
+  const answers: string[] = [];
+  for await (const chunk of socket) {
+    const responses = reader.push(chunk).map((frame) => decodePeerResponse(frame.body));
+    if (answers.push(...responses.map((each) => (each.type === 'failed' ? each.error.code : each.type))) === 2) {
+      break;
+    }
+  }
+  assert.deepEqual(answers.sort(), ['BUSY', 'answered']);
 });
 
 test('a peer that opens ever new streams loses its own, and takes no room from others', async (t) => {

@@ -1,0 +1,42 @@
+/**
+ * How long this node needs for what is committed, while it does not keep up with that. It knows this sooner than answers
+ * tell it, and whoever proposed the entries.
+ */
+import type { LogIndex } from '../core/ids.ts';
+
+/** The faster of two windows counts: one may be taken up by a pause, or by a single costly request. */
+const WINDOW_MS = 25;
+
+export class ApplyLag {
+  /** The beginning of this window, and what was applied and committed then. */
+  #sinceMs = Number.NEGATIVE_INFINITY;
+  #appliedIndex: LogIndex = 0;
+  #committedIndex: LogIndex = 0;
+  /** Entries per ms in the last two windows; `Infinity` for one in which the node kept up. */
+  #perMs = Number.POSITIVE_INFINITY;
+  #earlierPerMs = Number.POSITIVE_INFINITY;
+  #entries = 0;
+
+  /** 0 while it keeps up. */
+  get ms(): number {
+    return this.#entries / Math.max(this.#perMs, this.#earlierPerMs);
+  }
+
+  onApplied(nowMs: number, appliedIndex: LogIndex, committedIndex: LogIndex): void {
+    this.#entries = committedIndex - appliedIndex;
+    const isBehind = appliedIndex > this.#appliedIndex && appliedIndex < this.#committedIndex;
+    if (nowMs - this.#sinceMs >= WINDOW_MS) {
+      this.#earlierPerMs = this.#perMs;
+      this.#perMs = isBehind ? (appliedIndex - this.#appliedIndex) / (nowMs - this.#sinceMs) : Number.POSITIVE_INFINITY;
+      this.#sinceMs = nowMs;
+      this.#appliedIndex = appliedIndex;
+      this.#committedIndex = committedIndex;
+    }
+  }
+
+  onCaughtUp(): void {
+    this.#sinceMs = Number.NEGATIVE_INFINITY;
+    this.#committedIndex = 0;
+    this.#entries = 0;
+  }
+}
