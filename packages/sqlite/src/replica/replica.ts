@@ -20,6 +20,7 @@ import type { Group } from '../read-group.ts';
 import type { ReplicaFile } from '../replica-file.ts';
 import type { Connection } from '../sql/connection.ts';
 import type { PageCommit } from '../wal/wal-format.ts';
+import { JoinedGroups } from './joined-groups.ts';
 import type { NextPosition, Position } from './position.ts';
 import { movePosition, NO_GROUP_ID, readPosition } from './position.ts';
 import type { Outcome, Run } from './run-transactions.ts';
@@ -71,6 +72,7 @@ export type Applied = 'kept' | 'applied' | 'undone' | 'refused' | 'known' | 'ahe
 
 export class Replica {
   readonly #file: ReplicaFile;
+  readonly #joined: JoinedGroups;
   #position: Position;
   #changedPages: readonly number[] = [];
   #enforcesForeignKeys = true;
@@ -82,6 +84,7 @@ export class Replica {
 
   private constructor(file: ReplicaFile, position: Position, isSure: boolean) {
     this.#file = file;
+    this.#joined = new JoinedGroups(file);
     this.#position = position;
     this.#isSure = isSure;
   }
@@ -194,8 +197,20 @@ export class Replica {
     ];
   }
 
-  /** To be called with each entry, in the order of the log. */
-  apply(entry: Uint8Array): Applied {
+  /**
+   * To be called with each entry, in the order of the log. Whoever names the `next` one applies that at once, and does not
+   * look at the file before: it may get both together.
+   */
+  apply(entry: Uint8Array, next: Uint8Array | null = null): Applied {
+    try {
+      return this.#apply(entry, next);
+    } catch (error) {
+      this.#joined.append();
+      throw error;
+    }
+  }
+
+  #apply(entry: Uint8Array, next: Uint8Array | null): Applied {
     const ids = Buffer.from(entry.subarray(0, 2 * ID_BYTES)).toString('hex');
     const [before, id] = [ids.slice(0, 2 * ID_BYTES), ids.slice(2 * ID_BYTES)];
     if (id === this.#position.groupId) {
@@ -227,7 +242,12 @@ export class Replica {
     }
     this.#pendingId = null;
     this.#isAside = false;
-    this.#position = readPosition(this.#file.connection);
+    if (applied === 'applied' && next !== null && follows(next, entry)) {
+      this.#position = { groupId: id, previousId: before, appliedBefore: null, turnMs: 0 };
+    } else {
+      this.#joined.append();
+      this.#position = readPosition(this.#file.connection);
+    }
     return applied;
   }
 
@@ -259,11 +279,11 @@ export class Replica {
     }
     this.rollBack();
     this.setAside();
-    const commit = decodeAnyGroup(changes, this.#file);
+    const commit = decodeAnyGroup(changes, this.#joined);
     if (commit === null) {
       return 'refused';
     }
-    this.#file.append(commit);
+    this.#joined.add(commit);
     this.#changedPages = numbersOf(commit);
     if (isOwn) {
       return 'kept';
@@ -279,6 +299,13 @@ export class Replica {
     const { groupId } = this.#position;
     throw new ReplicaFileError('DIVERGED', `the database has group ${groupId}, which the log does not: copy it anew`);
   }
+}
+
+/** Is it certain to count when `entry` does? */
+function follows(next: Uint8Array, entry: Uint8Array): boolean {
+  const id = entry.subarray(ID_BYTES, 2 * ID_BYTES);
+  const isAt = (start: number): boolean => Buffer.compare(next.subarray(start, start + ID_BYTES), id) === 0;
+  return isAt(0) && !isAt(ID_BYTES) && isWholeGroup(next.subarray(2 * ID_BYTES));
 }
 
 function numbersOf({ pages }: PageCommit): readonly number[] {

@@ -108,8 +108,8 @@ export class TransactionQueue {
     return this.#open !== null;
   }
 
-  /** To be called with each entry, in the order of the log. */
-  apply(entry: Uint8Array): Applied {
+  /** To be called with each entry, in the order of the log. `next`: as for `Replica.apply`. */
+  apply(entry: Uint8Array, next: Uint8Array | null = null): Applied {
     const replica = this.#replica;
     if (replica === null) {
       throw new TypeError('an entry is applied while the file is replaced');
@@ -117,7 +117,7 @@ export class TransactionQueue {
     const sent = decodeSent(entry);
     const { groupId } = replica.position;
     const isOwn = sent.sender === this.#turns.ownName;
-    const applied = sent.group.byteLength === 0 ? 'refused' : replica.apply(sent.group);
+    const applied = sent.group.byteLength === 0 ? 'refused' : replica.apply(sent.group, next && decodeSent(next).group);
     if (sent.group.byteLength === 0) {
       this.#errands.noteOffer(sent, groupId);
     }

@@ -179,7 +179,13 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     const file = this.#openFile();
     try {
       file.assertUsable();
-      const responses = entries.map((entry) => this.#applyEntry(file, entry));
+      const groups = entries.map((entry) => this.#groupIn(entry));
+      const responses = entries.map((entry, at) => {
+        const [group = null, next = null] = groups.slice(at, at + 2);
+        const response = group === null ? 'refused' : this.#applyGroup(group, entry.logId.index, next);
+        this.#applied = appliedAfter(this.#applied, entry);
+        return entry.kind === 'normal' ? response : undefined;
+      });
       this.#limitLog(file);
       return responses;
     } catch (error) {
@@ -191,19 +197,17 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     }
   }
 
-  #applyEntry(file: ReplicaFile, entry: Entry): Applied | undefined {
-    let response: Applied | undefined;
-    if (entry.kind === 'normal') {
-      const request: unknown = this.#codec?.decodeRequest(entry.payload);
-      response = request instanceof Uint8Array ? this.#applyGroup(file, request, entry.logId.index) : 'refused';
-    }
-    this.#applied = appliedAfter(this.#applied, entry);
-    return response;
+  #groupIn({ kind, payload }: Entry): Uint8Array | null {
+    const request: unknown = kind === 'normal' ? this.#codec?.decodeRequest(payload) : null;
+    return request instanceof Uint8Array ? request : null;
   }
 
-  #applyGroup(file: ReplicaFile, group: Uint8Array, position: number): Applied {
-    const applied = this.#queue.apply(group);
-    if (applied === 'applied' || applied === 'undone') {
+  #applyGroup(group: Uint8Array, position: number, next: Uint8Array | null): Applied {
+    const file = this.#openFile();
+    const { logFrames } = file;
+    // For watchers the file is looked at after each group.
+    const applied = this.#queue.apply(group, this.#changes === null ? next : null);
+    if (file.logFrames !== logFrames) {
       this.#checkpoints.noteAppend(file.logFrames);
     }
     if (this.#changes === null || applied === 'refused' || applied === 'known' || applied === 'ahead') {
@@ -346,7 +350,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     while (this.#queue.isPending(entry)) {
       try {
         await this.#node?.propose(next);
-        if (isDone()) {
+        if (isDone() || !this.#queue.isPending(entry)) {
           return;
         }
       } catch (error) {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { copyFileSync } from 'node:fs';
+import { copyFileSync, readFileSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
@@ -34,6 +34,65 @@ function leaveFile(t: TestContext): { readonly path: string; readonly kept: Uint
   faster.close();
   return { path: left, kept, first };
 }
+
+describe('groups that follow each other', () => {
+  const TEXTS = Array.from({ length: 20 }, (_, count) => `${count}`.repeat(300));
+
+  function fallBehind(t: TestContext) {
+    const { file: origin, path } = openReplica(t);
+    const behind = copyOf(t, path);
+    const writer = Replica.open(origin);
+    const entries = TEXTS.map((text) => {
+      const { entry } = writer.execute([insert(text)], NOTHING);
+      writer.apply(entry);
+      return entry;
+    });
+    origin.close();
+    const file = ReplicaFile.open(behind);
+    const replica = Replica.open(file);
+    const catchUp = () => entries.map((entry, at) => replica.apply(entry, entries[at + 1]));
+    return { file, entries, catchUp, paths: { origin: path, behind } };
+  }
+
+  function copyOf(t: TestContext, path: string): string {
+    const copy = newPath(t);
+    for (const suffix of ['', '-wal']) {
+      copyFileSync(path + suffix, copy + suffix);
+    }
+    return copy;
+  }
+
+  test('are one commit on a node that is behind, and leave the same file', (t) => {
+    const { file, catchUp, paths } = fallBehind(t);
+    const append = t.mock.method(file, 'append');
+    catchUp();
+    assert.equal(append.mock.callCount(), 1);
+    file.close();
+    assert.deepEqual(readFileSync(paths.behind), readFileSync(paths.origin));
+  });
+
+  test('are all there after a crash, and are not applied again', (t) => {
+    const { file, entries, catchUp, paths } = fallBehind(t);
+    catchUp();
+    const restarted = ReplicaFile.open(copyOf(t, paths.behind));
+    const replica = Replica.recover(restarted);
+    assert.deepEqual(
+      entries.slice(-2).map((entry) => replica.apply(entry)),
+      ['refused', 'known'],
+    );
+    assert.deepEqual([readTexts(restarted), replica.isSure], [TEXTS, true]);
+    restarted.close();
+    file.close();
+  });
+
+  test('are in the file up to one that does not fit', (t) => {
+    const { file, entries, catchUp } = fallBehind(t);
+    entries[5] = entries[5]?.subarray(0, -1) ?? NOTHING;
+    assert.throws(catchUp, { name: 'ReplicaFileError' });
+    assert.deepEqual(readTexts(file), TEXTS.slice(0, 5));
+    file.close();
+  });
+});
 
 describe('a node that was killed while the log had not decided', () => {
   test('takes its group back, and applies what came first', (t) => {
