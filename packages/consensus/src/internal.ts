@@ -8,7 +8,7 @@
 export { decodeAppliedState, encodeAppliedState } from './codec/applied-state-bytes.ts';
 export { ByteReader } from './codec/byte-reader.ts';
 export { ByteWriter, putU32 } from './codec/byte-writer.ts';
-export { crcOf } from './codec/crc.ts';
+export { crcIn, crcOf } from './codec/crc.ts';
 export { NO_FAILED_ENTRIES, withFailedEntry } from './codec/failed-entries.ts';
 export type { MakeError } from './codec/make-error.ts';
 export { corruptionErrorIn } from './codec/make-error.ts';

@@ -2,19 +2,23 @@
 import { CoordinationError } from '../errors.ts';
 import type { KeyText, Row, Span } from './rows.ts';
 import { leaseOf } from './rows.ts';
-import type { ChangeKey, Counters, LeaseRow, PastKey } from './state.ts';
+import type { ChangeKey, Counters, LeaseRow, PastKey, ReplacedKey } from './state.ts';
 import { leaseText, StateReader } from './state.ts';
 import type { Table, Tables } from './tables.ts';
 
 /** What is given up by a compaction is removed in the course of later requests: one must not stop the node for long. */
 const SWEPT_PER_REQUEST = 4;
 
+/** A read of the past goes back through no more versions of a key than these. */
+const INDEXED_VERSIONS = 8;
+
 const NO_VALUE = new Uint8Array(0);
 
 export class StateWriter extends StateReader {
   readonly #stored: Counters;
   readonly #keys: Table<KeyText, Row>;
-  readonly #past: Table<PastKey, Row>;
+  readonly #past: Table<PastKey, 0>;
+  readonly #replaced: Table<ReplacedKey, Row>;
   readonly #changes: Table<ChangeKey, KeyText>;
   readonly #leases: Table<string, LeaseRow>;
   readonly #leased: Table<readonly [lease: string, key: KeyText], 0>;
@@ -26,6 +30,7 @@ export class StateWriter extends StateReader {
     this.#stored = this.counters;
     this.#keys = tables.table('keys');
     this.#past = tables.table('past');
+    this.#replaced = tables.table('replaced');
     this.#changes = tables.table('changes');
     this.#leases = tables.table('leases');
     this.#leased = tables.table('leased');
@@ -44,6 +49,9 @@ export class StateWriter extends StateReader {
     const oldLease = before === undefined ? 0n : leaseOf(before);
     const newLease = lease ?? oldLease;
     this.#keys.put(key, [value ?? oldValue, createRevision, this.revision, version + 1, newLease || 0]);
+    if (version > 0 && version % INDEXED_VERSIONS === 0) {
+      this.#past.put([key, this.revision], 0);
+    }
     if (oldLease === newLease) {
       return before;
     }
@@ -110,6 +118,7 @@ export class StateWriter extends StateReader {
     const before = this.#replace(key);
     const lease = before === undefined ? 0n : leaseOf(before);
     this.#keys.remove(key);
+    this.#past.put([key, this.revision], 0);
     if (lease !== 0n) {
       this.#leased.remove([leaseText(lease), key]);
     }
@@ -123,7 +132,7 @@ export class StateWriter extends StateReader {
       this.counters = [revision + 1, ...rest];
     }
     if (row !== undefined) {
-      this.#past.put([key, this.revision], row);
+      this.#replaced.put([this.revision, key], row);
     }
     this.#changes.put([this.revision, this.#changeCount], key);
     this.#changeCount += 1;
@@ -140,6 +149,7 @@ export class StateWriter extends StateReader {
     for (let swept = sweptRevision; swept < until; swept += 1) {
       for (const [place, key] of this.keysChangedBy(swept).entries()) {
         this.#changes.remove([swept, place]);
+        this.#replaced.remove([swept, key]);
         this.#past.remove([key, swept]);
       }
     }

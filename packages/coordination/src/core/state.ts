@@ -4,14 +4,16 @@
  * | table | key | value |
  * |---|---|---|
  * | `keys` | key | what it holds now |
- * | `past` | key, revision | what it held until that revision changed it |
+ * | `replaced` | revision, key | what the key held until that revision changed it |
+ * | `past` | key, revision | 0: that revision deleted the key, or replaced one of every `INDEXED_VERSIONS` versions |
  * | `changes` | revision, place within it | the key that was changed |
  * | `leases` | id | see `LeaseRow` |
  * | `leased` | id of a lease, key | 0: the key ends with the lease |
  * | `counters` | `''` | see `Counters` |
  *
- * A key is changed at most once by a revision. What it held at revision 5 is in the first row of `past` with a later
- * revision, or else in `keys`; if that is from after revision 5, the key did not exist.
+ * A key is changed at most once by a revision, and each row names the revision that replaced the one before it. To find
+ * what a key held at revision 5, begin with the first revision after that in `past`, or else in `keys`, and go back from
+ * there. All versions by key would be simpler, but each put would then write a page of its own to the disk.
  */
 import { CompactedError, CoordinationError } from '../errors.ts';
 import type { KeyText, Row, Span } from './rows.ts';
@@ -34,6 +36,7 @@ export interface LeaseState {
 }
 
 export type PastKey = readonly [key: KeyText, revision: number];
+export type ReplacedKey = readonly [revision: number, key: KeyText];
 export type ChangeKey = readonly [revision: number, place: number];
 
 /** What a revision did to a key: `after` is `undefined` when it deleted the key, `before` when it created it. */
@@ -46,7 +49,8 @@ export interface KeyChange {
 export class StateReader {
   protected counters: Counters;
   readonly #keys: ReadTable<KeyText, Row>;
-  readonly #past: ReadTable<PastKey, Row>;
+  readonly #past: ReadTable<PastKey, 0>;
+  readonly #replaced: ReadTable<ReplacedKey, Row>;
   readonly #changes: ReadTable<ChangeKey, KeyText>;
   readonly #leases: ReadTable<string, LeaseRow>;
   readonly #leased: ReadTable<readonly [lease: string, key: KeyText], 0>;
@@ -55,6 +59,7 @@ export class StateReader {
     this.counters = tables.table<string, Counters>('counters').get('') ?? FIRST_COUNTERS;
     this.#keys = tables.table('keys');
     this.#past = tables.table('past');
+    this.#replaced = tables.table('replaced');
     this.#changes = tables.table('changes');
     this.#leases = tables.table('leases');
     this.#leased = tables.table('leased');
@@ -83,8 +88,12 @@ export class StateReader {
   }
 
   get(key: KeyText, revision: number = this.revision): Row | undefined {
-    const row = (revision < this.revision ? this.#replacedAfter(key, revision) : undefined) ?? this.#keys.get(key);
-    return row !== undefined && row[2] <= revision ? row : undefined;
+    const row = this.#keys.get(key);
+    if (revision >= this.revision || (row !== undefined && row[2] <= revision)) {
+      return row;
+    }
+    const [later] = this.#past.range({ from: [key, revision + 1], to: [key, Number.MAX_VALUE], limit: 1 });
+    return this.#goBack(key, later === undefined ? row : this.#replaced.get([later[0][1], key]), revision);
   }
 
   /** What the keys of a span held at a revision, in their order. */
@@ -136,7 +145,7 @@ export class StateReader {
 
   /** What a revision did to a key that it changed. */
   change(key: KeyText, revision: number): KeyChange {
-    return { key, before: this.#past.get([key, revision]), after: this.get(key, revision) };
+    return { key, before: this.#replaced.get([revision, key]), after: this.get(key, revision) };
   }
 
   lease(lease: bigint): LeaseState | undefined {
@@ -156,34 +165,44 @@ export class StateReader {
     return Array.from(this.#leased.range({ from: [id, ''], to: [`${id}\0`, ''] }), ([[, key]]) => key);
   }
 
-  #replacedAfter(key: KeyText, revision: number): Row | undefined {
-    const [first] = this.#past.range({ from: [key, revision + 1], to: [key, Number.MAX_VALUE], limit: 1 });
-    return first?.[1];
+  /** From a row of the key to what it held at a revision before that row was replaced. */
+  #goBack(key: KeyText, later: Row | undefined, revision: number): Row | undefined {
+    let row = later;
+    while (row !== undefined && row[2] > revision) {
+      const [, createRevision, modRevision] = row;
+      row = createRevision > revision ? undefined : this.#replaced.get([modRevision, key]);
+    }
+    return row;
   }
 
-  /** Reads both tables side by side: a key may be in any of them, or in both. */
-  *#pastRange({ from, to }: Span, revision: number): IterableIterator<readonly [KeyText, Row]> {
+  *#pastRange(span: Span, revision: number): IterableIterator<readonly [KeyText, Row]> {
+    for (const [key, later] of this.#laterRows(span, revision)) {
+      const row = this.#goBack(key, later, revision);
+      if (row !== undefined) {
+        yield [key, row];
+      }
+    }
+  }
+
+  /** Where to go back from, for each key. Reads `keys` and `past` side by side: a key may be in either, or in both. */
+  *#laterRows({ from, to }: Span, revision: number): IterableIterator<readonly [KeyText, Row | undefined]> {
     const current = this.#keys.range(tableRange(from, to));
     let now = current.next();
     let lastKey: KeyText | null = null;
-    for (const [[key, until], row] of this.#past.range(tableRange<PastKey>([from, 0], to === null ? null : [to, 0]))) {
+    for (const [[key, until]] of this.#past.range(tableRange<PastKey>([from, 0], to === null ? null : [to, 0]))) {
       if (until <= revision || key === lastKey) {
         continue;
       }
       lastKey = key;
       for (; now.done !== true && now.value[0] <= key; now = current.next()) {
-        if (now.value[0] < key && now.value[1][2] <= revision) {
+        if (now.value[0] < key) {
           yield now.value;
         }
       }
-      if (row[2] <= revision) {
-        yield [key, row];
-      }
+      yield [key, this.#replaced.get([until, key])];
     }
     for (; now.done !== true; now = current.next()) {
-      if (now.value[1][2] <= revision) {
-        yield now.value;
-      }
+      yield now.value;
     }
   }
 }

@@ -89,7 +89,22 @@ describe('revisions', () => {
     assert.deepEqual(sweptRevisions.slice(0, 3), [7, 11, 15]);
     assert.equal(sweptRevisions.at(-1), 501);
     const rowsOf = (name: string) => [...tables.table(name).range()].length;
-    assert.deepEqual(['keys', 'past', 'changes'].map(rowsOf), [1, 1, 1]);
+    assert.deepEqual(['keys', 'replaced', 'past', 'changes'].map(rowsOf), [1, 1, 0, 1]);
+  });
+
+  test('all show what was there, however many versions and lives a key has had since', () => {
+    const state = stateAfter();
+    const seen = Array.from({ length: 150 }, (_, count) => {
+      const key = count % 3 === 0 ? 'a' : 'b';
+      state.apply(count % 37 === 36 ? remove(key) : put(key, `${count}`));
+      return [range('a'), range('b'), range('a', ALL)].map((request) => ({
+        request: { ...request, revision: count + 2 },
+        expected: keyValues(state.apply(request)),
+      }));
+    });
+    for (const { request, expected } of seen.flat()) {
+      assert.deepEqual(keyValues(state.apply(request)), expected);
+    }
   });
 });
 

@@ -29,7 +29,7 @@ export function applyEntry<Request, Response>(
     return undefined;
   }
   const request = decodeRequest(codec, payload);
-  const context = { logId: { ...logId }, timeMs, version };
+  const context = { logId: { term: logId.term, index: logId.index }, timeMs, version };
   try {
     return changes.allOrNothing(() => {
       const response = runWrite(store, changes, (transaction) => apply(transaction, request, context));

@@ -272,6 +272,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   #applySome({ entries, keep, takeRecords, responses }: ApplyCall<Response>): void {
     const { store, codec } = this.#checkUsable('apply');
     store.check();
+    const { apply, isThrowFatal = false } = this.#options;
     const changes = new ChangeLayer();
     let { lastApplied, lastTimeMs, membership } = store.applied;
     this.#isApplying = true;
@@ -281,7 +282,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
           break;
         }
         checkFollows(entry.logId, lastApplied);
-        const response = applyEntry({ store, changes, codec, version: this.#version, ...this.#options }, entry);
+        const response = applyEntry({ store, changes, codec, version: this.#version, apply, isThrowFatal }, entry);
         // A caller that keeps a response gets back what it kept.
         responses.push(keep(entry.logId, response) as ApplyResult<Response>);
         lastApplied = entry.logId;

@@ -12,6 +12,7 @@ import { causeOfFailedWrite, checkRoom } from './disk-room.ts';
 import type { Row } from './merged-rows.ts';
 import type { RowChange } from './sorted-changes.ts';
 import type { RowKey, RowRange } from './state-key.ts';
+import { putKey } from './state-key.ts';
 import { openRow, sealRows } from './state-row.ts';
 
 /** Before all rows. */
@@ -19,7 +20,7 @@ const APPLIED_KEY: RowKey = '\x01';
 
 /** Keys are strings of bytes on this side. */
 const keyEncoder = {
-  writeKey: (key: RowKey, target: Buffer, start: number): number => start + target.write(key, start, 'latin1'),
+  writeKey: putKey,
   readKey: (source: Buffer, start: number, end: number): RowKey => source.toString('latin1', start, end),
 };
 

@@ -68,6 +68,20 @@ export const RECORDS_RANGE: RowRange = Object.freeze({ from: RECORDS, to: `${REC
 const NUMBER_BYTES = 8;
 const scratch = Buffer.alloc(NUMBER_BYTES);
 
+/** A shorter key is written byte by byte: that is faster than a call out of JavaScript. */
+const LONG_KEY_BYTES = 48;
+
+/** Writes the bytes of a key, and returns where they end. */
+export function putKey(key: RowKey, target: Buffer, start: number): number {
+  if (key.length >= LONG_KEY_BYTES || start + key.length > target.length) {
+    return start + target.write(key, start, 'latin1');
+  }
+  for (let at = 0; at < key.length; at += 1) {
+    target[start + at] = key.charCodeAt(at);
+  }
+  return start + key.length;
+}
+
 /** What all keys of a table begin with. */
 export function tablePrefix(table: string): RowKey {
   if (table === '') {

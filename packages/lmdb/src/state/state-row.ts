@@ -5,16 +5,18 @@
  *   value | CRC-32 of key and value : u32
  * ```
  */
-import { crc32 } from 'node:zlib';
 import { CorruptionError } from 'zlayer-consensus';
-import { hex } from 'zlayer-consensus/internal';
+import { crcIn, hex } from 'zlayer-consensus/internal';
 import type { RowChange } from './sorted-changes.ts';
 import type { RowKey } from './state-key.ts';
+import { putKey, ROW_KEY_BYTES_MAX } from './state-key.ts';
 
 /** What is stored under a key, or `null` for nothing. */
 export type StoredRow = readonly [key: RowKey, stored: Buffer | null];
 
 const CRC_BYTES = 4;
+
+const scratch = Buffer.alloc(ROW_KEY_BYTES_MAX);
 
 /** All in one piece of memory, because LMDB's binding asks for the address of each piece. Belongs to the caller. */
 export function sealRows(changes: readonly RowChange[]): readonly StoredRow[] {
@@ -33,10 +35,10 @@ export function sealRows(changes: readonly RowChange[]): readonly StoredRow[] {
       continue;
     }
     // The key only lies there to be covered by the checksum.
-    const start = at + slab.write(key, at, 'latin1');
+    const start = putKey(key, slab, at);
     slab.set(value, start);
     const end = start + value.byteLength;
-    slab.writeUInt32LE(crc32(slab.subarray(at, end)), end);
+    slab.writeUInt32LE(crcIn(slab, at, end), end);
     at = end + CRC_BYTES;
     stored.push([key, slab.subarray(start, at)]);
   }
@@ -54,7 +56,7 @@ export function openRow(key: RowKey, stored: Buffer, place: string): Uint8Array 
   }
   const value = new Uint8Array(stored.buffer, stored.byteOffset, valueBytes);
   const expected = stored.readUInt32LE(valueBytes);
-  const found = crc32(value, crc32(Buffer.from(key, 'latin1')));
+  const found = crcIn(value, 0, valueBytes, crcIn(scratch, 0, putKey(key, scratch, 0)));
   if (found !== expected) {
     throw damaged(place, key, `the checksum is ${hex(found)} instead of ${hex(expected)}`);
   }
