@@ -39,7 +39,8 @@ const layers = [
   {
     name: 'node',
     from: node,
-    // One adapter, as the default of an optional part: who names no snapshot store gets the one that keeps them in memory.
+    // One adapter, as the default of an optional part: whoever names no snapshot store gets the one that keeps them in
+    // memory.
     mayImport: [
       ...[core, errors, config, ports, codec, group, runtime, session, raft, node],
       `${source}storage/memory/mem-snapshot-store\\.ts$`,

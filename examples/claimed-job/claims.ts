@@ -1,4 +1,4 @@
-/** Jobs that never run twice: who wants to run one claims it first, and all nodes agree on whose claim came first. */
+/** Jobs that never run twice: whoever wants to run one claims it first, and all nodes agree on whose claim came first. */
 import { randomUUID } from 'node:crypto';
 import type { ConsensusNode } from 'zlayer-consensus';
 import { IndeterminateError } from 'zlayer-consensus';

@@ -1,4 +1,4 @@
-/** Mutants from a file, for who wants to know whether a bug of his own would be noticed. */
+/** Mutants from a file, to find out whether a bug of your own would be noticed. */
 import { readFileSync } from 'node:fs';
 import { UsageError } from '../shared/usage-error.ts';
 import type { Mutant, Patch } from './mutant.ts';

@@ -12,7 +12,7 @@
  * - `LEASE_NOT_FOUND`: the lease has ended, or never was.
  * - `LEASE_EXISTS`: the id is taken by another lease.
  * - `LEASE_RENEWED`: the lease is in another period than the one that was to be its last.
- * - `LEASE_ENDED`: a lease is over for its holder, and so is all that he held with it.
+ * - `LEASE_ENDED`: a lease is over for its holder, and so is all that was held with it.
  * - `TTL_TOO_LONG`: a lease can't last longer than `LEASE_TTL_MS_MAX`.
  * - `MALFORMED`: a field has a value that no request can have.
  * - `CLOSED`: the node was stopped; watch on another one, or when it runs again.

@@ -1,4 +1,4 @@
-/** Randomness from a seed, split by purpose: who draws more of one kind does not shift what the others draw. */
+/** Randomness from a seed, split by purpose: whoever draws more of one kind does not shift what the others draw. */
 import type { Random } from 'zlayer-consensus';
 
 const TWO_TO_32 = 4_294_967_296;

@@ -6,7 +6,7 @@ import type { ClientInput, ClientOutput, ReadLevel } from './operation.ts';
 
 /** What is written besides; the checker does not look at it. */
 export interface EventNotes {
-  /** Who was asked. */
+  /** The node that was asked. */
   readonly nodeId?: number;
   /** Of a read: how fresh. */
   readonly level?: ReadLevel;

@@ -35,7 +35,7 @@ function checkHolders(holds: readonly OfType<'hold'>[]): readonly string[] {
   });
 }
 
-/** What is asked for after somebody else has the lock can't be done any more, whatever the one before him believes. */
+/** What is asked for after somebody else has the lock can't be done any more, whatever the earlier holder believes. */
 function checkFence(holds: readonly OfType<'hold'>[], writes: readonly OfType<'write'>[]): readonly string[] {
   return writes.flatMap(({ type, callAt, input: { token } }) => {
     const next = holds.find((hold) => hold.input.token > token);

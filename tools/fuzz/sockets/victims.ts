@@ -69,7 +69,7 @@ export class Victims {
     }
   }
 
-  /** Resolves when a write is done. Who lifts the term costs the cluster its leader: it finds another one. */
+  /** Resolves when a write is done. Whoever lifts the term costs the cluster its leader: it finds another one. */
   async write(through: number): Promise<void> {
     const node = this.#nodes[through % this.#nodes.length];
     for (;;) {

@@ -229,7 +229,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'absent-founders-ignored',
-    bug: 'A cluster is formed by those that answer: who is cut off meanwhile forms another one.',
+    bug: 'A cluster is formed by those that answer: whoever is cut off meanwhile forms another one.',
     origin: 'this library, while a first node formed its cluster without asking anybody',
     patches: [
       {

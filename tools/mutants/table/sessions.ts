@@ -10,7 +10,7 @@ const options = { settings: { sessionTtlMs: 20_000 } } as const;
 export const SESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'sessions-not-in-snapshots',
-    bug: 'A snapshot has the state, but not the client sessions: who begins with it applies repeated requests again.',
+    bug: 'A snapshot has the state, but not the client sessions: whoever begins with it applies repeated requests again.',
     origin: 'thesis §6.3',
     patches: [{ file: STATE_MACHINE, search: 'return isPlain ? snapshot', replace: 'return true ? snapshot' }],
     options: { settings: { ...options.settings, isStateDurable: false } },

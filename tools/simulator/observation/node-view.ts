@@ -21,7 +21,7 @@ export interface CoreView {
   readonly hardState: { readonly term: Term; readonly votedFor: NodeId | null };
   readonly role: RoleView;
   readonly leaderId: NodeId | null;
-  /** Who leads this term, as far as it knows; also when it heard nothing of him for long. */
+  /** Who leads this term, as far as it knows; also when it heard nothing of it for long. */
   readonly termLeaderId: NodeId | null;
   readonly commitIndex: LogIndex;
   readonly applied: LogId;

@@ -1,4 +1,4 @@
-/** All oracles together. What one of them finds is kept: who is being watched must not notice. */
+/** All oracles together. What one of them finds is kept: whoever is being watched must not notice. */
 import type { LogId, NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import type { SettledCall, StartedCall } from '../observation/client-call.ts';

@@ -1,6 +1,6 @@
 /**
- * Somebody who reaches the nodes without being one. He has heard what they say, and sends it again: as it was, much later;
- * or changed, under an id of his own; or he asks for what only members get, and hands in what no client wrote.
+ * A stranger that reaches the nodes without being one. It has heard what they say, and sends it again: as it was, much
+ * later; or changed, under an id of its own; or it asks for what only members get, and hands in what no client wrote.
  */
 import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';

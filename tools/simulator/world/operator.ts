@@ -1,6 +1,7 @@
 /**
- * Who looks after a simulated cluster: forms it, changes its members when the schedule says so, starts what has stopped
- * and replaces what is lost. Uses what an operator has: the calls of `ConsensusNode`, with deadlines and retries.
+ * The operator looks after a simulated cluster: forms it, changes its members when the schedule says so, starts what
+ * has stopped and replaces what is lost. Uses what an operator has: the calls of `ConsensusNode`, with deadlines and
+ * retries.
  */
 import type { NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
 import { learnerIds, voterIds } from '../../../packages/consensus/src/core/membership/membership.ts';
@@ -62,7 +63,7 @@ export class Operator {
     return this.#shrinking.size > 0;
   }
 
-  /** Who may become a voter without a further call: its data counts as if it were one. */
+  /** A node that may become a voter without a further call: its data counts as if it were one. */
   get coming(): readonly NodeId[] {
     for (const asked of this.#growing.keys()) {
       if (!isStillLeading(asked)) {

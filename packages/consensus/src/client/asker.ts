@@ -181,7 +181,7 @@ interface Attempt {
   isFinal: boolean;
   /** The addresses where it was tried. */
   readonly asked: Set<string>;
-  /** Somebody has cut his log; others may have cut theirs less. */
+  /** One node has cut its log; others may have cut theirs less. */
   compacted: CompactedError | null;
 }
 

@@ -14,7 +14,7 @@ export interface PreVoteRequest {
   readonly lastLogId: LogId;
 }
 
-/** Would the voter vote for who asked? */
+/** Would the voter vote for the node that asked? */
 export interface PreVoteResponse {
   readonly type: 'pre-vote-response';
   /** The requested term when granted, the voter's own term when refused. */

@@ -1,4 +1,4 @@
-/** The Raft algorithm as a function: who calls it executes the effects in order and reports back with inputs. */
+/** The Raft algorithm as a function: its caller executes the effects in order and reports back with inputs. */
 import type { Core } from './context.ts';
 import type { Effect } from './effect.ts';
 import { advanceChange, handleChangeMembership, handleInitialize } from './handler/change-membership.ts';

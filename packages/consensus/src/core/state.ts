@@ -39,6 +39,7 @@ export interface CoreState {
   readonly nodeId: NodeId;
   /** The term never decreases (I2); within one, the vote is given once and not taken back (§5.2). */
   hardState: HardState;
+  /** `leader` only with the votes of a quorum in this term (§5.2). */
   role: Role;
   /**
    * The leader of this term, once it was heard of; `null` when it is not heard any more. A leader follows itself (I8).
@@ -58,6 +59,7 @@ export interface CoreState {
   applied: LogId;
   /** The newest one; at most `applied`, and so is what was purged (I5). */
   snapshot: LogId;
+  /** The snapshot that is being installed, until the write `seq` is done. */
   installing: { readonly meta: SnapshotMeta; readonly seq: number } | null;
   /** How much of the log is known to equal that of this term's leader: `commitIndex` goes no further on a follower. */
   verifiedIndex: LogIndex;

@@ -1,4 +1,4 @@
-/** Calls that wait until the log gets to an index: who waits for a later one costs nothing when an earlier one is reached. */
+/** Calls that wait until the log gets to an index: a call for a later one costs nothing when an earlier one is reached. */
 import type { LogIndex } from '../core/ids.ts';
 
 interface Waiter {

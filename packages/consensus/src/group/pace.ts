@@ -9,7 +9,7 @@ const QUEUE_MS = 50;
 /** Answers are counted over so long: in less, a node is faster than it is in the long run. */
 const WINDOW_MS = 250;
 
-/** The fastest window of this time and the one before counts: who stood still is as fast as before after it. */
+/** The fastest window of this time and the one before counts: a node that stood still is as fast as before after it. */
 const BEST_MS = 1000;
 
 /** Fewer are no queue unless they wait for too long: they may all be on their way together. */

@@ -29,7 +29,7 @@ const READABLE: Awaited = Object.freeze({ ...APPLIED, countedAs: 'read' });
 
 export class Reads {
   readonly #parts: ReadsParts;
-  /** Who waits for which index to be applied. */
+  /** The calls that wait for an index to be applied. */
   readonly #waiting: IndexQueue;
 
   constructor(parts: ReadsParts) {

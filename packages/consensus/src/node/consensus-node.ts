@@ -164,9 +164,9 @@ export class ConsensusNode<Request, Response, View = unknown> {
   }
 
   /**
-   * The requests that this node applies, each once and in order, whatever the state machine. Who was away goes on behind
-   * the last position that he saw, on any node. They are read from the log: a slow reader costs nothing, until the log is
-   * cut before him. Ends with the signal.
+   * The requests that this node applies, each once and in order, whatever the state machine. A reader that was away
+   * goes on behind the last position that it saw, on any node. They are read from the log: a slow reader costs nothing,
+   * until the log is cut ahead of it. Ends with the signal.
    * @throws CompactedError here or later, when the next one is no longer in the log
    * @throws StoppedError, FatalError when the node stops
    */
@@ -251,7 +251,7 @@ export class ConsensusNode<Request, Response, View = unknown> {
     return this.voterIds().length;
   }
 
-  /** Who gets everything and votes on nothing. */
+  /** The members that get everything and vote on nothing. */
   learnerIds(): readonly NodeId[] {
     return learnerIds(this.metrics().committedMembership.membership);
   }

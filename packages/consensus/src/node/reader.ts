@@ -19,7 +19,7 @@ import { SharedPosition } from './shared-position.ts';
  * | `'lease'` | the same, if clocks drift no more than `clockDriftBound` | nothing on the leader; else as linearizable |
  * | `'leader'` | what the leader applied; an outdated leader may miss the newest writes | nothing; fails on other nodes |
  * | `'stale'` | some earlier state, with `maxAgeMs` at most that old | nothing; with `maxAgeMs` now and then a round |
- * | `{ atLeast }` | this log position and all before it, e.g. an own write | waiting until this node applied it |
+ * | `{ atLeast }` | this log position and all before it, e.g. your own write | waiting until this node applied it |
  */
 export type ReadConsistency = 'linearizable' | 'lease' | 'leader' | 'stale' | { readonly atLeast: LogId | LogIndex };
 
@@ -46,7 +46,7 @@ type Query<T> = (view: unknown) => T;
 export class Reader {
   readonly #runtime: Runtime;
   readonly #position: SharedPosition;
-  /** The own state holds everything that was acknowledged before this monotonic time. */
+  /** This node's state holds everything that was acknowledged before this monotonic time. */
   #freshAsOfMs = Number.NEGATIVE_INFINITY;
   #leaseReads = 0;
 

@@ -25,7 +25,7 @@ export async function writeRecoveryNote(directory: string, note: RecoveryNote): 
 
 /** `null` when the cluster of the store did not come from a recovery. */
 export async function readRecoveryNote(directory: string, { clusterId }: StoreIdentity): Promise<RecoveryNote | null> {
-  // A cast: whoever changed the file by hand sees what he wrote.
+  // A cast: whoever changed the file by hand sees what they wrote.
   const note = (await readJsonFile(directory, FILE)) as RecoveryNote | null | undefined;
   return note?.newClusterId === clusterId ? note : null;
 }

@@ -18,9 +18,9 @@ import { WORK_OPTIONS, Work } from './work.ts';
 export interface SetAddressOptions extends OfflineOptions {
   /** Of the node that is to find the other one, as for `openDurableStorage`. No node may run on it. */
   readonly directory: string;
-  /** Who moved. */
+  /** The member that moved. */
   readonly member: NodeId;
-  /** `host:port` under which the node of this directory reaches him now. */
+  /** `host:port` under which the node of this directory reaches it now. */
   readonly address: string;
 }
 
@@ -36,7 +36,7 @@ export interface SetAddressReport {
   readonly directory: string;
   readonly member: NodeId;
   readonly address: string;
-  /** Where the log says that he is. */
+  /** Where the log says that it is. */
   readonly loggedAddress: string;
 }
 

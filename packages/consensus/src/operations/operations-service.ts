@@ -21,7 +21,7 @@ export interface OperationsOptions {
   readonly prefix?: string | undefined;
   /** Whether `/livez` and `/readyz` are served, too. Default true; false on a server that has its own. */
   readonly probes?: boolean | undefined;
-  /** The one of the nodes: who has it may look, and change the cluster. Without it, this machine may look. */
+  /** The one of the nodes: whoever has it may look, and change the cluster. Without it, this machine may look. */
   readonly authToken?: AuthToken;
   /** For those who only look, such as Prometheus: it opens nothing else. */
   readonly readToken?: AuthToken;
@@ -74,7 +74,7 @@ const PROBES: readonly string[] = ['/livez', '/readyz'];
  * | `/raft/status`, `/raft/watch` | how the cluster is, once or every second |
  * | `/raft/actions/...` | changes the cluster, for the command line |
  *
- * The first two are answered to anybody, and tell the reasons to who may look.
+ * The first two are answered to anybody, and tell the reasons to those who may look.
  *
  * ```ts
  * const operations = operationsService(node, { authToken });

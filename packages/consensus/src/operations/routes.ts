@@ -49,7 +49,7 @@ function look(run: Route['run']): Route {
   return { method: 'GET', needs: 'read', run };
 }
 
-/** Who may act also learns what went wrong, and who leads. */
+/** Whoever may act also learns what went wrong, and who leads. */
 async function answerAction(name: string, { node, allowActions, request, response }: OperationsCall): Promise<void> {
   // Browsers say for each page where it came from; nothing else does.
   if (request.headers.origin !== undefined && !allowActions) {

@@ -1,3 +1,4 @@
+/** How much of a disk a store uses. */
 import type { FileSystem } from './file-system.ts';
 import { isMissing } from './storage-failure.ts';
 

@@ -14,7 +14,7 @@ export interface StoreIdentity {
   readonly clusterName: string;
 }
 
-/** Who opens the store. One that belongs to another node or cluster refuses. */
+/** The node that opens the store. A store that belongs to another node or cluster refuses. */
 export interface LogStoreOpenOptions {
   readonly nodeId: NodeId;
   readonly clusterName: string;

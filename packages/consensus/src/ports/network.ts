@@ -156,7 +156,7 @@ export interface InboundHandler {
   /** The answer to a handshake. */
   introduce(): Introduction;
   /**
-   * Before the answer to a handshake that names its `caller`: resolves when this node reaches him at his address.
+   * Before the answer to a handshake that names its `caller`: resolves when this node reaches it at its address.
    * @throws PeerRefusedError (`address`) saying who can't reach whom, and why
    */
   callBack(caller: Peer, options: { readonly signal: AbortSignal }): Promise<void>;

@@ -83,7 +83,7 @@ export interface Greeting {
 
 /**
  * Asks whoever answers at an address who it is.
- * @throws UnreachableError when nobody answers, PeerRefusedError when he does not reach the `caller`
+ * @throws UnreachableError when nobody answers, PeerRefusedError when that node does not reach the `caller`
  */
 export async function shakeHands(
   runtime: Runtime,

@@ -136,8 +136,8 @@ export class Raft<Request, Response> {
   }
 
   /**
-   * openraft's `client_write_ff`: as `clientWrite`, for who does not wait. Nothing happens when the promise is ignored and
-   * rejects; with `clientWrite` that would end the process.
+   * openraft's `client_write_ff`: as `clientWrite`, for callers that don't wait. Nothing happens when the promise is
+   * ignored and rejects; with `clientWrite` that would end the process.
    */
   clientWriteFf(request: Request, options: CallOptions = NO_OPTIONS): Promise<ClientWriteResponse<Response>> {
     const answer = this.clientWrite(request, options);

@@ -1,3 +1,4 @@
+/** The life of a node: how it starts, fails and shuts down. What it consists of is in loops.ts. */
 import { StoppedError } from '../errors.ts';
 import { CheckedCodec } from './apply/checked-codec.ts';
 import { withPatientStores } from './disk/patient-stores.ts';

@@ -171,7 +171,7 @@ class SocketPlace {
       }
       await rm(join(this.#directory, name), { force: true });
     }
-    // Who looked before this one listened took it for a process that ended.
+    // A process that looked before this one listened took it for a process that ended.
     return (await this.#names()).includes(own);
   }
 

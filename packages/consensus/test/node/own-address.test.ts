@@ -1,4 +1,4 @@
-/** An own address that leads nowhere is found when the second node joins, not when leadership moves. */
+/** A node's address that leads nowhere is found when the second node joins, not when leadership moves. */
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';

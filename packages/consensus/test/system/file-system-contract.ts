@@ -100,7 +100,7 @@ export const fileSystemCases: Readonly<Record<string, (place: Place) => Promise<
     assert.deepEqual(await fileSystem.list(directory), []);
   },
 
-  'a renamed file takes the place of another; who has that open goes on reading it': async (place) => {
+  'a renamed file takes the place of another; whoever has that open goes on reading it': async (place) => {
     const { fileSystem, directory } = place;
     const [first, second] = [await make(place, 'a'), await make(place, 'b')];
     await first.file.write(0, bytes(1));
@@ -113,7 +113,7 @@ export const fileSystemCases: Readonly<Record<string, (place: Place) => Promise<
     await Promise.all([reader.close(), first.file.close(), second.file.close()]);
   },
 
-  'a removed file is gone from its directory; who has it open goes on reading it': async (place) => {
+  'a removed file is gone from its directory; whoever has it open goes on reading it': async (place) => {
     const { file, path } = await make(place, 'a');
     await file.write(0, bytes(1));
     await place.fileSystem.remove(path);

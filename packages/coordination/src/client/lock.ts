@@ -29,7 +29,7 @@ const OPTIONS: Names<HeldLockOptions> = { signal: true, ttlMs: true, value: true
 export interface HeldLock {
   /**
    * Greater than that of every holder before. Whoever the holder writes to should refuse one that is less than the greatest
-   * he has seen: nothing else stops a holder that stood still and doesn't know yet that its lock is lost.
+   * it has seen: nothing else stops a holder that stood still and doesn't know yet that its lock is lost.
    */
   readonly token: number;
   /** Aborted before anybody else can get the lock, by this node's clock; also when the caller's signal is. */

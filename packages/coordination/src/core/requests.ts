@@ -96,7 +96,7 @@ export interface CompactRequest {
 
 export interface GrantRequest {
   readonly type: 'grant';
-  /** Any 64-bit number but `0n`, chosen by who asks. */
+  /** Any 64-bit number but `0n`, chosen by the caller. */
   readonly lease: bigint;
   readonly ttlMs: number;
   /** Also puts a key that ends with it. */

@@ -202,7 +202,7 @@ describe('a lease', () => {
     assert.equal(lease.signal.reason?.code, 'LEASE_ENDED');
   });
 
-  test('has its holder count from the moment when he asked, however late the answer comes', async (t) => {
+  test('has its holder count from the moment when it asked, however late the answer comes', async (t) => {
     const { follower } = await start(t);
     const { signal } = hold(follower);
     const { promise, resolve } = Promise.withResolvers<void>();
@@ -270,7 +270,7 @@ describe('a lease', () => {
     assert.ok(!isThere());
   });
 
-  test('is renewed by nobody who lost his leadership meanwhile', async (t) => {
+  test('is renewed by no node that lost its leadership meanwhile', async (t) => {
     const { leader } = await start(t);
     const renewed = leader.clock.renew([LEASE], {});
     leader.lead(true);

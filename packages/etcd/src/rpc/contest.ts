@@ -1,6 +1,6 @@
 /**
- * Who has the oldest of the keys below a name holds it: a lock, or the lead in an election. Clients of etcd that have code
- * for it do the same with keys and leases, so that all of them wait for each other.
+ * Whoever has the oldest of the keys below a name holds it: a lock, or the lead in an election. Clients of etcd that
+ * have code for it do the same with keys and leases, so that all of them wait for each other.
  */
 import type { KeyValue, Operation, TransactionResponse } from 'zlayer-coordination';
 import { CompactedError } from 'zlayer-coordination';

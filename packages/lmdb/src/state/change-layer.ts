@@ -80,7 +80,7 @@ export class ChangeLayer {
     if (this.#unsorted.size > 0) {
       const sorted = this.#sorted.with(this.#unsorted);
       const unsorted = new Map<RowKey, Uint8Array | null>();
-      // Nothing is replaced before all is there: who looks at an order may fail, but can't change what others see.
+      // Nothing is replaced before all is there: whoever looks at an order may fail, but can't change what others see.
       this.#sorted = sorted;
       this.#unsorted = unsorted;
     }

@@ -13,7 +13,7 @@ export const ITEMS = ['pen', 'cup', 'lamp', 'book'] as const;
 export const DELIVERED_COUNT = 200;
 
 export interface Order {
-  /** Chosen by the customer, who repeats the order until he knows what became of it: it counts once. */
+  /** Chosen by the customer, who repeats the order until it is known what became of it: it counts once. */
   readonly id: string;
   readonly item: string;
   readonly count: number;

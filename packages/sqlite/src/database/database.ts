@@ -20,7 +20,7 @@ import { View } from './view.ts';
 
 export interface TransactionOptions extends CallOptions {
   /**
-   * Chosen by the caller, and the same when he calls again because he does not know what became of the first call: it
+   * Chosen by the caller, and the same when it calls again because it does not know what became of the first call: it
    * is done once, and each call resolves with the result of the first. That must be plain data then.
    */
   readonly id?: string | undefined;

@@ -18,7 +18,7 @@ export interface Prepared<Values extends readonly SqlValue[], Found> {
   iterate(...values: Values): IterableIterator<Found>;
 }
 
-/** The caller says of what type his rows are; nobody checks it. */
+/** The caller says of what type the rows are; nobody checks it. */
 export class View {
   readonly #connection: () => Connection;
 

@@ -235,7 +235,7 @@ export class TransactionQueue {
     waiting.end({ error: isSent && waiting.kind.turnMs === 0 ? new IndeterminateError(GIVEN_UP) : reason });
   }
 
-  /** Who was answered has had its turn. */
+  /** A caller that was answered has had its turn. */
   #noteAnswers(sent: SentEntry, previousId: string): void {
     for (const sender of this.#errands.noteGroup(sent, previousId)) {
       this.#turns.note({ sender, wantsTurn: false }, 'none');

@@ -164,7 +164,7 @@ describe('transactions of several nodes', () => {
     deposit(second.writer, 1, 1);
     second.rollBack();
     assert.equal(await applyUntil([holder, other], next), 21);
-    // Nobody waits for a caller who left while the log decided on his turn.
+    // Nobody waits for a caller who left while the log decided on their turn.
     const third = holder.startOpen(60_000);
     await setImmediate();
     third.giveUp(new Error('gone'));

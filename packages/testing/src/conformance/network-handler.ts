@@ -17,7 +17,7 @@ import { Journal } from './network-journal.ts';
 export interface ReceivedMessage {
   readonly from: NodeId;
   readonly message: Message;
-  /** Sends a message back to who asked. */
+  /** Sends a message back to the node that asked. */
   readonly reply: (message: Message) => void;
 }
 

@@ -216,7 +216,7 @@ export async function refusesStrangers(world: NetworkWorld): Promise<void> {
       await one.network.handshake(two.addr, { signal: neverAborted() });
     }
     assert.equal(events.unreachable.items.length, 1, 'a refusal is reported once');
-    // An address may lead elsewhere a moment later: who is not the one that was meant may be asked again.
+    // An address may lead elsewhere a moment later: whoever is not the one that was meant may be asked again.
     if (reason !== 'node') {
       assert.equal(two.handler.refused.items.length, askedBefore, 'a node that refused is not asked again');
     }

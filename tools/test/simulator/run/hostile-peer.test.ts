@@ -5,7 +5,7 @@ import type { FaultItem, HostileAct } from '../../../simulator/schedule/fault-it
 
 const ACTS: readonly HostileAct[] = ['repeat', 'forge', 'ask'];
 
-test('who is no member sends what he likes, a cluster that hears it goes on, and applies nothing of it', async () => {
+test('a stranger sends what it likes, a cluster that hears it goes on, and applies nothing of it', async () => {
   const schedule = ACTS.flatMap((act, position): FaultItem[] =>
     [1000, 1500, 2000].map((atMs) => ({
       id: atMs + position,
@@ -22,6 +22,6 @@ test('who is no member sends what he likes, a cluster that hears it goes on, and
   };
   const { outcome, message } = await runSeed({ seed: 1, nodes: 3, durationMs: 3000, schedule, trace });
   assert.deepEqual([outcome, message], ['ok', null]);
-  // Of what he changed, enough is understood to be of any danger.
+  // Of what it changed, enough is understood to be of any danger.
   assert.ok(heard.size >= 5, [...heard].join(', '));
 });

@@ -14,7 +14,7 @@ export const setAddressCommand: Command = {
   ],
   options: [
     { name: 'member', value: 'ID', text: 'who moved: not the node of this directory' },
-    { name: 'address', value: 'HOST:PORT', text: 'where he is now' },
+    { name: 'address', value: 'HOST:PORT', text: 'where it is now' },
   ],
   run,
 };

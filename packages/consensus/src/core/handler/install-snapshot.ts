@@ -178,7 +178,7 @@ function pauseSnapshots({ options, time }: Core, progress: Progress): void {
   progress.retryMs = time.nowMs + options.heartbeatIntervalMs;
 }
 
-/** Only what is durable here may be acknowledged, and nothing to who knows another past. */
+/** Only what is durable here may be acknowledged, and nothing to a node that knows another past. */
 function alreadyThere(core: Core, from: NodeId, offer: SnapshotOffer): SnapshotResponse {
   if (contradictsCommitted(core, from, offer.meta.lastLogId)) {
     return response(core, offer, 0);

@@ -27,7 +27,7 @@ export function leaseUntilMs(core: Core, leader: Leader): number {
   );
 }
 
-/** By this clock, which may be slower than that of who promised. */
+/** By this clock, which may be slower than that of the node that promised. */
 export function promiseEndMs({ options }: Core, fromMs: number, promiseMs: number): number {
   return fromMs + promiseMs * (1 - options.clockDriftBound);
 }

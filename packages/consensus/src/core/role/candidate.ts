@@ -49,7 +49,7 @@ function becomeCandidate(core: Core, transfer: boolean): void {
   state.ownVoteSeq = out.writeSeq();
 }
 
-/** The own vote of this term is on disk. */
+/** This node's vote of this term is on disk. */
 export function countOwnVote(core: Core): void {
   core.state.ownVoteSeq = null;
   countVote(core, core.state.nodeId, true);

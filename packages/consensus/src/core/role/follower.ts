@@ -7,8 +7,8 @@ import { saveHardState } from './save-hard-state.ts';
 import { settleTransfer } from './settle-transfer.ts';
 
 /**
- * Adopts the term and gives up any other role. The election timer runs on: who campaigns again and again but can't win
- * must not keep the others from it (§5.2). Only a leader had none.
+ * Adopts the term and gives up any other role. The election timer runs on: a node that campaigns again and again but
+ * can't win must not keep the others from it (§5.2). Only a leader had none.
  */
 export function becomeFollower(core: Core, term: Term, leaderId: NodeId | null): void {
   const { state } = core;

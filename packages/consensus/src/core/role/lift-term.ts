@@ -29,7 +29,8 @@ export function liftTerm(core: Core, from: NodeId, term: Term): boolean {
 
 /**
  * A member's term is one that it has: strangers may have lifted it there step by step, and a cluster whose nodes followed
- * it in such steps would be without a leader for as many elections. Who knows no members yet follows whoever is first.
+ * it in such steps would be without a leader for as many elections. A node that knows no members yet follows whoever is
+ * first.
  */
 function isMember({ state }: Core, from: NodeId): boolean {
   const { nodes } = state.membership.effective.membership;

@@ -14,7 +14,7 @@ const RATE_WHILE_AHEAD = 0.9;
 /** Clocks that are synchronised at all are closer to each other. */
 const FAR_OFF_MS = 10_000;
 
-/** The own wall clock, as it is told to others. */
+/** This node's wall clock, as it is told to others. */
 export function clockMs({ time }: Core): number {
   return Math.max(0, Math.floor(time.wallMs));
 }

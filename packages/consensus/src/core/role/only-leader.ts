@@ -5,8 +5,8 @@ import { invariant } from '../invariants.ts';
 import { isLeaderLive } from './own-role.ts';
 
 /**
- * Is the sender of what only a leader sends the leader of this term? Nobody is refused merely because this node's
- * membership lacks him: he may have been added in entries that are still to come (thesis §4.1). But where two claim the
+ * Is the sender of what only a leader sends the leader of this term? No sender is refused merely because this node's
+ * membership lacks it: it may have been added in entries that are still to come (thesis §4.1). But where two claim the
  * term, the one that is known as voter counts. Of two voters one was elected by votes that were given twice, and nothing
  * is safe any more.
  */

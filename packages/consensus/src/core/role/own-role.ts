@@ -26,7 +26,7 @@ export function setRole(core: Core, role: Role, leaderId: NodeId | null): void {
   }
 }
 
-/** What was verified against one who turned out not to lead says nothing about the log of who does. */
+/** What was verified against a node that turned out not to lead says nothing about the log of the leader. */
 function noteTermLeader({ state }: Core, leaderId: NodeId): void {
   if (state.termLeaderId !== null && state.termLeaderId !== leaderId) {
     state.verifiedIndex = state.commitIndex;

@@ -8,7 +8,7 @@ import type { LookupFunction } from 'node:net';
 
 type Answer = Parameters<LookupFunction>[2];
 
-/** Who waits for the answer to a question that was asked. */
+/** The callers that wait for an answer, by question. */
 const waiting = new Map<string, Answer[]>();
 
 /** For `lookup` of `net.connect`. */

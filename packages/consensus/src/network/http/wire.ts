@@ -28,7 +28,7 @@ export const HEADERS = {
   fromInstanceId: 'x-zlayer-from-instance',
   to: 'x-zlayer-to',
   toInstanceId: 'x-zlayer-to-instance',
-  /** Where the sender wants to be called back before he gets an answer. */
+  /** Where the sender wants to be called back before it gets an answer. */
   callBack: 'x-zlayer-call-back',
   /** The largest frame that the sender of this header takes. */
   maxFrameBytes: 'x-zlayer-max-frame-bytes',

@@ -13,9 +13,9 @@ export interface AutopilotRules {
 }
 
 export interface NextChange {
-  /** Who gets a vote. */
+  /** The member that gets a vote. */
   readonly promoted: NodeId;
-  /** Who is no member any more; `null` when there was room for one more voter. */
+  /** The node that is no member any more; `null` when there was room for one more voter. */
   readonly replaced: NodeId | null;
   readonly reason: string;
   readonly change: MembershipChange;
@@ -43,7 +43,7 @@ export function nextChange(
     ids
       .filter((id) => conditions.get(id)?.condition === condition && forMs(id) >= atLeastMs)
       .sort((a, b) => forMs(b) - forMs(a) || a - b)[0] ?? null;
-  // A vote is for who holds the entry that made it a member.
+  // A vote is for a node that holds the entry that made it a member.
   const standbys = learnerIds(members).filter(
     (id) => !draining.includes(id) && (replication?.get(id)?.matchIndex ?? 0) >= logId.index,
   );

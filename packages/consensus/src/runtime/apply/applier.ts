@@ -31,7 +31,7 @@ export interface ApplierParts {
   readonly onFailure: (error: unknown) => void;
 }
 
-/** Who needs the state as it is after certain entries. */
+/** The part that needs the state as it is after certain entries. */
 export interface StateTaker {
   /** A call of `apply` ends with this entry. */
   readonly nextIndex: LogIndex;
@@ -81,7 +81,7 @@ export class Applier {
     return this.#parts.stateMachine.isDurable && this.#applied.index < this.#target;
   }
 
-  /** The own disk may have got further. */
+  /** This node's disk may have got further. */
   advance(): void {
     if (this.isHeldBack) {
       this.commit(this.#target);

@@ -94,8 +94,8 @@ export class LogCache {
   }
 
   /**
-   * Lets go of the oldest entries up to `index` while the cache is larger than its limit. Who still needs them, as a slow
-   * state machine does, reads them from the log again.
+   * Lets go of the oldest entries up to `index` while the cache is larger than its limit. Whoever still needs them, as
+   * a slow state machine does, reads them from the log again.
    */
   evictTo(index: LogIndex): void {
     this.#evict(index, this.#maxBytes);

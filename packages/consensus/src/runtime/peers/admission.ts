@@ -73,8 +73,9 @@ function superseded(
  * A store without a cluster: a new one, or that of a member that lost its data.
  *
  * Of a sender that belongs to the cluster nothing is asked. Its store may differ from the one this node knows because it
- * was removed and added again, and who was away meanwhile can only learn that from such a leader. Nobody counts for more
- * than he is by asking: votes and acknowledgements are answers, and every question names the store it is for.
+ * was removed and added again, and a node that was away meanwhile can only learn that from such a leader. Nobody counts
+ * for more than they are by asking: votes and acknowledgements are answers, and every question names the store it is
+ * for.
  */
 function stranger(
   { from, fromInstanceId }: Envelope,

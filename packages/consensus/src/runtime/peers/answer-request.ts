@@ -1,4 +1,4 @@
-/** Who of a node answers what another one asks. */
+/** Which part of a node answers what another one asks. */
 import type { LogId, NodeId } from '../../core/ids.ts';
 import type { PeerRequest, PeerResponse } from '../../ports/network.ts';
 import type { DiskRoom } from '../disk/disk-room.ts';

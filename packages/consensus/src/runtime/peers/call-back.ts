@@ -28,7 +28,7 @@ async function answerAt(
   addr: string,
   caller: AbortSignal,
 ): Promise<LocalIdentity | string> {
-  // The caller waits for so long; he shall hear what came of it.
+  // The caller waits for so long, and shall hear what came of it.
   const timeoutMs = config.rpcTimeoutMs / 2;
   const { signal, release } = deadlineSignal(timers, { signal: caller, timeoutMs });
   try {

@@ -50,7 +50,7 @@ export class Drains {
   }
 
   /**
-   * Who shall lead instead of this node: the voter that is furthest, of those that stay. `null` while the others can't do
+   * This node's successor: the voter that is furthest, of those that stay. `null` while the others can't do
    * without this node, or all of them wait for their own stop: one of these must be stopped and started before.
    */
   successor(): NodeId | null {

@@ -26,7 +26,7 @@ import type { DeadlineSignal } from '../deadline-signal.ts';
 import { deadlineSignal } from '../deadline-signal.ts';
 import { RequestBatches } from './request-batches.ts';
 
-/** Elections and transfers move the leader; who is sent on more often than this gives up. */
+/** Elections and transfers move the leader; a call that is sent on more often than this gives up. */
 const MAX_HOPS = 4;
 
 /** On behalf of another node's clients. */
@@ -67,7 +67,7 @@ export class Forwarder {
   readonly #parts: ForwarderParts;
   readonly #batches: RequestBatches;
   readonly #underWay = new Set<Asking>();
-  /** Who led when it was looked last, and since when nobody does. */
+  /** The leader at the last look, and since when there is none. */
   #leaderId: NodeId | null = null;
   #leaderlessSinceMs: number | null = null;
 

@@ -75,7 +75,7 @@ export class Inbound implements InboundHandler {
     const { identity, membership, adoptCluster, onCopy, own } = this.#parts;
     this.#assertRunning();
     const local = identity();
-    // One that is meant for another member is its own: it looks for him where this node is now.
+    // One that is meant for another member is its own: it looks for that member where this node is now.
     const isOwnId = envelope.from === local.nodeId && envelope.to === local.nodeId;
     if (isOwnId && envelope.fromInstanceId === local.instanceId) {
       onCopy();

@@ -2,9 +2,9 @@
  * Finds members that are no more where the log says, above all when all of them moved and none can tell the others.
  *
  * A node that hears no leader asks at every address it knows, and asks to be called back at its own. A node that
- * answers there is the member that he says if he has its very store, which the membership names; so each finds out
- * where the other is. The lines move, a leader is elected as ever, and it notes the new addresses in the log. No vote
- * and no entry counts other than before: an address is only a way to a store.
+ * answers there is the member that it claims to be if it has that member's store, which the membership names; so each
+ * finds out where the other is. The lines move, a leader is elected as ever, and it notes the new addresses in the log.
+ * No vote and no entry counts other than before: an address is only a way to a store.
  *
  * An answer may also show that this node is no member any more, or that there is a second cluster.
  */
@@ -120,7 +120,7 @@ export class MovedMembers {
     });
   }
 
-  /** Somebody answered at an address. If he is a member, and no more where he was, he is there. */
+  /** A node answered at an address. If it is a member, and no longer where it was, it has moved there. */
   async onFound({ nodeId, instanceId }: Pick<Peer, 'nodeId' | 'instanceId'>, address: string): Promise<void> {
     const node = this.#members.get(nodeId);
     if (node?.instanceId !== instanceId) {
@@ -181,7 +181,7 @@ export class MovedMembers {
     this.#searches += 1;
     const { nodeId, address, identity } = this.#parts;
     const addresses = new Set([...this.#hints, ...this.#told]);
-    // With a leader one look at each is enough: otherwise he would go on looking wherever a member ever was.
+    // With a leader one look at each is enough: otherwise this node would go on looking wherever a member ever was.
     if (!this.#isLeaderless) {
       this.#told.clear();
     }
@@ -212,7 +212,7 @@ export class MovedMembers {
       return false;
     }
     await this.onFound(found, address);
-    // He may know where those are that nobody named here.
+    // That node may know where those are that nobody named here.
     for (const named of found.addresses) {
       this.#told.add(named);
     }
@@ -231,7 +231,7 @@ export class MovedMembers {
     }
   }
 
-  /** `null` when nobody answers, or he does not reach the caller. */
+  /** `null` when nobody answers, or that node does not reach the caller. */
   async #greet(address: string, caller?: Peer): Promise<Introduction | null> {
     const { network, timers, config, stopSignal } = this.#parts;
     const { signal, release } = deadlineSignal(timers, { signal: stopSignal, timeoutMs: config.rpcTimeoutMs });

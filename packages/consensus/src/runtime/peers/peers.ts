@@ -92,8 +92,8 @@ export class Peers {
   }
 
   /**
-   * Returns the request if a quorum takes it: once appended, a larger one would hold up all that come after it. Who does
-   * not answer takes nothing, unless there is no quorum anyway.
+   * Returns the request if a quorum takes it: once appended, a larger one would hold up all that come after it. Whoever
+   * does not answer takes nothing, unless there is no quorum anyway.
    * @throws PayloadTooLargeError
    */
   requireFitting(payload: Uint8Array): Uint8Array {

@@ -100,7 +100,7 @@ export class Replicator {
     for (const part of this.#fitting(entries, roomBytes)) {
       this.send({ type: 'append-request', term, session, round, prevLogId, entries: part, commitIndex });
       prevLogId = part.at(-1)?.logId ?? prevLogId;
-      // Sent all the same: who loses it says why, with what to do.
+      // Sent all the same: whoever loses it says why, with what to do.
       if (part.some(({ payload }) => payload.byteLength > roomBytes)) {
         this.#parts.onTooLarge(prevLogId.index);
       }

@@ -37,7 +37,7 @@ export class VersionSwitch {
       this.#isAsking = false;
       this.#nextMs = clock.nowMs() + config.electionTimeoutMaxMs;
     };
-    // Who does not answer is asked again: the cluster goes on as it is.
+    // A node that does not answer is asked again: the cluster goes on as it is.
     this.#tryToSwitch().then(rest, rest);
   }
 

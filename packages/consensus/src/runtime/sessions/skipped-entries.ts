@@ -1,6 +1,6 @@
 /**
- * Entries with a request of a client session that was not applied, because it had been before, or came too late. Who reads
- * the requests in the log must leave them out. The same on every node, as the session table is.
+ * Entries with a request of a client session that was not applied, because it had been before, or came too late.
+ * Whoever reads the requests in the log must leave them out. The same on every node, as the session table is.
  */
 import { ByteReader } from '../../codec/byte-reader.ts';
 import { ByteWriter } from '../../codec/byte-writer.ts';

@@ -6,8 +6,8 @@ import type { SnapshotStore, SnapshotWriter } from '../../ports/snapshot-store.t
 export type SnapshotSpace = Pick<SnapshotStore, 'create'>;
 
 /**
- * A disk that refused a write or a sync once is not trusted again: log and state may be on it, too. Who asked for the
- * write gets the error as well. `SnapshotError` is something else: the snapshot gave way to another one.
+ * A disk that refused a write or a sync once is not trusted again: log and state may be on it, too. Whoever asked for
+ * the write gets the error as well. `SnapshotError` is something else: the snapshot gave way to another one.
  */
 export function failStop(store: SnapshotSpace, fail: (error: unknown) => void): SnapshotSpace {
   const watch = async <T>(work: Promise<T>): Promise<T> => {

@@ -58,7 +58,7 @@ export class EventLog {
     if (forMs <= this.#parts.electionMs) {
       return;
     }
-    // Once there is a leader, he takes the place of a line that had to wait.
+    // Once there is a leader, that news takes the place of a line that had to wait.
     this.#add({ level: 'warn', subject: 'role', message: reason.message, fields: { forMs: Math.round(forMs) } });
   }
 

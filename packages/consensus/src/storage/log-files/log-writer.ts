@@ -73,7 +73,7 @@ export class LogWriter {
     return this.#carried !== null;
   }
 
-  /** Marks the end, behind all writes under way: who finds the mark knows that what lies before it was whole. */
+  /** Marks the end, behind all writes under way: whoever finds the mark knows that what lies before it was whole. */
   async close(): Promise<void> {
     const isMarked = this.#image.isClosed && !this.#isRunning && !this.isCarrying;
     await this.write(isMarked ? null : { type: 'closed' });

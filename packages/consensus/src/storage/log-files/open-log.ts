@@ -52,7 +52,7 @@ export class OpenedLog {
     maxBytes: number,
   ): Promise<readonly Entry[]> {
     if (this.writer.isChanging(toIndex)) {
-      // A failed write is told to who called it; what was there before can be read all the same.
+      // A failed write is told to its caller; what was there before can be read all the same.
       await this.writer.write(null).catch(() => undefined);
     }
     const { image } = this;

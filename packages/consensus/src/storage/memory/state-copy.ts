@@ -61,7 +61,7 @@ class StateCopier {
       return true;
     }
     const type = containerTypeOf(value);
-    // A date or binary data: not changed in place by who promised to replace what is in containers.
+    // A date or binary data: not changed in place by an apply that promised to replace what is in containers.
     if (type === null) {
       return !this.#isWhole;
     }

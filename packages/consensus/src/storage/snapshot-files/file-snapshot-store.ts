@@ -31,7 +31,7 @@ import { UnfinishedSnapshot } from './unfinished-snapshot.ts';
 
 /** Where the snapshots are, and how many. */
 export interface FileSnapshotStoreOptions {
-  /** Made when it is missing. Belongs to one store at a time; who opens it sees to that, e.g. by the log's lock. */
+  /** Made when it is missing. Belongs to one store at a time; whoever opens it sees to that, e.g. by the log's lock. */
   readonly directory: string;
   /** How many complete snapshots stay beside the newest one. Default 1. */
   readonly keepOlder?: number;

@@ -64,7 +64,7 @@ describe('no commit on a false quorum', () => {
     }
   });
 
-  test('a shrinking voter set: who left no longer counts, and who stayed counts with what it has', () => {
+  test('a shrinking voter set: a node that left no longer counts, and one that stayed counts with what it has', () => {
     const acked = { 1: 3, 2: 4, 3: 9, 4: 9, 5: 9 };
     const commitOf = (...configs: number[][]): number => quorumValue(configs, (id) => acked[id as keyof typeof acked]);
     assert.equal(commitOf([1, 2, 3, 4, 5]), 9);

@@ -1,4 +1,4 @@
-/** Who claims a term that another node leads, and who asks for votes as if a leader had sent him. */
+/** A node that claims a term that another node leads, and one that asks for votes as if a leader had sent it. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { logId } from '../../../src/core/ids.ts';
@@ -57,10 +57,10 @@ describe('a claim to lead the term by who is no voter', () => {
     assert.equal(onlyEffect(effects, 'snapshot-verdict').verdict.accept, false);
   });
 
-  test('is followed while no leader is known: who leads may have been added by entries still to come (thesis §4.1)', () => {
+  test('is followed while no leader is known: the leader may have been added by entries still to come (thesis §4.1)', () => {
     const core = followerOf(STRANGER);
     core.step({ type: 'message', from: 98, message: heartbeatRequest(1), token: 0 }, at(1));
-    assert.equal(core.state.leaderId, STRANGER, 'the first one, for as long as he is heard');
+    assert.equal(core.state.leaderId, STRANGER, 'the first one, for as long as it is heard');
     core.step({ type: 'message', from: 98, message: heartbeatRequest(1), token: 0 }, at(ELECTION_MIN_MS + 1));
     assert.equal(core.state.leaderId, 98);
   });

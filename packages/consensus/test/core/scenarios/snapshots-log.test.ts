@@ -25,7 +25,7 @@ function install(node: TestNode, from: NodeId, offer: SnapshotOffer): void {
   node.receiveSnapshot(from, offer, { meta: offer.meta, entries: entriesOf(new Array<number>(index).fill(term)) });
 }
 
-describe('an own snapshot', () => {
+describe('a snapshot built here', () => {
   test('S-09 purges nothing that it does not cover, though it is committed', () => {
     const leader = new CoreCluster({ voters: [1] }).elect(1);
     for (const text of ['a', 'b', 'c']) {
@@ -56,7 +56,7 @@ describe('an own snapshot', () => {
   });
 });
 
-describe('the log before an own snapshot', () => {
+describe('the log before a snapshot built here', () => {
   test('stays for followers a little behind, but no more bytes of it than may lie between two snapshots', () => {
     const options = { maxInSnapshotLogToKeep: 1000, snapshotLogBytesSinceLast: 5000 };
     const leader = new CoreCluster({ voters: [1], options }).elect(1);

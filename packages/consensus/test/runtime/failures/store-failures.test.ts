@@ -288,7 +288,7 @@ test('appends that come during a slow installation are kept, and applied after i
   await cluster.close();
 });
 
-test('an own snapshot that becomes due while one of the leader waits to be installed stays out of its way', async () => {
+test('a local snapshot that becomes due while one of the leader waits to be installed stays out of its way', async () => {
   const { cluster, node } = await lagging();
   node.stateMachine.gate.hold('restore');
   cluster.hub.heal();

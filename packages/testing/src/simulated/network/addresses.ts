@@ -1,7 +1,7 @@
 /** Where the simulated nodes are: each on a machine of its own, named after its id. */
 import type { NodeId } from 'zlayer-consensus';
 
-/** `place`: who moves gets another one. */
+/** `place`: whoever moves gets another one. */
 export function addressOf(nodeId: NodeId, place: number = 1): string {
   return `n${nodeId}:${place}`;
 }

@@ -36,7 +36,7 @@ export class SimConnection implements PeerConnection {
   #inFlight = 0;
   #losses = 0;
   #isReportPending = false;
-  /** Who agreed to talk to us, and as whom. */
+  /** The node that agreed to talk to us, and as whom. */
   #admitted: { readonly endpoint: SimEndpoint; readonly as: LocalIdentity } | null = null;
   #reportedRefusal: string | null = null;
   /** As it was when the peer was last heard: it may have changed since. */

@@ -10,11 +10,11 @@ export const STRANGER: NodeId = 4000;
 export const CLAIMS = ['leads', 'take-over', 'wants-votes', 'refuses'] as const;
 
 /**
- * What somebody who is no member says in a message:
- * - `leads`: that he leads the term.
+ * What a node that is no member says in a message:
+ * - `leads`: that it leads the term.
  * - `take-over`: that the node shall campaign.
- * - `wants-votes`: that he is a candidate.
- * - `refuses`: that he refuses his vote.
+ * - `wants-votes`: that it is a candidate.
+ * - `refuses`: that it refuses its vote.
  */
 export type Claim = (typeof CLAIMS)[number];
 
