@@ -117,15 +117,23 @@ export class ClusterClient {
       return response;
     }
     const { error } = (await response.json().catch(() => ({}))) as { readonly error?: Failure };
-    const credential =
-      'authorization' in this.#headers
-        ? 'the node does not know the token in --token-file'
-        : 'give --token-file, or --cert and --key';
-    const cure = response.status === 401 ? `: ${credential}` : '';
+    const cure = cureOf(response.status, 'authorization' in this.#headers);
     const message = error?.message ?? `status ${response.status}; is it a node of zlayer-consensus?`;
     const text = `${url.host}: ${message}${cure}`;
     throw isErrorCode(error?.code) ? new ConsensusError(error.code, text) : new Error(text);
   }
+}
+
+/** A node does not say what is wrong with a credential; the caller knows what it sent. */
+function cureOf(status: number, hasToken: boolean): string {
+  if (status === 401) {
+    return hasToken ? ': the node does not know the token in --token-file' : ': give --token-file, or --cert and --key';
+  }
+  if (status === 403) {
+    const who = hasToken ? 'with this token' : 'without a token';
+    return `: ${who} one can only look; the nodes need an authToken, and --token-file must hold it`;
+  }
+  return '';
 }
 
 async function readCertificates(args: Arguments, url: URL): Promise<Certificates> {

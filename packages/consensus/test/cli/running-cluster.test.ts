@@ -199,3 +199,19 @@ test('a node that stands still does not keep the command line waiting for ever',
   assert.equal(await runCli(argv, { terminal, signal: t.signal }), 1);
   assert.match(terminal.errors(), /no answer within 20 ms.*name a node that runs/);
 });
+
+test('a caller without a token is told the cure, whether the node has one or not', async (t) => {
+  const cases = [
+    [{ authToken: 'secret' }, /give --token-file, or --cert and --key/],
+    [{}, /without a token one can only look; the nodes need an authToken, and --token-file/],
+  ] as const;
+  for (const [access, cure] of cases) {
+    const [address = ''] = await freeAddresses(1);
+    const state = { initialState: () => ({}), apply: () => null };
+    const node = await startNode({ id: 1, address, peers: [address], logger: SILENT, ...state, ...access });
+    t.after(() => node.shutdown());
+    const terminal = fakeTerminal({});
+    assert.equal(await runCli(['remove', '--id', '2', '--url', address], { terminal, signal: t.signal }), 1);
+    assert.match(terminal.errors(), cure);
+  }
+});
