@@ -2,6 +2,8 @@
 
 import type { ConfigProblem } from './errors.ts';
 import { ConfigError } from './errors.ts';
+import type { Check } from './ports/field-checks.ts';
+import { flag, positiveInteger } from './ports/field-checks.ts';
 
 /** Times are in ms, sizes in bytes. docs/CONFIGURATION.md says of each field what goes wrong at the extremes. */
 export interface ConsensusConfig {
@@ -104,13 +106,8 @@ export const DEFAULT_CONFIG: ConsensusConfig = Object.freeze({
   enableElect: true,
 });
 
-type Check = (value: unknown) => string | null;
-
-const positiveInteger: Check = (value) =>
-  Number.isSafeInteger(value) && (value as number) > 0 ? null : 'must be a positive integer';
 const counter: Check = (value) =>
   Number.isSafeInteger(value) && (value as number) >= 0 ? null : 'must be an integer that is not negative';
-const flag: Check = (value) => (typeof value === 'boolean' ? null : 'must be true or false');
 const text: Check = (value) =>
   typeof value === 'string' && value.length > 0 ? null : 'must be a text that is not empty';
 const fraction: Check = (value) =>

@@ -7,22 +7,16 @@ import { FRAME_HEADER_BYTES, frameBytes } from '../../codec/peer-frame.ts';
 import { fromRemoteFailure } from '../../codec/remote-error.ts';
 import type { Message } from '../../core/message.ts';
 import { PeerRefusedError, ProtocolError, UnreachableError } from '../../errors.ts';
-import type { LocalIdentity, Peer, PeerEvents, PeerRequest, PeerResponse } from '../../ports/network.ts';
+import type { PeerRequest, PeerResponse } from '../../ports/network.ts';
 import { envelopeTo } from '../../ports/network.ts';
 import { FrameIntake, TURN_BYTES } from './frame-intake.ts';
 import { FrameWriter, laneOf } from './frame-writer.ts';
-import type { OpenedStream } from './open-stream.ts';
-import type { HttpNetworkConfig } from './options.ts';
+import type { LineParts, OpenedStream } from './open-stream.ts';
 import { toUnreachable } from './reach-error.ts';
 import { NO_REQUEST, OutgoingRequests } from './requests.ts';
 import { Silence } from './silence.ts';
 
-export interface ClientStreamOptions {
-  readonly peer: Peer;
-  readonly config: HttpNetworkConfig;
-  /** Who this node is. */
-  readonly identity: () => LocalIdentity;
-  readonly events: PeerEvents;
+export interface ClientStreamOptions extends LineParts {
   /** The peer answered something: the stream works. */
   readonly onAnswer: () => void;
   /** The stream is closed; what was under way may be lost. Called at most once. */
@@ -47,10 +41,7 @@ export class ClientStream {
     this.#protocolMax = protocolMax;
     this.#maxSendBytes = Math.min(config.maxFrameBytes, maxFrameBytes);
     this.#writer = new FrameWriter(socket, config);
-    this.#requests = new OutgoingRequests(this.#writer, peer.addr, {
-      maxPendingRequests: config.maxPendingRequests,
-      maxSendBytes: this.#maxSendBytes,
-    });
+    this.#requests = new OutgoingRequests(this.#writer, peer.addr, { ...config, maxSendBytes: this.#maxSendBytes });
     this.#silence = new Silence({
       limitMs: config.rpcTimeoutMs,
       ports: config,
@@ -105,8 +96,13 @@ export class ClientStream {
   }
 
   /** Ends everything at once; requests that wait fail as they would with a lost connection. */
-  close(): void {
-    this.#end(this.#unreachable('the connection was closed on this side'));
+  close(error: Error): void {
+    this.#isOpen = false;
+    this.#silence.stop();
+    this.#intake.close();
+    this.#writer.close();
+    this.#socket.destroy();
+    this.#requests.failAll(error);
   }
 
   #onFrame(frame: Frame): void {
@@ -142,23 +138,11 @@ export class ClientStream {
   }
 
   #lose(cause: unknown): void {
-    const error = toUnreachable(this.#options.peer.addr, cause);
-    if (this.#end(error)) {
+    if (this.#isOpen) {
+      const error = toUnreachable(this.#options.peer.addr, cause);
+      this.close(error);
       this.#options.onLost(error);
     }
-  }
-
-  #end(error: Error): boolean {
-    if (!this.#isOpen) {
-      return false;
-    }
-    this.#isOpen = false;
-    this.#silence.stop();
-    this.#intake.close();
-    this.#writer.close();
-    this.#socket.destroy();
-    this.#requests.failAll(error);
-    return true;
   }
 
   #unreachable(reason: string): UnreachableError {

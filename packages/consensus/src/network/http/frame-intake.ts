@@ -26,10 +26,11 @@ export interface FrameIntakeOptions {
 }
 
 export class FrameIntake {
+  /** How many were taken so far. */
+  takenFrames = 0;
   readonly #socket: Duplex;
   readonly #options: FrameIntakeOptions;
   #reader: FrameReader | null;
-  #takenFrames = 0;
   /** Since it last let others have their turn. */
   #takenBytes = 0;
   #isResting = false;
@@ -40,11 +41,6 @@ export class FrameIntake {
     this.#reader = new FrameReader(options);
     socket.on('data', (chunk: Uint8Array) => this.#onData(chunk));
     socket.on('drain', () => this.#take());
-  }
-
-  /** How many were taken so far. */
-  get takenFrames(): number {
-    return this.#takenFrames;
   }
 
   /** See `FrameReader.keptBytes`. */
@@ -73,7 +69,7 @@ export class FrameIntake {
   #take(): void {
     try {
       for (let frame = this.#next(); frame !== null; frame = this.#next()) {
-        this.#takenFrames += 1;
+        this.takenFrames += 1;
         this.#count(FRAME_COST_BYTES);
         this.#options.onFrame(frame);
       }

@@ -15,28 +15,16 @@ import type { Message } from '../../core/message.ts';
 import type { PeerRefusedError } from '../../errors.ts';
 import { ConsensusError, UnreachableError } from '../../errors.ts';
 import type { TimerHandle } from '../../ports/clock.ts';
-import type {
-  LocalIdentity,
-  Peer,
-  PeerConnection,
-  PeerEvents,
-  PeerRequest,
-  PeerResponse,
-} from '../../ports/network.ts';
+import type { PeerConnection, PeerRequest, PeerResponse } from '../../ports/network.ts';
 import { abortable } from './abortable.ts';
 import { Backoff } from './backoff.ts';
 import { ClientStream } from './client-stream.ts';
 import { laneOf } from './frame-writer.ts';
+import type { LineParts } from './open-stream.ts';
 import { openStream } from './open-stream.ts';
-import type { HttpNetworkConfig } from './options.ts';
 import { toUnreachable } from './reach-error.ts';
 
-export interface HttpConnectionOptions {
-  readonly peer: Peer;
-  readonly events: PeerEvents;
-  readonly config: HttpNetworkConfig;
-  /** Who this node is. */
-  readonly identity: () => LocalIdentity;
+export interface HttpConnectionOptions extends LineParts {
   readonly onClose: () => void;
 }
 
@@ -94,7 +82,7 @@ export class HttpConnection implements PeerConnection {
     this.#closing.abort(this.#lastError);
     this.#retryTimer?.cancel();
     this.#dropWaiting();
-    this.#stream?.close();
+    this.#stream?.close(this.#lastError);
     this.#stream = null;
     this.#options.onClose();
   }
@@ -149,9 +137,8 @@ export class HttpConnection implements PeerConnection {
   }
 
   async #connect(): Promise<void> {
-    const { config, peer, identity } = this.#options;
     try {
-      const opened = await openStream({ config, peer, own: identity() }, this.#closing.signal);
+      const opened = await openStream(this.#options, this.#closing.signal);
       const onAnswer = (): void => this.#backoff.succeed();
       const onLost = (error: Error): void => {
         this.#stream = null;
@@ -159,12 +146,12 @@ export class HttpConnection implements PeerConnection {
       };
       const stream = new ClientStream({ ...this.#options, onAnswer, onLost }, opened);
       if (this.#isClosed) {
-        stream.close();
+        stream.close(this.#lastError);
       } else {
         this.#use(stream);
       }
     } catch (error) {
-      this.#rest(toUnreachable(peer.addr, error));
+      this.#rest(toUnreachable(this.#options.peer.addr, error));
     }
   }
 

@@ -12,7 +12,7 @@
 import type { Duplex } from 'node:stream';
 import { decodeIntroduction } from '../../codec/introduction-bytes.ts';
 import { PeerRefusedError, UnreachableError } from '../../errors.ts';
-import type { Introduction, LocalIdentity, Peer } from '../../ports/network.ts';
+import type { Introduction, LocalIdentity, Peer, PeerEvents } from '../../ports/network.ts';
 import { envelopeTo } from '../../ports/network.ts';
 import type { Attempt, Upgraded } from './http-client.ts';
 import { call } from './http-client.ts';
@@ -30,7 +30,7 @@ import {
   STREAM_PROTOCOL,
 } from './wire.ts';
 
-/** To a peer that has admitted this node. */
+/** A stream to a peer that has admitted this node. */
 export interface OpenedStream {
   readonly socket: Duplex;
   /** The newest protocol version that the peer speaks. */
@@ -39,15 +39,18 @@ export interface OpenedStream {
   readonly maxFrameBytes: number;
 }
 
-export interface StreamWish {
+/** What all parts of the line to one peer work with. */
+export interface LineParts {
   readonly config: HttpNetworkConfig;
   readonly peer: Peer;
-  /** Who this node is. */
-  readonly own: LocalIdentity;
+  readonly events: PeerEvents;
+  /** Says who this node is. */
+  readonly identity: () => LocalIdentity;
 }
 
 /** @throws UnreachableError, PeerRefusedError, UnauthenticatedError, or the signal's reason */
-export async function openStream({ config, peer, own }: StreamWish, signal: AbortSignal): Promise<OpenedStream> {
+export async function openStream({ config, peer, identity }: LineParts, signal: AbortSignal): Promise<OpenedStream> {
+  const own = identity();
   const expected = { clusterName: own.clusterName, nodeId: peer.nodeId };
   const attempt = { config, addr: peer.addr, expected, signal };
   const introduction = await greet(attempt, null);
@@ -125,11 +128,7 @@ const PROXY_CURE =
   'What stands in between must pass upgrades on; nginx needs "proxy_http_version 1.1;", "proxy_set_header Upgrade $http_upgrade;" and "proxy_set_header Connection upgrade;"';
 
 /** The peer admitted us; is it the one that we mean? */
-function requireIdentity(
-  identity: LocalIdentity,
-  { nodeId, instanceId, addr }: Peer,
-  { clusterId }: LocalIdentity,
-): void {
+function requireIdentity(identity: LocalIdentity, { nodeId, instanceId, addr }: Peer, own: LocalIdentity): void {
   if (identity.nodeId !== nodeId) {
     throw new PeerRefusedError('node', `node ${identity.nodeId} answers at ${addr}, not node ${nodeId}`);
   }
@@ -137,7 +136,7 @@ function requireIdentity(
     const found = `has the instance id ${identity.instanceId} instead of ${instanceId}`;
     throw new PeerRefusedError('instance', `node ${nodeId} at ${addr} ${found}: was its disk replaced?`);
   }
-  if (clusterId !== null && identity.clusterId !== null && identity.clusterId !== clusterId) {
+  if (own.clusterId !== null && identity.clusterId !== null && identity.clusterId !== own.clusterId) {
     throw new PeerRefusedError('cluster', `${addr} is part of another cluster (${identity.clusterId})`);
   }
 }

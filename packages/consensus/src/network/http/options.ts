@@ -4,6 +4,8 @@ import { FRAME_HEADER_BYTES } from '../../codec/peer-frame.ts';
 import type { ConfigProblem } from '../../errors.ts';
 import { ConfigError } from '../../errors.ts';
 import type { Clock, Timers } from '../../ports/clock.ts';
+import type { Check } from '../../ports/field-checks.ts';
+import { flag, positiveInteger } from '../../ports/field-checks.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { InboundHandler, NetworkSettings } from '../../ports/network.ts';
 import { MESSAGE_OVERHEAD_BYTES } from '../../ports/network.ts';
@@ -17,7 +19,7 @@ import { tokenProblems } from './bearer-token.ts';
 import type { IdentifyCertificate } from './trust.ts';
 import { identifyByAltName } from './trust.ts';
 
-/** Of both sides. Sizes are in bytes. */
+/** Settings of both sides. Sizes are in bytes. */
 export interface SharedHttpSettings {
   /** The path before `/handshake` and `/stream`, seen from the root of the server; the same on both sides. Default `/raft`. */
   readonly prefix: string;
@@ -68,7 +70,7 @@ export interface SystemPorts {
   readonly random: Pick<Random, 'next'>;
 }
 
-/** Of both sides, besides the settings. */
+/** Options of both sides, besides the settings. */
 export interface SharedHttpOptions extends Partial<Pick<SystemPorts, 'clock' | 'timers'>> {
   /** What proves that a node is one of the cluster; see `AuthToken` for rotation. */
   readonly authToken?: AuthToken;
@@ -206,50 +208,35 @@ function withDefaults<T extends object>(defaults: T, given: { readonly [field in
   return merged;
 }
 
-interface Rule {
-  readonly rule: string;
-  readonly fits: (value: unknown) => boolean;
-}
+const time: Check = (value) =>
+  typeof value === 'number' && value >= 1 && value <= 0x7fff_ffff ? null : 'must be a number of ms, at least 1';
+const size: Check = (value) =>
+  Number.isSafeInteger(value) && Number(value) >= 1024 ? null : 'must be an integer of at least 1024';
+const PATH = /^(\/[\w.~-]+)+$/;
+const path: Check = (value) =>
+  typeof value === 'string' && PATH.test(value) ? null : 'must be a path such as /raft, without a / at its end';
 
-const flag: Rule = { rule: 'must be true or false', fits: (value) => typeof value === 'boolean' };
-const time: Rule = {
-  rule: 'must be a number of ms, at least 1',
-  fits: (value) => typeof value === 'number' && value >= 1 && value <= 0x7fff_ffff,
-};
-const count: Rule = {
-  rule: 'must be a positive integer',
-  fits: (value) => Number.isSafeInteger(value) && Number(value) > 0,
-};
-const size: Rule = {
-  rule: 'must be an integer of at least 1024',
-  fits: (value) => Number.isSafeInteger(value) && Number(value) >= 1024,
-};
-const path: Rule = {
-  rule: 'must be a path such as /raft, without a / at its end',
-  fits: (value) => typeof value === 'string' && /^(\/[\w.~-]+)+$/.test(value),
-};
-
-const RULES: { readonly [field in keyof (HttpNetworkSettings & RaftServiceSettings)]: Rule } = {
+const CHECKS: { readonly [field in keyof (HttpNetworkSettings & RaftServiceSettings)]: Check } = {
   prefix: path,
   allowUnauthenticated: flag,
   maxFrameBytes: size,
   maxQueueBytes: size,
-  maxPendingRequests: count,
+  maxPendingRequests: positiveInteger,
   connectTimeoutMs: time,
   rpcTimeoutMs: time,
   backoffMinMs: time,
   backoffMaxMs: time,
   refusedRetryMs: time,
-  maxStreams: count,
-  maxStreamsPerPeer: count,
+  maxStreams: positiveInteger,
+  maxStreamsPerPeer: positiveInteger,
   frameTimeoutMs: time,
 };
 
 function invalidFields(settings: SharedHttpSettings): ConfigProblem[] {
-  const fields = Object.entries(settings) as [keyof typeof RULES, unknown][];
+  const fields = Object.entries(settings) as [keyof typeof CHECKS, unknown][];
   return fields.flatMap(([field, value]) => {
-    const { rule, fits } = RULES[field];
-    return fits(value) ? [] : [{ field, value, rule }];
+    const rule = CHECKS[field](value);
+    return rule === null ? [] : [{ field, value, rule }];
   });
 }
 

@@ -40,6 +40,10 @@ export class PeerStreams {
     this.report = report;
   }
 
+  get size(): number {
+    return this.#streams.size;
+  }
+
   /** What a stream may take in within one turn. */
   get shareBytes(): number {
     return TURN_BYTES / Math.max(1, this.#streams.size);
@@ -62,13 +66,13 @@ export class PeerStreams {
 
   add(stream: PeerStream): void {
     this.#streams.add(stream);
-    this.report.onStreamOpened();
+    this.config.observer.count('http.stream.opened', 1);
     this.#watch();
   }
 
   delete(stream: PeerStream): void {
     this.#streams.delete(stream);
-    this.report.onStreamClosed();
+    this.config.observer.count('http.stream.closed', 1);
   }
 
   /** A stream keeps more than before. When all together keep too much, the one that keeps most ends. */

@@ -70,21 +70,19 @@ export interface RaftService {
  */
 export function raftService(target: RaftServiceTarget, options: RaftServiceOptions = {}): RaftService {
   const service = new HttpService(target, resolveServiceOptions(options, target));
-  const handler = (request: IncomingMessage, response: ServerResponse, next?: (error?: unknown) => void): void =>
-    service.handle(request, response, next ?? null);
-  return Object.assign(handler, {
+  return Object.assign(service.handle.bind(service), {
     handles: (request: IncomingMessage) => service.handles(request),
     attach: (server: Server) => service.attach(server),
-    stats: () => service.report.stats(),
+    stats: () => service.report.stats(service.streams.size),
     close: async () => service.close(),
   });
 }
 
 class HttpService {
   readonly report: ServiceReport;
+  readonly streams: PeerStreams;
   readonly #config: RaftServiceConfig;
   readonly #target: RaftServiceTarget;
-  readonly #streams: PeerStreams;
   /** The servers whose upgrades are listened for, each with what ends that. */
   readonly #servers = new Map<Server, () => void>();
   readonly #closing = new AbortController();
@@ -93,7 +91,7 @@ class HttpService {
     this.#config = config;
     this.#target = target;
     this.report = new ServiceReport(config);
-    this.#streams = new PeerStreams(config, this.report);
+    this.streams = new PeerStreams(config, this.report);
     target.shutdownSignal?.addEventListener('abort', () => this.close(), { once: true });
   }
 
@@ -101,9 +99,9 @@ class HttpService {
     return this.#routeOf(request) !== null;
   }
 
-  handle(request: IncomingMessage, response: ServerResponse, next: (() => void) | null): void {
+  handle(request: IncomingMessage, response: ServerResponse, next?: () => void): void {
     const route = this.#routeOf(request);
-    if (route === null && next !== null) {
+    if (route === null && typeof next === 'function') {
       next();
       return;
     }
@@ -133,7 +131,7 @@ class HttpService {
     for (const stopListening of this.#servers.values()) {
       stopListening();
     }
-    this.#streams.close();
+    this.streams.close();
   }
 
   /** Says who this node is, to those whom it talks to. */
@@ -196,11 +194,11 @@ class HttpService {
       return;
     }
     inbound.admit(envelope);
-    this.#streams.makeRoomFor(envelope.from);
+    this.streams.makeRoomFor(envelope.from);
     socket.write(agreement);
     socket.unshift(head);
     tune(request.socket);
-    this.#streams.add(new ServerStream({ streams: this.#streams, inbound, from: envelope.from, request, socket }));
+    this.streams.add(new ServerStream({ streams: this.streams, inbound, from: envelope.from, request, socket }));
   }
 
   /**
@@ -208,18 +206,13 @@ class HttpService {
    * @throws PeerRefusedError when the certificate was made for another node
    */
   #inboundFor(certified: CertifiedNode | null, from: NodeId | null): InboundHandler {
-    const inbound = this.#ready();
+    const { inbound = null } = this.#target;
+    if (inbound === null || this.#closing.signal.aborted) {
+      throw new ConsensusError('UNREACHABLE', 'the node is starting or stopping; retry later');
+    }
     const nodeId = from !== null && isClientId(from) ? null : from;
     requireMatch(certified, { clusterName: inbound.identity().clusterName, nodeId });
     return inbound;
-  }
-
-  #ready(): InboundHandler {
-    const { inbound } = this.#target;
-    if (inbound !== null && inbound !== undefined && !this.#closing.signal.aborted) {
-      return inbound;
-    }
-    throw new ConsensusError('UNREACHABLE', 'the node is starting or stopping; retry later');
   }
 
   get #headers(): HttpHeaders {

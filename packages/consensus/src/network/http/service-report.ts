@@ -1,8 +1,6 @@
 /** Counts what peers and strangers send that is not taken, and tells the logger of it, but not too often. */
 import type { IncomingMessage } from 'node:http';
-import type { Logger } from '../../ports/logger.ts';
-import type { Observer } from '../../ports/observer.ts';
-import type { SystemPorts } from './options.ts';
+import type { RaftServiceConfig } from './options.ts';
 import type { HttpRefusal, RefusalKind } from './refusal.ts';
 import { STATUSES } from './refusal.ts';
 
@@ -18,11 +16,6 @@ export interface RaftServiceStats {
   readonly refused: Readonly<Record<RefusalKind, number>>;
 }
 
-export interface ServiceReportOptions extends Pick<SystemPorts, 'clock'> {
-  readonly logger: Logger;
-  readonly observer: Observer;
-}
-
 /** One line per kind in this time; the next one tells how many were left out. */
 const LOG_INTERVAL_MS = 10_000;
 
@@ -35,34 +28,23 @@ interface LogState {
 export class ServiceReport {
   messages = 0;
   requests = 0;
-  readonly #options: ServiceReportOptions;
+  readonly #config: RaftServiceConfig;
   readonly #logStates = new Map<RefusalKind, LogState>();
   // Of the same keys.
   readonly #refused = Object.fromEntries(Object.keys(STATUSES).map((kind) => [kind, 0])) as Record<RefusalKind, number>;
-  #openStreams = 0;
 
-  constructor(options: ServiceReportOptions) {
-    this.#options = options;
+  constructor(config: RaftServiceConfig) {
+    this.#config = config;
   }
 
-  stats(): RaftServiceStats {
+  stats(openStreams: number): RaftServiceStats {
     const { messages, requests } = this;
-    return { messages, requests, openStreams: this.#openStreams, refused: { ...this.#refused } };
-  }
-
-  onStreamOpened(): void {
-    this.#openStreams += 1;
-    this.#options.observer.count('http.stream.opened', 1);
-  }
-
-  onStreamClosed(): void {
-    this.#openStreams -= 1;
-    this.#options.observer.count('http.stream.closed', 1);
+    return { messages, requests, openStreams, refused: { ...this.#refused } };
   }
 
   onRefused({ kind, message }: HttpRefusal, { socket }: IncomingMessage): void {
     this.#refused[kind] += 1;
-    const { clock, logger, observer } = this.#options;
+    const { clock, logger, observer } = this.#config;
     observer.count(`http.refused.${kind}`, 1);
     const { nextAtMs, suppressed } = this.#logStates.get(kind) ?? { nextAtMs: 0, suppressed: 0 };
     const nowMs = clock.nowMs();

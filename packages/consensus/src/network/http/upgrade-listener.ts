@@ -32,9 +32,7 @@ interface SwitchedServer extends Server {
 /** Gives a service its upgrades of a server from now on. Returns what ends that. */
 export function listenForUpgrades(server: SwitchedServer, service: UpgradeService): () => void {
   server[SWITCH] ??= new UpgradeSwitch(server);
-  const upgrades = server[SWITCH];
-  upgrades.add(service);
-  return () => upgrades.remove(service);
+  return server[SWITCH].add(service);
 }
 
 /** The server that a request came through: Node.js sets it on every socket that an HTTP server accepts. */
@@ -47,8 +45,12 @@ export function serverOf({ socket }: IncomingMessage): Server | null {
 class UpgradeSwitch {
   readonly #server: SwitchedServer;
   readonly #services = new Set<UpgradeService>();
-  /** Node.js upgrades nothing where nobody listens. */
-  readonly #listener: OnUpgrade = (request, socket, head) => this.#onOther(request, socket, head);
+  /** Node.js upgrades nothing where nobody listens. What is for no service and no other listener is a plain request. */
+  readonly #listener: OnUpgrade = (request, socket, head) => {
+    if (this.#isAlone) {
+      this.#serveAsRequest(request, socket, head);
+    }
+  };
 
   constructor(server: SwitchedServer) {
     this.#server = server;
@@ -64,17 +66,16 @@ class UpgradeSwitch {
     }
   }
 
-  add(service: UpgradeService): void {
+  add(service: UpgradeService): () => void {
     if (this.#services.size === 0) {
       this.#server.on('upgrade', this.#listener);
     }
     this.#services.add(service);
-  }
-
-  remove(service: UpgradeService): void {
-    if (this.#services.delete(service) && this.#services.size === 0) {
-      this.#server.off('upgrade', this.#listener);
-    }
+    return () => {
+      if (this.#services.delete(service) && this.#services.size === 0) {
+        this.#server.off('upgrade', this.#listener);
+      }
+    };
   }
 
   /** Does nobody listen but this? */
@@ -92,23 +93,13 @@ class UpgradeSwitch {
     return service !== null;
   }
 
-  /** What is for no service is for the other listeners. If there are none, it is a plain request. */
-  #onOther(request: IncomingMessage, socket: Duplex, head: Buffer): void {
-    if (this.#isAlone) {
-      serveAsRequest(this.#server, { request, socket, head });
-    }
+  /** Lets the server read the request again, this time without the wish for an upgrade. */
+  #serveAsRequest(request: IncomingMessage, socket: Duplex, head: Buffer): void {
+    const lines = [`${request.method} ${request.url} HTTP/${request.httpVersion}`, ...headerLines(request.rawHeaders)];
+    socket.unshift(Buffer.concat([Buffer.from(`${lines.join('\r\n')}\r\n\r\n`, 'latin1'), head]));
+    const isTls = 'encrypted' in socket;
+    this.#server.emit(isTls ? 'secureConnection' : 'connection', socket);
   }
-}
-
-/** Lets the server read the request again, this time without the wish for an upgrade. */
-function serveAsRequest(
-  server: Server,
-  { request, socket, head }: { readonly request: IncomingMessage; readonly socket: Duplex; readonly head: Buffer },
-): void {
-  const lines = [`${request.method} ${request.url} HTTP/${request.httpVersion}`, ...headerLines(request.rawHeaders)];
-  socket.unshift(Buffer.concat([Buffer.from(`${lines.join('\r\n')}\r\n\r\n`, 'latin1'), head]));
-  const isTls = 'encrypted' in socket;
-  server.emit(isTls ? 'secureConnection' : 'connection', socket);
 }
 
 function headerLines(rawHeaders: readonly string[]): readonly string[] {
