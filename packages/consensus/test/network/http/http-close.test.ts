@@ -1,11 +1,38 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { createServer } from 'node:http';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
+import { RecordingEvents, snapshotRequest } from '../../../../testing/src/conformance/network-world.ts';
+import { IndeterminateError } from '../../../src/errors.ts';
+import { HttpNetwork } from '../../../src/network/http/http-network.ts';
+import { raftService } from '../../../src/network/http/raft-service.ts';
+import { listen } from './http-world.ts';
 
 test('after closing, no timer and no socket keeps a process alive', async () => {
   const script = fileURLToPath(new URL('fixtures/exits-by-itself.ts', import.meta.url));
   const { stdout } = await promisify(execFile)(process.execPath, [...process.execArgv, script], { timeout: 20_000 });
   assert.equal(stdout, 'closed\n');
+});
+
+test('service and server close although an installation never ends', async (t) => {
+  const inbound = new RecordingHandler(2);
+  const installing = Promise.withResolvers<void>();
+  inbound.onRequest = () => installing.resolve();
+  const stopping = new AbortController();
+  const service = raftService({ inbound, shutdownSignal: stopping.signal });
+  const server = createServer(service);
+  const peer = { nodeId: 2, addr: await listen(server), instanceId: 'instance-2' };
+  const network = new HttpNetwork();
+  t.after(() => network.close());
+  await network.open(new RecordingHandler(1));
+  const sent = network
+    .connect(peer, new RecordingEvents())
+    .request(snapshotRequest(new Uint8Array(8)), { signal: t.signal });
+  await installing.promise;
+
+  stopping.abort();
+  await Promise.all([service.close(), server[Symbol.asyncDispose](), assert.rejects(sent, IndeterminateError)]);
 });
