@@ -6,12 +6,17 @@ export class Random {
     this.#state = seed >>> 0;
   }
 
-  /** A whole number from 0 to `limit - 1`. */
-  below(limit: number): number {
+  /** At least 0 and less than 1. */
+  next(): number {
     this.#state = (this.#state + 0x6d2b79f5) >>> 0;
     let mixed = Math.imul(this.#state ^ (this.#state >>> 15), this.#state | 1);
     mixed ^= mixed + Math.imul(mixed ^ (mixed >>> 7), mixed | 61);
-    return Math.floor((((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32) * limit);
+    return ((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32;
+  }
+
+  /** A whole number from 0 to `limit - 1`. */
+  below(limit: number): number {
+    return Math.floor(this.next() * limit);
   }
 
   pick<T>(choices: readonly [T, ...T[]]): T {
@@ -26,4 +31,10 @@ export class Random {
   list<T>(maxLength: number, make: () => T): readonly T[] {
     return Array.from({ length: this.below(maxLength + 1) }, make);
   }
+}
+
+/** The same numbers, for those that take a function. */
+export function seededRandom(seed: number): () => number {
+  const random = new Random(seed);
+  return () => random.next();
 }

@@ -1,11 +1,11 @@
 /** Continuous writes through all nodes, while the leader is cut off again and again. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { seededRandom } from '../../../../test/support/random.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import { ConsensusError } from '../../src/errors.ts';
 import type { Cluster } from '../support/cluster.ts';
 import { startCluster } from '../support/cluster.ts';
-import { seededRandom } from '../support/core-kit.ts';
 
 const SEED = 20_031;
 const ROUNDS = 6;

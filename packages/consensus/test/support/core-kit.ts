@@ -1,4 +1,5 @@
 /** Builders for tests of the pure core: options, initial states, entries, messages, and finders of effects. */
+import { seededRandom } from '../../../../test/support/random.ts';
 import type { Effect } from '../../src/core/effect.ts';
 import type { Entry } from '../../src/core/entry.ts';
 import { normalEntry } from '../../src/core/entry.ts';
@@ -28,17 +29,6 @@ export const HEARTBEAT_MS = 100;
 
 /** Wall clocks are far from monotonic ones, so that mixing them up shows. */
 const WALL_OFFSET_MS = 1_000_000;
-
-/** Small, fast and good enough: the same seed gives the same numbers (mulberry32). */
-export function seededRandom(seed: number): () => number {
-  let state = seed >>> 0;
-  return () => {
-    state = (state + 0x6d2b79f5) >>> 0;
-    let mixed = Math.imul(state ^ (state >>> 15), state | 1);
-    mixed ^= mixed + Math.imul(mixed ^ (mixed >>> 7), mixed | 61);
-    return ((mixed ^ (mixed >>> 14)) >>> 0) / 0x1_0000_0000;
-  };
-}
 
 /** Generous limits, pre-vote and check-quorum on; a random election timeout that depends on the node id alone. */
 export function coreOptions(overrides: Partial<CoreOptions> = {}): CoreOptions {

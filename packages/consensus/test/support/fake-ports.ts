@@ -1,5 +1,6 @@
 /** The small ports: randomness from a seed, and what a node says about itself. */
 
+import { seededRandom } from '../../../../test/support/random.ts';
 import { DEFAULT_CONFIG } from '../../src/config.ts';
 import type { Codec } from '../../src/ports/codec.ts';
 import type { Logger } from '../../src/ports/logger.ts';
@@ -9,23 +10,15 @@ import type { RuntimeParts } from '../../src/runtime/runtime-parts.ts';
 import { systemClock, systemTimers } from '../../src/system/system-ports.ts';
 import { decodeText, encodeText } from './fake-state-machine.ts';
 
-/** Equal seeds give equal numbers (mulberry32). */
+/** Equal seeds give equal numbers. */
 export class SeededRandom implements Random {
-  #state: number;
+  readonly next: () => number;
   #lastId = 0;
   readonly #seed: number;
 
   constructor(seed: number) {
     this.#seed = seed;
-    this.#state = seed >>> 0;
-  }
-
-  next(): number {
-    this.#state = (this.#state + 0x6d2b79f5) >>> 0;
-    let mixed = this.#state;
-    mixed = Math.imul(mixed ^ (mixed >>> 15), mixed | 1);
-    mixed ^= mixed + Math.imul(mixed ^ (mixed >>> 7), mixed | 61);
-    return ((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32;
+    this.next = seededRandom(seed);
   }
 
   uniqueId(): string {

@@ -3,12 +3,13 @@
  * from the seed, so that any failure can be replayed.
  */
 import assert from 'node:assert/strict';
+import { seededRandom } from '../../../../test/support/random.ts';
 import type { Effect } from '../../src/core/effect.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import type { Input } from '../../src/core/input.ts';
 import type { Message } from '../../src/core/message.ts';
 import type { CoreOptions } from '../../src/core/options.ts';
-import { ELECTION_MAX_MS, nodesOf, seededRandom } from './core-kit.ts';
+import { ELECTION_MAX_MS, nodesOf } from './core-kit.ts';
 import type { Envelope } from './core-node.ts';
 import { TestNode } from './core-node.ts';
 import { brokenProgressRules } from './progress-rules.ts';

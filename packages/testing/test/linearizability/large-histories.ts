@@ -1,4 +1,5 @@
 /** Long histories of many clients that are linearizable by construction. The same seed gives the same history. */
+import { seededRandom } from '../../../../test/support/random.ts';
 import type { KeyValueInput, KeyValueOutput } from '../../src/linearizability/models/key-value-operations.ts';
 import type { Operation } from '../../src/linearizability/operation.ts';
 import { stores } from './objects.ts';
@@ -107,15 +108,4 @@ function randomInput(random: () => number, n: number, { keys, lists = 0 }: Large
     return { type: 'delete', key };
   }
   return { type: 'cas', key, from: n - Math.ceil(random() * 20), to: n };
-}
-
-/** A small generator of numbers in [0, 1): a counter, well mixed. */
-function seededRandom(seed: number): () => number {
-  let counter = seed;
-  return () => {
-    counter = (counter + 0x6d2b79f5) | 0;
-    let h = Math.imul(counter ^ (counter >>> 15), counter | 1);
-    h ^= h + Math.imul(h ^ (h >>> 7), h | 61);
-    return ((h ^ (h >>> 14)) >>> 0) / 2 ** 32;
-  };
 }

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { seededRandom } from '../../../../../test/support/random.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
-import { at, coreOptions, initialState, makeCore, seededRandom } from '../../support/core-kit.ts';
+import { at, coreOptions, initialState, makeCore } from '../../support/core-kit.ts';
 import { OpenCore } from '../../support/open-core.ts';
 
 describe('E-01 a node starts passively', () => {

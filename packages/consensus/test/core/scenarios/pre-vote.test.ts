@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { seededRandom } from '../../../../../test/support/random.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
-import { ELECTION_MAX_MS, ELECTION_MIN_MS, effectsOf, HEARTBEAT_MS, seededRandom } from '../../support/core-kit.ts';
+import { ELECTION_MAX_MS, ELECTION_MIN_MS, effectsOf, HEARTBEAT_MS } from '../../support/core-kit.ts';
 
 describe('P-08 a node that was cut off', () => {
   const isolateFollower = (preVote: boolean): { cluster: CoreCluster; termBefore: number } => {
