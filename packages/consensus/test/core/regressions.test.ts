@@ -46,7 +46,7 @@ describe('features 3.1 a commit needs a true quorum', () => {
     assert.ok(node.core.state.commitIndex > commitIndex);
   });
 
-  test('who left is not counted any more', () => {
+  test('whoever left is not counted any more', () => {
     const node = new SoloCore({ voters: [1, 2, 3, 4, 5] });
     node.becomeSettledLeader();
     removeVoters(node, [4, 5], [2, 3, 4, 5]);

@@ -111,7 +111,7 @@ describe('members that moved', () => {
     await cluster.node(1).addVoter(2, 'n2:1');
   });
 
-  test('who was given a wrong address keeps its place, and hears of it', async (t) => {
+  test('whoever was given a wrong address keeps its place, and hears of it', async (t) => {
     const warnings: string[] = [];
     const cluster: Cluster = await startCluster(t, {
       ids: [],

@@ -31,7 +31,7 @@ test('subscribers get every event from then on, in order, until stopped', async 
   assert.deepEqual(await collect(late), [reachable(3), STOPPED]);
 });
 
-test('who waits already gets the event at once', async () => {
+test('whoever waits already gets the event at once', async () => {
   const events = new Events();
   const iterator = events.iterate();
   const [first, second] = [iterator.next(), iterator.next()];
@@ -54,7 +54,7 @@ test('all who wait are let go at the end', async () => {
   );
 });
 
-test('who subscribes after the end gets an end', async () => {
+test('whoever subscribes after the end gets an end', async () => {
   const events = new Events();
   events.emit(STOPPED);
   assert.deepEqual(await collect(events.iterate()), []);
