@@ -49,7 +49,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     name: 'placed-request-given-up',
     bug: 'What a leader has placed for another node counts as lost there as soon as another term begins, and is applied twice.',
     origin: 'this library, had it forgotten whose term counts',
-    patches: [{ file: PROPOSALS, search: '(call.logId?.term ?? 0) < applied.term', replace: 'call.logId !== null' }],
+    patches: [{ file: PROPOSALS, search: ' && term < applied.term', replace: '' }],
     pinned: [2],
   },
   {

@@ -3,7 +3,7 @@ import { fromRemoteFailure } from '../codec/remote-error.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
 import type { BusyError, CompactedError, NotLeaderError, UnreachableError } from '../errors.ts';
 import { ConsensusError, IndeterminateError, TimeoutError } from '../errors.ts';
-import type { CallOptions as PendingOptions } from '../group/calls.ts';
+import type { PendingOptions } from '../group/calls.ts';
 import { abortable } from '../network/http/abortable.ts';
 import type { ClusterCall } from '../node/cluster-calls.ts';
 import type { PeerRequest, PeerResponse } from '../ports/network.ts';

@@ -1,7 +1,7 @@
 /** A cluster, as a process uses it that is none of its members. */
 import { encodeForSession } from '../codec/session-bytes.ts';
 import type { NodeId } from '../core/ids.ts';
-import type { CallOptions as PendingOptions } from '../group/calls.ts';
+import type { PendingOptions } from '../group/calls.ts';
 import type { AppliedRequest, ChangesOptions } from '../node/applied-requests.ts';
 import { appliedRequests } from '../node/applied-requests.ts';
 import type { ClusterStatus } from '../node/cluster-status.ts';

@@ -12,8 +12,8 @@ export interface Awaited {
   readonly mayBeDone?: boolean;
   /** What a deadline leaves behind. Default: nothing was changed. */
   readonly outcome?: string;
-  /** Of reads, `maxPendingReads` may wait. */
-  readonly countedAs?: 'read' | 'request';
+  /** Of reads, `maxPendingReads` may wait; of changes, `CHANGES_MAX`. */
+  readonly countedAs?: 'read' | 'request' | 'change';
 }
 
 /** How the caller hears of the end. */

@@ -11,11 +11,13 @@ import type { Backlog, Waiting } from './backlog.ts';
 import type { Awaited } from './call.ts';
 import { Call } from './call.ts';
 import { Deadlines } from './deadlines.ts';
+import { IndexQueue } from './index-queue.ts';
 import type { LeaderHint } from './refusal-error.ts';
 import { SerialMap } from './serial-map.ts';
 import { whenAborted } from './when-aborted.ts';
 
-export interface CallOptions {
+/** The options of a call, checked and with their defaults. */
+export interface PendingOptions {
   readonly signal?: AbortSignal | undefined;
   /** Milliseconds from now. */
   readonly timeoutMs: number;
@@ -23,7 +25,7 @@ export interface CallOptions {
   readonly deadlineMs?: number | undefined;
 }
 
-export interface WaitOptions extends CallOptions {
+export interface WaitOptions extends PendingOptions {
   /** A request that counts in the backlog while it waits. */
   readonly payload?: Uint8Array | null;
   /** `false`: it counts in the backlog of another node, too. */
@@ -44,7 +46,9 @@ type Reply = (message: Message) => void;
 /** Questions of peers that the core leaves unanswered (it may) are forgotten, oldest first. */
 const QUESTIONS_MAX = 16_384;
 
-/** Looking for expired calls goes through all of them, so it pauses for a millisecond for each so many that wait. */
+const CHANGES_MAX = 1024;
+
+/** Calls expire together, a millisecond later for each so many that wait: to wake up costs more than to end one. */
 const SWEPT_PER_MS = 500;
 
 export class Calls {
@@ -52,8 +56,11 @@ export class Calls {
   readonly #deadlines: Deadlines;
   readonly #calls = new SerialMap<Call>();
   #questions = new SerialMap<Reply>();
+  /** By deadline, those that have waited while one came; up to `#sortedId`. Most calls never get here. */
+  readonly #sorted = new IndexQueue((id) => this.isWaiting(id));
+  #sortedId = 0;
   #lastId = 0;
-  readonly #counts = { read: 0, request: 0 };
+  readonly #counts = { read: 0, request: 0, change: 0 };
   #stopped: Error | null = null;
   #refused: { readonly error: BusyError; readonly promise: Promise<never> } | null = null;
 
@@ -90,9 +97,7 @@ export class Calls {
     const deadlineMs = options.deadlineMs ?? this.#parts.clock.nowMs() + timeoutMs;
     let waiting: Waiting | null = null;
     try {
-      if (awaited.countedAs === 'read') {
-        this.#requireRoomForRead();
-      }
+      this.#requireRoom(awaited);
       if (payload !== null) {
         waiting = this.#parts.backlog.enter(payload, timeoutMs, deadlineMs - timeoutMs, options.isOwn);
       }
@@ -228,17 +233,19 @@ export class Calls {
 
   /** Requests by why they failed, so that what is refused is seen. */
   #countFailure({ countedAs }: Awaited, error: unknown): void {
-    if (countedAs !== undefined) {
+    if (countedAs === 'read' || countedAs === 'request') {
       this.#parts.observer.count(`${countedAs}.failed.${ConsensusError.is(error) ? error.code : 'ABORTED'}`, 1);
     }
   }
 
-  #requireRoomForRead(): void {
-    const { read } = this.#counts;
-    if (read < this.#parts.config.maxPendingReads) {
-      return;
+  #requireRoom({ countedAs }: Awaited): void {
+    const { read, change } = this.#counts;
+    if (countedAs === 'read' && read >= this.#parts.config.maxPendingReads) {
+      throw new BusyError('maxPendingReads', `${read} reads wait already; retry later`);
     }
-    throw new BusyError('maxPendingReads', `${read} reads wait already; retry later`);
+    if (countedAs === 'change' && change >= CHANGES_MAX) {
+      throw new BusyError('CHANGES_MAX', `${change} changes of members or leader wait already: make one at a time`);
+    }
   }
 
   #listen(id: number, signal: AbortSignal): () => void {
@@ -277,16 +284,18 @@ export class Calls {
   }
 
   #expire(nowMs: number): number {
-    let next = Number.POSITIVE_INFINITY;
-    for (const { id, awaited, deadlineMs, timeoutMs, mayBeDone, obstacle } of this.#calls.values()) {
-      if (deadlineMs > nowMs) {
-        next = Math.min(next, deadlineMs);
-      } else if (mayBeDone) {
-        this.abandon(id, `${awaited.what} was not decided within ${timeoutMs} ms`);
-      } else {
-        this.reject(id, obstacle ?? new TimeoutError(awaited.what, timeoutMs, awaited.outcome));
+    for (const { id, deadlineMs } of this.#calls.valuesIn(this.#sortedId + 1, this.#lastId + 1)) {
+      this.#sorted.add(deadlineMs, id);
+    }
+    this.#sortedId = this.#lastId;
+    for (let id = this.#sorted.take(nowMs); id !== null; id = this.#sorted.take(nowMs)) {
+      const call = this.#calls.get(id);
+      if (call?.mayBeDone === true) {
+        this.abandon(id, `${call.awaited.what} was not decided within ${call.timeoutMs} ms`);
+      } else if (call !== undefined) {
+        this.reject(id, call.obstacle ?? new TimeoutError(call.awaited.what, call.timeoutMs, call.awaited.outcome));
       }
     }
-    return Math.max(next, nowMs + Math.floor(this.#calls.size / SWEPT_PER_MS));
+    return Math.max(this.#sorted.firstIndex(), nowMs + Math.floor(this.#calls.size / SWEPT_PER_MS));
   }
 }

@@ -7,7 +7,7 @@ import type { Input } from '../core/input.ts';
 import type { MembershipChange } from '../core/membership/change.ts';
 import type { BasicNode, StoredMembership } from '../core/membership/membership.ts';
 import type { Awaited } from './call.ts';
-import type { CallOptions, Calls } from './calls.ts';
+import type { Calls, PendingOptions } from './calls.ts';
 import { refusalError } from './refusal-error.ts';
 
 export interface ChangesParts {
@@ -28,8 +28,8 @@ export interface ChangeManner {
 }
 
 /** Once posted, an unanswered change may be in the log: whoever stops waiting does not know. */
-const MEMBERSHIP: Awaited = Object.freeze({ what: 'the membership change', mayBeDone: true });
-const TRANSFER: Awaited = Object.freeze({ what: 'the leadership transfer', mayBeDone: true });
+const MEMBERSHIP: Awaited = Object.freeze({ what: 'the membership change', mayBeDone: true, countedAs: 'change' });
+const TRANSFER: Awaited = Object.freeze({ what: 'the leadership transfer', mayBeDone: true, countedAs: 'change' });
 
 export class Changes {
   readonly #parts: ChangesParts;
@@ -41,18 +41,18 @@ export class Changes {
   changeMembership(
     change: MembershipChange,
     { retain = false, force = false }: ChangeManner,
-    options: CallOptions,
+    options: PendingOptions,
   ): Promise<StoredMembership> {
     const asked = { type: 'change-membership', change: changeAsRead(change), retain, needsMajority: !force } as const;
     return this.#ask(MEMBERSHIP, options, (id) => ({ ...asked, id }));
   }
 
-  initialize(nodes: ReadonlyMap<NodeId, BasicNode>, options: CallOptions): Promise<StoredMembership> {
+  initialize(nodes: ReadonlyMap<NodeId, BasicNode>, options: PendingOptions): Promise<StoredMembership> {
     const members = frozen(nodesAsRead(nodes));
     return this.#ask(MEMBERSHIP, options, (id) => ({ type: 'initialize', id, nodes: members }));
   }
 
-  transfer(to: NodeId | null, options: CallOptions): Promise<void> {
+  transfer(to: NodeId | null, options: PendingOptions): Promise<void> {
     return this.#ask(TRANSFER, options, (id) => ({ type: 'transfer', id, to }));
   }
 
@@ -78,7 +78,7 @@ export class Changes {
     this.#parts.calls.abandonAll(MEMBERSHIP, reason);
   }
 
-  #ask<T>(awaited: Awaited, options: CallOptions, makeInput: (id: number) => Input): Promise<T> {
+  #ask<T>(awaited: Awaited, options: PendingOptions, makeInput: (id: number) => Input): Promise<T> {
     const { calls, post } = this.#parts;
     return calls.wait(awaited, options, ({ id }) => post(makeInput(id)));
   }

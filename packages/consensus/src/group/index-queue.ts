@@ -42,6 +42,14 @@ export class IndexQueue {
     this.#heap[place] = waiter;
   }
 
+  /** The lowest that a call still waits for; `Infinity` when there is none. */
+  firstIndex(): LogIndex {
+    while (this.#heap[0] !== undefined && !this.#isWaiting(this.#heap[0].id)) {
+      this.take(Number.POSITIVE_INFINITY);
+    }
+    return this.#heap[0]?.index ?? Number.POSITIVE_INFINITY;
+  }
+
   /** Takes out the first that waits for `index` or an earlier one; `null` when there is none. */
   take(index: LogIndex): number | null {
     const first = this.#heap[0];

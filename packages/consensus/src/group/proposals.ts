@@ -7,7 +7,7 @@ import type { LogId, LogIndex } from '../core/ids.ts';
 import { logId, NO_LOG_ID } from '../core/ids.ts';
 import { NotLeaderError } from '../errors.ts';
 import type { Awaited, Call } from './call.ts';
-import type { CallOptions, Calls } from './calls.ts';
+import type { Calls, PendingOptions } from './calls.ts';
 import type { LeaderHint } from './refusal-error.ts';
 import { refusalError } from './refusal-error.ts';
 import { SerialMap } from './serial-map.ts';
@@ -40,7 +40,7 @@ export class Proposal {
 /** Where a request stands, or why it does not. */
 export type Placement = LogId | { readonly error: unknown };
 
-export interface ProposalOptions extends CallOptions {
+export interface ProposalOptions extends PendingOptions {
   /** It is in the backlog already, as one that has waited for another leader. */
   readonly isCounted?: boolean;
 }
@@ -84,7 +84,7 @@ export class Proposals {
   }
 
   /** As `add`, into the log of another node, which leads. The response is what the state machine of this node returns. */
-  forward<T>(payload: Uint8Array, options: CallOptions, answer: ProposalAnswer<T>): Promise<T> {
+  forward<T>(payload: Uint8Array, options: PendingOptions, answer: ProposalAnswer<T>): Promise<T> {
     const { signal, timeoutMs, deadlineMs } = options;
     const { calls, forward } = this.#parts;
     return calls.wait(REQUEST, { signal, timeoutMs, deadlineMs, payload }, (call) =>
@@ -111,7 +111,7 @@ export class Proposals {
    */
   place(
     payloads: readonly Uint8Array[],
-    options: CallOptions,
+    options: PendingOptions,
     checkSent: (payload: Uint8Array) => void,
   ): Promise<Placement[]> {
     const { calls, check, post } = this.#parts;

@@ -4,7 +4,7 @@ import type { Effect } from '../core/effect.ts';
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import type { Input, ReadPolicy } from '../core/input.ts';
 import type { Awaited } from './call.ts';
-import type { CallOptions, Calls } from './calls.ts';
+import type { Calls, PendingOptions } from './calls.ts';
 import { IndexQueue } from './index-queue.ts';
 import { refusalError } from './refusal-error.ts';
 
@@ -38,7 +38,7 @@ export class Reads {
   }
 
   /** Asks this node, as leader, for a read position. */
-  position(policy: ReadPolicy, options: CallOptions): Promise<ReadPosition> {
+  position(policy: ReadPolicy, options: PendingOptions): Promise<ReadPosition> {
     const { calls, post } = this.#parts;
     return calls.wait(POSITION, options, ({ id }) => post({ type: 'read', id, policy }));
   }
@@ -47,7 +47,7 @@ export class Reads {
    * Resolves when the state machine holds everything up to `index`, and nothing of an entry that is still being applied.
    * It stays like that for this turn of the event loop. An index of 0 is any state that is whole.
    */
-  async whenApplied(index: LogIndex, options: CallOptions): Promise<void> {
+  async whenApplied(index: LogIndex, options: PendingOptions): Promise<void> {
     if (!this.hasApplied(index)) {
       await this.#wait(APPLIED, index, options);
     }
@@ -57,7 +57,7 @@ export class Reads {
    * As `whenApplied`, for a read: any number may come to a node that is behind.
    * @throws BusyError when too many wait already
    */
-  async whenReadable(index: LogIndex, options: CallOptions): Promise<void> {
+  async whenReadable(index: LogIndex, options: PendingOptions): Promise<void> {
     if (!this.hasApplied(index)) {
       await this.#wait(READABLE, index, options);
     }
@@ -90,7 +90,7 @@ export class Reads {
     this.#parts.calls.reject(id, refusalError(refusal, this.#parts.nodeId));
   }
 
-  #wait(awaited: Awaited, index: LogIndex, options: CallOptions): Promise<void> {
+  #wait(awaited: Awaited, index: LogIndex, options: PendingOptions): Promise<void> {
     return this.#parts.calls.wait(awaited, options, ({ id }) => this.#waiting.add(index, id));
   }
 

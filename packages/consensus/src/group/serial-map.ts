@@ -65,7 +65,7 @@ export class SerialMap<Value extends object> {
   }
 
   /** Those that are there now, in ascending order. */
-  keys(): number[] {
+  #allKeys(): number[] {
     const keys = [...this.#displaced.keys()];
     for (let slot = 0; keys.length < this.#size; slot += 1) {
       if (this.#values[slot] !== undefined) {
@@ -75,9 +75,17 @@ export class SerialMap<Value extends object> {
     return keys.sort((a, b) => a - b);
   }
 
+  /** Those with the keys from `fromKey` to before `toKey`, in that order. */
+  valuesIn(fromKey: number, toKey: number): Value[] {
+    const keys =
+      toKey - fromKey < this.#size
+        ? Array.from({ length: toKey - fromKey }, (_, at) => fromKey + at)
+        : this.#allKeys().filter((key) => key >= fromKey && key < toKey);
+    return keys.map((key) => this.get(key)).filter((value) => value !== undefined);
+  }
+
   /** Those that are there now, by their keys. */
   values(): Value[] {
-    // A cast: each key has one.
-    return this.keys().map((key) => this.get(key) as Value);
+    return this.valuesIn(0, Number.POSITIVE_INFINITY);
   }
 }

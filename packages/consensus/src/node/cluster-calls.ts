@@ -5,7 +5,7 @@ import { isWrapped } from '../codec/session-bytes.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import { isCounter } from '../core/ids.ts';
 import { ConsensusError, InvalidRequestError, NotLeaderError, ProtocolError } from '../errors.ts';
-import type { CallOptions as PendingOptions } from '../group/calls.ts';
+import type { PendingOptions } from '../group/calls.ts';
 import type { ChangeCall } from '../ports/change-call.ts';
 import { thrownOf } from '../ports/failed-request.ts';
 import type { PeerRequest, PeerResponse } from '../ports/network.ts';

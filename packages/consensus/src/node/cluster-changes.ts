@@ -1,7 +1,7 @@
 /** Changes of the cluster, called on any node and done by the one that leads. */
 import type { JsonValue } from '../core/membership/membership.ts';
 import { ConsensusError } from '../errors.ts';
-import type { CallOptions as PendingOptions } from '../group/calls.ts';
+import type { PendingOptions } from '../group/calls.ts';
 import type { ChangeArgs, ChangeCall, ChangeName } from '../ports/change-call.ts';
 import { changeCall } from '../ports/change-call.ts';
 import type { OptionNames } from '../ports/option-names.ts';

@@ -2,7 +2,7 @@
 import type { LogId } from '../core/ids.ts';
 import type { ApplyFailedError, BusyError, PeerRefusedError } from '../errors.ts';
 import { ConsensusError, IndeterminateError } from '../errors.ts';
-import type { CallOptions as PendingOptions } from '../group/calls.ts';
+import type { PendingOptions } from '../group/calls.ts';
 import type { ProposalOptions } from '../group/proposals.ts';
 import type { OptionNames } from '../ports/option-names.ts';
 import type { CallOptions } from '../raft/call-options.ts';

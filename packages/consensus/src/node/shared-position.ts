@@ -2,7 +2,7 @@
 import type { LogId } from '../core/ids.ts';
 import { ConsensusError } from '../errors.ts';
 import type { Awaited } from '../group/call.ts';
-import type { CallOptions as PendingOptions } from '../group/calls.ts';
+import type { PendingOptions } from '../group/calls.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 
 const POSITION: Awaited = Object.freeze({ what: 'asking the leader for a read position', countedAs: 'read' });

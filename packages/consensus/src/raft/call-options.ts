@@ -1,7 +1,7 @@
 /** How long a call may take, and who may end it early. */
 
 import { describeValue, IndeterminateError } from '../errors.ts';
-import type { CallOptions as PendingOptions } from '../group/calls.ts';
+import type { PendingOptions } from '../group/calls.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { OptionNames } from '../ports/option-names.ts';
 import { checkOptionNames } from '../ports/option-names.ts';

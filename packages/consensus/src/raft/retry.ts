@@ -1,6 +1,5 @@
 /** Tries again, within the caller's deadline, what certainly had no effect. */
 import type { NodeId } from '../core/ids.ts';
-import { whenAborted } from '../group/when-aborted.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 import type { CallBudget } from './call-options.ts';
 
@@ -63,28 +62,9 @@ export interface Pause {
  * @throws the signal's reason; FatalError or StoppedError when the node stops
  */
 export function news(runtime: Runtime, { signal, ms, hasNews }: Pause): Promise<boolean> {
-  return new Promise((resolve, reject) => {
-    const settle = (how: () => void): void => {
-      stopLooking();
-      timer.cancel();
-      stopListening?.();
-      how();
-    };
-    const onAbort = (): void => settle(() => reject(signal?.reason));
-    const look = (): void => {
-      if (runtime.stopped !== null) {
-        settle(() => reject(runtime.stopped));
-      } else if (hasNews()) {
-        settle(() => resolve(true));
-      }
-    };
-    const stopLooking = runtime.lookout.add(look);
-    const timer = runtime.parts.timers.setTimer(ms, () => settle(() => resolve(false)));
-    const stopListening = signal === undefined ? null : whenAborted(signal, onAbort);
-    if (signal?.aborted === true) {
-      onAbort();
-    } else {
-      look();
-    }
-  });
+  const holds = (): boolean => {
+    runtime.assertRunning();
+    return hasNews();
+  };
+  return runtime.lookout.until(holds, ms, signal);
 }

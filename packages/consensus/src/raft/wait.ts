@@ -3,9 +3,7 @@ import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import { isSameLogId } from '../core/ids.ts';
 import { voterIds } from '../core/membership/membership.ts';
 import { describeValue, TimeoutError } from '../errors.ts';
-import type { CallOptions as PendingOptions } from '../group/calls.ts';
-import { whenAborted } from '../group/when-aborted.ts';
-import type { Look } from '../runtime/lookout.ts';
+import type { PendingOptions } from '../group/calls.ts';
 import type { RaftMetrics } from '../runtime/metrics.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 import { checkFunction, checkIndex, checkLogId, checkNodeId, checkNodeIds } from './arguments.ts';
@@ -30,40 +28,23 @@ export class Wait {
   /** Until the predicate holds. `what` names it in the error. The predicate is called often: it must be quick. */
   async metrics(predicate: (metrics: RaftMetrics) => boolean, what: string = 'a condition'): Promise<RaftMetrics> {
     checkFunction('the predicate', predicate);
-    return await new Promise((resolve, reject) => {
-      const { signal, timeoutMs } = this.#options;
-      const runtime = this.#runtime;
-      if (signal?.aborted === true) {
-        reject(signal.reason);
-        return;
+    const { signal, timeoutMs } = this.#options;
+    const runtime = this.#runtime;
+    let found: RaftMetrics | undefined;
+    const holds = (read: () => RaftMetrics): boolean => {
+      const metrics = read();
+      if (predicate(metrics)) {
+        found = metrics;
+        return true;
       }
-      const settle = (how: () => void): void => {
-        stopLooking();
-        timer.cancel();
-        stopListening?.();
-        how();
-      };
-      const onAbort = (): void => settle(() => reject(signal?.reason));
-      const look: Look = (read) => {
-        try {
-          const metrics = read();
-          if (predicate(metrics)) {
-            settle(() => resolve(metrics));
-          } else if (metrics.stopped !== null) {
-            settle(() => reject(metrics.stopped));
-          }
-        } catch (error) {
-          // The user's predicate must not stop the node in whose turn it runs.
-          settle(() => reject(error));
-        }
-      };
-      const onTimeout = (): void =>
-        settle(() => reject(new TimeoutError(`waiting for ${what} (${lastSeen(runtime.metrics())})`, timeoutMs)));
-      const stopLooking = runtime.lookout.add(look);
-      const timer = runtime.parts.timers.setTimer(timeoutMs, onTimeout);
-      const stopListening = signal === undefined ? null : whenAborted(signal, onAbort);
-      look(() => runtime.metrics());
-    });
+      runtime.assertRunning();
+      return false;
+    };
+    await runtime.lookout.until(holds, timeoutMs, signal);
+    if (found === undefined) {
+      throw new TimeoutError(`waiting for ${what} (${lastSeen(runtime.metrics())})`, timeoutMs);
+    }
+    return found;
   }
 
   /** Until term and vote are exactly these. */

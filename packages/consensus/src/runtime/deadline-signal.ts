@@ -1,6 +1,6 @@
 /** One signal for "the caller gave up" and "the time is over", for ports that take nothing else. */
 
-import type { CallOptions } from '../group/calls.ts';
+import type { PendingOptions } from '../group/calls.ts';
 import { whenAborted } from '../group/when-aborted.ts';
 import type { Timers } from '../ports/clock.ts';
 
@@ -12,7 +12,7 @@ export interface DeadlineSignal {
   readonly release: () => void;
 }
 
-export function deadlineSignal(timers: Timers, { signal, timeoutMs }: CallOptions): DeadlineSignal {
+export function deadlineSignal(timers: Timers, { signal, timeoutMs }: PendingOptions): DeadlineSignal {
   const controller = new AbortController();
   const onAbort = (): void => controller.abort(signal?.reason);
   const timer = timers.setTimer(timeoutMs, () => controller.abort(new Error(`no answer within ${timeoutMs} ms`)));

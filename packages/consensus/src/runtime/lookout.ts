@@ -1,4 +1,6 @@
 /** Those who wait until this node is in some condition: they are looked after together, so that many cost little. */
+import { BusyError } from '../errors.ts';
+import { whenAborted } from '../group/when-aborted.ts';
 import type { Clock, TimerHandle, Timers } from '../ports/clock.ts';
 import { callAll } from './call-all.ts';
 import type { RaftMetrics } from './metrics.ts';
@@ -12,6 +14,9 @@ export interface LookoutParts {
   readonly metrics: () => RaftMetrics;
   readonly onFailure: (error: unknown) => void;
 }
+
+/** More callers are refused. */
+const WAITS_MAX = 65_536;
 
 /** A look that took long is followed by a pause of this many times its length. */
 const PAUSE_FACTOR = 20;
@@ -36,6 +41,40 @@ export class Lookout {
   add(look: Look): () => void {
     this.#looks.add(look);
     return () => this.#looks.delete(look);
+  }
+
+  /**
+   * Resolves with `true` as soon as `holds` says so, which is asked now and after changes; with `false` after `ms`.
+   * @throws what `holds` throws, which must not stop the node in whose turn it runs; the signal's reason; BusyError
+   */
+  until(holds: (metrics: () => RaftMetrics) => boolean, ms: number, signal?: AbortSignal): Promise<boolean> {
+    return new Promise((resolve, reject) => {
+      signal?.throwIfAborted();
+      if (holds(this.#parts.metrics)) {
+        resolve(true);
+        return;
+      }
+      if (this.#looks.size >= WAITS_MAX) {
+        throw new BusyError('WAITS_MAX', `${WAITS_MAX} calls wait for a leader or another condition; retry later`);
+      }
+      const settle = (how: () => void): void => {
+        stopLooking();
+        timer.cancel();
+        stopListening?.();
+        how();
+      };
+      const stopLooking = this.add((metrics) => {
+        try {
+          if (holds(metrics)) {
+            settle(() => resolve(true));
+          }
+        } catch (error) {
+          settle(() => reject(error));
+        }
+      });
+      const timer = this.#parts.timers.setTimer(ms, () => settle(() => resolve(false)));
+      const stopListening = signal && whenAborted(signal, () => settle(() => reject(signal.reason)));
+    });
   }
 
   /** To be called after everything that may have changed the node. */

@@ -3,7 +3,7 @@ import { getEventListeners } from 'node:events';
 import { test } from 'node:test';
 import { BusyError, IndeterminateError, TimeoutError } from '../../src/errors.ts';
 import type { Awaited } from '../../src/group/call.ts';
-import type { CallOptions } from '../../src/group/calls.ts';
+import type { PendingOptions } from '../../src/group/calls.ts';
 import { watch } from '../support/fake-node.ts';
 import { FakeTime, settle } from '../support/fake-time.ts';
 import { makeCalls } from '../support/waiting-calls.ts';
@@ -16,7 +16,7 @@ function makeKit() {
   const time = new FakeTime();
   const calls = makeCalls(time, { maxPendingReads: 2, maxUncommittedBytes: 1000, maxRequestBytes: 1000 });
   const ids: number[] = [];
-  const wait = (awaited: Awaited, options: CallOptions): Promise<string> =>
+  const wait = (awaited: Awaited, options: PendingOptions): Promise<string> =>
     calls.wait(awaited, options, ({ id }) => ids.push(id));
   return { time, calls, ids, wait };
 }

@@ -30,6 +30,13 @@ function makeKit() {
   return { time, posted, calls, changes, lastId };
 }
 
+test('there is a limit to the changes that wait', async () => {
+  const { changes, posted } = makeKit();
+  Array.from({ length: 1024 }, () => changes.changeMembership(CHANGE, {}, OPTIONS));
+  await assert.rejects(changes.transfer(2, OPTIONS), { code: 'BUSY', limit: 'CHANGES_MAX' });
+  assert.equal(posted.length, 1024);
+});
+
 test('a change resolves with the membership, a transfer with nothing', async () => {
   const { changes, posted, lastId } = makeKit();
   const change = changes.changeMembership(CHANGE, { retain: true }, OPTIONS);

@@ -222,6 +222,21 @@ describe('cheaper reads', () => {
     assert.equal(await read(2), 1);
   });
 
+  test('by lease: at once, but a loop of them lets the node have its turns', async (t) => {
+    const config = { leaseReads: true, electionTimeoutMinMs: 5000, electionTimeoutMaxMs: 9000 };
+    const node = (await startCluster(t, { ids: [1, 2, 3], config })).node(1);
+    await node.ensureLinearizable();
+    let hadTurn = false;
+    setImmediate(() => {
+      hadTurn = true;
+    });
+    let reads = 0;
+    while (!(await node.read(() => hadTurn, { consistency: 'lease' }))) {
+      reads += 1;
+    }
+    assert.equal(reads, 1024);
+  });
+
   test('by lease where leases are off: as linearizable', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2] });
     await cluster.node(1).propose({ key: 'a', value: 1 });

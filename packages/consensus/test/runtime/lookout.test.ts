@@ -31,6 +31,16 @@ test('one picture of the node is made for all who look, and none for nobody', ()
   assert.equal(kit.pictures, 1);
 });
 
+test('there is a limit to those who wait, but none to those whose condition holds', async () => {
+  const { lookout } = makeKit();
+  Array.from({ length: 65_536 }, () => lookout.add(() => undefined));
+  await assert.rejects(
+    lookout.until(() => false, 1000),
+    { code: 'BUSY', limit: 'WAITS_MAX' },
+  );
+  assert.equal(await lookout.until(() => true, 1000), true);
+});
+
 test('many who take long take a small part of the time, and miss no last change', async () => {
   const { time, lookout } = makeKit();
   const looks: number[] = [];

@@ -5,7 +5,7 @@ import { resolveConfig } from '../../src/config.ts';
 import type { LogId } from '../../src/core/ids.ts';
 import type { BacklogParts } from '../../src/group/backlog.ts';
 import { Backlog } from '../../src/group/backlog.ts';
-import type { CallOptions } from '../../src/group/calls.ts';
+import type { PendingOptions } from '../../src/group/calls.ts';
 import { Calls } from '../../src/group/calls.ts';
 import type { Proposal } from '../../src/group/proposals.ts';
 import { Proposals } from '../../src/group/proposals.ts';
@@ -42,7 +42,7 @@ export class WaitingRequests {
     });
   }
 
-  add(payload: Uint8Array, options: CallOptions): Promise<{ readonly logId: LogId; readonly response: unknown }> {
+  add(payload: Uint8Array, options: PendingOptions): Promise<{ readonly logId: LogId; readonly response: unknown }> {
     return this.proposals.add(payload, options, (logId, response) => ({ logId, response }));
   }
 

@@ -4,7 +4,7 @@ import type { Entry } from '../../core/entry.ts';
 import { entryBytes, normalEntry } from '../../core/entry.ts';
 import type { LogIndex } from '../../core/ids.ts';
 import { CompactedError } from '../../errors.ts';
-import type { CallOptions } from '../../group/calls.ts';
+import type { PendingOptions } from '../../group/calls.ts';
 import type { Reads } from '../../group/reads.ts';
 import type { LogStore } from '../../ports/log-store.ts';
 import type { LogCache } from '../disk/log-cache.ts';
@@ -42,7 +42,7 @@ export class AppliedRequests {
    * Resolves when this node has applied the entry at `fromIndex`, with what there is from there on.
    * @throws CompactedError when the log does not reach back so far
    */
-  async read(fromIndex: LogIndex, options: CallOptions): Promise<AppliedPiece> {
+  async read(fromIndex: LogIndex, options: PendingOptions): Promise<AppliedPiece> {
     const { cache, logStore, reads, appliedIndex } = this.#parts;
     this.#requireKept(fromIndex);
     await reads.whenApplied(fromIndex, options);

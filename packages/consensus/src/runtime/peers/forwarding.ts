@@ -14,7 +14,7 @@ import {
   TimeoutError,
   UnreachableError,
 } from '../../errors.ts';
-import type { CallOptions, Calls } from '../../group/calls.ts';
+import type { Calls, PendingOptions } from '../../group/calls.ts';
 import type { Proposal, Proposals } from '../../group/proposals.ts';
 import type { Reads } from '../../group/reads.ts';
 import type { LeaderHint } from '../../group/refusal-error.ts';
@@ -87,7 +87,7 @@ export class Forwarder {
   }
 
   /** Proposes on the leader; the response comes back as the leader's state machine gave it. */
-  async propose(payload: Uint8Array, options: CallOptions): Promise<{ logId: LogId; response: unknown }> {
+  async propose(payload: Uint8Array, options: PendingOptions): Promise<{ logId: LogId; response: unknown }> {
     const traced = this.tracing === null ? null : await this.#askTraced(this.tracing, payload, options);
     const answer = traced ?? (await this.#ask((timeoutMs) => ({ type: 'propose', payload, timeoutMs }), options));
     if (answer.type !== 'proposed' && answer.type !== 'answered') {
@@ -99,7 +99,7 @@ export class Forwarder {
   }
 
   /** Only a call has room for the name of a span. `null` when the leader is of the release before, and takes none. */
-  async #askTraced(tracing: Tracing, payload: Uint8Array, options: CallOptions): Promise<PeerResponse | null> {
+  async #askTraced(tracing: Tracing, payload: Uint8Array, options: PendingOptions): Promise<PeerResponse | null> {
     const call = { type: 'propose', trace: tracing.carrier() };
     try {
       return await this.#ask((timeoutMs) => ({ type: 'call', call, payload, timeoutMs }), options);
@@ -111,7 +111,7 @@ export class Forwarder {
     }
   }
 
-  async readPosition(options: CallOptions): Promise<LogId> {
+  async readPosition(options: PendingOptions): Promise<LogId> {
     const answer = await this.#ask((timeoutMs) => ({ type: 'read-index', timeoutMs }), options);
     if (answer.type === 'read-index') {
       return answer.readLogId;
@@ -123,7 +123,7 @@ export class Forwarder {
    * Hands something on to the leader that may change the cluster or its state. The answer is that of the leader.
    * @throws NotLeaderError also when this node does not reach it: another one may
    */
-  async relay(makeRequest: MakeRequest, options: CallOptions): Promise<PeerResponse> {
+  async relay(makeRequest: MakeRequest, options: PendingOptions): Promise<PeerResponse> {
     try {
       return await this.#ask(makeRequest, options);
     } catch (error) {
@@ -186,7 +186,7 @@ export class Forwarder {
   }
 
   /** They go into the log together. */
-  async #placeAll(from: NodeId, payloads: readonly Uint8Array[], options: CallOptions): Promise<PeerResponse> {
+  async #placeAll(from: NodeId, payloads: readonly Uint8Array[], options: PendingOptions): Promise<PeerResponse> {
     const { proposals, isFollowing, hint } = this.#parts;
     if (!isFollowing(from)) {
       const reason = 'its own state is too far behind to learn the responses: it has to ask for each';
@@ -220,7 +220,7 @@ export class Forwarder {
     }
   }
 
-  async #ask(makeRequest: MakeRequest, options: CallOptions): Promise<PeerResponse> {
+  async #ask(makeRequest: MakeRequest, options: PendingOptions): Promise<PeerResponse> {
     options.signal?.throwIfAborted();
     const { clock, timers } = this.#parts;
     const deadlineMs = clock.nowMs() + options.timeoutMs;
@@ -303,7 +303,11 @@ export class Forwarder {
   }
 
   /** The caller left or the time is over. A proposal that was sent may be applied; a read changes nothing. */
-  #gaveUp(type: PeerRequest['type'], { signal, timeoutMs }: CallOptions, unreachable: ConsensusError | null): unknown {
+  #gaveUp(
+    type: PeerRequest['type'],
+    { signal, timeoutMs }: PendingOptions,
+    unreachable: ConsensusError | null,
+  ): unknown {
     const isAborted = signal?.aborted === true;
     if (isChange(type) && unreachable === null) {
       const reason = isAborted ? 'the caller aborted' : `the leader did not answer within ${timeoutMs} ms`;

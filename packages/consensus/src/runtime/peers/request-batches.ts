@@ -6,7 +6,7 @@
 import { fromRemoteFailure } from '../../codec/remote-error.ts';
 import type { NodeId } from '../../core/ids.ts';
 import { ConsensusError, IndeterminateError, NotLeaderError } from '../../errors.ts';
-import type { CallOptions, Calls } from '../../group/calls.ts';
+import type { Calls, PendingOptions } from '../../group/calls.ts';
 import type { Proposal, Proposals } from '../../group/proposals.ts';
 import type { LeaderHint } from '../../group/refusal-error.ts';
 import type { Clock, Timers } from '../../ports/clock.ts';
@@ -26,7 +26,7 @@ export interface RequestBatchesParts {
   readonly proposals: Proposals;
   readonly hint: () => LeaderHint;
   /** Asks whoever leads. */
-  readonly ask: (makeRequest: (timeoutMs: number) => PeerRequest, options: CallOptions) => Promise<PeerResponse>;
+  readonly ask: (makeRequest: (timeoutMs: number) => PeerRequest, options: PendingOptions) => Promise<PeerResponse>;
 }
 
 export class RequestBatches {
