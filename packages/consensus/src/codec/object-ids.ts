@@ -5,7 +5,7 @@ import { ObjectMap } from './object-map.ts';
 const LISTED_MAX = 8;
 
 export class ObjectIds {
-  #listed: object[] = [];
+  readonly #listed: object[] = [];
   #others: ObjectMap<number> | null = null;
   #count = 0;
 
@@ -35,7 +35,10 @@ export class ObjectIds {
   }
 
   clear(): void {
-    this.#listed = [];
+    // So it keeps its room.
+    while (this.#listed.length > 0) {
+      this.#listed.pop();
+    }
     this.#others = null;
     this.#count = 0;
   }

@@ -1,6 +1,7 @@
 /** Reads what `ValueWriter` wrote, and trusts nothing: what could not be written again is refused. */
-import { isUtf8 } from 'node:buffer';
+import { Buffer, isUtf8 } from 'node:buffer';
 import { SerializationError } from '../errors.ts';
+import { textIn } from './text-bytes.ts';
 import type { ValueRules } from './value-format.ts';
 import { EXT, MEMORY_TYPES } from './value-format.ts';
 
@@ -8,20 +9,19 @@ import { EXT, MEMORY_TYPES } from './value-format.ts';
 const CACHED_NAME = 24;
 const CACHED_NAMES = 512;
 
-/** Bytes. */
-const SHORT_TEXT = 8;
-
 /** So many holes at once take memory, unless the array is made for few items first. */
 const MANY_HOLES = 1024;
 const ARRAY_LENGTH_MAX = 2 ** 32 - 1;
 
-const NO_BYTES = Buffer.alloc(0);
+const NO_BYTES = new Uint8Array(0);
+
+const FLOAT = new DataView(new ArrayBuffer(8));
 
 export class ValueReader {
-  protected bytes: Buffer = NO_BYTES;
+  protected bytes: Uint8Array = NO_BYTES;
   protected at = 0;
   /** In the order in which they began. */
-  protected objects: object[] = [];
+  protected readonly objects: object[] = [];
   readonly #rules: ValueRules;
   readonly #names: (string | undefined)[] = new Array(CACHED_NAMES);
 
@@ -43,12 +43,15 @@ export class ValueReader {
       return value;
     } finally {
       this.bytes = NO_BYTES;
-      this.objects = [];
+      // A new list, or a length of 0, would have to grow again for each value.
+      while (this.objects.length > 0) {
+        this.objects.pop();
+      }
     }
   }
 
   protected open(bytes: Uint8Array, start: number): void {
-    this.bytes = bytes instanceof Buffer ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+    this.bytes = bytes;
     this.at = start;
   }
 
@@ -123,13 +126,13 @@ export class ValueReader {
         this.byte();
         return undefined;
       case EXT.bigint: {
-        const bytes = this.#take(end - this.at);
+        const bytes = Buffer.from(this.#take(end - this.at));
         return BigInt.asIntN(8 * bytes.length, BigInt(`0x${bytes.toString('hex')}`));
       }
       case EXT.date:
         return this.meet(new Date(this.#float()));
       case EXT.utf16:
-        return this.#take(end - this.at).toString('utf16le');
+        return Buffer.from(this.#take(end - this.at)).toString('utf16le');
       case EXT.reference:
         return this.#reference();
       case EXT.memory:
@@ -233,7 +236,7 @@ export class ValueReader {
     return object;
   }
 
-  #memory(type: number, bytes: Buffer): object {
+  #memory(type: number, bytes: Uint8Array): object {
     const Type = MEMORY_TYPES[type];
     if (Type === undefined) {
       throw this.damage(`binary data of type ${type}`);
@@ -309,36 +312,21 @@ export class ValueReader {
     const start = this.at;
     const end = this.#endOf(length);
     this.at = end;
-    const text = (length <= SHORT_TEXT ? this.#ascii(start, end) : null) ?? this.bytes.toString('utf8', start, end);
+    const text = textIn(this.bytes, start, end);
     if (text.length !== length && !isUtf8(this.bytes.subarray(start, end))) {
       throw this.damage('text that is not UTF-8');
     }
     return text;
   }
 
-  /** `null` when it is none. Faster than a call out of JavaScript, as long as it is short. */
-  #ascii(start: number, end: number): string | null {
-    let text = '';
-    for (let i = start; i < end; i += 1) {
-      const byte = this.bytes[i] ?? 0;
-      if (byte > 0x7f) {
-        return null;
-      }
-      text += String.fromCharCode(byte);
-    }
-    return text;
-  }
-
   #float(): number {
-    const value = this.bytes.readDoubleBE(this.at);
-    this.at += 8;
-    return value;
+    FLOAT.setUint32(0, this.u32());
+    FLOAT.setUint32(4, this.u32());
+    return FLOAT.getFloat64(0);
   }
 
   protected u32(): number {
-    const value = this.bytes.readUInt32BE(this.at);
-    this.at += 4;
-    return value;
+    return ((this.byte() << 24) | (this.byte() << 16) | (this.byte() << 8) | this.byte()) >>> 0;
   }
 
   protected byte(): number {
@@ -359,7 +347,7 @@ export class ValueReader {
   }
 
   /** A view of the next bytes. */
-  #take(length: number): Buffer {
+  #take(length: number): Uint8Array {
     const start = this.at;
     this.at = this.#endOf(length);
     return this.bytes.subarray(start, this.at);

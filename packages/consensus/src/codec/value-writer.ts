@@ -28,6 +28,8 @@ export class ValueFault extends Error {
 
 export class ValueWriter {
   protected bytes: Buffer = Buffer.allocUnsafeSlow(4096);
+  /** Of `bytes`, which begin where it does: to ask them for it is a call out of JavaScript. */
+  #buffer = this.bytes.buffer;
   protected at = 0;
   protected readonly ids: ObjectIds = new ObjectIds();
   /**
@@ -46,7 +48,7 @@ export class ValueWriter {
     this.at = startBytes;
     try {
       this.write(value, 0);
-      return this.bytes.subarray(0, this.at);
+      return new Uint8Array(this.#buffer, 0, this.at);
     } finally {
       this.ids.clear();
     }
@@ -370,6 +372,7 @@ export class ValueWriter {
     const grown = Buffer.allocUnsafeSlow(Math.max(needed, 2 * this.bytes.length));
     this.bytes.copy(grown, 0, 0, this.at);
     this.bytes = grown;
+    this.#buffer = grown.buffer;
   }
 
   protected byte(value: number): void {

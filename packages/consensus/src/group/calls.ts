@@ -185,9 +185,9 @@ export class Calls {
     return this.#calls.get(id) !== undefined;
   }
 
-  /** Returns whether the call still waited. */
-  resolve(id: number, value: unknown): boolean {
-    const call = this.#take(id, true);
+  /** Returns whether the call still waited. `nowMs`: for those who have looked at the clock. */
+  resolve(id: number, value: unknown, nowMs?: number): boolean {
+    const call = this.#take(id, true, nowMs);
     call?.resolve(value);
     return call !== undefined;
   }
@@ -263,7 +263,7 @@ export class Calls {
     }
   }
 
-  #take(id: number, isAnswered: boolean = false): Call | undefined {
+  #take(id: number, isAnswered: boolean = false, nowMs?: number): Call | undefined {
     const call = this.#calls.take(id);
     if (call === undefined) {
       return undefined;
@@ -272,7 +272,7 @@ export class Calls {
       this.#counts[call.awaited.countedAs] -= 1;
     }
     const { backlog, clock, observer } = this.#parts;
-    const answeredMs = isAnswered && call.awaited.countedAs === 'request' ? clock.nowMs() : null;
+    const answeredMs = isAnswered && call.awaited.countedAs === 'request' ? (nowMs ?? clock.nowMs()) : null;
     if (answeredMs !== null) {
       observer.record('propose.ms', answeredMs - call.deadlineMs + call.timeoutMs);
     }

@@ -37,9 +37,12 @@ export class Mailbox {
   take(proposals: Pick<Proposals, 'submit'>, waitingRequests: number): Input[] {
     const mail = this.#mail;
     const crowd = Math.max(CROWD_MIN, CROWD_SHARE * waitingRequests);
-    const inputs: Input[] = [];
     this.#mail = [];
     this.#newest = null;
+    if (mail.every(isInput)) {
+      return mail;
+    }
+    const inputs: Input[] = [];
     for (const item of mail) {
       if (this.hasMail) {
         this.#mail.push(item);
@@ -54,4 +57,8 @@ export class Mailbox {
     }
     return inputs;
   }
+}
+
+function isInput(item: Input | Proposal[]): item is Input {
+  return !Array.isArray(item);
 }

@@ -213,7 +213,7 @@ export class Proposals {
   }
 
   /** The entry was applied. The caller learns its response if it was its proposal that stands there. */
-  settle(applied: LogId, response: unknown): void {
+  settle(applied: LogId, response: unknown, nowMs?: number): void {
     if (applied.term !== this.#applied.term) {
       this.#dropOlder(applied);
     }
@@ -223,7 +223,7 @@ export class Proposals {
       this.#unclaimed.add(applied, response);
       return;
     }
-    this.#answer(proposal, applied, response);
+    this.#answer(proposal, applied, response, nowMs);
   }
 
   /** Everything up to there is applied. What came with a snapshot has no responses. */
@@ -273,7 +273,7 @@ export class Proposals {
     }
   }
 
-  #answer({ call, answer }: Proposal, applied: LogId, response: unknown): void {
+  #answer({ call, answer }: Proposal, applied: LogId, response: unknown, nowMs?: number): void {
     const { calls } = this.#parts;
     if (!calls.isWaiting(call.id)) {
       return;
@@ -283,7 +283,7 @@ export class Proposals {
       return;
     }
     try {
-      calls.resolve(call.id, answer?.(call.logId, response));
+      calls.resolve(call.id, answer?.(call.logId, response), nowMs);
     } catch (error) {
       calls.reject(call.id, error);
     }

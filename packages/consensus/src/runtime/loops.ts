@@ -246,8 +246,8 @@ export abstract class Loops {
   }
 
   /** To the caller that waits for it; a request that failed is also told to those who watch the node. */
-  #onResult(logId: LogId, result: unknown): void {
-    this.group.proposals.settle(logId, result);
+  #onResult(logId: LogId, result: unknown, nowMs: number): void {
+    this.group.proposals.settle(logId, result, nowMs);
     if (result instanceof FailedRequest) {
       this.events.emit({ type: 'request-failed', logId, isUndone: result.isUndone, error: result.error });
     }
@@ -338,7 +338,7 @@ export abstract class Loops {
       durableIndex: () => this.group.core.durableIndex,
       keep: (logId: LogId, response: unknown) => this.responses.keep(logId, response),
       taker: () => this.snapshots.builder,
-      onResult: (logId: LogId, result: unknown) => this.#onResult(logId, result),
+      onResult: (logId: LogId, result: unknown, nowMs: number) => this.#onResult(logId, result, nowMs),
       onApplied: (logId: LogId) => this.#onApplied(logId),
       onFailure: (error: unknown) => this.fail(error),
     };

@@ -24,7 +24,7 @@ export interface ApplierParts {
   readonly keep: KeepResponse;
   readonly taker: () => StateTaker;
   /** The entry was applied; `response` is `undefined` for blank and membership entries. */
-  readonly onResult: (logId: LogId, response: unknown) => void;
+  readonly onResult: (logId: LogId, response: unknown, nowMs: number) => void;
   /** Everything up to here was applied. */
   readonly onApplied: (logId: LogId) => void;
   /** The state machine or the log failed: nothing may be applied any more. */
@@ -223,7 +223,7 @@ export class Applier {
     let offset = 0;
     for (const { logId } of entries) {
       this.#applied = logId;
-      this.#parts.onResult(logId, results[offset]);
+      this.#parts.onResult(logId, results[offset], nowMs);
       offset += 1;
     }
     this.#parts.onApplied(this.#applied);

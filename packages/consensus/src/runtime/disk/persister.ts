@@ -61,8 +61,12 @@ export class Persister {
     if (this.#isStopped) {
       return;
     }
-    this.#queue.push(work);
-    this.#pump();
+    if (work.type === 'persist' && this.#queue.length === 0 && this.#hasRoom) {
+      this.#write([work]);
+    } else {
+      this.#queue.push(work);
+      this.#pump();
+    }
   }
 
   /** Entries up to here may go. Ordered behind all writes so far; nobody waits for it. */
@@ -93,8 +97,12 @@ export class Persister {
     });
   }
 
+  get #hasRoom(): boolean {
+    return !this.#isInstalling && this.#inFlight.length < MAX_BATCHES_IN_FLIGHT;
+  }
+
   #pump(): void {
-    while (!this.#isInstalling && this.#queue.length > 0 && this.#inFlight.length < MAX_BATCHES_IN_FLIGHT) {
+    while (this.#queue.length > 0 && this.#hasRoom) {
       const first = this.#queue[0];
       if (first?.type === 'install-snapshot') {
         // What it replaces must be settled first.
