@@ -4,6 +4,7 @@ import type { Figure } from '../support/figure.ts';
 import { plainFigure } from '../support/figure.ts';
 import { HttpCluster } from '../support/http-cluster.ts';
 import { HOT_KEYS } from '../support/key-value.ts';
+import type { LoadResult } from '../support/load.ts';
 import { repeat, timeMs } from '../support/measure.ts';
 import type { NodeSetup } from '../support/node-commands.ts';
 import { NodeHandle } from '../support/node-handle.ts';
@@ -13,7 +14,7 @@ import { makeScratch } from '../support/scratch.ts';
 const REQUEST_BYTES = 256;
 const IN_FLIGHT = 1024;
 /** The log is kept whole. */
-const KEEP_ALL: NodeSetup = { config: { snapshotLogsSinceLast: 0 } };
+const KEEP_ALL: NodeSetup = { config: { snapshotLogsSinceLast: 0, snapshotLogBytesSinceLast: 0 } };
 const RESTART_FLOOR_MS = 2000;
 
 async function* measure({ repeats, isQuick }: ScenarioSettings): AsyncGenerator<Figure, void> {
@@ -33,7 +34,7 @@ async function* measure({ repeats, isQuick }: ScenarioSettings): AsyncGenerator<
   yield plainFigure(`${size} of state on disk: restart until it serves`, 'ms', fromState.restartMs, floor);
   yield plainFigure('  memory of its own after that', 'MB', fromState.memoryMb);
   yield* await purge(repeats, isQuick ? 5000 : 100_000);
-  yield* await memoryByLog(isQuick ? [1000, 10_000] : [100_000, 1_000_000, 2_000_000, 4_000_000]);
+  yield* await memoryByLog(isQuick ? [1000, 10_000] : [500_000, 1_000_000, 5_000_000, 10_000_000]);
 }
 
 interface Content {
@@ -71,7 +72,7 @@ async function restarts(repeats: number, content: Content, setup: NodeSetup): Pr
 async function purge(repeats: number, entries: number): Promise<readonly Figure[]> {
   const scratch = await makeScratch();
   // Nothing is cut before it is said to, and then all at once.
-  const config = { snapshotLogsSinceLast: 0, maxInSnapshotLogToKeep: 0 };
+  const config = { snapshotLogsSinceLast: 0, snapshotLogBytesSinceLast: 0, maxInSnapshotLogToKeep: 1_000_000_000 };
   const cluster = await HttpCluster.open(1, { config, directory: scratch.directory });
   const { leader } = cluster;
   const load = { inFlight: 16, length: { durationMs: 1000 } };
@@ -81,43 +82,51 @@ async function purge(repeats: number, entries: number): Promise<readonly Figure[
   for (let run = 0; run < repeats; run += 1) {
     // Small groups: many of them have to be removed.
     await leader.ask('propose', { ...requests, load: { inFlight: 16, length: { operations: entries } } });
-    before.push((await leader.ask('propose', requests)).p99Ms);
+    before.push((await leader.ask('propose', requests)).p999Ms ?? Number.NaN);
     const { appliedIndex } = await leader.ask('status', null);
     await leader.ask('snapshot', null);
-    // Answers at once; what is purged is removed in steps, between the writes.
-    await leader.ask('purge', { index: appliedIndex });
-    during.push((await leader.ask('propose', requests)).p99Ms);
+    const [writes] = await Promise.all([leader.ask('propose', requests), leader.ask('purge', { index: appliedIndex })]);
+    during.push(writes.p999Ms ?? Number.NaN);
   }
   await cluster.close();
   await scratch.remove();
   const of = entries.toLocaleString('en-US');
   return [
-    plainFigure(`p99 of writes, 16 in flight`, 'ms', before),
-    plainFigure(`p99 of writes while ${of} entries are purged`, 'ms', during),
+    plainFigure(`p99.9 of writes, 16 in flight`, 'ms', before),
+    plainFigure(`p99.9 of writes while ${of} entries are purged`, 'ms', during),
   ];
 }
 
-/** Own memory of a node by the length of its log. */
+/** Own memory of a node, and what a write costs, by the length of its log. */
 async function memoryByLog(lengths: readonly number[]): Promise<readonly Figure[]> {
   const scratch = await makeScratch();
   const cluster = await HttpCluster.open(1, { ...KEEP_ALL, isStateOnDisk: true, directory: scratch.directory });
   const figures: Figure[] = [];
   let filled = 0;
   for (const length of lengths) {
-    await fill(cluster, { entries: length - filled, keys: HOT_KEYS, bytes: REQUEST_BYTES });
-    filled = length;
+    const costsUs: number[] = [];
+    while (filled < length) {
+      // In steps of one size: what measures the load takes memory, too.
+      const entries = Math.min(length - filled, 100_000);
+      const { cpuUs } = await fill(cluster, { entries, keys: HOT_KEYS, bytes: REQUEST_BYTES });
+      costsUs.push(cpuUs / entries);
+      filled += entries;
+    }
     const { ownMemoryBytes } = await cluster.leader.ask('status', null);
     const name = `memory of its own with a log of ${length.toLocaleString('en-US')} entries`;
-    figures.push(plainFigure(name, 'MB', [ownMemoryBytes / 1e6]));
+    figures.push(
+      plainFigure(name, 'MB', [ownMemoryBytes / 1e6]),
+      plainFigure(`  CPU for a write up to ${length}`, 'us', costsUs),
+    );
   }
   await cluster.close();
   await scratch.remove();
   return figures;
 }
 
-async function fill({ leader }: HttpCluster, { entries, keys, bytes }: Content): Promise<void> {
+async function fill({ leader }: HttpCluster, { entries, keys, bytes }: Content): Promise<LoadResult> {
   const load = { inFlight: IN_FLIGHT, length: { operations: entries } };
-  await leader.ask('propose', { bytes, keys, load });
+  return await leader.ask('propose', { bytes, keys, load });
 }
 
 export const durableRecovery: Scenario = {

@@ -20,6 +20,9 @@ const CASES = [
   { name: 'read', command: 'read', on: 'leader', bytes: 256, levels: [1, 16, 256] },
 ] as const;
 
+/** V8 has compiled what runs once for each batch after some ten thousand of them; the others come compiled. */
+const WARM_UP = { inFlight: 2, length: { durationMs: 20_000 } };
+
 type Case = (typeof CASES)[number];
 
 async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
@@ -34,8 +37,11 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
       for (const { name, open } of systems.filter(({ isForwarding }) => isForwarding || each.on === 'leader')) {
         const cluster = await open(join(scratch.directory, name));
         clusters.set(name, cluster);
-        const load = { inFlight: 16, length: runLength(settings) };
-        await cluster.load(cluster[each.on], 'propose', { bytes: each.bytes, keys: HOT_KEYS, load });
+        const given = { bytes: each.bytes, keys: HOT_KEYS, load: { inFlight: 16, length: runLength(settings) } };
+        await cluster.load(cluster[each.on], 'propose', given);
+        if (name === OURS.name && !settings.isQuick) {
+          await cluster.load(cluster[each.on], each.command, { ...given, load: WARM_UP });
+        }
       }
       for (const inFlight of chosenLevels(settings, each.levels)) {
         yield* await inTurns(settings, clusters, { ...each, inFlight });

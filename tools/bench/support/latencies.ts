@@ -20,10 +20,10 @@ export class Latencies {
     this.#count += 1;
   }
 
-  /** The median and the 99th percentile, in ms. Sorts: not while a run is under way. */
-  percentiles(): { readonly p50Ms: number; readonly p99Ms: number } {
+  /** In ms. Sorts: not while a run is under way. */
+  percentiles(): { readonly p50Ms: number; readonly p99Ms: number; readonly p999Ms: number } {
     const sorted = this.#durationsMs.slice(0, this.#count).sort();
-    return { p50Ms: percentile(sorted, 0.5), p99Ms: percentile(sorted, 0.99) };
+    return { p50Ms: percentile(sorted, 0.5), p99Ms: percentile(sorted, 0.99), p999Ms: percentile(sorted, 0.999) };
   }
 
   #grow(): void {

@@ -18,6 +18,8 @@ export interface LoadResult {
   readonly cpuUs: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
+  /** Other systems don't tell. */
+  readonly p999Ms?: number;
 }
 
 /** Runs `operation` until the run is long enough; the first failure ends it and is thrown. */

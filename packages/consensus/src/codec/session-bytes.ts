@@ -14,7 +14,7 @@
  */
 import { SerializationError } from '../errors.ts';
 import type { Codec } from '../ports/codec.ts';
-import { ByteReader } from './byte-reader.ts';
+import { ByteReader, u32At } from './byte-reader.ts';
 import { putCounter } from './byte-writer.ts';
 import type { ValueCodec } from './msgpack-codec.ts';
 import { requestCodecOf } from './msgpack-codec.ts';
@@ -141,11 +141,6 @@ function counterAt(bytes: Uint8Array, at: number): number {
   const high = u32At(bytes, at + 4);
   // A sum would be a floating-point number, and so would all that is computed from it.
   return high === 0 ? low : low + 2 ** 32 * high;
-}
-
-function u32At(bytes: Uint8Array, at: number): number {
-  const low = (bytes[at] ?? 0) | ((bytes[at + 1] ?? 0) << 8);
-  return (low | ((bytes[at + 2] ?? 0) << 16) | ((bytes[at + 3] ?? 0) << 24)) >>> 0;
 }
 
 export function encodeRegistration(ttlMs: number): Uint8Array {

@@ -17,9 +17,9 @@ export class ApplyLag {
   #earlierPerMs = Number.POSITIVE_INFINITY;
   #entries = 0;
 
-  /** 0 while it keeps up. */
-  get ms(): number {
-    return this.#entries / Math.max(this.#perMs, this.#earlierPerMs);
+  /** 0 while it keeps up, and when it has applied nothing since that time: then it waits for something else. */
+  msIfSeenSince(timeMs: number): number {
+    return this.#sinceMs < timeMs ? 0 : this.#entries / Math.max(this.#perMs, this.#earlierPerMs);
   }
 
   onApplied(nowMs: number, appliedIndex: LogIndex, committedIndex: LogIndex): void {

@@ -29,6 +29,13 @@ export class Waiting {
   }
 }
 
+/**
+ * - `here`: the caller waits on this node, until this node has applied the request;
+ * - `passing`: it waits on this node, for the leader only;
+ * - `elsewhere`: it waits in the backlog of another node, which keeps its queue short by itself.
+ */
+export type CallerPlace = 'here' | 'passing' | 'elsewhere';
+
 export interface BacklogParts {
   readonly clock: Clock;
   readonly config: Pick<ConsensusConfig, 'maxUncommittedBytes' | 'maxQueueDelayMs'>;
@@ -96,19 +103,19 @@ export class Backlog {
   }
 
   /**
-   * Counts a request until `leave`. A single one may be larger than the limit. `isOwn` is `false` for one that waits in the
-   * backlog of another node, which keeps its queue short by itself.
+   * Counts a request until `leave`. A single one may be larger than the limit.
    * @throws BusyError when too much waits, or so many requests that this one would for too long
    */
   enter(
     { byteLength }: Uint8Array,
     timeoutMs: number,
     nowMs: number = this.#parts.clock.nowMs(),
-    isOwn = true,
+    caller: CallerPlace = 'here',
   ): Waiting {
+    const isOwn = caller !== 'elsewhere';
     const bytes = byteLength + OVERHEAD_BYTES;
     const isLasting = this.#refusals.areLasting(nowMs);
-    const delayMs = this.#delayMs(nowMs, isLasting);
+    const delayMs = this.#delayMs(nowMs, isLasting, caller);
     const isQueue = this.#ownCount >= QUEUE_MIN || (this.#ownCount > 0 && this.#bytes >= QUEUE_BYTES_MIN);
     const isKeptShort = isLasting && isOwn && isQueue;
     const isTooLong =
@@ -175,14 +182,15 @@ export class Backlog {
   }
 
   /** For how long one would wait that comes now. */
-  #delayMs(nowMs: number, isLasting: boolean): number {
+  #delayMs(nowMs: number, isLasting: boolean, caller: CallerPlace): number {
     const queueMs = isLasting ? this.#pace.msFor(this.#count) : this.#pace.expectedMs(nowMs, this.#count);
     if (this.#count < FEW_CALLERS) {
       return queueMs;
     }
     // A node that lags answers many at once, which looks fast. Few go first, and show whether it still does.
     const isLate = isLasting && this.#lastTookMs > this.#parts.config.maxQueueDelayMs;
-    return Math.max(queueMs, this.#lag.ms, isLate ? this.#lastTookMs : 0);
+    const lagMs = caller === 'here' ? this.#lag.msIfSeenSince(nowMs - this.#parts.config.maxQueueDelayMs) : 0;
+    return Math.max(queueMs, lagMs, isLate ? this.#lastTookMs : 0);
   }
 
   #lackOfRoom(bytes: number): BusyError | null {

@@ -24,7 +24,7 @@ export interface Caller {
 
 /**
  * A class, as is all that a request keeps while it waits. When the objects of a literal outlive a collection, V8 makes
- * later ones in the old generation, where they keep alive what they point to: see docs/PERFORMANCE.md.
+ * later ones in the old generation, where they keep alive what they point to, and collections take ten times as long.
  */
 export class Call implements Caller {
   /** Names it to whoever will answer. */

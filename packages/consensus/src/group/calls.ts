@@ -7,7 +7,7 @@ import type { Message } from '../core/message.ts';
 import { BusyError, ConsensusError, IndeterminateError, TimeoutError } from '../errors.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
-import type { Backlog, Waiting } from './backlog.ts';
+import type { Backlog, CallerPlace, Waiting } from './backlog.ts';
 import type { Awaited } from './call.ts';
 import { Call } from './call.ts';
 import { Deadlines } from './deadlines.ts';
@@ -28,8 +28,7 @@ export interface PendingOptions {
 export interface WaitOptions extends PendingOptions {
   /** A request that counts in the backlog while it waits. */
   readonly payload?: Uint8Array | null;
-  /** `false`: it counts in the backlog of another node, too. */
-  readonly isOwn?: boolean;
+  readonly caller?: CallerPlace;
 }
 
 export interface CallsParts {
@@ -99,7 +98,7 @@ export class Calls {
     try {
       this.#requireRoom(awaited);
       if (payload !== null) {
-        waiting = this.#parts.backlog.enter(payload, timeoutMs, deadlineMs - timeoutMs, options.isOwn);
+        waiting = this.#parts.backlog.enter(payload, timeoutMs, deadlineMs - timeoutMs, options.caller);
       }
     } catch (error) {
       this.#countFailure(awaited, error);

@@ -131,7 +131,7 @@ export class Proposals {
       let call: Call | null = null;
       try {
         if (refusal === null) {
-          call = calls.open(REQUEST, { timeoutMs, deadlineMs, payload, isOwn: false }, ignore, (error) =>
+          call = calls.open(REQUEST, { timeoutMs, deadlineMs, payload, caller: 'elsewhere' }, ignore, (error) =>
             onPlaced({ error }),
           );
           checkSent(payload);

@@ -147,7 +147,7 @@ export class Proposer {
       pending.timeoutMs,
     );
     const { backlog } = runtime.group;
-    const waiting = backlog.enter(payload, pending.timeoutMs);
+    const waiting = backlog.enter(payload, pending.timeoutMs, budget.startedMs, isAwaitedHere ? 'here' : 'passing');
     let isAnswered = false;
     this.#following += 1;
     try {

@@ -36,8 +36,9 @@ const LEVELS: readonly unknown[] = ['linearizable', 'lease', 'leader', 'stale'] 
 
 const RETRIED: ReadonlySet<string> = new Set(['NOT_LEADER', 'QUORUM_NOT_ENOUGH', 'UNREACHABLE']);
 
-/** So many are answered without a turn. A loop of more would keep the node from renewing the lease. */
+/** So many are answered without a turn, for so long. A loop of more would keep the node from all else. */
 const LEASE_READS_PER_TURN = 1024;
+const LEASE_READS_MS = 2;
 
 /** Gets what the state machine shows of itself. */
 type Query<T> = (view: unknown) => T;
@@ -48,7 +49,9 @@ export class Reader {
   readonly #position: SharedPosition;
   /** This node's state holds everything that was acknowledged before this monotonic time. */
   #freshAsOfMs = Number.NEGATIVE_INFINITY;
+  /** Since the event loop last had a turn, and when the first of them came. */
   #leaseReads = 0;
+  #leaseReadsSinceMs = 0;
 
   constructor(runtime: Runtime) {
     this.#runtime = runtime;
@@ -100,8 +103,15 @@ export class Reader {
   #isLeased({ startedMs }: CallBudget): boolean {
     const { parts, group } = this.#runtime;
     const { core, reads } = group;
+    if (this.#leaseReads === 0) {
+      this.#leaseReadsSinceMs = startedMs;
+      parts.timers.nextTurn(() => {
+        this.#leaseReads = 0;
+      });
+    }
     this.#leaseReads += 1;
-    const mayHurry = parts.config.leaseReads && this.#leaseReads <= LEASE_READS_PER_TURN;
+    const hasTime = this.#leaseReads <= LEASE_READS_PER_TURN && startedMs - this.#leaseReadsSinceMs < LEASE_READS_MS;
+    const mayHurry = parts.config.leaseReads && hasTime;
     return mayHurry && startedMs < core.leaseUntilMs() && reads.hasApplied(core.commitIndex);
   }
 
@@ -111,7 +121,6 @@ export class Reader {
     if (parts.config.leaseReads && isCoreLeader(this.#runtime)) {
       try {
         const { readLogId, leaseUntilMs } = await reads.position('lease', budget);
-        this.#leaseReads = 0;
         await reads.whenReadable(readLogId.index, budget);
         // At the moment of use, in the same turn as the query: the node may have slept since the lease was granted.
         if (leaseUntilMs !== null && parts.clock.nowMs() < leaseUntilMs) {

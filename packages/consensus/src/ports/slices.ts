@@ -4,6 +4,9 @@ import type { Clock, Timers } from './clock.ts';
 /** Longest uninterrupted work, ms. */
 const SLICE_MS = 2;
 
+/** Where others take longer it takes nearly as long, up to this: otherwise a busy node would take in more than it applies. */
+const SLICE_MAX_MS = 10;
+
 export class Slices {
   readonly #clock: Pick<Clock, 'nowMs'>;
   readonly #timers: Pick<Timers, 'nextTurn'>;
@@ -32,8 +35,10 @@ export class Slices {
 
   /** Goes on with `work` in the next turn. */
   nextTurn(work: () => void): void {
+    const leftMs = this.#clock.nowMs();
     this.#timers.nextTurn(() => {
-      this.begin();
+      const nowMs = this.#clock.nowMs();
+      this.#endMs = nowMs + Math.min(Math.max(nowMs - leftMs - SLICE_MS, SLICE_MS), SLICE_MAX_MS);
       work();
     });
   }

@@ -17,6 +17,10 @@ export class Switches {
     this.#wanted = { tick: enableTick, heartbeat: enableHeartbeat, elect: enableElect };
   }
 
+  get mayLead(): boolean {
+    return this.#wanted.elect && this.#objections.size === 0;
+  }
+
   set(name: SwitchName, isOn: boolean): void {
     this.#wanted[name] = isOn;
     this.#apply();
@@ -39,7 +43,6 @@ export class Switches {
   }
 
   #apply(): void {
-    const { elect } = this.#wanted;
-    this.#post({ type: 'switch', ...this.#wanted, elect: elect && this.#objections.size === 0 });
+    this.#post({ type: 'switch', ...this.#wanted, elect: this.mayLead });
   }
 }

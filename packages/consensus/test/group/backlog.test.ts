@@ -81,6 +81,8 @@ test('a crowd is refused before any answer is late when the node falls behind wh
   }
   Array.from({ length: 32 }, () => backlog.enter(SMALL, TIMEOUT_MS));
   assert.throws(() => backlog.enter(SMALL, TIMEOUT_MS), busy('maxQueueDelayMs', 640));
+  assert.doesNotThrow(() => backlog.enter(SMALL, TIMEOUT_MS, time.nowMs(), 'passing'));
+  assert.doesNotThrow(() => backlog.enter(SMALL, TIMEOUT_MS, time.nowMs() + 501), 'as during an election');
   backlog.onApplied(700, 700);
   backlog.enter(SMALL, TIMEOUT_MS);
 });

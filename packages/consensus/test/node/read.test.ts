@@ -224,17 +224,23 @@ describe('cheaper reads', () => {
 
   test('by lease: at once, but a loop of them lets the node have its turns', async (t) => {
     const config = { leaseReads: true, electionTimeoutMinMs: 5000, electionTimeoutMaxMs: 9000 };
-    const node = (await startCluster(t, { ids: [1, 2, 3], config })).node(1);
+    let heldMs: number | null = null;
+    const clock = override(systemClock, { nowMs: () => heldMs ?? systemClock.nowMs() });
+    const node = (await startCluster(t, { ids: [1, 2, 3], config, ports: { clock } })).node(1);
     await node.ensureLinearizable();
-    let hadTurn = false;
-    setImmediate(() => {
-      hadTurn = true;
-    });
-    let reads = 0;
-    while (!(await node.read(() => hadTurn, { consistency: 'lease' }))) {
-      reads += 1;
-    }
-    assert.equal(reads, 1024);
+    const readsInOneTurn = async (costMs: number): Promise<number> => {
+      let hadTurn = false;
+      setImmediate(() => {
+        hadTurn = true;
+      });
+      let reads = 0;
+      for (heldMs = systemClock.nowMs(); !(await node.read(() => hadTurn, { consistency: 'lease' })); reads += 1) {
+        heldMs += costMs;
+      }
+      heldMs = null;
+      return reads;
+    };
+    assert.deepEqual([await readsInOneTurn(0), await readsInOneTurn(1.5)], [1024, 2]);
   });
 
   test('by lease where leases are off: as linearizable', async (t) => {

@@ -90,6 +90,15 @@ test('after about 2 ms of work it lets the loop have a turn, whatever an entry c
   }
 });
 
+test('beside long turns of others it works for longer, but not for more than 10 ms', async () => {
+  const { time, applier, machine } = await makeKit(100);
+  machine.onApply = () => time.spend(1);
+  applier.commit(100);
+  time.spend(50);
+  await time.runTurn();
+  assert.equal(applier.applied.index, 2 + 10);
+});
+
 test('entries that suddenly cost a thousand times as much hold the loop once, and not for long', async () => {
   const { time, applier, machine } = await makeKit(3000);
   machine.onApply = ({ logId }) => time.spend(logId.index > 1000 ? 4 : 0.004);

@@ -46,13 +46,15 @@ test('a leader whose disk is as slow as all others leads on', async () => {
   await cluster.close();
 });
 
-for (const { costsMs, leaderId } of [
+for (const { costsMs, leaderId, mayLead = true } of [
+  { costsMs: [9, 8, 1], leaderId: 1, mayLead: false },
   { costsMs: [9, 8, 2], leaderId: 3 },
   { costsMs: [9, 7, 7], leaderId: 1 },
   { costsMs: [3, 0, 0], leaderId: 1 },
 ]) {
-  test(`where the nodes apply for ${costsMs} of 10 ms, node ${leaderId} leads in the end`, async () => {
+  test(`where the nodes apply for ${costsMs} of 10 ms${mayLead ? '' : ' and 3 must not lead'}, node ${leaderId} leads in the end`, async () => {
     const cluster = await new FakeCluster().form();
+    cluster.node(3).runtime.switches.set('elect', mayLead);
     for (const { id, stateMachine } of cluster.nodes.values()) {
       const apply = stateMachine.apply.bind(stateMachine);
       stateMachine.apply = async (entries) => {

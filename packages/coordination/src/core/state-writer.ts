@@ -3,7 +3,7 @@ import { CoordinationError } from '../errors.ts';
 import type { KeyText, Row, Span } from './rows.ts';
 import { leaseOf } from './rows.ts';
 import type { ChangeKey, Counters, LeaseRow, PastKey, ReplacedKey } from './state.ts';
-import { leaseText, StateReader } from './state.ts';
+import { LAYOUT, leaseText, StateReader } from './state.ts';
 import type { Table, Tables } from './tables.ts';
 
 /** What is given up by a compaction is removed in the course of later requests: one must not stop the node for long. */
@@ -110,7 +110,7 @@ export class StateWriter extends StateReader {
   /** To be called when all is done. */
   close(): void {
     if (this.counters !== this.#stored) {
-      this.#counters.put('', this.counters);
+      this.#counters.put(LAYOUT, this.counters);
     }
   }
 

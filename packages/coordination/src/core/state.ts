@@ -9,12 +9,13 @@
  * | `changes` | revision, place within it | the key that was changed |
  * | `leases` | id | see `LeaseRow` |
  * | `leased` | id of a lease, key | 0: the key ends with the lease |
- * | `counters` | `''` | see `Counters` |
+ * | `counters` | `LAYOUT` | see `Counters` |
  *
  * A key is changed at most once by a revision, and each row names the revision that replaced the one before it. To find
  * what a key held at revision 5, begin with the first revision after that in `past`, or else in `keys`, and go back from
  * there. All versions by key would be simpler, but each put would then write a page of its own to the disk.
  */
+import { StorageError } from 'zlayer-consensus';
 import { CompactedError, CoordinationError } from '../errors.ts';
 import type { KeyText, Row, Span } from './rows.ts';
 import { isSingleKey } from './rows.ts';
@@ -25,6 +26,9 @@ export type Counters = readonly [revision: number, compactRevision: number, swep
 
 /** A new state has revision 1, the first change makes 2. */
 const FIRST_COUNTERS: Counters = [1, -1, -1, 0];
+
+/** Names the way in which the tables are used. */
+export const LAYOUT = '2';
 
 export type LeaseRow = readonly [ttlMs: number, period: number];
 
@@ -56,7 +60,7 @@ export class StateReader {
   readonly #leased: ReadTable<readonly [lease: string, key: KeyText], 0>;
 
   constructor(tables: ReadTables) {
-    this.counters = tables.table<string, Counters>('counters').get('') ?? FIRST_COUNTERS;
+    this.counters = countersIn(tables.table('counters'));
     this.#keys = tables.table('keys');
     this.#past = tables.table('past');
     this.#replaced = tables.table('replaced');
@@ -205,6 +209,17 @@ export class StateReader {
       yield now.value;
     }
   }
+}
+
+/** @throws StorageError for tables of another layout: they would show a wrong past */
+function countersIn(table: ReadTable<string, Counters>): Counters {
+  const counters = table.get(LAYOUT);
+  if (counters === undefined && [...table.range({ limit: 1 })].length > 0) {
+    throw new StorageError(
+      'another release has stored these keys in another way: copy them with it into a new cluster',
+    );
+  }
+  return counters ?? FIRST_COUNTERS;
 }
 
 function tableRange<Key extends KeyText | PastKey>(from: Key, to: Key | null): TableRange<Key> {

@@ -10,7 +10,7 @@ import type {
 } from '../../src/core/requests.ts';
 import { runRange } from '../../src/core/run-range.ts';
 import type { Counters } from '../../src/core/state.ts';
-import { StateReader } from '../../src/core/state.ts';
+import { LAYOUT, StateReader } from '../../src/core/state.ts';
 import { MemoryTables } from '../../src/memory/memory-tables.ts';
 import { applyRequest } from '../support/apply-request.ts';
 import { bytes, put, shown } from '../support/bytes.ts';
@@ -83,13 +83,19 @@ describe('revisions', () => {
     applyRequest(tables, { type: 'compact', revision: 501 });
     const sweptRevisions = Array.from({ length: 130 }, () => {
       applyRequest(tables, range('a'));
-      return tables.table<string, Counters>('counters').get('')?.[2];
+      return tables.table<string, Counters>('counters').get(LAYOUT)?.[2];
     });
     // Each goes on where the one before came to: looking for it again would take long.
     assert.deepEqual(sweptRevisions.slice(0, 3), [7, 11, 15]);
     assert.equal(sweptRevisions.at(-1), 501);
     const rowsOf = (name: string) => [...tables.table(name).range()].length;
     assert.deepEqual(['keys', 'replaced', 'past', 'changes'].map(rowsOf), [1, 1, 0, 1]);
+  });
+
+  test('in tables of another layout are not read', () => {
+    const tables = new MemoryTables();
+    tables.table<string, Counters>('counters').put('', [3, -1, -1, 0]);
+    assert.throws(() => new StateReader(tables), { code: 'STORAGE' });
   });
 
   test('all show what was there, however many versions and lives a key has had since', () => {

@@ -26,6 +26,8 @@ const BUSY_PEERS_MAX = 8;
 /** Of streams and of unanswered requests, clients may have this part: nodes always get through. */
 const CLIENTS_SHARE = 0.875;
 
+const ANSWERS_SHARE = 0.75;
+
 export class PeerStreams {
   /** Of all streams. */
   unansweredRequests = 0;
@@ -87,6 +89,13 @@ export class PeerStreams {
       const what = `frames that are not complete and answers that nobody reads take ${keptBytes} bytes`;
       greediest?.refuse(new BusyError('maxQueueBytes', `${what}, most of them for node ${greediest.from}`));
     }
+  }
+
+  /** For a large answer. Further ones leave a part to the frames that come in, which would otherwise end this stream. */
+  roomBytes(stream: PeerStream): number {
+    const { maxQueueBytes } = this.config;
+    const keptBytes = [...this.#streams].reduce((sum, each) => sum + each.keptBytes, 0);
+    return stream.keptBytes === 0 ? maxQueueBytes : ANSWERS_SHARE * maxQueueBytes - keptBytes;
   }
 
   /** @throws BusyError when this peer has `unanswered` requests here, or all together have too many */

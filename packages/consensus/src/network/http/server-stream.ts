@@ -52,7 +52,7 @@ export class ServerStream implements PeerStream {
     this.#requests = new IncomingRequests({
       ...options,
       maxSendBytes: maxFrameBytesOf(request.headers),
-      roomBytes: () => config.maxQueueBytes - this.keptBytes,
+      roomBytes: () => streams.roomBytes(this),
       respond: (id, body) => this.#write('response', body, id),
     });
     this.#intake = new FrameIntake(socket, {

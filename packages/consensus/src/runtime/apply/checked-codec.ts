@@ -85,6 +85,9 @@ export class CheckedCodec implements Codec<unknown, unknown> {
     if (!this.readsWrapped || !isWrapped(payload)) {
       return this.#inner.decodeRequest(payload);
     }
+    if (isInSession(payload)) {
+      return decodeInSession(this.#inner, payload, this.#own);
+    }
     const wrapped = unwrap(payload);
     return 'request' in wrapped ? this.#inner.decodeRequest(wrapped.request) : undefined;
   }

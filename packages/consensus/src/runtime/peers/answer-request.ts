@@ -5,12 +5,14 @@ import type { DiskRoom } from '../disk/disk-room.ts';
 import type { CheckedParts } from '../runtime-parts.ts';
 import type { SnapshotReceiver } from '../snapshots/snapshot-receiver.ts';
 import type { StateCheck } from '../snapshots/state-check.ts';
+import type { Switches } from '../switches.ts';
 import { APPLY_TIME, answerApplyTime } from '../watch/slow-apply.ts';
 import type { Drains } from './drains.ts';
 import type { Forwarder } from './forwarding.ts';
 
 export interface RequestAnswerers {
   readonly parts: Pick<CheckedParts, 'observer'>;
+  readonly switches: Pick<Switches, 'mayLead'>;
   readonly appliedLogId: LogId;
   readonly forwarder: Forwarder;
   readonly diskRoom: DiskRoom;
@@ -19,13 +21,13 @@ export interface RequestAnswerers {
 }
 
 export async function answerRequest(
-  { parts, appliedLogId, forwarder, diskRoom, drains, snapshots }: RequestAnswerers,
+  { parts, switches, appliedLogId, forwarder, diskRoom, drains, snapshots }: RequestAnswerers,
   from: NodeId,
   request: PeerRequest,
   signal: AbortSignal,
 ): Promise<PeerResponse> {
   if (request.type === 'call' && request.call === APPLY_TIME) {
-    return answerApplyTime(parts.observer, appliedLogId);
+    return switches.mayLead ? answerApplyTime(parts.observer, appliedLogId) : { type: 'noted' };
   }
   switch (request.type) {
     case 'compare-state':

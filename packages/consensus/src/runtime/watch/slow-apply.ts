@@ -71,7 +71,7 @@ export class SlowApply {
     }
   }
 
-  /** `NaN` for a voter that has applied less than this node. */
+  /** `NaN` for a voter that has applied less than this node, or must not lead. */
   async #ask(voter: NodeId): Promise<number> {
     const { timers, config, connection, appliedIndex } = this.#parts;
     const [ownIndex, timeoutMs] = [appliedIndex(), config.rpcTimeoutMs];
