@@ -162,7 +162,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [8],
+    pinned: [6],
   },
   {
     name: 'take-over-for-anybody',

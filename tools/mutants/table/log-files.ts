@@ -28,6 +28,6 @@ export const LOG_FILES_MUTANTS: readonly Mutant[] = [
         replace: "      { type: 'hard-state', hardState: { ...hardState, votedFor: null } },\n",
       },
     ],
-    pinned: [2],
+    pinned: [4],
   },
 ];

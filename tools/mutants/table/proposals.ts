@@ -24,7 +24,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/group/calls.ts',
-        search: 'else if (mayBeDone)',
+        search: 'if (call?.mayBeDone === true)',
         replace: "else if (mayBeDone && awaited.countedAs !== 'request')",
       },
     ],

@@ -76,7 +76,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [12],
+    pinned: [6],
   },
   {
     name: 'vote-beside-live-leader',
@@ -163,7 +163,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [6],
+    pinned: [36],
   },
   {
     name: 'read-index-without-own-commit',

@@ -15,7 +15,6 @@
  * what a key held at revision 5, begin with the first revision after that in `past`, or else in `keys`, and go back from
  * there. All versions by key would be simpler, but each put would then write a page of its own to the disk.
  */
-import { StorageError } from 'zlayer-consensus';
 import { CompactedError, CoordinationError } from '../errors.ts';
 import type { KeyText, Row, Span } from './rows.ts';
 import { isSingleKey } from './rows.ts';
@@ -211,13 +210,11 @@ export class StateReader {
   }
 }
 
-/** @throws StorageError for tables of another layout: they would show a wrong past */
+/** @throws RangeError for tables of another layout: they would show a wrong past */
 function countersIn(table: ReadTable<string, Counters>): Counters {
   const counters = table.get(LAYOUT);
   if (counters === undefined && [...table.range({ limit: 1 })].length > 0) {
-    throw new StorageError(
-      'another release has stored these keys in another way: copy them with it into a new cluster',
-    );
+    throw new RangeError('another release has stored these keys in another way: copy them with it into a new cluster');
   }
   return counters ?? FIRST_COUNTERS;
 }

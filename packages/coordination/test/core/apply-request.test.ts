@@ -95,7 +95,7 @@ describe('revisions', () => {
   test('in tables of another layout are not read', () => {
     const tables = new MemoryTables();
     tables.table<string, Counters>('counters').put('', [3, -1, -1, 0]);
-    assert.throws(() => new StateReader(tables), { code: 'STORAGE' });
+    assert.throws(() => new StateReader(tables), /another release/);
   });
 
   test('all show what was there, however many versions and lives a key has had since', () => {
