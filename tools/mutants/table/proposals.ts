@@ -25,7 +25,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
       {
         file: 'packages/consensus/src/group/calls.ts',
         search: 'if (call?.mayBeDone === true)',
-        replace: "else if (mayBeDone && awaited.countedAs !== 'request')",
+        replace: "if (call?.mayBeDone === true && call.awaited.countedAs !== 'request')",
       },
     ],
     pinned: [22, 9, 15],

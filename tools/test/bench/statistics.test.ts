@@ -44,6 +44,6 @@ describe('latencies of a run', () => {
       latencies.record(duration);
     }
     assert.equal(latencies.count, count);
-    assert.deepEqual(latencies.percentiles(), { p50Ms: 150_000, p99Ms: 297_000 });
+    assert.deepEqual(latencies.percentiles(), { p50Ms: 150_000, p99Ms: 297_000, p999Ms: 299_700 });
   });
 });
