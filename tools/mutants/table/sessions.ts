@@ -52,7 +52,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
       },
     ],
     options,
-    pinned: [25],
+    pinned: [2],
   },
   {
     name: 'session-gap-accepted',

@@ -93,7 +93,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
           '    await new Promise<void>((resolve) => void this.#timers.setTimer(5, resolve));\n    const failedEntries',
       },
     ],
-    pinned: [14],
+    pinned: [18],
   },
   {
     name: 'snapshot-ahead-of-log',
