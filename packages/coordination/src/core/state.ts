@@ -59,7 +59,7 @@ export class StateReader {
   readonly #leased: ReadTable<readonly [lease: string, key: KeyText], 0>;
 
   constructor(tables: ReadTables) {
-    this.counters = countersIn(tables.table('counters'));
+    this.counters = tables.table<string, Counters>('counters').get(LAYOUT) ?? FIRST_COUNTERS;
     this.#keys = tables.table('keys');
     this.#past = tables.table('past');
     this.#replaced = tables.table('replaced');
@@ -210,13 +210,9 @@ export class StateReader {
   }
 }
 
-/** @throws RangeError for tables of another layout: they would show a wrong past */
-function countersIn(table: ReadTable<string, Counters>): Counters {
-  const counters = table.get(LAYOUT);
-  if (counters === undefined && [...table.range({ limit: 1 })].length > 0) {
-    throw new RangeError('another release has stored these keys in another way: copy them with it into a new cluster');
-  }
-  return counters ?? FIRST_COUNTERS;
+/** Such tables would show a wrong past. */
+export function hasOtherLayout(tables: ReadTables): boolean {
+  return [...tables.table('counters').range()].some(([layout]) => layout !== LAYOUT);
 }
 
 function tableRange<Key extends KeyText | PastKey>(from: Key, to: Key | null): TableRange<Key> {

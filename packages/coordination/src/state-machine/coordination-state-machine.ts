@@ -1,5 +1,6 @@
 /** The state as a state machine of zlayer-consensus, wherever its tables are. */
 import type { AppliedState, Codec, SnapshotMeta, StateMachine, StateSnapshot, StoreIdentity } from 'zlayer-consensus';
+import { StorageError } from 'zlayer-consensus';
 import type { OnApplied } from '../core/apply-request.ts';
 import { applyRequests } from '../core/apply-request.ts';
 import { checkRequest } from '../core/check-request.ts';
@@ -17,7 +18,7 @@ import { keyBytes } from '../core/rows.ts';
 import { readTransaction } from '../core/run-operation.ts';
 import { runRange } from '../core/run-range.ts';
 import type { LeaseState } from '../core/state.ts';
-import { StateReader } from '../core/state.ts';
+import { hasOtherLayout, StateReader } from '../core/state.ts';
 import type { ReadTables, Tables } from '../core/tables.ts';
 import type { Ports } from '../system/system-ports.ts';
 import { SYSTEM_PORTS } from '../system/system-ports.ts';
@@ -149,9 +150,11 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
     return this.#feed.watch(request, options);
   }
 
-  open(codec: Codec<Request, Response>, identity: StoreIdentity): Promise<AppliedState> {
+  async open(codec: Codec<Request, Response>, identity: StoreIdentity): Promise<AppliedState> {
     this.#feed.open();
-    return this.#machine.open(codec, identity);
+    const applied = await this.#machine.open(codec, identity);
+    this.#requireLayout();
+    return applied;
   }
 
   applied(): AppliedState {
@@ -172,6 +175,7 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
 
   async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     await this.#machine.restore(meta, codecId, chunks);
+    this.#requireLayout();
     this.#feed.interrupt();
     this.#resetLeases();
   }
@@ -183,6 +187,14 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
   close(): Promise<void> {
     this.#feed.close();
     return this.#machine.close();
+  }
+
+  /** Before anything is applied: an error in there would count as the answer to a request, and the log would go on. */
+  #requireLayout(): void {
+    if (this.#machine.readTables(hasOtherLayout)) {
+      const cure = 'start that release again, and copy the keys into a new cluster';
+      throw new StorageError(`another release has stored these keys, in a layout that this one does not read: ${cure}`);
+    }
   }
 
   #resetLeases(): void {

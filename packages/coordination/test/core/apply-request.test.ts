@@ -92,12 +92,6 @@ describe('revisions', () => {
     assert.deepEqual(['keys', 'replaced', 'past', 'changes'].map(rowsOf), [1, 1, 0, 1]);
   });
 
-  test('in tables of another layout are not read', () => {
-    const tables = new MemoryTables();
-    tables.table<string, Counters>('counters').put('', [3, -1, -1, 0]);
-    assert.throws(() => new StateReader(tables), /another release/);
-  });
-
   test('all show what was there, however many versions and lives a key has had since', () => {
     const state = stateAfter();
     const seen = Array.from({ length: 150 }, (_, count) => {
