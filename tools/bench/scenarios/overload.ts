@@ -38,7 +38,7 @@ const GOALS = {
   offered: { unit: 'x', floor: null },
   done: { unit: '%', floor: { atLeast: 80 } },
   'p99 of the accepted': { unit: 'ms', floor: { atMost: 1000 } },
-  'worst p99 of a node': { unit: 'ms', floor: null },
+  'worst p99 of a node': { unit: 'ms', floor: { atMost: 1000 } },
   'failed, not refused': { unit: 'calls', floor: { atMost: 0 } },
   'changes of leader': { unit: '', floor: { atMost: 0 } },
   'event loop p99': { unit: 'ms', floor: { atMost: DEFAULT_CONFIG.heartbeatIntervalMs } },

@@ -23,7 +23,7 @@ export interface Caller {
 }
 
 /**
- * A class, as is all that a request keeps while it waits. When the objects of a literal outlive a collection, V8 makes
+ * A class, like the other records of a request while it waits. When the objects of a literal outlive a collection, V8 makes
  * later ones in the old generation, where they keep alive what they point to, and collections take ten times as long.
  */
 export class Call implements Caller {

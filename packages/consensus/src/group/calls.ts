@@ -55,7 +55,7 @@ export class Calls {
   readonly #deadlines: Deadlines;
   readonly #calls = new SerialMap<Call>();
   #questions = new SerialMap<Reply>();
-  /** By deadline, those that have waited while one came; up to `#sortedId`. Most calls never get here. */
+  /** By deadline, the calls up to `#sortedId` that were waiting when the timer fired. Most calls never get here. */
   readonly #sorted = new IndexQueue((id) => this.isWaiting(id));
   #sortedId = 0;
   #lastId = 0;

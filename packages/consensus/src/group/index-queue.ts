@@ -1,4 +1,4 @@
-/** Calls that wait until the log gets to an index: a call for a later one costs nothing when an earlier one is reached. */
+/** Calls by the index of the log that they wait for, or by their deadline: later ones cost nothing until it is reached. */
 import type { LogIndex } from '../core/ids.ts';
 
 interface Waiter {
