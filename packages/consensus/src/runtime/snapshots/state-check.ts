@@ -7,7 +7,7 @@
  * hands over if it leads, and has its state replaced by the leader's. Without a majority nobody can say who is right:
  * that is an event, and changes nothing.
  */
-import type { LogId, LogIndex, NodeId } from '../../core/ids.ts';
+import type { LogId, LogIndex, NodeId, Term } from '../../core/ids.ts';
 import { compareLogIds, isSameLogId, NO_LOG_ID } from '../../core/ids.ts';
 import type { Changes } from '../../group/changes.ts';
 import type { Group } from '../../group/group.ts';
@@ -18,7 +18,7 @@ import type { RuntimeParts } from '../runtime-parts.ts';
 import type { Events } from '../watch/events.ts';
 import type { Health } from '../watch/health.ts';
 import type { SnapshotSender } from './snapshot-sender.ts';
-import { findMajority } from './state-majority.ts';
+import { canAgreeWithout, findMajority } from './state-majority.ts';
 
 export type StateRequest = Extract<PeerRequest, { type: 'compare-state' | 'want-state' }>;
 
@@ -36,6 +36,8 @@ export class StateCheck {
   readonly #parts: StateCheckParts;
   /** The newest one of each member, as far as this node was told while it led, and its own. */
   readonly #known = new Map<NodeId, StateChecksum>();
+  /** Members that said their state is wrong, and in which of this node's terms as leader. */
+  readonly #wanting = new Map<NodeId, Term>();
   /** The last position at which this node was part of the majority. */
   #agreedAt: LogId = NO_LOG_ID;
   /** What the majority had where this node had something else. */
@@ -77,11 +79,13 @@ export class StateCheck {
       return { type: 'state-compared', majority: null };
     }
     if (request.type === 'want-state') {
-      if (this.#hasStateOf(request.checksum)) {
+      this.#wanting.set(from, term);
+      if (this.#mayGiveState(request.checksum)) {
         sender().sendState(from, term);
       }
       return { type: 'state-compared', majority: null };
     }
+    this.#wanting.delete(from);
     this.#known.set(from, request.checksum);
     const majority = this.#majorityAt(request.checksum.at);
     const own = this.#known.get(this.#parts.nodeId);
@@ -164,14 +168,23 @@ export class StateCheck {
     this.#goOn();
   }
 
-  /** Has this node been part of the majority there, or after it? */
-  #hasStateOf({ at, method, value }: StateChecksum): boolean {
+  /**
+   * Has this node been part of the majority there, or after it? A restart forgets that, and the next comparison shows it
+   * again. Where no majority is left for one, a state that may be right is better than one that is known to be wrong.
+   */
+  #mayGiveState({ at, method, value }: StateChecksum): boolean {
     if (this.isWrong) {
       return false;
     }
-    const own = this.#known.get(this.#parts.nodeId);
-    const isSame = own !== undefined && isSameLogId(own.at, at) && own.method === method && own.value === value;
-    return isSame || compareLogIds(this.#agreedAt, at) >= 0;
+    if (compareLogIds(this.#agreedAt, at) >= 0) {
+      return true;
+    }
+    const { nodeId, term, membership } = this.#parts.group.status;
+    const own = this.#known.get(nodeId);
+    if (own !== undefined && isSameLogId(own.at, at) && own.method === method) {
+      return own.value === value;
+    }
+    return !canAgreeWithout((id) => this.#wanting.get(id) === term, membership.membership);
   }
 
   #majorityAt(at: LogId): StateChecksum | null {

@@ -2,6 +2,7 @@
 import type { LogId, NodeId } from '../../core/ids.ts';
 import { isSameLogId } from '../../core/ids.ts';
 import type { Membership } from '../../core/membership/membership.ts';
+import { isQuorum } from '../../core/quorum/joint.ts';
 import type { StateChecksum } from '../../ports/network.ts';
 
 export interface Comparison {
@@ -26,12 +27,19 @@ export function findMajority(
     if (agreeing.length < comparable.length) {
       differing.set(id, checksum.value);
     }
-    const isQuorum = configs.every(
-      (voters) => 2 * voters.filter((voter) => agreeing.includes(voter)).length > voters.length,
-    );
-    if (isQuorum && agreeing.length >= 2 && 2 * agreeing.length > compared.length) {
+    if (areEnough(agreeing, configs) && 2 * agreeing.length > compared.length) {
       majority = checksum;
     }
   }
   return { majority, differing };
+}
+
+/** Could the other members be a majority? Those that know their state to be wrong take no part in a comparison. */
+export function canAgreeWithout(isWrong: (id: NodeId) => boolean, { configs, nodes }: Membership): boolean {
+  const others = [...nodes.keys()].filter((id) => !isWrong(id));
+  return areEnough(others, configs);
+}
+
+function areEnough(agreeing: readonly NodeId[], configs: Membership['configs']): boolean {
+  return agreeing.length >= 2 && isQuorum(configs, (id) => agreeing.includes(id));
 }

@@ -74,6 +74,43 @@ test('reads that must be right wait until a wrong state was replaced', async () 
   await cluster.close();
 });
 
+/** Node 2 knows that it is wrong, and node 1, which alone may lead, has forgotten that it was right. */
+async function wrongBesideRestartedLeader(voters: readonly NodeId[]): Promise<FakeCluster> {
+  const cluster = await formed([1, 2, 3]);
+  const { time, leader } = cluster;
+  for (const { runtime } of cluster.followers) {
+    runtime.switches.set('elect', false);
+  }
+  cluster.node(2).stateMachine.state[0] = 'bit flip';
+  leader.snapshotStore.gate.hold('latest');
+  await writeMany(cluster, 'a');
+  await foundWrong(cluster, cluster.node(2));
+  const change = { type: 'replace-all-voters', ids: voters } as const;
+  await drive(time, leader.runtime.group.changes.changeMembership(change, {}, { timeoutMs: 5000 }));
+  await leader.shutdown();
+  leader.snapshotStore.gate.release();
+  await cluster.restart(1);
+  await cluster.elected([1]);
+  return cluster;
+}
+
+test('one of two voters gets the state of a leader that was restarted: no comparison could vouch for it', async () => {
+  const cluster = await wrongBesideRestartedLeader([1, 2]);
+  await cluster.time.until(() => codes(cluster.node(2)).length === 0);
+  assert.deepEqual(cluster.node(2).stateMachine.state, cluster.leader.stateMachine.state);
+  await cluster.close();
+});
+
+test('one of three gets it only after the next comparison, which shows that the leader is right', async () => {
+  const cluster = await wrongBesideRestartedLeader([1, 2, 3]);
+  await cluster.time.advance(5000);
+  assert.deepEqual(codes(cluster.node(2)), ['STATE_DIVERGED']);
+  await writeMany(cluster, 'b');
+  await cluster.time.until(() => codes(cluster.node(2)).length === 0);
+  await converged(cluster);
+  await cluster.close();
+});
+
 test('a leader whose state differs hands over, sends no snapshot, and gets the state of the next one', async () => {
   const cluster = await formed([1, 2, 3]);
   const { time, leader: wrong } = cluster;
