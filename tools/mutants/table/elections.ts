@@ -77,8 +77,8 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: VOTE,
-        search: 'out.sendWhenDurable(from, response, token);',
-        replace: "out.add({ type: 'send', to: from, message: response, token });",
+        search: 'out.sendWhenDurable(from, response, replyId);',
+        replace: "out.add({ type: 'send', to: from, message: response, replyId });",
       },
     ],
     pinned: [13, 21, 11],

@@ -15,7 +15,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/core/handler/append-entries.ts',
-        search: 'progress === undefined || progress.session !== response.session',
+        search: 'progress === undefined || progress.epoch !== response.epoch',
         replace: 'progress === undefined',
       },
       // The runtime closes the line to a member that leaves, and with it what is under way on it.

@@ -7,7 +7,7 @@ import type { LogImage } from './log-image.ts';
 
 /** What a leader thinks of a peer. */
 export interface ProgressView {
-  readonly session: number;
+  readonly epoch: number;
   readonly matchIndex: LogIndex;
 }
 

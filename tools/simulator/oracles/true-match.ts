@@ -13,7 +13,7 @@ const PROPERTY = 'match indexes are true';
 interface Stream {
   readonly life: number;
   readonly term: Term;
-  readonly session: number;
+  readonly epoch: number;
   /** The disk of the peer when the stream was first seen. */
   readonly diskNumber: number;
   matchIndex: LogIndex;
@@ -32,18 +32,18 @@ export class TrueMatch implements Oracle {
     if (progress === undefined) {
       return;
     }
-    for (const [peer, { session, matchIndex }] of progress) {
-      this.#look(node, peer, { session, matchIndex });
+    for (const [peer, { epoch, matchIndex }] of progress) {
+      this.#look(node, peer, { epoch, matchIndex });
     }
   }
 
-  #look(leader: NodeView, peerId: NodeId, { session, matchIndex }: ProgressView): void {
+  #look(leader: NodeView, peerId: NodeId, { epoch, matchIndex }: ProgressView): void {
     const peer = this.#nodeOf(peerId);
     const term = leader.core?.hardState.term ?? 0;
     if (peer === undefined) {
       return;
     }
-    const stream = this.#streamTo(leader, peer, { term, session });
+    const stream = this.#streamTo(leader, peer, { term, epoch });
     if (stream.matchIndex === matchIndex) {
       return;
     }
@@ -59,11 +59,11 @@ export class TrueMatch implements Oracle {
     });
   }
 
-  #streamTo({ id, life }: NodeView, peer: NodeView, now: { readonly term: Term; readonly session: number }): Stream {
+  #streamTo({ id, life }: NodeView, peer: NodeView, now: { readonly term: Term; readonly epoch: number }): Stream {
     const streams = this.#streams.get(id) ?? new Map<NodeId, Stream>();
     this.#streams.set(id, streams);
     const known = streams.get(peer.id);
-    const isSame = known?.life === life && known.term === now.term && known.session === now.session;
+    const isSame = known?.life === life && known.term === now.term && known.epoch === now.epoch;
     if (isSame) {
       return known;
     }

@@ -114,14 +114,14 @@ export function decodeSnapshotHeader(bytes: Uint8Array): SnapshotHeader {
 
 function writeSnapshotHeader(writer: ByteWriter, { offer, snapshot }: SnapshotHeader): void {
   writer.counter(offer.term);
-  writer.counter(offer.session);
+  writer.counter(offer.epoch);
   writeSnapshotMeta(writer, offer.meta);
   writeStoredSnapshot(writer, snapshot);
 }
 
 function readSnapshotHeader(reader: ByteReader): SnapshotHeader {
   return {
-    offer: { term: reader.counter(), session: reader.counter(), meta: readSnapshotMeta(reader) },
+    offer: { term: reader.counter(), epoch: reader.counter(), meta: readSnapshotMeta(reader) },
     snapshot: readStoredSnapshot(reader),
   };
 }

@@ -90,12 +90,12 @@ function writeFields(writer: ByteWriter, message: Message): void {
       writeAppendResponse(writer, message);
       break;
     case 'heartbeat-request':
-      writer.counter(message.session);
+      writer.counter(message.epoch);
       writer.counter(message.round);
       writer.counter(message.commitIndex);
       break;
     case 'heartbeat-response':
-      writer.counter(message.session);
+      writer.counter(message.epoch);
       writer.counter(message.round);
       writer.counter(message.verifiedIndex);
       writer.counter(message.promiseMs);
@@ -104,7 +104,7 @@ function writeFields(writer: ByteWriter, message: Message): void {
     case 'timeout-now':
       break;
     case 'snapshot-response':
-      writer.counter(message.session);
+      writer.counter(message.epoch);
       writer.counter(message.matchIndex);
       break;
   }
@@ -137,7 +137,7 @@ function readOther(type: number, reader: ByteReader): Message {
     case MESSAGE_TYPES['timeout-now']:
       return { type: 'timeout-now', term };
     case MESSAGE_TYPES['snapshot-response']:
-      return { type: 'snapshot-response', term, session: reader.counter(), matchIndex: reader.counter() };
+      return { type: 'snapshot-response', term, epoch: reader.counter(), matchIndex: reader.counter() };
     default:
       throw invalid(`of unknown type ${type}`);
   }
@@ -148,12 +148,12 @@ function readVote(reader: ByteReader): { granted: boolean; lastLogId: LogId } {
   return { granted: reader.boolean(), lastLogId };
 }
 
-function readStream(reader: ByteReader): { session: number; round: number } {
-  return { session: reader.counter(), round: reader.counter() };
+function readStream(reader: ByteReader): { epoch: number; round: number } {
+  return { epoch: reader.counter(), round: reader.counter() };
 }
 
 function writeAppendRequest(writer: ByteWriter, message: AppendRequest): void {
-  writer.counter(message.session);
+  writer.counter(message.epoch);
   writer.counter(message.round);
   writer.logId(message.prevLogId);
   writer.counter(message.commitIndex);
@@ -163,14 +163,14 @@ function writeAppendRequest(writer: ByteWriter, message: AppendRequest): void {
 
 function readAppendRequest(reader: ByteReader, bytes: Uint8Array): AppendRequest {
   const term = reader.counter();
-  const { session, round } = readStream(reader);
+  const { epoch, round } = readStream(reader);
   const prevLogId = reader.logId();
   const commitIndex = reader.counter();
   const count = reader.u32();
   const entriesBytes = reader.u32();
   const entries = readEntries(bytes, count, entriesBytes);
   requireSuccession(term, prevLogId, entries);
-  return { type: 'append-request', term, session, round, prevLogId, entries, commitIndex };
+  return { type: 'append-request', term, epoch, round, prevLogId, entries, commitIndex };
 }
 
 function readEntries(bytes: Uint8Array, count: number, entriesBytes: number): readonly Entry[] {
@@ -203,7 +203,7 @@ function show({ term, index }: LogId): string {
 }
 
 function writeAppendResponse(writer: ByteWriter, message: AppendResponse): void {
-  writer.counter(message.session);
+  writer.counter(message.epoch);
   writer.counter(message.round);
   writer.counter(message.prevIndex);
   writer.boolean(message.success);

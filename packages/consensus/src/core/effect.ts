@@ -7,11 +7,11 @@ import type { Message, SnapshotMeta } from './message.ts';
 import type { MembershipRefusal, ProposalRefusal, ReadRefusal, TransferRefusal } from './refusal.ts';
 import type { RoleName } from './role/role.ts';
 
-/** A message and where it goes. `token` is that of the request it answers, 0 for a message of its own accord. */
+/** A message and where it goes. `replyId` is that of the request it answers, 0 for a message of its own accord. */
 export interface OutgoingMessage {
   readonly to: NodeId;
   readonly message: Message;
-  readonly token: number;
+  readonly replyId: number;
 }
 
 /**
@@ -34,7 +34,7 @@ export interface ReplicateEffect {
   readonly type: 'replicate';
   readonly to: NodeId;
   readonly term: Term;
-  readonly session: number;
+  readonly epoch: number;
   readonly round: number;
   readonly prevLogId: LogId;
   readonly fromIndex: LogIndex;
@@ -59,7 +59,7 @@ export type Effect =
   | PersistEffect
   | InstallSnapshotEffect
   | ReplicateEffect
-  | { readonly type: 'send'; readonly to: NodeId; readonly message: Message; readonly token: number }
+  | { readonly type: 'send'; readonly to: NodeId; readonly message: Message; readonly replyId: number }
   /** Entries up to here are committed: apply them. */
   | { readonly type: 'commit'; readonly logId: LogId }
   /** Answers one `propose`: the first `accepted` payloads were appended from `firstLogId` on, the rest refused. */
@@ -82,8 +82,8 @@ export type Effect =
   | { readonly type: 'transfer-done'; readonly id: number }
   | { readonly type: 'transfer-refused'; readonly id: number; readonly refusal: TransferRefusal }
   /** Stream the newest snapshot to this peer. */
-  | { readonly type: 'send-snapshot'; readonly to: NodeId; readonly term: Term; readonly session: number }
-  | { readonly type: 'snapshot-verdict'; readonly token: number; readonly verdict: SnapshotVerdict }
+  | { readonly type: 'send-snapshot'; readonly to: NodeId; readonly term: Term; readonly epoch: number }
+  | { readonly type: 'snapshot-verdict'; readonly replyId: number; readonly verdict: SnapshotVerdict }
   /** Entries up to here are no longer needed. */
   | { readonly type: 'purge'; readonly upTo: LogId }
   | { readonly type: 'role-changed'; readonly role: RoleName; readonly term: Term; readonly leaderId: NodeId | null }

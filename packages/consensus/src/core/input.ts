@@ -19,8 +19,8 @@ export type ReadPolicy = 'read-index' | 'lease';
 export type Input =
   /** Time passed: look at the deadlines. */
   | { readonly type: 'tick' }
-  /** A message of a peer. `token` (0 = none) comes back with the reply. */
-  | { readonly type: 'message'; readonly from: NodeId; readonly message: Message; readonly token: number }
+  /** A message of a peer. `replyId` (0 = none) comes back with the reply. */
+  | { readonly type: 'message'; readonly from: NodeId; readonly message: Message; readonly replyId: number }
   /** Requests to append, in order. Answered by exactly one `proposed` effect. */
   | { readonly type: 'propose'; readonly payloads: readonly Uint8Array[] }
   /** A read position is wanted; answered by `read-granted` or `read-refused` with this id. */
@@ -45,16 +45,26 @@ export type Input =
   /** A snapshot of this node's state machine is stored. */
   | { readonly type: 'snapshot-built'; readonly meta: SnapshotMeta }
   /** A peer wants to stream a snapshot; answered at once by one `snapshot-verdict`. */
-  | { readonly type: 'snapshot-offered'; readonly from: NodeId; readonly offer: SnapshotOffer; readonly token: number }
+  | {
+      readonly type: 'snapshot-offered';
+      readonly from: NodeId;
+      readonly offer: SnapshotOffer;
+      readonly replyId: number;
+    }
   /** The stream is complete and verified; nothing is installed yet. */
-  | { readonly type: 'snapshot-received'; readonly from: NodeId; readonly offer: SnapshotOffer; readonly token: number }
+  | {
+      readonly type: 'snapshot-received';
+      readonly from: NodeId;
+      readonly offer: SnapshotOffer;
+      readonly replyId: number;
+    }
   /** The stream to a peer ended without an answer of the peer. */
-  | { readonly type: 'snapshot-send-failed'; readonly to: NodeId; readonly session: number }
+  | { readonly type: 'snapshot-send-failed'; readonly to: NodeId; readonly epoch: number }
   /** A `replicate` left with the entries before `toIndex`: the core did not know how many would fit. */
   | {
       readonly type: 'replicated';
       readonly to: NodeId;
-      readonly session: number;
+      readonly epoch: number;
       readonly fromIndex: LogIndex;
       readonly toIndex: LogIndex;
     }

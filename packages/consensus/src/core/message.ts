@@ -47,7 +47,7 @@ export interface AppendRequest {
   readonly type: 'append-request';
   readonly term: Term;
   /** Names the replication stream; a response of another stream is ignored. */
-  readonly session: number;
+  readonly epoch: number;
   /** The leader's heartbeat round when this was sent; its echo confirms leadership. */
   readonly round: number;
   readonly prevLogId: LogId;
@@ -59,7 +59,7 @@ export interface AppendRequest {
 export interface AppendResponse {
   readonly type: 'append-response';
   readonly term: Term;
-  readonly session: number;
+  readonly epoch: number;
   readonly round: number;
   /** The `prevLogId.index` of the request: tells a stale refusal from a current one. */
   readonly prevIndex: LogIndex;
@@ -78,7 +78,7 @@ export interface AppendResponse {
 export interface HeartbeatRequest {
   readonly type: 'heartbeat-request';
   readonly term: Term;
-  readonly session: number;
+  readonly epoch: number;
   readonly round: number;
   /** Never beyond what the follower is known to hold. */
   readonly commitIndex: LogIndex;
@@ -88,7 +88,7 @@ export interface HeartbeatRequest {
 export interface HeartbeatResponse {
   readonly type: 'heartbeat-response';
   readonly term: Term;
-  readonly session: number;
+  readonly epoch: number;
   readonly round: number;
   /** How much of its log the follower has checked against this leader; may not be durable yet. */
   readonly verifiedIndex: LogIndex;
@@ -111,7 +111,7 @@ export interface TimeoutNow {
 export interface SnapshotResponse {
   readonly type: 'snapshot-response';
   readonly term: Term;
-  readonly session: number;
+  readonly epoch: number;
   /** The node now holds everything up to here, durably; 0 when the snapshot was refused. */
   readonly matchIndex: LogIndex;
 }
@@ -142,6 +142,6 @@ export interface SnapshotMeta {
 /** What precedes the chunks of a streamed snapshot. */
 export interface SnapshotOffer {
   readonly term: Term;
-  readonly session: number;
+  readonly epoch: number;
   readonly meta: SnapshotMeta;
 }

@@ -32,18 +32,18 @@ export class Outbox {
   }
 
   /** Leaves at once, unless the term it is of may still be forgotten (figure 2). */
-  send(to: NodeId, message: Message, token = 0): void {
+  send(to: NodeId, message: Message, replyId = 0): void {
     if (this.#hardStateSeq > this.#durable.completedSeq) {
-      this.sendWhenDurable(to, message, token);
+      this.sendWhenDurable(to, message, replyId);
     } else {
-      this.#effects.push({ type: 'send', to, message, token });
+      this.#effects.push({ type: 'send', to, message, replyId });
     }
   }
 
   /** The message leaves once everything collected so far, and all earlier writes, are durable. */
-  sendWhenDurable(to: NodeId, message: Message, token = 0): void {
+  sendWhenDurable(to: NodeId, message: Message, replyId = 0): void {
     this.#dirty = true;
-    this.#afterDurable.push({ to, message, token });
+    this.#afterDurable.push({ to, message, replyId });
   }
 
   saveHardState(hardState: HardState): void {

@@ -219,7 +219,7 @@ export class RaftCore {
         handleTick(core);
         break;
       case 'message':
-        handleMessage(core, input.from, input.message, input.token);
+        handleMessage(core, input.from, input.message, input.replyId);
         break;
       case 'propose':
         handlePropose(core, input.payloads);
@@ -250,16 +250,16 @@ export class RaftCore {
         break;
       case 'snapshot-offered':
         if (this.#acceptsFrom(input.from, input.offer)) {
-          handleSnapshotOffer(core, input.from, input.offer, input.token);
+          handleSnapshotOffer(core, input.from, input.offer, input.replyId);
         } else {
-          refuseSnapshotOffer(core, input.offer, input.token);
+          refuseSnapshotOffer(core, input.offer, input.replyId);
         }
         break;
       case 'snapshot-received':
         if (this.#acceptsFrom(input.from, input.offer)) {
-          handleSnapshotReceived(core, input.from, input.offer, input.token);
+          handleSnapshotReceived(core, input.from, input.offer, input.replyId);
         } else {
-          refuseSnapshot(core, input.from, input.offer, input.token);
+          refuseSnapshot(core, input.from, input.offer, input.replyId);
         }
         break;
       case 'purge':
@@ -291,7 +291,7 @@ export class RaftCore {
     switch (input.type) {
       case 'snapshot-send-failed':
         if (leader !== null) {
-          handleSnapshotSendFailed(core, leader, input.to, input.session);
+          handleSnapshotSendFailed(core, leader, input.to, input.epoch);
         }
         break;
       case 'replicated':

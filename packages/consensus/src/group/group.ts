@@ -177,7 +177,7 @@ export class Group {
         this.changes.onEffect(effect);
         break;
       case 'snapshot-verdict':
-        this.calls.resolve(effect.token, effect.verdict);
+        this.calls.resolve(effect.replyId, effect.verdict);
         break;
       case 'role-changed':
         if (this.#role === 'leader' && effect.role !== 'leader') {

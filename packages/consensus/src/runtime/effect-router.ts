@@ -55,7 +55,7 @@ export class EffectRouter {
         persister.enqueue(effect);
         break;
       case 'send-snapshot':
-        snapshots.sender.send(effect.to, effect.term, effect.session);
+        snapshots.sender.send(effect.to, effect.term, effect.epoch);
         break;
       case 'purge':
         cache.purgeTo(effect.upTo.index);
@@ -68,9 +68,9 @@ export class EffectRouter {
   }
 
   /** A reply goes back the way its question came; anything else over this node's line to the peer. */
-  send({ to, message, token }: OutgoingMessage): void {
+  send({ to, message, replyId }: OutgoingMessage): void {
     const { group, peers } = this.#parts;
-    if (token === 0 || !group.calls.answer(token, message)) {
+    if (replyId === 0 || !group.calls.answer(replyId, message)) {
       peers.send(to, message);
     }
   }

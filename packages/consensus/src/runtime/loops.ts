@@ -278,9 +278,9 @@ export abstract class Loops {
   }
 
   /** The core waits to hear where an append ended whose sizes it does not know: entries from before its start. */
-  #onSent({ to, session, fromIndex, isUnsized }: ReplicateEffect, toIndex: LogIndex): void {
+  #onSent({ to, epoch, fromIndex, isUnsized }: ReplicateEffect, toIndex: LogIndex): void {
     if (isUnsized) {
-      this.group.post({ type: 'replicated', to, session, fromIndex, toIndex });
+      this.group.post({ type: 'replicated', to, epoch, fromIndex, toIndex });
     }
   }
 
@@ -358,7 +358,7 @@ export abstract class Loops {
       onReadFailure: (error) => this.fail(error),
       onTooLarge: (index) => this.snapshots.replaceEntry(index),
       onLost: (peer) => this.group.post({ type: 'peer-unreachable', peer }),
-      onMessage: (from, message) => this.#receive({ type: 'message', from, message, token: 0 }),
+      onMessage: (from, message) => this.#receive({ type: 'message', from, message, replyId: 0 }),
     });
   }
 

@@ -86,7 +86,7 @@ const beforeTheEnd = counters.map((n) => Math.min(n, COUNTER_MAX - 20));
 
 const appendRequests: fc.Arbitrary<AppendRequest> = fc
   .record({
-    session: counters,
+    epoch: counters,
     round: counters,
     commitIndex: counters,
     prevLogId: record({ term: beforeTheEnd, index: beforeTheEnd }),
@@ -100,7 +100,7 @@ const appendRequests: fc.Arbitrary<AppendRequest> = fc
   });
 
 const vote = { term: counters, lastLogId: logIds };
-const stream = { term: counters, session: counters, round: counters };
+const stream = { term: counters, epoch: counters, round: counters };
 const type = <const T extends string>(name: T): fc.Arbitrary<T> => fc.constant(name);
 
 export const messages: fc.Arbitrary<Message> = fc.oneof(
@@ -128,7 +128,7 @@ export const messages: fc.Arbitrary<Message> = fc.oneof(
     clockMs: counters,
   }),
   record({ type: type('timeout-now'), term: counters }),
-  record({ type: type('snapshot-response'), term: counters, session: counters, matchIndex: counters }),
+  record({ type: type('snapshot-response'), term: counters, epoch: counters, matchIndex: counters }),
 );
 
 const snapshotMetas: fc.Arbitrary<SnapshotMeta> = record({
@@ -146,7 +146,7 @@ export const storedSnapshots: fc.Arbitrary<StoredSnapshot> = record({
 });
 
 export const snapshotHeaders: fc.Arbitrary<SnapshotHeader> = record({
-  offer: record({ term: counters, session: counters, meta: snapshotMetas }),
+  offer: record({ term: counters, epoch: counters, meta: snapshotMetas }),
   snapshot: storedSnapshots,
 });
 

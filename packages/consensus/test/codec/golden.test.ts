@@ -32,7 +32,7 @@ const joint: Membership = {
 };
 const timeMs = 1_764_000_000_000;
 const lastLogId = { term: 2 ** 48, index: 2 ** 32 };
-const stream = { term: 5, session: 6, round: 7 };
+const stream = { term: 5, epoch: 6, round: 7 };
 const meta = {
   id: 's-1',
   lastLogId,
@@ -77,7 +77,7 @@ const messages: readonly Message[] = [
   { type: 'heartbeat-request', ...stream, commitIndex: 8 },
   { type: 'heartbeat-response', ...stream, verifiedIndex: 11, promiseMs: 1500, clockMs: timeMs },
   { type: 'timeout-now', term: 5 },
-  { type: 'snapshot-response', term: 5, session: 6, matchIndex: 11 },
+  { type: 'snapshot-response', term: 5, epoch: 6, matchIndex: 11 },
 ];
 
 const others: Readonly<Record<string, readonly unknown[]>> = {
@@ -117,7 +117,7 @@ const others: Readonly<Record<string, readonly unknown[]>> = {
       versions: { min: 2, max: 3 },
     },
   ],
-  'snapshot header': [{ offer: { term: 5, session: 6, meta }, snapshot }],
+  'snapshot header': [{ offer: { term: 5, epoch: 6, meta }, snapshot }],
   'peer request': [
     { type: 'propose', payload: Uint8Array.of(1, 2, 3), timeoutMs: 1.5 },
     { type: 'read-index', timeoutMs: 5000 },
@@ -126,7 +126,7 @@ const others: Readonly<Record<string, readonly unknown[]>> = {
     { type: 'disk-room', hasRoom: false, timeoutMs: 5000 },
     {
       type: 'snapshot',
-      piece: { header: { offer: { term: 5, session: 6, meta }, snapshot }, offsetBytes: 7, bytes: Uint8Array.of(8) },
+      piece: { header: { offer: { term: 5, epoch: 6, meta }, snapshot }, offsetBytes: 7, bytes: Uint8Array.of(8) },
       timeoutMs: 5000,
     },
     { type: 'call', call: { type: 'query', consistency: 'stale' }, payload: Uint8Array.of(9), timeoutMs: 5000 },
@@ -141,7 +141,7 @@ const others: Readonly<Record<string, readonly unknown[]>> = {
     { type: 'state-compared', majority: null },
     { type: 'noted' },
     { type: 'snapshot-arrived', offsetBytes: 2 ** 40 },
-    { type: 'snapshot-settled', message: { type: 'snapshot-response', term: 5, session: 6, matchIndex: 11 } },
+    { type: 'snapshot-settled', message: { type: 'snapshot-response', term: 5, epoch: 6, matchIndex: 11 } },
     { type: 'answered', leader: 'c:9000', logId: lastLogId, payload: Uint8Array.of(5) },
     { type: 'drain', isSafe: true },
     { type: 'placed', places: [lastLogId, failure] },

@@ -24,7 +24,7 @@ const refusal = {
 
 function append(entries: readonly Entry[], fields: Partial<AppendRequest> = {}): AppendRequest {
   const prevLogId = { term: 2, index: 10 };
-  return { type: 'append-request', term: 5, session: 3, round: 4, prevLogId, entries, commitIndex: 9, ...fields };
+  return { type: 'append-request', term: 5, epoch: 3, round: 4, prevLogId, entries, commitIndex: 9, ...fields };
 }
 
 function entry(term: number, index: number, size = 0): Entry {
@@ -45,11 +45,11 @@ describe('message bytes', () => {
       { type: 'vote-request', term: MAX, lastLogId, transfer: true },
       { type: 'pre-vote-response', term: 0, lastLogId: none, granted: false },
       append([blankEntry(lastLogId, MAX)], { term: MAX, prevLogId: { term: MAX, index: MAX - 1 }, commitIndex: MAX }),
-      append([], { prevLogId: none, term: 0, session: 0, round: 0, commitIndex: 0 }),
+      append([], { prevLogId: none, term: 0, epoch: 0, round: 0, commitIndex: 0 }),
       {
         type: 'append-response',
         term: MAX,
-        session: MAX,
+        epoch: MAX,
         round: MAX,
         prevIndex: MAX,
         success: false,
@@ -61,7 +61,7 @@ describe('message bytes', () => {
       {
         type: 'append-response',
         term: 1,
-        session: 1,
+        epoch: 1,
         round: 1,
         prevIndex: 0,
         success: true,
@@ -83,7 +83,7 @@ describe('message bytes', () => {
       { type: 'timeout-now', term: beyond },
       { type: 'vote-request', term: 1, lastLogId: { term: 1, index: beyond }, transfer: false },
       { type: 'vote-response', term: 1, lastLogId, granted: true, clockMs: beyond },
-      { type: 'heartbeat-request', term: Number.MAX_SAFE_INTEGER, session: 1, round: 1, commitIndex: 0 },
+      { type: 'heartbeat-request', term: Number.MAX_SAFE_INTEGER, epoch: 1, round: 1, commitIndex: 0 },
       append([], { prevLogId: { term: 1, index: beyond } }),
       append([blankEntry({ term: 5, index: 11 }, beyond)]),
     ];
@@ -97,7 +97,7 @@ describe('message bytes', () => {
     const chunks = encodeMessage(append(entries));
     assert.equal(chunks.length, 2);
     assert.equal(chunks[1], encodeEntries(entries));
-    assert.equal(encodeMessage(append(entries, { session: 8 }))[1], chunks[1]);
+    assert.equal(encodeMessage(append(entries, { epoch: 8 }))[1], chunks[1]);
     const received = join(chunks);
     const message = decodeMessage(received);
     assert.deepStrictEqual(message, append(entries));

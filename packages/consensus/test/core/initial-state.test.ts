@@ -35,7 +35,7 @@ describe('the commit index of a node that starts', () => {
 /** Does the node grant its vote to a perfect candidate right after its start? */
 function grantsAtOnce(core: OpenCore): boolean {
   const message = voteRequest(100, logId(99, 99));
-  const effects = core.step({ type: 'message', from: 2, message, token: 0 }, at(ELECTION_MIN_MS - 1));
+  const effects = core.step({ type: 'message', from: 2, message, replyId: 0 }, at(ELECTION_MIN_MS - 1));
   return heldMessages(effects).length === 1 && effectsOf(effects, 'send').length === 0;
 }
 

@@ -64,29 +64,29 @@ test('a healthy state violates nothing', () => {
 describe('I1 a term has one leader', () => {
   const follower = (): OpenCore => {
     const core = makeCore(healthy);
-    core.step({ type: 'message', from: 2, message: heartbeatRequest(3), token: 0 }, at(0));
+    core.step({ type: 'message', from: 2, message: heartbeatRequest(3), replyId: 0 }, at(0));
     return core;
   };
 
   test('I1 a heartbeat of a second one', () => {
     const message = heartbeatRequest(3);
-    assertViolates('I1', () => follower().step({ type: 'message', from: 3, message, token: 0 }, at(0)));
+    assertViolates('I1', () => follower().step({ type: 'message', from: 3, message, replyId: 0 }, at(0)));
   });
 
   test('I1 an append of a second one', () => {
     const message = appendRequest(3);
-    assertViolates('I1', () => follower().step({ type: 'message', from: 3, message, token: 0 }, at(0)));
+    assertViolates('I1', () => follower().step({ type: 'message', from: 3, message, replyId: 0 }, at(0)));
   });
 
   test('I1 a snapshot of a second one', () => {
-    const offer = { term: 3, session: 1, meta: snapshotMeta(logId(3, 9), [1, 2, 3]) };
-    assertViolates('I1', () => follower().step({ type: 'snapshot-offered', from: 3, offer, token: 0 }, at(0)));
-    assertViolates('I1', () => follower().step({ type: 'snapshot-received', from: 3, offer, token: 0 }, at(0)));
+    const offer = { term: 3, epoch: 1, meta: snapshotMeta(logId(3, 9), [1, 2, 3]) };
+    assertViolates('I1', () => follower().step({ type: 'snapshot-offered', from: 3, offer, replyId: 0 }, at(0)));
+    assertViolates('I1', () => follower().step({ type: 'snapshot-received', from: 3, offer, replyId: 0 }, at(0)));
   });
 
   test('I1 the next term may have another one', () => {
     const core = follower();
-    core.step({ type: 'message', from: 3, message: heartbeatRequest(4), token: 0 }, at(0));
+    core.step({ type: 'message', from: 3, message: heartbeatRequest(4), replyId: 0 }, at(0));
     assert.equal(core.state.leaderId, 3);
   });
 });
@@ -196,12 +196,12 @@ test('I10 a value outside of its union is a bug', () => {
 
 test('a core that violated an invariant does nothing any more, whatever comes', () => {
   const core = makeCore(healthy);
-  core.step({ type: 'message', from: 2, message: heartbeatRequest(3), token: 0 }, at(0));
+  core.step({ type: 'message', from: 2, message: heartbeatRequest(3), replyId: 0 }, at(0));
   const term = { ...core.state.hardState };
   const second = heartbeatRequest(3);
-  assertViolates('I1', () => core.step({ type: 'message', from: 3, message: second, token: 0 }, at(0)));
+  assertViolates('I1', () => core.step({ type: 'message', from: 3, message: second, replyId: 0 }, at(0)));
   const newer = appendRequest(4, { prevLogId: logId(2, 4), entries: entriesOf([4], 5) });
-  assertViolates('I1', () => core.step({ type: 'message', from: 2, message: newer, token: 0 }, at(0)));
+  assertViolates('I1', () => core.step({ type: 'message', from: 2, message: newer, replyId: 0 }, at(0)));
   assertViolates('I1', () => core.step({ type: 'tick' }, at(100_000)));
   assert.deepEqual(core.state.hardState, term);
 });

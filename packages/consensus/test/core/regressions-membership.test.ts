@@ -34,7 +34,7 @@ describe('features 3.7 a snapshot that fails is sent again, but not without paus
     const node = new SoloCore({ voters: [1, 2, 3], purged: logId(1, 6), snapshot: 6 });
     node.becomeLeader();
     node.acknowledge(2);
-    const refusal = appendResponse(2, { session: node.progressOf(3).session, success: false, prevIndex: 6 });
+    const refusal = appendResponse(2, { epoch: node.progressOf(3).epoch, success: false, prevIndex: 6 });
     const effects = node.receive(3, { ...refusal, conflictHint: logId(0, 0) });
     assert.equal(onlyEffect(effects, 'send-snapshot').to, 3);
     return node;
@@ -44,16 +44,16 @@ describe('features 3.7 a snapshot that fails is sent again, but not without paus
     [
       'refused',
       (node) => {
-        const { session } = node.progressOf(3);
-        return node.receive(3, { type: 'snapshot-response', term: 2, session, matchIndex: 0 });
+        const { epoch } = node.progressOf(3);
+        return node.receive(3, { type: 'snapshot-response', term: 2, epoch, matchIndex: 0 });
       },
     ],
-    ['broken off', (node) => node.step({ type: 'snapshot-send-failed', to: 3, session: node.progressOf(3).session })],
+    ['broken off', (node) => node.step({ type: 'snapshot-send-failed', to: 3, epoch: node.progressOf(3).epoch })],
     [
       'broken off with the line',
       (node) => {
-        const { session } = node.progressOf(3);
-        return node.step({ type: 'snapshot-send-failed', to: 3, session }, { type: 'peer-unreachable', peer: 3 });
+        const { epoch } = node.progressOf(3);
+        return node.step({ type: 'snapshot-send-failed', to: 3, epoch }, { type: 'peer-unreachable', peer: 3 });
       },
     ],
   ];
@@ -91,8 +91,8 @@ describe('features 3.7 a snapshot that fails is sent again, but not without paus
     node.acknowledge(2);
     assert.equal(onlyEffect(node.beat(3), 'send-snapshot').to, 3);
     assert.equal(node.progressOf(3).snapshotIndex, 7);
-    const { session } = node.progressOf(3);
-    node.receive(3, { type: 'snapshot-response', term: 2, session, matchIndex: 7 });
+    const { epoch } = node.progressOf(3);
+    node.receive(3, { type: 'snapshot-response', term: 2, epoch, matchIndex: 7 });
     assert.deepEqual(appendsTo(node.propose('x'), 3), [{ prev: 7, toIndex: 9 }]);
   });
 });
@@ -152,49 +152,49 @@ describe('features 3.16 who is removed knows it', () => {
 
 describe('features 3.17 no answer to an earlier stream moves the one of a member that was added again', () => {
   /** Node 3 was a voter, then removed, then added again, all in term 1. */
-  function readdedMember(): { node: SoloCore; oldSession: number } {
+  function readdedMember(): { node: SoloCore; oldEpoch: number } {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.becomeSettledLeader();
-    const { session } = node.progressOf(3);
+    const { epoch } = node.progressOf(3);
     change(node, 1, { type: 'remove-voters', ids: [3] });
     for (let step = 0; step < 2; step += 1) {
       node.acknowledge(2);
     }
     change(node, 2, { type: 'add-nodes', nodes: nodesOf([3]) });
-    return { node, oldSession: session };
+    return { node, oldEpoch: epoch };
   }
 
   test('features 3.17 neither a refusal nor the end of a stream', () => {
-    const { node, oldSession } = readdedMember();
+    const { node, oldEpoch } = readdedMember();
     const before = { ...node.progressOf(3) };
-    const refusal = appendResponse(1, { session: oldSession, success: false, prevIndex: before.nextIndex - 1 });
+    const refusal = appendResponse(1, { epoch: oldEpoch, success: false, prevIndex: before.nextIndex - 1 });
     const effects = node.receive(3, { ...refusal, conflictHint: logId(0, 0) });
-    effects.push(...node.step({ type: 'snapshot-send-failed', to: 3, session: oldSession }));
+    effects.push(...node.step({ type: 'snapshot-send-failed', to: 3, epoch: oldEpoch }));
     assert.deepEqual([appendsTo(effects, 3), effectsOf(effects, 'send-snapshot')], [[], []]);
     assert.deepEqual({ ...node.progressOf(3) }, before);
   });
 
   test('features 3.17 nor the end of a snapshot, while another one is being sent', () => {
-    const { node, oldSession } = readdedMember();
+    const { node, oldEpoch } = readdedMember();
     node.acknowledge(2);
     node.applyAll();
     node.buildSnapshot();
-    const { session, nextIndex } = node.progressOf(3);
-    const refusal = appendResponse(1, { session, success: false, prevIndex: nextIndex - 1 });
+    const { epoch, nextIndex } = node.progressOf(3);
+    const refusal = appendResponse(1, { epoch, success: false, prevIndex: nextIndex - 1 });
     const effects = node.receive(3, { ...refusal, conflictHint: logId(0, 0) });
-    assert.equal(onlyEffect(effects, 'send-snapshot').session, session);
-    node.step({ type: 'snapshot-send-failed', to: 3, session: oldSession });
-    node.receive(3, { type: 'snapshot-response', term: 1, session: oldSession, matchIndex: 0 });
+    assert.equal(onlyEffect(effects, 'send-snapshot').epoch, epoch);
+    node.step({ type: 'snapshot-send-failed', to: 3, epoch: oldEpoch });
+    node.receive(3, { type: 'snapshot-response', term: 1, epoch: oldEpoch, matchIndex: 0 });
     assert.equal(node.progressOf(3).state, 'snapshot');
   });
 
   test('features 3.17 and no vote is counted by it: nothing is committed that it does not hold', () => {
-    const { node, oldSession } = readdedMember();
+    const { node, oldEpoch } = readdedMember();
     node.acknowledge(2);
     change(node, 3, { type: 'replace-all-voters', ids: [1, 3] });
     node.acknowledge(2);
     const { commitIndex, log } = node.core.state;
-    node.receive(3, appendResponse(1, { session: oldSession, matchIndex: log.lastIndex }));
+    node.receive(3, appendResponse(1, { epoch: oldEpoch, matchIndex: log.lastIndex }));
     assert.equal(node.core.state.commitIndex, commitIndex);
     node.acknowledge(3);
     assert.equal(node.core.state.commitIndex, commitIndex + 1);

@@ -53,8 +53,8 @@ describe('features 3.1 a commit needs a true quorum', () => {
     node.propose('x');
     const { commitIndex } = node.core.state;
     for (const peer of [4, 5]) {
-      const { session } = node.progressOf(peer);
-      node.receive(peer, appendResponse(1, { session, matchIndex: node.core.state.log.lastIndex }));
+      const { epoch } = node.progressOf(peer);
+      node.receive(peer, appendResponse(1, { epoch, matchIndex: node.core.state.log.lastIndex }));
     }
     assert.equal(node.core.state.commitIndex, commitIndex);
     node.acknowledge(2);
@@ -175,10 +175,10 @@ describe('features 3.11 nothing that was asked for is forgotten', () => {
     const node = new SoloCore({ voters: VOTERS });
     node.becomeSettledLeader();
     node.propose('x');
-    const { session } = node.progressOf(2);
+    const { epoch } = node.progressOf(2);
     const effects = node.step(
-      { type: 'message', from: 2, message: appendResponse(1, { session, matchIndex: 2 }), token: 0 },
-      { type: 'message', from: 3, message: heartbeatRequest(2), token: 0 },
+      { type: 'message', from: 2, message: appendResponse(1, { epoch, matchIndex: 2 }), replyId: 0 },
+      { type: 'message', from: 3, message: heartbeatRequest(2), replyId: 0 },
     );
     assert.deepEqual(onlyEffect(effects, 'commit').logId, logId(1, 2));
   });
@@ -213,10 +213,10 @@ describe('features 3.13 reads are never stale', () => {
   test('an answer to an earlier round confirms nothing', () => {
     const node = new SoloCore({ voters: VOTERS });
     node.becomeSettledLeader();
-    const { session } = node.progressOf(2);
+    const { epoch } = node.progressOf(2);
     const round = node.leader().rounds.current;
     node.step({ type: 'read', id: 1, policy: 'read-index' });
-    const late = heartbeatResponse(1, { session, round, verifiedIndex: 1 });
+    const late = heartbeatResponse(1, { epoch, round, verifiedIndex: 1 });
     assert.deepEqual(effectsOf(node.receive(2, late), 'read-granted'), []);
     const current = { ...late, round: round + 1 };
     assert.equal(effectsOf(node.receive(2, current), 'read-granted').length, 1);
@@ -295,18 +295,18 @@ describe('features 3.17 progress belongs to one stream', () => {
     node.becomeSettledLeader();
     const old = node.progressOf(3);
     node.propose('x');
-    const stale: AppendResponse = appendResponse(1, { session: old.session, round: 1, matchIndex: 2 });
+    const stale: AppendResponse = appendResponse(1, { epoch: old.epoch, round: 1, matchIndex: 2 });
     removeVoters(node, [3], [2, 3]);
     const add = { type: 'add-voters', nodes: nodesOf([3]) } as const;
     node.step({ type: 'change-membership', id: 2, change: add, retain: false });
-    assert.notEqual(node.progressOf(3).session, old.session);
+    assert.notEqual(node.progressOf(3).epoch, old.epoch);
     node.receive(3, stale);
     assert.equal(node.progressOf(3).matchIndex, 0);
     const { rounds } = node.leader();
     const beat = heartbeatResponse(1, { verifiedIndex: 2, round: rounds.current });
-    node.receive(3, { ...beat, session: old.session });
+    node.receive(3, { ...beat, epoch: old.epoch });
     assert.equal(node.progressOf(3).ackedRound, 0, 'nor does an old heartbeat');
-    node.receive(3, { type: 'snapshot-response', term: 1, session: old.session, matchIndex: 2 });
+    node.receive(3, { type: 'snapshot-response', term: 1, epoch: old.epoch, matchIndex: 2 });
     assert.equal(node.progressOf(3).matchIndex, 0, 'nor an old snapshot');
   });
 });

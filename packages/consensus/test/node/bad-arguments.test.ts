@@ -98,7 +98,7 @@ const NO_CHANGES = [
 ];
 const NO_MEMBERS = [undefined, null, [1], { 1: { addr: 'n1:1' } }, new Map([[1, 'n1:1']]), new Map([[1, null]])];
 
-const MESSAGE = { type: 'heartbeat-request', term: 1, session: 1, round: 1, commitIndex: 0 };
+const MESSAGE = { type: 'heartbeat-request', term: 1, epoch: 1, round: 1, commitIndex: 0 };
 const NO_MESSAGES = [
   undefined,
   null,
@@ -107,7 +107,7 @@ const NO_MESSAGES = [
   { type: 'timeout-now', term: -1 },
   { ...MESSAGE, term: 1.5 },
   { ...MESSAGE, type: 'beat' },
-  { type: 'append-request', term: 1, session: 1, round: 1, prevLogId: null, entries: [null], commitIndex: 0 },
+  { type: 'append-request', term: 1, epoch: 1, round: 1, prevLogId: null, entries: [null], commitIndex: 0 },
 ];
 const ofMessages = (name: 'appendEntries' | 'vote' | 'preVote' | 'heartbeat' | 'timeoutNow'): Calls => ({
   make: ofRaft(name),

@@ -28,7 +28,7 @@ function candidateOfFive(): OpenCore {
 }
 
 function answer(core: OpenCore, from: number, granted: boolean): ReturnType<OpenCore['step']> {
-  return core.step({ type: 'message', from, message: voteResponse(1, granted), token: 0 }, at(0));
+  return core.step({ type: 'message', from, message: voteResponse(1, granted), replyId: 0 }, at(0));
 }
 
 test('§5.2 servers start as followers', () => {
@@ -38,7 +38,7 @@ test('§5.2 servers start as followers', () => {
 test('§5.2 heartbeats of a leader keep a follower from campaigning', () => {
   const core = makeCore({ voters: [1, 2, 3] });
   for (let nowMs = 0; nowMs < 10 * ELECTION_MAX_MS; nowMs += 100) {
-    core.step({ type: 'message', from: 2, message: heartbeatRequest(1), token: 0 }, at(nowMs));
+    core.step({ type: 'message', from: 2, message: heartbeatRequest(1), replyId: 0 }, at(nowMs));
     assert.ok(core.deadlineMs >= nowMs + ELECTION_MIN_MS);
     core.step({ type: 'tick' }, at(nowMs));
     assert.equal(roleOf(core), 'follower');
@@ -47,7 +47,7 @@ test('§5.2 heartbeats of a leader keep a follower from campaigning', () => {
 
 test('§5.2 so do append requests', () => {
   const core = makeCore({ voters: [1, 2, 3] });
-  core.step({ type: 'message', from: 2, message: appendRequest(1), token: 0 }, at(900));
+  core.step({ type: 'message', from: 2, message: appendRequest(1), replyId: 0 }, at(900));
   assert.ok(core.deadlineMs >= 900 + ELECTION_MIN_MS);
 });
 
@@ -74,7 +74,7 @@ test('§5.2 a candidate wins with the votes of a majority', () => {
 test('§5.2 each server votes for at most one candidate a term, the first to ask', () => {
   const core = makeCore({ voters: [1, 2, 3] });
   const ask = (from: number): ReturnType<OpenCore['step']> =>
-    core.step({ type: 'message', from, message: voteRequest(1, NO_LOG_ID), token: 0 }, at(0));
+    core.step({ type: 'message', from, message: voteRequest(1, NO_LOG_ID), replyId: 0 }, at(0));
   assert.deepEqual(heldMessages(ask(2)), [{ to: 2, message: voteResponse(1, true) }]);
   core.step({ type: 'persisted', seq: 1 }, at(0));
   assert.deepEqual(sentMessages(ask(3)), [{ to: 3, message: voteResponse(1, false) }]);
@@ -82,7 +82,7 @@ test('§5.2 each server votes for at most one candidate a term, the first to ask
 
 test('§5.2 a vote resets the election timer, also one in the current term', () => {
   const core = makeCore({ voters: [1, 2, 3], hardState: { term: 1, votedFor: null } });
-  core.step({ type: 'message', from: 2, message: voteRequest(1, NO_LOG_ID), token: 0 }, at(ELECTION_MIN_MS));
+  core.step({ type: 'message', from: 2, message: voteRequest(1, NO_LOG_ID), replyId: 0 }, at(ELECTION_MIN_MS));
   assert.ok(core.deadlineMs >= 2 * ELECTION_MIN_MS);
 });
 
@@ -118,7 +118,7 @@ test('§5.2 a leader repeats its heartbeats', () => {
 describe('§5.2 a candidate that hears of a leader', () => {
   test('§5.2 follows it when its term is at least as large', () => {
     const core = candidateOfFive();
-    core.step({ type: 'message', from: 3, message: appendRequest(1), token: 0 }, at(0));
+    core.step({ type: 'message', from: 3, message: appendRequest(1), replyId: 0 }, at(0));
     assert.equal(roleOf(core), 'follower');
     assert.equal(core.state.leaderId, 3);
   });
@@ -129,7 +129,7 @@ describe('§5.2 a candidate that hears of a leader', () => {
       { preVote: false },
     );
     core.step({ type: 'elect' }, at(0));
-    core.step({ type: 'message', from: 3, message: appendRequest(5), token: 0 }, at(0));
+    core.step({ type: 'message', from: 3, message: appendRequest(5), replyId: 0 }, at(0));
     assert.equal(roleOf(core), 'candidate');
   });
 });

@@ -50,12 +50,12 @@ test('§5.4.2 an entry of an earlier term is not committed by counting replicas'
   const core = makeCore({ voters: [1, 2, 3], logTerms: [1, 2], hardState }, { preVote: false });
   core.step({ type: 'elect' }, at(0));
   core.step({ type: 'persisted', seq: 1 }, at(0));
-  const effects = core.step({ type: 'message', from: 2, message: voteResponse(3, true), token: 0 }, at(0));
+  const effects = core.step({ type: 'message', from: 2, message: voteResponse(3, true), replyId: 0 }, at(0));
   core.step({ type: 'persisted', seq: 2 }, at(0));
-  const session = effectsOf(effects, 'replicate').find(({ to }) => to === 2)?.session ?? 0;
+  const epoch = effectsOf(effects, 'replicate').find(({ to }) => to === 2)?.epoch ?? 0;
   const commits = [1, 2, 3].map((matchIndex) => {
-    const message = appendResponse(3, { session, prevIndex: matchIndex, matchIndex });
-    core.step({ type: 'message', from: 2, message, token: 0 }, at(0));
+    const message = appendResponse(3, { epoch, prevIndex: matchIndex, matchIndex });
+    core.step({ type: 'message', from: 2, message, replyId: 0 }, at(0));
     return core.state.commitIndex;
   });
   assert.deepEqual(commits, [0, 0, 3]);

@@ -125,7 +125,7 @@ describe('§6 agreement needs a majority of the old and of the new config', () =
       core.step({ type: 'elect' }, at(0));
       core.step({ type: 'persisted', seq: 1 }, at(0));
       for (const from of granting) {
-        core.step({ type: 'message', from, message: voteResponse(1, true), token: 0 }, at(0));
+        core.step({ type: 'message', from, message: voteResponse(1, true), replyId: 0 }, at(0));
       }
       assert.equal(roleOf(core), role);
     });

@@ -10,7 +10,7 @@ import { TestNode } from '../support/core-node.ts';
 /** A snapshot that covers the first entries, all of term 2. */
 function offerUpTo(index: number, term = 3): { offer: SnapshotOffer; entries: ReturnType<typeof entriesOf> } {
   const meta = snapshotMeta(logId(2, index), [1, 2, 3]);
-  return { offer: { term, session: 1, meta }, entries: entriesOf(new Array<number>(index).fill(2)) };
+  return { offer: { term, epoch: 1, meta }, entries: entriesOf(new Array<number>(index).fill(2)) };
 }
 
 function install(node: TestNode, index: number): void {
@@ -108,7 +108,7 @@ describe('§7 a follower that gets a snapshot', () => {
     node.releaseDisk();
     assert.deepEqual(
       node.outbox.map(({ cargo }) => cargo.type === 'message' && cargo.message),
-      [{ type: 'snapshot-response', term: 3, session: 1, matchIndex: 4 }],
+      [{ type: 'snapshot-response', term: 3, epoch: 1, matchIndex: 4 }],
     );
   });
 

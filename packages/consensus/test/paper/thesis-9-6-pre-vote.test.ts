@@ -21,7 +21,7 @@ function preVoteRequest(term: number, lastLogId = NO_LOG_ID): PreVoteRequest {
 
 function answer(core: OpenCore, from: number, { granted, term }: { granted: boolean; term: number }): void {
   const message = { type: 'pre-vote-response', term, granted, lastLogId: NO_LOG_ID } as const;
-  core.step({ type: 'message', from, message, token: 0 }, at(core.deadlineMs - 1));
+  core.step({ type: 'message', from, message, replyId: 0 }, at(core.deadlineMs - 1));
 }
 
 test('thesis §9.6 a timeout makes a pre-candidate: it asks, and its term stays', () => {
@@ -75,7 +75,7 @@ describe('thesis §9.6 a voter', () => {
     makeCore({ voters: [1, 2, 3], logTerms: [1, 2], hardState: { term: 2, votedFor: null } });
   const ask = (core: OpenCore, request: PreVoteRequest, nowMs = ELECTION_MIN_MS): boolean[] => {
     const { hardState } = core.state;
-    const effects = core.step({ type: 'message', from: 2, message: request, token: 0 }, at(nowMs));
+    const effects = core.step({ type: 'message', from: 2, message: request, replyId: 0 }, at(nowMs));
     assert.equal(core.state.hardState, hardState);
     assert.deepEqual(heldMessages(effects), []);
     return sentMessages(effects).map(({ message }) => message.type === 'pre-vote-response' && message.granted);
@@ -93,7 +93,7 @@ describe('thesis §9.6 a voter', () => {
 
   test('thesis §9.6 refuses it while it hears of a leader', () => {
     const core = voter();
-    core.step({ type: 'message', from: 3, message: heartbeatRequest(2), token: 0 }, at(5000));
+    core.step({ type: 'message', from: 3, message: heartbeatRequest(2), replyId: 0 }, at(5000));
     assert.deepEqual(ask(core, preVoteRequest(3, logId(2, 2)), 5000 + ELECTION_MIN_MS - 1), [false]);
     assert.deepEqual(ask(core, preVoteRequest(3, logId(2, 2)), 5000 + ELECTION_MIN_MS), [true]);
   });

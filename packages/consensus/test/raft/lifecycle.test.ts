@@ -26,7 +26,7 @@ type KvRaft = Raft<KvRequest, KvResponse>;
 function callsOf(raft: KvRaft): readonly (readonly [string, () => Promise<unknown>])[] {
   const node = { addr: addressOf(9) };
   const lastLogId = NO_LOG_ID;
-  const heartbeat = { type: 'heartbeat-request', term: 9, session: 1, round: 1, commitIndex: 0 } as const;
+  const heartbeat = { type: 'heartbeat-request', term: 9, epoch: 1, round: 1, commitIndex: 0 } as const;
   const append = { ...heartbeat, type: 'append-request', prevLogId: lastLogId, entries: [] } as const;
   return [
     ['clientWrite', () => raft.clientWrite({ key: 'a', value: 1 })],

@@ -221,7 +221,7 @@ describe('receiving a whole snapshot through the API', () => {
     await reader.close();
     const header = (id: string): SnapshotHeader => {
       const meta = { ...built.meta, id };
-      return { offer: { term: node.metrics().currentTerm, session: 1, meta }, snapshot: { ...built, meta } };
+      return { offer: { term: node.metrics().currentTerm, epoch: 1, meta }, snapshot: { ...built, meta } };
     };
     return { node, bytes, header };
   }
@@ -311,7 +311,7 @@ describe('receiving a whole snapshot through the API', () => {
       isStreamed = true;
       return piecesOf(bytes, fromOffset, Number.POSITIVE_INFINITY);
     });
-    assert.deepEqual(answer, { type: 'snapshot-response', term: 9, session: 1, matchIndex: 0 });
+    assert.deepEqual(answer, { type: 'snapshot-response', term: 9, epoch: 1, matchIndex: 0 });
     assert.equal(isStreamed, false);
   });
 });

@@ -16,7 +16,7 @@ import { RecordingObserver } from '../support/fake-ports.ts';
 import { FakeLogStore } from '../support/fake-stores.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
-const ANSWER: Message = heartbeatResponse(1, { session: 1, round: 1, verifiedIndex: 0 });
+const ANSWER: Message = heartbeatResponse(1, { epoch: 1, round: 1, verifiedIndex: 0 });
 const GONE = new UnreachableError('n2:1', 'connection refused');
 
 function makeKit() {
@@ -200,9 +200,9 @@ test('the round trip to a peer is measured from the first heartbeat of a round t
   const { network, peers, observer, time } = makeKit();
   peers.sync(members(1, 2), nobody);
   const ask = (round: number): void =>
-    peers.send(2, { type: 'heartbeat-request', term: 1, session: 1, round, commitIndex: 0 });
+    peers.send(2, { type: 'heartbeat-request', term: 1, epoch: 1, round, commitIndex: 0 });
   const answer = (round: number): void =>
-    network.to(2).events.onMessage(heartbeatResponse(1, { session: 1, round, verifiedIndex: 0 }));
+    network.to(2).events.onMessage(heartbeatResponse(1, { epoch: 1, round, verifiedIndex: 0 }));
   ask(1);
   await time.advance(3);
   ask(1);

@@ -50,7 +50,7 @@ async function makeKit(): Promise<Kit> {
 
 /** A message that is told apart by its target. */
 function messageTo(to: number): OutgoingMessage {
-  return { to, token: 0, message: { type: 'timeout-now', term: 1 } };
+  return { to, replyId: 0, message: { type: 'timeout-now', term: 1 } };
 }
 
 function persist(seq: number, parts: Partial<PersistEffect> = {}): PersistEffect {

@@ -41,7 +41,7 @@ async function makeKit() {
 
 function replicate(fromIndex: number, toIndex: number, term: number = 1): ReplicateEffect {
   const prevLogId = logId(1, fromIndex - 1);
-  const known = { to: 2, session: 3, round: 4, commitIndex: 9, isUnsized: false };
+  const known = { to: 2, epoch: 3, round: 4, commitIndex: 9, isUnsized: false };
   return { type: 'replicate', ...known, term, prevLogId, fromIndex, toIndex };
 }
 
@@ -59,10 +59,10 @@ test('cached entries are sent at once, as the array that was appended', async ()
   const [message] = connection.take();
   assert.ok(message?.type === 'append-request');
   assert.equal(message.entries, cached);
-  const { term, session, round, prevLogId, commitIndex } = message;
+  const { term, epoch, round, prevLogId, commitIndex } = message;
   assert.deepEqual(
-    { term, session, round, prevLogId, commitIndex },
-    { term: 1, session: 3, round: 4, prevLogId: logId(1, 10), commitIndex: 9 },
+    { term, epoch, round, prevLogId, commitIndex },
+    { term: 1, epoch: 3, round: 4, prevLogId: logId(1, 10), commitIndex: 9 },
   );
 });
 

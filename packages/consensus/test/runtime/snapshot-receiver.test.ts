@@ -21,7 +21,7 @@ import { FakeLogStore, FakeSnapshotStore } from '../support/fake-stores.ts';
 import { FakeTime, settle } from '../support/fake-time.ts';
 import { makeCalls } from '../support/waiting-calls.ts';
 
-const REFUSED: Message = { type: 'snapshot-response', term: 4, session: 9, matchIndex: 0 };
+const REFUSED: Message = { type: 'snapshot-response', term: 4, epoch: 9, matchIndex: 0 };
 const BYTES = encodeText('["x","y"]');
 
 async function makeKit(inner?: SnapshotStore) {
@@ -86,7 +86,7 @@ async function headerOf(id: string, index: number, checksum?: number): Promise<S
   await writer.write(BYTES);
   const snapshot = await writer.publish();
   return {
-    offer: { term: 3, session: 9, meta },
+    offer: { term: 3, epoch: 9, meta },
     snapshot: { ...snapshot, checksum: checksum ?? snapshot.checksum },
   };
 }
@@ -96,7 +96,7 @@ async function accepted(kit: Kit, header: SnapshotHeader): Promise<SnapshotSink>
   const reception = kit.receiver.receive(2, header);
   const input = kit.posted.at(-1);
   assert.ok(input?.type === 'snapshot-offered');
-  kit.calls.resolve(input.token, { accept: true });
+  kit.calls.resolve(input.replyId, { accept: true });
   const result = await reception;
   assert.ok(result.accept);
   return result.sink;
@@ -114,7 +114,7 @@ async function streamed(kit: Kit, header: SnapshotHeader) {
   await settle();
   const input = kit.posted.at(-1);
   assert.ok(input?.type === 'snapshot-received');
-  return { finished, token: input.token, sink };
+  return { finished, replyId: input.replyId, sink };
 }
 
 test('the core is asked before the first byte; what it refuses opens nothing', async () => {
@@ -124,7 +124,7 @@ test('the core is asked before the first byte; what it refuses opens nothing', a
   const [input] = kit.posted;
   assert.ok(input?.type === 'snapshot-offered');
   assert.deepEqual([input.from, input.offer], [2, header.offer]);
-  kit.calls.resolve(input.token, { accept: false, response: REFUSED });
+  kit.calls.resolve(input.replyId, { accept: false, response: REFUSED });
   assert.deepEqual(await reception, { accept: false, response: REFUSED });
   assert.equal(kit.snapshots.gate.count('create'), 0);
 });
@@ -258,8 +258,8 @@ test('what broke off with its last byte is not installed, and can be resumed', a
 test('a snapshot that the core does not want any more is not installed, and removed', async () => {
   const kit = await makeKit();
   const header = await headerOf('s', 20);
-  const { finished, token } = await streamed(kit, header);
-  kit.calls.answer(token, REFUSED);
+  const { finished, replyId } = await streamed(kit, header);
+  kit.calls.answer(replyId, REFUSED);
   await settle();
   assert.deepEqual(finished.result, { status: 'fulfilled', value: REFUSED });
   assert.deepEqual([kit.snapshots.gate.count('publish'), kit.snapshots.openWriters], [0, 0]);
@@ -274,7 +274,7 @@ test('while one waits to be installed no other stream, and no own snapshot, take
   const second = kit.receiver.receive(2, header);
   const input = kit.posted.at(-1);
   assert.ok(input?.type === 'snapshot-offered');
-  kit.calls.resolve(input.token, { accept: true });
+  kit.calls.resolve(input.replyId, { accept: true });
   await assert.rejects(second, SnapshotError);
   const effect = installEffect(header, true);
   kit.receiver.prepare(effect);

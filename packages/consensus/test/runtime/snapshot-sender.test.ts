@@ -15,7 +15,7 @@ import { LIST_CODEC_ID } from '../support/fake-state-machine.ts';
 import { FakeSnapshotStore } from '../support/fake-stores.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
-const ANSWER: Message = { type: 'snapshot-response', term: 3, session: 9, matchIndex: 20 };
+const ANSWER: Message = { type: 'snapshot-response', term: 3, epoch: 9, matchIndex: 20 };
 const SETTLED: PeerResponse = { type: 'snapshot-settled', message: ANSWER };
 
 async function store(snapshots: FakeSnapshotStore, index = 20): Promise<void> {
@@ -64,13 +64,13 @@ async function makeKit({ isStored = true, canBuild = true } = {}) {
   return Object.assign(kit, { sender });
 }
 
-const FAILED: Input = { type: 'snapshot-send-failed', to: 2, session: 9 };
+const FAILED: Input = { type: 'snapshot-send-failed', to: 2, epoch: 9 };
 
-test('streams the newest snapshot under term and session, and brings the answer to the core', async () => {
+test('streams the newest snapshot under term and epoch, and brings the answer to the core', async () => {
   const { time, sender, connection, posted, failures, snapshots } = await makeKit();
   const bytes: number[] = [];
   connection.onSnapshot = async ({ header, offsetBytes, bytes: piece }) => {
-    assert.deepEqual([header.offer.term, header.offer.session, header.offer.meta.id], [3, 9, 's20']);
+    assert.deepEqual([header.offer.term, header.offer.epoch, header.offer.meta.id], [3, 9, 's20']);
     assert.equal(header.snapshot.sizeBytes, 5);
     bytes.push(...piece);
     if (bytes.length === 3 && offsetBytes === 5) {
@@ -81,7 +81,7 @@ test('streams the newest snapshot under term and session, and brings the answer 
   sender.send(2, 3, 9);
   await time.runTurns();
   assert.deepEqual(bytes, [3, 4, 5]);
-  assert.deepEqual(posted, [{ type: 'message', from: 2, message: ANSWER, token: 0 }]);
+  assert.deepEqual(posted, [{ type: 'message', from: 2, message: ANSWER, replyId: 0 }]);
   assert.deepEqual([failures, snapshots.openReaders, time.timerCount], [[], 0, 0]);
 });
 
@@ -94,7 +94,7 @@ test('BUG-1 a snapshot is built when none is stored yet', async () => {
   kit.sender.send(2, 3, 9);
   await kit.time.runTurns();
   assert.equal(kit.builds, 1);
-  assert.deepEqual(kit.posted, [{ type: 'message', from: 2, message: ANSWER, token: 0 }]);
+  assert.deepEqual(kit.posted, [{ type: 'message', from: 2, message: ANSWER, replyId: 0 }]);
 });
 
 test('BUG-1 when none can be built the core learns it, and the node goes on', async () => {
@@ -244,10 +244,10 @@ test('lost leadership ends all transfers', async () => {
 
 test('a newer transfer replaces the one under way, whose end the core must not take for its own', async () => {
   const { time, sender, connection, posted, failures } = await makeKit();
-  const sessions: number[] = [];
+  const epochs: number[] = [];
   connection.onSnapshot = ({ header }, { signal }) => {
-    sessions.push(header.offer.session);
-    if (header.offer.session === 10) {
+    epochs.push(header.offer.epoch);
+    if (header.offer.epoch === 10) {
       return Promise.resolve(SETTLED);
     }
     return new Promise((_resolve, reject) => signal.addEventListener('abort', () => reject(signal.reason)));
@@ -256,7 +256,7 @@ test('a newer transfer replaces the one under way, whose end the core must not t
   await time.runTurns();
   sender.send(2, 3, 10);
   await time.runTurns();
-  assert.deepEqual(sessions, [9, 10]);
+  assert.deepEqual(epochs, [9, 10]);
   assert.deepEqual(
     posted.map(({ type }) => type),
     ['message'],
@@ -264,13 +264,13 @@ test('a newer transfer replaces the one under way, whose end the core must not t
   assert.deepEqual(failures, []);
 });
 
-test('a transfer that fails closes what it opened and tells the core its session', async () => {
+test('a transfer that fails closes what it opened and tells the core its epoch', async () => {
   const { time, sender, posted, failures, snapshots } = await makeKit();
   sender.send(2, 3, 9);
   sender.send(7, 3, 11);
   await time.runTurns();
   assert.deepEqual(
-    posted.map((input) => (input.type === 'snapshot-send-failed' ? [input.to, input.session] : [])).sort(),
+    posted.map((input) => (input.type === 'snapshot-send-failed' ? [input.to, input.epoch] : [])).sort(),
     [
       [2, 9],
       [7, 11],

@@ -15,9 +15,9 @@ import { FakeTime } from '../support/fake-time.ts';
 
 const TIMEOUT_MS = 1000;
 
-function headerOf(id: string, sizeBytes: number, session = 5): SnapshotHeader {
+function headerOf(id: string, sizeBytes: number, epoch = 5): SnapshotHeader {
   const meta = { id, lastLogId: logId(3, 9), lastTimeMs: 0, membership: NO_MEMBERSHIP };
-  return { offer: { term: 3, session, meta }, snapshot: { meta, sizeBytes, checksum: 0, codecId: 'x' } };
+  return { offer: { term: 3, epoch, meta }, snapshot: { meta, sizeBytes, checksum: 0, codecId: 'x' } };
 }
 
 /** Bytes that differ from their neighbours, so that a piece in the wrong place is noticed. */
@@ -25,7 +25,7 @@ function bytesOf(sizeBytes: number): Uint8Array {
   return Uint8Array.from({ length: sizeBytes }, (_, offset) => offset * 31 + (offset >> 8));
 }
 
-const INSTALLED: Message = { type: 'snapshot-response', term: 3, session: 5, matchIndex: 9 };
+const INSTALLED: Message = { type: 'snapshot-response', term: 3, epoch: 5, matchIndex: 9 };
 
 /** A receiver that keeps unfinished snapshots by their id, as a store does. */
 class Receiver {

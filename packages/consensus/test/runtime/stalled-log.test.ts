@@ -8,7 +8,7 @@ test('a follower whose leader knows nothing of its log is not ready, until it do
   const { heartbeatIntervalMs, rpcTimeoutMs, electionTimeoutMaxMs } = node.runtime.parts.config;
   const hear = async (commitIndex: number, forMs: number): Promise<readonly string[]> => {
     for (let ms = 0; ms < forMs; ms += heartbeatIntervalMs) {
-      peers.receive(2, { type: 'heartbeat-request', term: 5, session: 1, round: 1, commitIndex });
+      peers.receive(2, { type: 'heartbeat-request', term: 5, epoch: 1, round: 1, commitIndex });
       await time.advance(heartbeatIntervalMs);
     }
     return node.runtime.health.read().reasons.map(({ code }) => code);

@@ -200,7 +200,7 @@ export class CoreCluster {
     if (isLost) {
       const sender = this.node(from);
       if (sender.isAlive) {
-        sender.step({ type: 'snapshot-send-failed', to, session: cargo.offer.session });
+        sender.step({ type: 'snapshot-send-failed', to, epoch: cargo.offer.epoch });
       }
       return;
     }

@@ -228,7 +228,7 @@ export function appendRequest(term: Term, request: Partial<Omit<AppendRequest, '
   return {
     type: 'append-request',
     term,
-    session: 1,
+    epoch: 1,
     round: 1,
     prevLogId: NO_LOG_ID,
     entries: [],
@@ -244,7 +244,7 @@ export function appendResponse(
   return {
     type: 'append-response',
     term,
-    session: 1,
+    epoch: 1,
     round: 1,
     prevIndex: 0,
     success: true,
@@ -260,7 +260,7 @@ export function heartbeatRequest(
   term: Term,
   request: Partial<Omit<HeartbeatRequest, 'type' | 'term'>> = {},
 ): HeartbeatRequest {
-  return { type: 'heartbeat-request', term, session: 1, round: 1, commitIndex: 0, ...request };
+  return { type: 'heartbeat-request', term, epoch: 1, round: 1, commitIndex: 0, ...request };
 }
 
 export function heartbeatResponse(
@@ -270,7 +270,7 @@ export function heartbeatResponse(
   return {
     type: 'heartbeat-response',
     term,
-    session: 1,
+    epoch: 1,
     round: 1,
     verifiedIndex: 0,
     promiseMs: ELECTION_MIN_MS,

@@ -123,7 +123,7 @@ export class TestNode {
   }
 
   receive(from: NodeId, message: Message): Effect[] {
-    return this.step({ type: 'message', from, message, token: 0 });
+    return this.step({ type: 'message', from, message, replyId: 0 });
   }
 
   tick(): Effect[] {
@@ -194,7 +194,8 @@ export class TestNode {
 
   /** A peer offers a snapshot; returns whether it wants to be streamed. A refusal goes to the outbox. */
   receiveOffer(from: NodeId, offer: SnapshotOffer): boolean {
-    const { verdict } = onlyEffect(this.step({ type: 'snapshot-offered', from, offer, token: 0 }), 'snapshot-verdict');
+    const effects = this.step({ type: 'snapshot-offered', from, offer, replyId: 0 });
+    const { verdict } = onlyEffect(effects, 'snapshot-verdict');
     if (!verdict.accept) {
       this.#send(from, { type: 'message', message: verdict.response });
     }
@@ -203,7 +204,7 @@ export class TestNode {
 
   receiveSnapshot(from: NodeId, offer: SnapshotOffer, snapshot: TestSnapshot): Effect[] {
     this.#received.set(snapshot.meta.id, snapshot);
-    return this.step({ type: 'snapshot-received', from, offer, token: 0 });
+    return this.step({ type: 'snapshot-received', from, offer, replyId: 0 });
   }
 
   takeOutbox(): Envelope[] {
@@ -350,17 +351,17 @@ export class TestNode {
     this.outbox.push({ from: this.id, to, cargo });
   }
 
-  #fill({ term, session, round, prevLogId, fromIndex, toIndex, commitIndex }: ReplicateEffect): Message {
+  #fill({ term, epoch, round, prevLogId, fromIndex, toIndex, commitIndex }: ReplicateEffect): Message {
     const entries = this.#log.range(fromIndex, toIndex);
-    return { type: 'append-request', term, session, round, prevLogId, entries, commitIndex };
+    return { type: 'append-request', term, epoch, round, prevLogId, entries, commitIndex };
   }
 
-  #offerSnapshot({ to, term, session }: Extract<Effect, { type: 'send-snapshot' }>): void {
+  #offerSnapshot({ to, term, epoch }: Extract<Effect, { type: 'send-snapshot' }>): void {
     const { snapshot } = this.disk;
     if (snapshot === null) {
       throw new Error(`node ${this.id} has no snapshot to send`);
     }
-    this.#send(to, { type: 'offer', offer: { term, session, meta: snapshot.meta }, snapshot });
+    this.#send(to, { type: 'offer', offer: { term, epoch, meta: snapshot.meta }, snapshot });
   }
 
   #metaOfApplied(): SnapshotMeta {
@@ -388,12 +389,8 @@ function makeDisk(init: TestNodeInit): TestDisk {
   disk.committed = state.committed;
   disk.membership = state.membership;
   if (purged.index > 0) {
-    const meta = {
-      id: `snapshot-of-store-${purged.term}-${purged.index}`,
-      lastLogId: logId(purged.term, purged.index),
-      lastTimeMs: 0,
-      membership: state.membership,
-    };
+    const id = `snapshot-of-store-${purged.term}-${purged.index}`;
+    const meta = { id, lastLogId: logId(purged.term, purged.index), lastTimeMs: 0, membership: state.membership };
     disk.snapshot = { meta, entries: entriesOf(new Array<Term>(purged.index).fill(purged.term)) };
   }
   return disk;

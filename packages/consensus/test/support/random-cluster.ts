@@ -198,7 +198,7 @@ export class RandomCluster {
       const { role } = leader.core.state;
       const progress = role.name === 'leader' ? role.leader.progress.get(node.id) : undefined;
       if (progress?.state === 'snapshot') {
-        this.#streamFailed(leader, node.id, progress.session);
+        this.#streamFailed(leader, node.id, progress.epoch);
       }
     }
   }
@@ -225,17 +225,17 @@ export class RandomCluster {
   /** A lost stream, or a lost answer to one, is noticed by its sender; a lost message is not. */
   lose({ from, to, cargo }: Envelope): void {
     if (cargo.type !== 'message') {
-      this.#streamFailed(this.node(from), to, cargo.offer.session);
+      this.#streamFailed(this.node(from), to, cargo.offer.epoch);
     } else if (cargo.message.type === 'snapshot-response') {
-      this.#streamFailed(this.node(to), from, cargo.message.session);
+      this.#streamFailed(this.node(to), from, cargo.message.epoch);
     }
   }
 
-  #streamFailed(sender: TestNode, to: NodeId, session: number): void {
+  #streamFailed(sender: TestNode, to: NodeId, epoch: number): void {
     if (!sender.isAlive) {
       return;
     }
-    this.act(sender.id, () => sender.step({ type: 'snapshot-send-failed', to, session }));
+    this.act(sender.id, () => sender.step({ type: 'snapshot-send-failed', to, epoch }));
   }
 
   deliver(envelope: Envelope): void {
@@ -289,7 +289,7 @@ export class RandomCluster {
       const isWanted = envelope?.to === id && cargo?.type === 'message' && this.isReachable(envelope);
       if (isWanted && this.chance(0.8)) {
         this.pool.splice(position, 1);
-        inputs.push({ type: 'message', from: envelope.from, message: this.#maybeCut(cargo.message), token: 0 });
+        inputs.push({ type: 'message', from: envelope.from, message: this.#maybeCut(cargo.message), replyId: 0 });
       } else {
         position += 1;
       }

@@ -81,7 +81,7 @@ export class ScriptedPeers {
 }
 
 export function heartbeat(term: number = 5): Message {
-  return { type: 'heartbeat-request', term, session: 1, round: 1, commitIndex: 0 };
+  return { type: 'heartbeat-request', term, epoch: 1, round: 1, commitIndex: 0 };
 }
 
 function answerTo(message: Message): Message | null {
@@ -91,14 +91,14 @@ function answerTo(message: Message): Message | null {
     case 'vote-request':
       return voteResponse(message.term, true, message.lastLogId);
     case 'append-request': {
-      const { term, session, round, prevLogId, entries } = message;
+      const { term, epoch, round, prevLogId, entries } = message;
       const lastIndex = prevLogId.index + entries.length;
       const rest = { prevIndex: prevLogId.index, matchIndex: lastIndex, conflictHint: null, lastIndex };
-      return { type: 'append-response', term, session, round, success: true, promiseMs: ELECTION_MIN_MS, ...rest };
+      return { type: 'append-response', term, epoch, round, success: true, promiseMs: ELECTION_MIN_MS, ...rest };
     }
     case 'heartbeat-request': {
-      const { term, session, round, commitIndex } = message;
-      return heartbeatResponse(term, { session, round, verifiedIndex: commitIndex });
+      const { term, epoch, round, commitIndex } = message;
+      return heartbeatResponse(term, { epoch, round, verifiedIndex: commitIndex });
     }
     default:
       return null;

@@ -34,8 +34,8 @@ export class SoloCore {
     return this.isDiskSlow ? effects : [...effects, ...this.flushDisk()];
   }
 
-  receive(from: NodeId, message: Message, token = 0): Effect[] {
-    return this.step({ type: 'message', from, message, token });
+  receive(from: NodeId, message: Message, replyId = 0): Effect[] {
+    return this.step({ type: 'message', from, message, replyId });
   }
 
   /** All writes so far become durable. */
@@ -66,8 +66,8 @@ export class SoloCore {
     return this.step({ type: 'applied', logId: committed });
   }
 
-  receiveSnapshot(from: NodeId, offer: SnapshotOffer, token = 0): Effect[] {
-    return this.step({ type: 'snapshot-received', from, offer, token });
+  receiveSnapshot(from: NodeId, offer: SnapshotOffer, replyId = 0): Effect[] {
+    return this.step({ type: 'snapshot-received', from, offer, replyId });
   }
 
   /** A snapshot of the applied state up to `index`, with the committed membership. */
@@ -124,12 +124,12 @@ export class SoloCore {
 
   /** The peer acknowledges everything up to `index`, as an answer to the newest round. */
   acknowledge(peer: NodeId, index: LogIndex = this.core.state.log.lastIndex): Effect[] {
-    const { session } = this.progressOf(peer);
+    const { epoch } = this.progressOf(peer);
     const { term, rounds } = this.leader();
     return this.receive(peer, {
       type: 'append-response',
       term,
-      session,
+      epoch,
       round: rounds.current,
       prevIndex: 0,
       success: true,
@@ -142,9 +142,9 @@ export class SoloCore {
 
   /** The peer answers the newest heartbeat round; by default it verified all that it acknowledged. */
   beat(peer: NodeId, verifiedIndex: LogIndex = this.progressOf(peer).matchIndex): Effect[] {
-    const { session } = this.progressOf(peer);
+    const { epoch } = this.progressOf(peer);
     const { term, rounds } = this.leader();
-    return this.receive(peer, heartbeatResponse(term, { session, round: rounds.current, verifiedIndex }));
+    return this.receive(peer, heartbeatResponse(term, { epoch, round: rounds.current, verifiedIndex }));
   }
 
   /** Leads, and the peers hold everything including the blank entry. */

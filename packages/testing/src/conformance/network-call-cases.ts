@@ -36,7 +36,7 @@ export async function answersRequests(world: NetworkWorld): Promise<void> {
       request: snapshotRequest(new Uint8Array(256 * 1024).fill(8)),
       response: {
         type: 'snapshot-settled',
-        message: { type: 'snapshot-response', term: 3, session: 5, matchIndex: COUNTER_MAX },
+        message: { type: 'snapshot-response', term: 3, epoch: 5, matchIndex: COUNTER_MAX },
       },
     },
     {

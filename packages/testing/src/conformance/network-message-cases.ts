@@ -27,11 +27,11 @@ const ALL_MESSAGES: readonly Message[] = [
   { type: 'pre-vote-response', term: 0, granted: false, lastLogId: logId(0, 0) },
   { type: 'vote-request', term: 2 ** 40, lastLogId: logId(2 ** 33, 2 ** 45), transfer: true },
   { type: 'vote-response', term: MAX, granted: true, lastLogId: logId(1, MAX), clockMs: 1_700_000_000_000 },
-  { type: 'append-request', term: 1, session: 0, round: MAX, prevLogId: logId(0, 0), entries: [], commitIndex: 0 },
+  { type: 'append-request', term: 1, epoch: 0, round: MAX, prevLogId: logId(0, 0), entries: [], commitIndex: 0 },
   {
     type: 'append-request',
     term: 7,
-    session: MAX,
+    epoch: MAX,
     round: 1,
     prevLogId: logId(6, 10),
     entries: [
@@ -52,7 +52,7 @@ const ALL_MESSAGES: readonly Message[] = [
   {
     type: 'append-response',
     term: 7,
-    session: 3,
+    epoch: 3,
     round: 4,
     prevIndex: 1,
     success: true,
@@ -64,7 +64,7 @@ const ALL_MESSAGES: readonly Message[] = [
   {
     type: 'append-response',
     term: 7,
-    session: 3,
+    epoch: 3,
     round: 4,
     prevIndex: 0,
     success: false,
@@ -73,10 +73,10 @@ const ALL_MESSAGES: readonly Message[] = [
     lastIndex: 0,
     promiseMs: 0,
   },
-  { type: 'heartbeat-request', term: 9, session: 1, round: 2, commitIndex: 3 },
-  { type: 'heartbeat-response', term: 9, session: 1, round: 2, verifiedIndex: 6, promiseMs: MAX, clockMs: MAX },
+  { type: 'heartbeat-request', term: 9, epoch: 1, round: 2, commitIndex: 3 },
+  { type: 'heartbeat-response', term: 9, epoch: 1, round: 2, verifiedIndex: 6, promiseMs: MAX, clockMs: MAX },
   { type: 'timeout-now', term: MAX },
-  { type: 'snapshot-response', term: 4, session: 8, matchIndex: MAX },
+  { type: 'snapshot-response', term: 4, epoch: 8, matchIndex: MAX },
 ];
 
 export async function deliversInOrder(world: NetworkWorld): Promise<void> {

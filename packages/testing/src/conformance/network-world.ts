@@ -78,11 +78,11 @@ export class RecordingEvents implements PeerEvents {
 }
 
 export function heartbeat(round: number): HeartbeatRequest {
-  return { type: 'heartbeat-request', term: 1, session: 1, round, commitIndex: 0 };
+  return { type: 'heartbeat-request', term: 1, epoch: 1, round, commitIndex: 0 };
 }
 
 export function heartbeatAnswer(round: number): HeartbeatResponse {
-  return { type: 'heartbeat-response', term: 1, session: 1, round, verifiedIndex: 0, promiseMs: 1500, clockMs: 0 };
+  return { type: 'heartbeat-response', term: 1, epoch: 1, round, verifiedIndex: 0, promiseMs: 1500, clockMs: 0 };
 }
 
 /** An append with `count` entries of `bytesEach`. */
@@ -94,7 +94,7 @@ export function append(round: number, count: number, bytesEach: number): AppendR
   return {
     type: 'append-request',
     term: 1,
-    session: 1,
+    epoch: 1,
     round,
     prevLogId: logId(0, 0),
     entries,
@@ -113,7 +113,7 @@ export function snapshotRequest(bytes: Uint8Array): Extract<PeerRequest, { type:
   const snapshot = { meta, sizeBytes: 5_000_000, checksum: 0xffff_ffff, codecId: 'suite/1' };
   return {
     type: 'snapshot',
-    piece: { header: { offer: { term: 3, session: 5, meta }, snapshot }, offsetBytes: 2 ** 40, bytes },
+    piece: { header: { offer: { term: 3, epoch: 5, meta }, snapshot }, offsetBytes: 2 ** 40, bytes },
     timeoutMs: 60_000,
   };
 }

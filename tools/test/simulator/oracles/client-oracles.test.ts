@@ -196,7 +196,7 @@ describe('new voters have caught up', () => {
     const before = { ...membershipAt(2, 2, [1, 2]), membership: membershipAt(2, 2, [1, 2, 3], [1, 2]).membership };
     const learner = { ...before, membership: { ...before.membership, configs: [[1, 2]] } };
     const joint = membershipAt(2, 3, [1, 2], [1, 2, 3]);
-    const progress = new Map([[3, { session: 1, matchIndex }]]);
+    const progress = new Map([[3, { epoch: 1, matchIndex }]]);
     const leader = { role: 'leader', term: 2, terms: [2, 2, 2], progress } as const;
     oracle.issued(viewOf(), { type: 'append', entries: [membershipEntryOf(learner)] });
     oracle.settled(viewOf({ ...leader, committed: learner }));

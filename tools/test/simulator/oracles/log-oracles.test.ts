@@ -23,7 +23,7 @@ import { blank, diskOf, membershipAt, viewOf, written } from './node-views.ts';
 import { assertViolates } from './violates.ts';
 
 function appendRequest(term: number, entries: AppendRequest['entries'] = []): AppendRequest {
-  return { type: 'append-request', term, session: 1, round: 1, prevLogId: NO_LOG_ID, entries, commitIndex: 0 };
+  return { type: 'append-request', term, epoch: 1, round: 1, prevLogId: NO_LOG_ID, entries, commitIndex: 0 };
 }
 
 describe('election safety', () => {
@@ -151,7 +151,7 @@ describe('durable promises', () => {
   const ack = {
     type: 'append-response',
     term: 3,
-    session: 1,
+    epoch: 1,
     round: 1,
     prevIndex: 0,
     success: true,
@@ -267,8 +267,8 @@ describe('commit rule', () => {
 describe('match indexes', () => {
   const entries = [blank(1, 1), blank(1, 2)];
   const peers = new Map([[2, viewOf({ id: 2, disk: diskOf({ term: 1, entries }) })]]);
-  const leader = (matchIndex: number, session: number = 1) =>
-    viewOf({ role: 'leader', terms: [1, 1, 1], progress: new Map([[2, { session, matchIndex }]]) });
+  const leader = (matchIndex: number, epoch: number = 1) =>
+    viewOf({ role: 'leader', terms: [1, 1, 1], progress: new Map([[2, { epoch, matchIndex }]]) });
 
   test('a leader that counts what a peer does not have', () => {
     const oracle = new TrueMatch((id) => peers.get(id));

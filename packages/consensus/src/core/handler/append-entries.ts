@@ -13,14 +13,14 @@ import { commitTo } from '../role/commit.ts';
 import { followLeader } from '../role/follower.ts';
 
 /** Of this term, so from its leader. An acknowledgement leaves only once what it acknowledges is durable. */
-export function handleAppendRequest(core: Core, from: NodeId, request: AppendRequest, token: number): void {
+export function handleAppendRequest(core: Core, from: NodeId, request: AppendRequest, replyId: number): void {
   const { state, out } = core;
   followLeader(core, from);
   if (!isContiguous(request)) {
     return;
   }
   if (contradictsCommitted(core, from, newestUpToCommit(core, request))) {
-    out.send(from, answer(core, request), token);
+    out.send(from, answer(core, request), replyId);
     return;
   }
   state.leaderCommitIndex = request.commitIndex;
@@ -30,13 +30,13 @@ export function handleAppendRequest(core: Core, from: NodeId, request: AppendReq
     if (prevLogId.index <= state.log.lastIndex) {
       truncateLog(core, prevLogId.index);
     }
-    out.send(from, response, token);
+    out.send(from, response, replyId);
     return;
   }
   appendNew(core, entries);
   const matchIndex = prevLogId.index + entries.length;
   state.verifiedIndex = Math.max(state.verifiedIndex, matchIndex);
-  out.sendWhenDurable(from, { ...answer(core, request), success: true, matchIndex }, token);
+  out.sendWhenDurable(from, { ...answer(core, request), success: true, matchIndex }, replyId);
   commitTo(core, Math.min(request.commitIndex, state.verifiedIndex));
 }
 
@@ -98,7 +98,7 @@ function answer(core: Core, request: AppendRequest): AppendResponse {
   return {
     type: 'append-response',
     term: core.state.hardState.term,
-    session: request.session,
+    epoch: request.epoch,
     round: request.round,
     prevIndex: request.prevLogId.index,
     success: false,
@@ -123,14 +123,14 @@ function conflict(core: Core, request: AppendRequest, prevLogId: LogId): AppendR
 }
 
 /** Refuses a leader of another term. One of an earlier term learns that it is over. */
-export function refuseAppend(core: Core, from: NodeId, request: AppendRequest, token: number): void {
-  core.out.send(from, { ...answer(core, request), promiseMs: 0 }, token);
+export function refuseAppend(core: Core, from: NodeId, request: AppendRequest, replyId: number): void {
+  core.out.send(from, { ...answer(core, request), promiseMs: 0 }, replyId);
 }
 
 /** What a follower answered to this leader. */
 export function handleAppendResponse(core: Core, leader: Leader, from: NodeId, response: AppendResponse): void {
   const progress = leader.progress.get(from);
-  if (progress === undefined || progress.session !== response.session) {
+  if (progress === undefined || progress.epoch !== response.epoch) {
     return;
   }
   noteContact(core, leader, progress, response);

@@ -10,33 +10,33 @@ import { commitTo } from '../role/commit.ts';
 import { followLeader } from '../role/follower.ts';
 import { clockMs, noteClock } from '../role/log-time.ts';
 
-export function handleHeartbeatRequest(core: Core, from: NodeId, request: HeartbeatRequest, token: number): void {
+export function handleHeartbeatRequest(core: Core, from: NodeId, request: HeartbeatRequest, replyId: number): void {
   followLeader(core, from);
   core.state.isMatched = request.commitIndex > 0;
   commitTo(core, Math.min(request.commitIndex, core.state.verifiedIndex));
-  reply(core, from, request, token);
+  reply(core, from, request, replyId);
 }
 
 /** Refuses a leader of another term. One of an earlier term learns that it is over. */
-export function refuseHeartbeat(core: Core, from: NodeId, request: HeartbeatRequest, token: number): void {
-  reply(core, from, request, token);
+export function refuseHeartbeat(core: Core, from: NodeId, request: HeartbeatRequest, replyId: number): void {
+  reply(core, from, request, replyId);
 }
 
-function reply(core: Core, to: NodeId, request: HeartbeatRequest, token: number): void {
+function reply(core: Core, to: NodeId, request: HeartbeatRequest, replyId: number): void {
   const { hardState, verifiedIndex } = core.state;
-  const { session, round } = request;
+  const { epoch, round } = request;
   const { term } = hardState;
   const promiseMs = request.term === term ? core.options.electionTimeoutMinMs : 0;
   core.out.send(
     to,
-    { type: 'heartbeat-response', term, session, round, verifiedIndex, promiseMs, clockMs: clockMs(core) },
-    token,
+    { type: 'heartbeat-response', term, epoch, round, verifiedIndex, promiseMs, clockMs: clockMs(core) },
+    replyId,
   );
 }
 
 export function handleHeartbeatResponse(core: Core, leader: Leader, from: NodeId, response: HeartbeatResponse): void {
   const progress = leader.progress.get(from);
-  if (progress === undefined || progress.session !== response.session) {
+  if (progress === undefined || progress.epoch !== response.epoch) {
     return;
   }
   noteContact(core, leader, progress, response);

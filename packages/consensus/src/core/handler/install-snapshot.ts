@@ -10,32 +10,32 @@ import { updateRole } from '../role/own-role.ts';
 import { contradictsCommitted, onAccepted } from './append-entries.ts';
 
 /** Before any byte is streamed: is the snapshot of use? Of this term, so from its leader. */
-export function handleSnapshotOffer(core: Core, from: NodeId, offer: SnapshotOffer, token: number): void {
+export function handleSnapshotOffer(core: Core, from: NodeId, offer: SnapshotOffer, replyId: number): void {
   followLeader(core, from);
   const isUseless = offer.meta.lastLogId.index <= core.state.commitIndex;
   const verdict = isUseless
     ? ({ accept: false, response: alreadyThere(core, from, offer) } as const)
     : ({ accept: true } as const);
-  core.out.add({ type: 'snapshot-verdict', token, verdict });
+  core.out.add({ type: 'snapshot-verdict', replyId, verdict });
 }
 
-export function refuseSnapshotOffer(core: Core, offer: SnapshotOffer, token: number): void {
-  core.out.add({ type: 'snapshot-verdict', token, verdict: { accept: false, response: response(core, offer, 0) } });
+export function refuseSnapshotOffer(core: Core, offer: SnapshotOffer, replyId: number): void {
+  core.out.add({ type: 'snapshot-verdict', replyId, verdict: { accept: false, response: response(core, offer, 0) } });
 }
 
 /** A leader of an earlier term finished its stream too late. */
-export function refuseSnapshot(core: Core, from: NodeId, offer: SnapshotOffer, token: number): void {
-  core.out.send(from, response(core, offer, 0), token);
+export function refuseSnapshot(core: Core, from: NodeId, offer: SnapshotOffer, replyId: number): void {
+  core.out.send(from, response(core, offer, 0), replyId);
 }
 
 /** The stream is complete: take its place in the log. The answer leaves once state, snapshot and log are durable. */
-export function handleSnapshotReceived(core: Core, from: NodeId, offer: SnapshotOffer, token: number): void {
+export function handleSnapshotReceived(core: Core, from: NodeId, offer: SnapshotOffer, replyId: number): void {
   const { state, out } = core;
   followLeader(core, from);
   const { meta } = offer;
   const last = meta.lastLogId;
   if (last.index <= state.commitIndex || state.installing !== null) {
-    out.send(from, alreadyThere(core, from, offer), token);
+    out.send(from, alreadyThere(core, from, offer), replyId);
     return;
   }
   const keepSuffix = state.log.has(last);
@@ -48,7 +48,7 @@ export function handleSnapshotReceived(core: Core, from: NodeId, offer: Snapshot
   state.commitIndex = last.index;
   state.verifiedIndex = Math.max(state.verifiedIndex, last.index);
   state.lastTimeMs = Math.max(state.lastTimeMs, meta.lastTimeMs);
-  const reply = { to: from, message: response(core, offer, last.index), token };
+  const reply = { to: from, message: response(core, offer, last.index), replyId };
   state.installing = { meta, seq: out.installSnapshot(meta, !keepSuffix, reply, state.log.lastIndex) };
   state.durableIndex = state.durable.index();
   if (state.membership.committed === before) {
@@ -147,7 +147,7 @@ export function purge(core: Core, wantedIndex: LogIndex): void {
 /** What the peer made of a snapshot. */
 export function handleSnapshotResponse(core: Core, leader: Leader, from: NodeId, message: SnapshotResponse): void {
   const progress = leader.progress.get(from);
-  if (progress === undefined || progress.session !== message.session) {
+  if (progress === undefined || progress.epoch !== message.epoch) {
     return;
   }
   progress.contactMs = core.time.nowMs;
@@ -163,9 +163,9 @@ export function handleSnapshotResponse(core: Core, leader: Leader, from: NodeId,
 }
 
 /** The stream broke for good: try again after the next sign of life. */
-export function handleSnapshotSendFailed(core: Core, leader: Leader, to: NodeId, session: number): void {
+export function handleSnapshotSendFailed(core: Core, leader: Leader, to: NodeId, epoch: number): void {
   const progress = leader.progress.get(to);
-  if (progress === undefined || progress.session !== session || progress.state !== 'snapshot') {
+  if (progress === undefined || progress.epoch !== epoch || progress.state !== 'snapshot') {
     return;
   }
   pauseSnapshots(core, progress);
@@ -186,6 +186,6 @@ function alreadyThere(core: Core, from: NodeId, offer: SnapshotOffer): SnapshotR
   return response(core, offer, Math.min(core.state.commitIndex, core.state.durableIndex));
 }
 
-function response(core: Core, { session }: SnapshotOffer, matchIndex: LogIndex): SnapshotResponse {
-  return { type: 'snapshot-response', term: core.state.hardState.term, session, matchIndex };
+function response(core: Core, { epoch }: SnapshotOffer, matchIndex: LogIndex): SnapshotResponse {
+  return { type: 'snapshot-response', term: core.state.hardState.term, epoch, matchIndex };
 }

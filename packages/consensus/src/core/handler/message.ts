@@ -12,31 +12,31 @@ import { handlePreVoteRequest, handlePreVoteResponse } from './pre-vote.ts';
 import { handleTimeoutNow } from './transfer.ts';
 import { handleVoteRequest, handleVoteResponse } from './vote.ts';
 
-export function handleMessage(core: Core, from: NodeId, message: Message, token: number): void {
+export function handleMessage(core: Core, from: NodeId, message: Message, replyId: number): void {
   // Votes have term rules of their own: asking must not disturb a live leader.
   if (message.type === 'pre-vote-request') {
-    handlePreVoteRequest(core, from, message, token);
+    handlePreVoteRequest(core, from, message, replyId);
   } else if (message.type === 'pre-vote-response') {
     handlePreVoteResponse(core, from, message);
   } else if (message.type === 'vote-request') {
-    handleVoteRequest(core, from, message, token);
+    handleVoteRequest(core, from, message, replyId);
   } else {
-    handleInTerm(core, from, message, token);
+    handleInTerm(core, from, message, replyId);
   }
 }
 
 type TermMessage = Exclude<Message, { type: 'pre-vote-request' | 'pre-vote-response' | 'vote-request' }>;
 
-function handleInTerm(core: Core, from: NodeId, message: TermMessage, token: number): void {
+function handleInTerm(core: Core, from: NodeId, message: TermMessage, replyId: number): void {
   const { term } = core.state.hardState;
   if (message.term < term || (message.term > term && !liftTerm(core, from, message.term))) {
-    refuse(core, from, message, token);
+    refuse(core, from, message, replyId);
     return;
   }
   if (isFromLeader(message) && !isOnlyLeader(core, from)) {
     return;
   }
-  dispatch(core, from, message, token);
+  dispatch(core, from, message, replyId);
 }
 
 function isFromLeader(message: TermMessage): boolean {
@@ -44,16 +44,16 @@ function isFromLeader(message: TermMessage): boolean {
 }
 
 /** Of another term: the answer says which one it is here. */
-function refuse(core: Core, from: NodeId, message: TermMessage, token: number): void {
+function refuse(core: Core, from: NodeId, message: TermMessage, replyId: number): void {
   if (message.type === 'append-request') {
-    refuseAppend(core, from, message, token);
+    refuseAppend(core, from, message, replyId);
   }
   if (message.type === 'heartbeat-request') {
-    refuseHeartbeat(core, from, message, token);
+    refuseHeartbeat(core, from, message, replyId);
   }
 }
 
-function dispatch(core: Core, from: NodeId, message: TermMessage, token: number): void {
+function dispatch(core: Core, from: NodeId, message: TermMessage, replyId: number): void {
   const { role } = core.state;
   const leader = role.name === 'leader' ? role.leader : null;
   switch (message.type) {
@@ -61,7 +61,7 @@ function dispatch(core: Core, from: NodeId, message: TermMessage, token: number)
       handleVoteResponse(core, from, message);
       return;
     case 'append-request':
-      handleAppendRequest(core, from, message, token);
+      handleAppendRequest(core, from, message, replyId);
       return;
     case 'append-response':
       if (leader !== null) {
@@ -69,7 +69,7 @@ function dispatch(core: Core, from: NodeId, message: TermMessage, token: number)
       }
       return;
     case 'heartbeat-request':
-      handleHeartbeatRequest(core, from, message, token);
+      handleHeartbeatRequest(core, from, message, replyId);
       return;
     case 'heartbeat-response':
       if (leader !== null) {

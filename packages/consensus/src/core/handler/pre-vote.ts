@@ -8,13 +8,13 @@ import { liftTerm } from '../role/lift-term.ts';
 import { isLeaderLive } from '../role/own-role.ts';
 import { isLeadingQuorum, isUpToDate } from './vote.ts';
 
-export function handlePreVoteRequest(core: Core, from: NodeId, request: PreVoteRequest, token: number): void {
+export function handlePreVoteRequest(core: Core, from: NodeId, request: PreVoteRequest, replyId: number): void {
   const { hardState, log } = core.state;
   const isLive = isLeaderLive(core) || isLeadingQuorum(core);
   const mayVote = request.term > hardState.term || (request.term === hardState.term && hardState.votedFor === null);
   const granted = !isLive && mayVote && isUpToDate(core, request.lastLogId);
   const term = granted ? request.term : hardState.term;
-  core.out.send(from, { type: 'pre-vote-response', term, granted, lastLogId: log.lastLogId() }, token);
+  core.out.send(from, { type: 'pre-vote-response', term, granted, lastLogId: log.lastLogId() }, replyId);
 }
 
 export function handlePreVoteResponse(core: Core, from: NodeId, response: PreVoteResponse): void {

@@ -14,7 +14,7 @@ import { saveHardState } from '../role/save-hard-state.ts';
  * Grants one vote a term, to a candidate whose log is at least as up to date, and never while a live leader is known
  * unless that leader asked for the election. A grant leaves only once it is durable, also a repeated one.
  */
-export function handleVoteRequest(core: Core, from: NodeId, request: VoteRequest, token: number): void {
+export function handleVoteRequest(core: Core, from: NodeId, request: VoteRequest, replyId: number): void {
   const { state, out } = core;
   const isLive = !isTakeOver(core, from, request) && (isLeaderLive(core) || isLeadingQuorum(core));
   if (!isLive && request.term > state.hardState.term) {
@@ -30,14 +30,14 @@ export function handleVoteRequest(core: Core, from: NodeId, request: VoteRequest
   const lastLogId = state.log.lastLogId();
   const response: VoteResponse = { type: 'vote-response', term, granted, lastLogId, clockMs: clockMs(core) };
   if (!granted) {
-    out.send(from, response, token);
+    out.send(from, response, replyId);
     return;
   }
   if (votedFor === null) {
     saveHardState(core, { term, votedFor: from });
   }
   resetElectionTimer(core);
-  out.sendWhenDurable(from, response, token);
+  out.sendWhenDurable(from, response, replyId);
 }
 
 /**

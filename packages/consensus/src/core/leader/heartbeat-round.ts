@@ -46,11 +46,11 @@ export function usableCommit(core: Core, progress: Progress): number {
 function sendHeartbeat(core: Core, leader: Leader, progress: Progress): void {
   const commitIndex = usableCommit(core, progress);
   progress.sentCommitIndex = Math.max(progress.sentCommitIndex, commitIndex);
-  const { session } = progress;
+  const { epoch } = progress;
   core.out.send(progress.peer, {
     type: 'heartbeat-request',
     term: leader.term,
-    session,
+    epoch,
     round: leader.rounds.current,
     commitIndex,
   });

@@ -29,7 +29,7 @@ export interface Leader {
   readonly progress: Map<NodeId, Progress>;
   readonly rounds: Rounds;
   readonly reads: ReadQueue;
-  nextSession: number;
+  nextEpoch: number;
   readonly time: LogTime;
   /** Voters whose clocks were reported as far from the median. */
   readonly wrongClocks: Set<NodeId>;

@@ -22,7 +22,7 @@ export interface ProgressLimits {
 
 export interface ProgressInit {
   readonly peer: NodeId;
-  readonly session: number;
+  readonly epoch: number;
   readonly nextIndex: LogIndex;
   readonly nowMs: number;
   readonly limits: ProgressLimits;
@@ -32,7 +32,7 @@ export interface ProgressInit {
 export class Progress {
   readonly peer: NodeId;
   /** Named in every append; responses of another stream are ignored, e.g. from before a removal. */
-  readonly session: number;
+  readonly epoch: number;
   /** Empty but in `replicate`. The oldest ends after `matchIndex`. */
   readonly inflights: Inflights;
   state: ProgressState = 'probe';
@@ -72,9 +72,9 @@ export class Progress {
   /** The peer lost entries that it had acknowledged. */
   isDiverged = false;
 
-  constructor({ peer, session, nextIndex, nowMs, limits }: ProgressInit) {
+  constructor({ peer, epoch, nextIndex, nowMs, limits }: ProgressInit) {
     this.peer = peer;
-    this.session = session;
+    this.epoch = epoch;
     this.nextIndex = nextIndex;
     this.contactMs = nowMs;
     this.inflights = new Inflights(limits.maxInflightAppends, limits.maxInflightBytes);
@@ -107,8 +107,8 @@ export class Progress {
   }
 
   /** An append of unknown size left, and is known now: the next one need not wait for the answer. */
-  onSent({ session, fromIndex, toIndex }: Extract<Input, { type: 'replicated' }>): void {
-    if (session !== this.session || this.unsizedFrom !== fromIndex || this.state !== 'replicate') {
+  onSent({ epoch, fromIndex, toIndex }: Extract<Input, { type: 'replicated' }>): void {
+    if (epoch !== this.epoch || this.unsizedFrom !== fromIndex || this.state !== 'replicate') {
       return;
     }
     this.unsizedFrom = null;

@@ -80,7 +80,7 @@ function replicate({ state, out }: Core, leader: Leader, progress: Progress, { f
     type: 'replicate',
     to: progress.peer,
     term: leader.term,
-    session: progress.session,
+    epoch: progress.epoch,
     round: leader.rounds.current,
     prevLogId: logId(state.log.termAt(prevIndex) ?? 0, prevIndex),
     fromIndex,
@@ -99,5 +99,5 @@ function knownEnd(progress: Progress): LogIndex {
 
 function startSnapshot(core: Core, leader: Leader, progress: Progress): void {
   progress.becomeSnapshot(core.state.snapshot.index);
-  core.out.add({ type: 'send-snapshot', to: progress.peer, term: leader.term, session: progress.session });
+  core.out.add({ type: 'send-snapshot', to: progress.peer, term: leader.term, epoch: progress.epoch });
 }

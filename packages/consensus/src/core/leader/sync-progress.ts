@@ -22,13 +22,13 @@ export function syncProgress(core: Core, leader: Leader): void {
       id,
       new Progress({
         peer: id,
-        session: leader.nextSession,
+        epoch: leader.nextEpoch,
         nextIndex: state.log.lastIndex + 1,
         nowMs: time.nowMs,
         limits: options,
       }),
     );
-    leader.nextSession += 1;
+    leader.nextEpoch += 1;
   }
   for (const [id, progress] of leader.progress) {
     if (effective.membership.nodes.has(id) || progress.removedAt !== null) {

@@ -24,7 +24,7 @@ export function becomeLeader(core: Core, clocks: Ballot['clocks']): void {
     progress: new Map(),
     rounds: new Rounds(),
     reads: new ReadQueue(),
-    nextSession: 1,
+    nextEpoch: 1,
     time: { aheadMs: 0, timeMs: state.lastTimeMs, atMs: time.nowMs },
     wrongClocks: new Set(),
     nextHeartbeatMs: time.nowMs,

@@ -107,8 +107,8 @@ export class Inbound implements InboundHandler {
       return;
     }
     const isQuestion = message.type.endsWith('-request');
-    const token = isQuestion ? this.#parts.calls.question(reply) : 0;
-    this.#parts.post({ type: 'message', from, message, token });
+    const replyId = isQuestion ? this.#parts.calls.question(reply) : 0;
+    this.#parts.post({ type: 'message', from, message, replyId });
   }
 
   async request(

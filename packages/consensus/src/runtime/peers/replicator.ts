@@ -94,11 +94,11 @@ export class Replicator {
   }
 
   #sendAppend(effect: ReplicateEffect, entries: readonly Entry[]): void {
-    const { term, session, round, commitIndex, fromIndex } = effect;
+    const { term, epoch, round, commitIndex, fromIndex } = effect;
     let { prevLogId } = effect;
     const roomBytes = this.#roomBytes;
     for (const part of this.#fitting(entries, roomBytes)) {
-      this.send({ type: 'append-request', term, session, round, prevLogId, entries: part, commitIndex });
+      this.send({ type: 'append-request', term, epoch, round, prevLogId, entries: part, commitIndex });
       prevLogId = part.at(-1)?.logId ?? prevLogId;
       // Sent all the same: whoever loses it says why, with what to do.
       if (part.some(({ payload }) => payload.byteLength > roomBytes)) {

@@ -100,9 +100,9 @@ export class SnapshotInbox {
     return incoming;
   }
 
-  #find(from: NodeId, { term, session, meta }: SnapshotOffer): Incoming | null {
+  #find(from: NodeId, { term, epoch, meta }: SnapshotOffer): Incoming | null {
     const { offer } = this.#incoming?.header ?? {};
-    const isSame = offer?.term === term && offer.session === session && offer.meta.id === meta.id;
+    const isSame = offer?.term === term && offer.epoch === epoch && offer.meta.id === meta.id;
     return isSame && this.#incoming?.from === from ? this.#incoming : null;
   }
 

@@ -79,14 +79,14 @@ export class SnapshotReceiver {
 
   /** Asks the core before the first byte: an old leader's or an old snapshot is refused. */
   async receive(from: NodeId, header: SnapshotHeader): Promise<SnapshotReception> {
-    if (header.offer.session === STATE_ONLY) {
+    if (header.offer.epoch === STATE_ONLY) {
       return await this.#receiveState(from, header);
     }
-    const verdict = await this.#ask<SnapshotVerdict>((token) => ({
+    const verdict = await this.#ask<SnapshotVerdict>((replyId) => ({
       type: 'snapshot-offered',
       from,
       offer: header.offer,
-      token,
+      replyId,
     }));
     if (!verdict.accept) {
       return verdict;
@@ -257,7 +257,7 @@ export class SnapshotReceiver {
       this.#isInstalling = false;
       applier.resume(applied);
     }
-    return { type: 'snapshot-response', term, session: STATE_ONLY, matchIndex: 0 };
+    return { type: 'snapshot-response', term, epoch: STATE_ONLY, matchIndex: 0 };
   }
 
   async #finish(stream: Stream): Promise<Message> {
@@ -265,7 +265,7 @@ export class SnapshotReceiver {
     const { from, writer } = stream;
     const { offer, snapshot } = stream.header;
     this.#received.set(offer.meta.id, { from, writer, codecId: snapshot.codecId });
-    const answer = await this.#ask<Message>((token) => ({ type: 'snapshot-received', from, offer, token }));
+    const answer = await this.#ask<Message>((replyId) => ({ type: 'snapshot-received', from, offer, replyId }));
     // Not wanted any more: the core answered without installing it.
     if (this.#received.delete(offer.meta.id)) {
       await writer.close({ keep: false });
@@ -274,7 +274,7 @@ export class SnapshotReceiver {
   }
 
   /** Resolves with the core's answer, whenever that comes; a node that stops gives none. */
-  #ask<T>(makeInput: (token: number) => Input): Promise<T> {
+  #ask<T>(makeInput: (replyId: number) => Input): Promise<T> {
     const { calls, post } = this.#parts;
     return calls.wait<T>(DECISION, { timeoutMs: Number.MAX_SAFE_INTEGER }, ({ id }) => post(makeInput(id)));
   }

@@ -29,13 +29,13 @@ export interface SnapshotSenderParts {
   readonly onFailed: (peer: NodeId, error: unknown) => void;
 }
 
-/** In the place of the session: only the state is to be replaced. The sessions of the core begin with 1. */
+/** In the place of the epoch: only the state is to be replaced. The epochs of the core begin with 1. */
 export const STATE_ONLY = 0;
 
 interface Transfer {
   readonly to: NodeId;
   readonly term: Term;
-  readonly session: number;
+  readonly epoch: number;
   readonly controller: AbortController;
 }
 
@@ -49,18 +49,18 @@ export class SnapshotSender {
     this.#parts = parts;
   }
 
-  send(to: NodeId, term: Term, session: number): void {
+  send(to: NodeId, term: Term, epoch: number): void {
     this.abort(to, 'a newer transfer replaces it');
     const controller = new AbortController();
     this.#transfers.set(to, controller);
-    this.#transfer({ to, term, session, controller })
+    this.#transfer({ to, term, epoch, controller })
       .catch((error: unknown) => {
         // The end of one that was replaced says nothing about the one under way.
         if (this.#transfers.get(to) !== controller) {
           return;
         }
         this.#parts.onFailed(to, error);
-        this.#parts.post({ type: 'snapshot-send-failed', to, session });
+        this.#parts.post({ type: 'snapshot-send-failed', to, epoch });
       })
       .finally(() => {
         if (this.#transfers.get(to) === controller) {
@@ -69,7 +69,7 @@ export class SnapshotSender {
       });
   }
 
-  /** Replaces the state of a peer whose log is in order. No session of the core is about that, so it hears of no end. */
+  /** Replaces the state of a peer whose log is in order. No epoch of the core is about that, so it hears of no end. */
   sendState(to: NodeId, term: Term): void {
     if (!this.#transfers.has(to)) {
       this.send(to, term, STATE_ONLY);
@@ -86,19 +86,19 @@ export class SnapshotSender {
     }
   }
 
-  async #transfer({ to, term, session, controller }: Transfer): Promise<void> {
+  async #transfer({ to, term, epoch, controller }: Transfer): Promise<void> {
     if (this.#parts.connection(to) === null) {
       throw new SnapshotError(`there is no line to node ${to}`);
     }
     if (this.#parts.isStateWrong()) {
       throw new SnapshotError('the state of this node is wrong, nobody must get it');
     }
-    const reader = await this.#latest(session);
+    const reader = await this.#latest(epoch);
     try {
-      const message = await this.#stream({ to, term, session, controller }, reader);
-      this.#parts.post({ type: 'message', from: to, message, token: 0 });
+      const message = await this.#stream({ to, term, epoch, controller }, reader);
+      this.#parts.post({ type: 'message', from: to, message, replyId: 0 });
     } catch (error) {
-      const isRefusedState = session === STATE_ONLY && ConsensusError.is(error) && error.code === 'SNAPSHOT';
+      const isRefusedState = epoch === STATE_ONLY && ConsensusError.is(error) && error.code === 'SNAPSHOT';
       if (isRefusedState) {
         this.#refusedStateId = reader.snapshot.meta.id;
       }
@@ -109,10 +109,10 @@ export class SnapshotSender {
   }
 
   /** A line that broke after it brought something ends nothing: the peer says where to go on. */
-  async #stream({ to, term, session, controller }: Transfer, reader: SnapshotReader): Promise<Message> {
+  async #stream({ to, term, epoch, controller }: Transfer, reader: SnapshotReader): Promise<Message> {
     const { signal } = controller;
     const { snapshot } = reader;
-    const header = { offer: { term, session, meta: snapshot.meta }, snapshot };
+    const header = { offer: { term, epoch, meta: snapshot.meta }, snapshot };
     const progress = this.#watchProgress(to);
     let arrivedBytes = 0;
     const send = async (piece: SnapshotPiece): Promise<SnapshotAnswer> => {
@@ -182,13 +182,13 @@ export class SnapshotSender {
     });
   }
 
-  async #latest(session: number): Promise<SnapshotReader> {
-    const stored = await this.#usable(session);
+  async #latest(epoch: number): Promise<SnapshotReader> {
+    const stored = await this.#usable(epoch);
     if (stored !== null) {
       return stored;
     }
     await this.#parts.rebuild();
-    const built = await this.#usable(session);
+    const built = await this.#usable(epoch);
     if (built === null) {
       throw new SnapshotError('there is no snapshot that reaches the log, and none could be built');
     }
@@ -196,14 +196,14 @@ export class SnapshotSender {
   }
 
   /** The stored one may have been found damaged, be older than what the log was purged to, or too old for a peer. */
-  async #usable(session: number): Promise<SnapshotReader | null> {
+  async #usable(epoch: number): Promise<SnapshotReader | null> {
     const { snapshotStore, purgedIndex } = this.#parts;
     const reader = await snapshotStore.latest();
     if (reader === null) {
       return null;
     }
     const { id, lastLogId } = reader.snapshot.meta;
-    const isRefused = session === STATE_ONLY && id === this.#refusedStateId;
+    const isRefused = epoch === STATE_ONLY && id === this.#refusedStateId;
     if (!isRefused && lastLogId.index >= purgedIndex()) {
       return reader;
     }

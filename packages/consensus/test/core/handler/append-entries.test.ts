@@ -59,8 +59,8 @@ describe('a leader finds where a follower agrees', () => {
     while (append !== undefined && exchanges < 20) {
       exchanges += 1;
       const entries = entriesOf([...leaderLog, 7].slice(append.fromIndex - 1, append.toIndex - 1), append.fromIndex);
-      const { term, session, round, prevLogId, commitIndex } = append;
-      const request = appendRequest(term, { session, round, prevLogId, entries, commitIndex });
+      const { term, epoch, round, prevLogId, commitIndex } = append;
+      const request = appendRequest(term, { epoch, round, prevLogId, entries, commitIndex });
       const effects = follower.receive(1, request);
       const [answer] = [...sentMessages(effects), ...heldMessages(effects)];
       assert.ok(answer);
@@ -166,7 +166,7 @@ describe('an append that contradicts what is committed', () => {
     const node = new SoloCore(committed);
     const membership = node.core.state.membership.committed;
     const meta = { id: 's', lastLogId: logId(4, 2), lastTimeMs: 0, membership };
-    const effects = node.receiveSnapshot(2, { term: 4, session: 1, meta });
+    const effects = node.receiveSnapshot(2, { term: 4, epoch: 1, meta });
     assert.deepEqual(onlyEffect(effects, 'committed-contradicted').committed, logId(2, 2));
     const [answer] = [...sentMessages(effects), ...heldMessages(effects)];
     assert.equal(answer?.message.type === 'snapshot-response' && answer.message.matchIndex, 0);

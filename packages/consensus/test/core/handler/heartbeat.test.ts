@@ -18,9 +18,9 @@ describe('a follower', () => {
     const node = new SoloCore({ voters: [1, 2, 3], hardState: { term: 1, votedFor: 2 } });
     node.isDiskSlow = true;
     node.receive(2, appendRequest(1, { entries: entriesOf([1, 1]) }));
-    const effects = node.receive(2, heartbeatRequest(1, { session: 4, round: 9 }));
+    const effects = node.receive(2, heartbeatRequest(1, { epoch: 4, round: 9 }));
     assert.deepEqual(sentMessages(effects), [
-      { to: 2, message: heartbeatResponse(1, { session: 4, round: 9, verifiedIndex: 2 }) },
+      { to: 2, message: heartbeatResponse(1, { epoch: 4, round: 9, verifiedIndex: 2 }) },
     ]);
   });
 
@@ -88,8 +88,8 @@ describe('a leader', () => {
     const node = new SoloCore({ voters: [1, 2] });
     node.becomeSettledLeader();
     node.nowMs = 50;
-    node.receive(2, heartbeatResponse(1, { session: 77, round: 1, verifiedIndex: 0 }));
-    node.receive(9, heartbeatResponse(1, { session: 1, round: 1, verifiedIndex: 0 }));
+    node.receive(2, heartbeatResponse(1, { epoch: 77, round: 1, verifiedIndex: 0 }));
+    node.receive(9, heartbeatResponse(1, { epoch: 1, round: 1, verifiedIndex: 0 }));
     assert.equal(node.progressOf(2).contactMs, 0);
   });
 });

@@ -6,12 +6,12 @@ import { appendRequest, at, entriesOf, makeCore, onlyEffect, snapshotMeta } from
 test('what was applied after a snapshot is not forgotten when its installation is reported', () => {
   const core = makeCore({}, { nodeId: 2 });
   const meta = snapshotMeta(logId(1, 100), [1, 2, 3]);
-  const offer = { term: 1, session: 1, meta };
-  const effects = core.step({ type: 'snapshot-received', from: 1, offer, token: 0 }, at(1));
+  const offer = { term: 1, epoch: 1, meta };
+  const effects = core.step({ type: 'snapshot-received', from: 1, offer, replyId: 0 }, at(1));
   const { seq } = onlyEffect(effects, 'install-snapshot');
   const entries = entriesOf([1, 1], 101);
   const message = appendRequest(1, { prevLogId: logId(1, 100), entries, commitIndex: 102 });
-  core.step({ type: 'message', from: 1, message, token: 0 }, at(2));
+  core.step({ type: 'message', from: 1, message, replyId: 0 }, at(2));
 
   // The state is in place, and goes on at once with what is committed; the write is reported after that.
   core.step({ type: 'applied', logId: logId(1, 100) }, at(3));

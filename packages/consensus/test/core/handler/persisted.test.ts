@@ -36,7 +36,7 @@ describe('the durable index', () => {
       'persist',
     );
     const replacing = appendRequest(3, { prevLogId: logId(1, 2), entries: entriesOf([3], 3) });
-    node.step({ type: 'message', from: 3, message: replacing, token: 0 }, { type: 'persisted', seq });
+    node.step({ type: 'message', from: 3, message: replacing, replyId: 0 }, { type: 'persisted', seq });
     assert.equal(node.core.state.durableIndex, 2);
     assert.equal(node.core.state.log.lastIndex, 3);
     node.flushDisk();
@@ -47,7 +47,7 @@ describe('the durable index', () => {
     const node = new SoloCore({ voters: VOTERS, logTerms: [1, 1, 1, 1, 1, 1], committed: 2 });
     node.isDiskSlow = true;
     const meta = snapshotMeta(logId(5, 4), VOTERS);
-    node.receiveSnapshot(2, { term: 5, session: 1, meta });
+    node.receiveSnapshot(2, { term: 5, epoch: 1, meta });
     assert.equal(node.core.state.durableIndex, 0);
     assert.equal(node.core.state.log.lastIndex, 4);
     node.flushDisk();

@@ -169,7 +169,7 @@ describe('what only a leader does', () => {
       assert.deepEqual(node.step({ type }), []);
     }
     assert.deepEqual(node.step({ type: 'peer-unreachable', peer: 2 }), []);
-    assert.deepEqual(node.step({ type: 'snapshot-send-failed', to: 2, session: 1 }), []);
+    assert.deepEqual(node.step({ type: 'snapshot-send-failed', to: 2, epoch: 1 }), []);
     assert.equal(node.core.leaseUntilMs(), Number.NEGATIVE_INFINITY);
     assert.equal(node.core.quorumContactMs(0), null);
     assert.equal(node.core.hasNotice, false);

@@ -5,7 +5,7 @@ import { Progress } from '../../../src/core/leader/progress.ts';
 
 function progress(nextIndex: LogIndex = 10): Progress {
   const limits = { maxInflightAppends: 4, maxInflightBytes: 1000 };
-  return new Progress({ peer: 2, session: 1, nextIndex, nowMs: 5, limits });
+  return new Progress({ peer: 2, epoch: 1, nextIndex, nowMs: 5, limits });
 }
 
 function replicating(matchIndex: LogIndex): Progress {
@@ -54,8 +54,8 @@ describe('Progress', () => {
     peer.unsizedFrom = 8;
     peer.nextIndex = 20;
     peer.inflights.add(19, 10, 1);
-    const sent = { type: 'replicated', to: peer.peer, session: peer.session, fromIndex: 8, toIndex: 13 } as const;
-    peer.onSent({ ...sent, session: peer.session + 1 });
+    const sent = { type: 'replicated', to: peer.peer, epoch: peer.epoch, fromIndex: 8, toIndex: 13 } as const;
+    peer.onSent({ ...sent, epoch: peer.epoch + 1 });
     peer.onSent({ ...sent, fromIndex: 7 });
     assert.equal(peer.nextIndex, 20, 'another append');
     peer.onSent(sent);

@@ -59,9 +59,9 @@ describe('reads', () => {
   test('are not confirmed by an answer to a round that never was', () => {
     const node = settled();
     read(node, 1);
-    const { session } = node.progressOf(2);
+    const { epoch } = node.progressOf(2);
     const round = node.leader().rounds.current + 5;
-    const effects = node.receive(2, heartbeatResponse(1, { session, round, verifiedIndex: 1 }));
+    const effects = node.receive(2, heartbeatResponse(1, { epoch, round, verifiedIndex: 1 }));
     assert.deepEqual(granted(effects), []);
   });
 

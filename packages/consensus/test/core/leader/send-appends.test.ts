@@ -82,9 +82,9 @@ describe('appends', () => {
     const node = new SoloCore({ voters: [1, 2], purged: logId(1, 6), snapshot: 6 });
     node.becomeLeader();
     const refusal = appendResponse(2, { success: false, prevIndex: 6, conflictHint: logId(0, 0) });
-    const { session, term } = onlyEffect(node.receive(2, refusal), 'send-snapshot');
+    const { epoch, term } = onlyEffect(node.receive(2, refusal), 'send-snapshot');
     assert.deepEqual(appendsTo(node.propose('x'), 2), [], 'nothing until it is over');
-    const effects = node.receive(2, { type: 'snapshot-response', term, session, matchIndex: 6 });
+    const effects = node.receive(2, { type: 'snapshot-response', term, epoch, matchIndex: 6 });
     assert.deepEqual(appendsTo(effects, 2), [{ prev: 6, toIndex: 9 }]);
     assert.equal(node.progressOf(2).state, 'replicate');
   });
@@ -93,8 +93,8 @@ describe('appends', () => {
     const node = new SoloCore({ voters: [1, 2], purged: logId(1, 6), snapshot: 6 });
     node.becomeLeader();
     const refusal = appendResponse(2, { success: false, prevIndex: 6, conflictHint: logId(0, 0) });
-    const { session } = onlyEffect(node.receive(2, refusal), 'send-snapshot');
-    node.receive(2, appendResponse(2, { session, matchIndex: 7 }));
+    const { epoch } = onlyEffect(node.receive(2, refusal), 'send-snapshot');
+    node.receive(2, appendResponse(2, { epoch, matchIndex: 7 }));
     assert.equal(node.progressOf(2).state, 'replicate');
     assert.equal(node.progressOf(2).matchIndex, 7);
   });
@@ -103,9 +103,9 @@ describe('appends', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.becomeSettledLeader();
     node.step({ type: 'heartbeat' });
-    const { session } = node.progressOf(2);
+    const { epoch } = node.progressOf(2);
     const round = node.leader().rounds.current;
-    const lost = appendResponse(1, { session, round, success: false, prevIndex: 1, conflictHint: logId(0, 0) });
+    const lost = appendResponse(1, { epoch, round, success: false, prevIndex: 1, conflictHint: logId(0, 0) });
     assert.deepEqual(effectsOf(node.receive(2, lost), 'peer-diverged'), [
       { type: 'peer-diverged', peer: 2, matchIndex: 1, lastIndex: 0 },
     ]);
@@ -118,8 +118,8 @@ describe('appends', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.becomeSettledLeader();
     node.propose('x');
-    const { session } = node.progressOf(2);
-    const loss = { session, success: false, prevIndex: 1, conflictHint: logId(0, 0) };
+    const { epoch } = node.progressOf(2);
+    const loss = { epoch, success: false, prevIndex: 1, conflictHint: logId(0, 0) };
     node.step({ type: 'heartbeat' });
     node.receive(2, appendResponse(1, { ...loss, round: node.leader().rounds.current }));
     node.acknowledge(2, 2);
@@ -131,8 +131,8 @@ describe('appends', () => {
   test('a stale refusal of what was acknowledged since is no loss', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.becomeSettledLeader();
-    const { session } = node.progressOf(2);
-    const stale = appendResponse(1, { session, success: false, prevIndex: 0, conflictHint: logId(0, 0) });
+    const { epoch } = node.progressOf(2);
+    const stale = appendResponse(1, { epoch, success: false, prevIndex: 0, conflictHint: logId(0, 0) });
     assert.deepEqual(effectsOf(node.receive(2, stale), 'peer-diverged'), []);
     assert.equal(node.progressOf(2).state, 'replicate');
   });

@@ -49,7 +49,7 @@ test('G-06 the progress of a demoted follower is not reset', () => {
   const node = new SoloCore({ voters: [1, 2, 3] });
   node.becomeSettledLeader();
   const before = node.progressOf(3);
-  const { session } = before;
+  const { epoch } = before;
   change(node, 1, { type: 'replace-all-voters', ids: [1, 2] });
   for (let step = 0; step < 2; step += 1) {
     for (const peer of [2, 3]) {
@@ -58,7 +58,7 @@ test('G-06 the progress of a demoted follower is not reset', () => {
   }
   assert.deepEqual(shapeOf(node), { configs: [[1, 2]], learners: [3] });
   assert.equal(node.progressOf(3), before);
-  assert.equal(before.session, session);
+  assert.equal(before.epoch, epoch);
   assert.equal(before.state, 'replicate');
 });
 

@@ -137,7 +137,7 @@ function leadAndPropose(node: TestNode, text: string): void {
   node.receive(2, {
     type: 'append-response',
     term: node.term,
-    session: 1,
+    epoch: 1,
     round: 1,
     prevIndex: 0,
     success: true,

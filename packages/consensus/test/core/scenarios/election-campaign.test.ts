@@ -31,8 +31,8 @@ test('E-02 a follower campaigns once per timeout, each time in a new term', () =
       truncateFrom: null,
       entries: [],
       afterDurable: [
-        { to: 2, message: voteRequest(2, NO_LOG_ID), token: 0 },
-        { to: 3, message: voteRequest(2, NO_LOG_ID), token: 0 },
+        { to: 2, message: voteRequest(2, NO_LOG_ID), replyId: 0 },
+        { to: 3, message: voteRequest(2, NO_LOG_ID), replyId: 0 },
       ],
     },
     { type: 'role-changed', role: 'candidate', term: 2, leaderId: null },
@@ -49,8 +49,8 @@ test('E-02 a follower campaigns once per timeout, each time in a new term', () =
   ]);
   core.step({ type: 'persisted', seq: 2 }, at(secondMs));
 
-  core.step({ type: 'message', from: 2, message: voteResponse(2, true), token: 0 }, at(secondMs));
-  core.step({ type: 'message', from: 3, message: voteResponse(2, true), token: 0 }, at(secondMs));
+  core.step({ type: 'message', from: 2, message: voteResponse(2, true), replyId: 0 }, at(secondMs));
+  core.step({ type: 'message', from: 3, message: voteResponse(2, true), replyId: 0 }, at(secondMs));
   assert.equal(roleOf(core), 'candidate');
 });
 
@@ -77,10 +77,10 @@ describe('E-03 a majority decides an election', () => {
       core.step({ type: 'elect' }, at(0));
       core.step({ type: 'persisted', seq: 1 }, at(0));
       for (const from of yes) {
-        core.step({ type: 'message', from, message: voteResponse(1, true), token: 0 }, at(0));
+        core.step({ type: 'message', from, message: voteResponse(1, true), replyId: 0 }, at(0));
       }
       for (const from of no) {
-        core.step({ type: 'message', from, message: voteResponse(1, false), token: 0 }, at(0));
+        core.step({ type: 'message', from, message: voteResponse(1, false), replyId: 0 }, at(0));
       }
       assert.equal(roleOf(core), role);
       assert.equal(core.state.hardState.term, 1);
@@ -92,7 +92,7 @@ describe('E-03 a majority decides an election', () => {
     core.step({ type: 'elect' }, at(0));
     core.step({ type: 'persisted', seq: 1 }, at(0));
     for (const from of [2, 2, 6, 7]) {
-      core.step({ type: 'message', from, message: voteResponse(1, true), token: 0 }, at(0));
+      core.step({ type: 'message', from, message: voteResponse(1, true), replyId: 0 }, at(0));
     }
     assert.equal(roleOf(core), 'candidate');
   });
@@ -100,7 +100,7 @@ describe('E-03 a majority decides an election', () => {
   test('E-03 the vote for oneself counts only when it is durable', () => {
     const core = makeCore({ voters: [1, 2, 3] }, NO_PRE_VOTE);
     core.step({ type: 'elect' }, at(0));
-    core.step({ type: 'message', from: 2, message: voteResponse(1, true), token: 0 }, at(0));
+    core.step({ type: 'message', from: 2, message: voteResponse(1, true), replyId: 0 }, at(0));
     assert.equal(roleOf(core), 'candidate');
     core.step({ type: 'persisted', seq: 1 }, at(0));
     assert.equal(roleOf(core), 'leader');
@@ -116,7 +116,7 @@ test('E-09 the deciding grant makes a leader, with one blank entry on its way at
   // Textbook Raft: the vote is what is persisted; that it led to leadership is not.
   assert.deepEqual(onlyEffect(campaign, 'persist').hardState, { term: 2, votedFor: 1, promiseMs: ELECTION_MIN_MS });
   core.step({ type: 'persisted', seq: 1 }, at(0));
-  const effects = core.step({ type: 'message', from: 2, message: voteResponse(2, true), token: 0 }, at(0));
+  const effects = core.step({ type: 'message', from: 2, message: voteResponse(2, true), replyId: 0 }, at(0));
 
   assert.deepEqual(effectsOf(effects, 'role-changed'), [
     { type: 'role-changed', role: 'leader', term: 2, leaderId: 1 },
@@ -126,7 +126,7 @@ test('E-09 the deciding grant makes a leader, with one blank entry on its way at
   assert.equal(hardState, null);
   const { to, prevLogId, fromIndex, toIndex, term } = onlyEffect(effects, 'replicate');
   assert.deepEqual([to, term, prevLogId, fromIndex, toIndex], [2, 2, logId(0, 1), 2, 3]);
-  const late = core.step({ type: 'message', from: 2, message: voteResponse(2, true), token: 0 }, at(0));
+  const late = core.step({ type: 'message', from: 2, message: voteResponse(2, true), replyId: 0 }, at(0));
   assert.deepEqual(late, []);
 });
 
@@ -170,11 +170,11 @@ describe('E-25 a candidate concedes to a leader', () => {
       core.step({ type: 'elect' }, at(0));
       core.step({ type: 'persisted', seq: 1 }, at(0));
       assert.equal(roleOf(core), 'candidate');
-      core.step({ type: 'message', from: 2, message: appendRequest(term), token: 0 }, at(0));
+      core.step({ type: 'message', from: 2, message: appendRequest(term), replyId: 0 }, at(0));
       assert.equal(roleOf(core), 'follower');
       assert.equal(core.state.leaderId, 2);
       assert.equal(core.state.hardState.term, term);
-      core.step({ type: 'message', from: 3, message: voteResponse(1, true), token: 0 }, at(0));
+      core.step({ type: 'message', from: 3, message: voteResponse(1, true), replyId: 0 }, at(0));
       assert.equal(roleOf(core), 'follower');
     });
   }

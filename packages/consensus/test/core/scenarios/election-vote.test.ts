@@ -23,7 +23,7 @@ import type { OpenCore } from '../../support/open-core.ts';
 const NO_LEASE = at(ELECTION_MIN_MS);
 
 function ask(core: OpenCore, from: number, message: VoteRequest): Effect[] {
-  return core.step({ type: 'message', from, message, token: 0 }, NO_LEASE);
+  return core.step({ type: 'message', from, message, replyId: 0 }, NO_LEASE);
 }
 
 describe('E-04 one vote a term', () => {
@@ -95,7 +95,7 @@ describe('E-10 a voter that voted for node 1 in term 2, with a log up to 2:3', (
     const core = voter();
     const effects = ask(core, 2, voteRequest(1, NO_LOG_ID));
     const message = { ...voteResponse(2, false, logId(2, 3)), clockMs: 1_001_000 };
-    assert.deepEqual(effects, [{ type: 'send', to: 2, message, token: 0 }]);
+    assert.deepEqual(effects, [{ type: 'send', to: 2, message, replyId: 0 }]);
     assert.deepEqual(core.state.hardState, { term: 2, votedFor: 1, promiseMs: ELECTION_MIN_MS });
   });
 
@@ -105,7 +105,7 @@ describe('E-10 a voter that voted for node 1 in term 2, with a log up to 2:3', (
     const { hardState, afterDurable } = onlyEffect(effects, 'persist');
     assert.deepEqual(hardState, { term: 3, votedFor: 1, promiseMs: ELECTION_MIN_MS });
     assert.deepEqual(afterDurable, [
-      { to: 1, message: { ...voteResponse(3, true, logId(2, 3)), clockMs: 1_001_000 }, token: 0 },
+      { to: 1, message: { ...voteResponse(3, true, logId(2, 3)), clockMs: 1_001_000 }, replyId: 0 },
     ]);
     assert.deepEqual(sentMessages(effects), []);
     assert.equal(core.state.role.name, 'follower');
@@ -116,7 +116,7 @@ describe('E-10 a voter that voted for node 1 in term 2, with a log up to 2:3', (
 function inEveryRole(): { role: string; term: number; core: OpenCore; nowMs: number }[] {
   const options = { preVote: false };
   const follower = makeCore({ voters: [1, 2, 3], hardState: { term: 1, votedFor: null } }, options);
-  follower.step({ type: 'message', from: 3, message: heartbeatRequest(1), token: 0 }, at(0));
+  follower.step({ type: 'message', from: 3, message: heartbeatRequest(1), replyId: 0 }, at(0));
 
   const candidate = makeCore({ voters: [1, 2, 3] }, options);
   candidate.step({ type: 'elect' }, at(0));
@@ -125,7 +125,7 @@ function inEveryRole(): { role: string; term: number; core: OpenCore; nowMs: num
   const leader = makeCore({ voters: [1, 2, 3] }, options);
   leader.step({ type: 'elect' }, at(0));
   leader.step({ type: 'persisted', seq: 1 }, at(0));
-  leader.step({ type: 'message', from: 2, message: voteResponse(1, true), token: 0 }, at(0));
+  leader.step({ type: 'message', from: 2, message: voteResponse(1, true), replyId: 0 }, at(0));
   return [
     { role: 'follower', term: 1, core: follower, nowMs: ELECTION_MIN_MS },
     { role: 'candidate', term: 1, core: candidate, nowMs: ELECTION_MIN_MS },
@@ -138,7 +138,7 @@ describe('E-12 a vote is granted from any role', () => {
     test(`E-12 a ${role} without a lease grants its vote to a newer term with a better log`, () => {
       assert.equal(core.state.role.name, role);
       const message = voteRequest(term + 1, logId(term + 1, 42));
-      const effects = core.step({ type: 'message', from: 2, message, token: 0 }, at(nowMs));
+      const effects = core.step({ type: 'message', from: 2, message, replyId: 0 }, at(nowMs));
       assert.equal(core.state.role.name, 'follower');
       const { hardState, afterDurable } = onlyEffect(effects, 'persist');
       assert.deepEqual(hardState, { term: term + 1, votedFor: 2, promiseMs: ELECTION_MIN_MS });
@@ -155,7 +155,7 @@ describe('E-24 a newer term makes everybody a follower', () => {
     test(`E-24 i) a ${role} that is asked for a vote follows, without a leader yet`, () => {
       const length = core.state.log.lastIndex;
       const message = voteRequest(3, logId(3, 0));
-      const effects = core.step({ type: 'message', from: 2, message, token: 0 }, at(nowMs));
+      const effects = core.step({ type: 'message', from: 2, message, replyId: 0 }, at(nowMs));
       assert.equal(core.state.role.name, 'follower');
       assert.equal(core.state.hardState.term, 3);
       assert.equal(core.state.leaderId, null);
@@ -171,7 +171,7 @@ describe('E-24 a newer term makes everybody a follower', () => {
   for (const { role, core, nowMs } of inEveryRole()) {
     test(`E-24 ii) a ${role} that gets an append follows its sender`, () => {
       const length = core.state.log.lastIndex;
-      core.step({ type: 'message', from: 2, message: appendRequest(3), token: 0 }, at(nowMs));
+      core.step({ type: 'message', from: 2, message: appendRequest(3), replyId: 0 }, at(nowMs));
       assert.equal(core.state.role.name, 'follower');
       assert.equal(core.state.hardState.term, 3);
       assert.equal(core.state.leaderId, 2);
@@ -225,7 +225,7 @@ test('§5.2 a candidate that can not win does not keep others from campaigning',
   const core = makeCore({ voters: [1, 2, 3], logTerms: [1, 2, 2] }, { preVote: false });
   const { deadlineMs } = core;
   const request = voteRequest(9, logId(1, 1));
-  const effects = core.step({ type: 'message', from: 2, message: request, token: 0 }, at(ELECTION_MIN_MS));
+  const effects = core.step({ type: 'message', from: 2, message: request, replyId: 0 }, at(ELECTION_MIN_MS));
   assert.deepEqual(heldMessages(effects), [{ to: 2, message: voteResponse(9, false, logId(2, 3)) }]);
   assert.equal(core.deadlineMs, deadlineMs);
 });

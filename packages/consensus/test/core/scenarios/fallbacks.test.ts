@@ -24,7 +24,7 @@ test('§5.1 a message of an earlier term moves no commit index', () => {
 
 describe('§7 a node that installed a snapshot acts by the configuration in it', () => {
   const meta = snapshotMeta(logId(1, 2), [2, 3]);
-  const offer = { term: 1, session: 1, meta };
+  const offer = { term: 1, epoch: 1, meta };
 
   test('when the snapshot replaced its log', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });

@@ -218,10 +218,10 @@ describe('F-08 while the position of a follower is unknown', () => {
   test('entries from before the start of a leader are pipelined, as soon as it is known where each append ended', () => {
     const node = new SoloCore({ voters: [1, 2], logTerms: [1, 1, 1, 1, 1] }, { maxPayloadEntries: 2 });
     node.becomeLeader();
-    const { session } = node.progressOf(2);
+    const { epoch } = node.progressOf(2);
     assert.deepEqual(appendsTo(node.acknowledge(2, 1), 2), [{ prev: 1, toIndex: 4 }]);
     // Only one of the two fitted.
-    const sent = { type: 'replicated', to: 2, session, fromIndex: 2, toIndex: 3 } as const;
+    const sent = { type: 'replicated', to: 2, epoch, fromIndex: 2, toIndex: 3 } as const;
     assert.deepEqual(appendsTo(node.step(sent), 2), [{ prev: 2, toIndex: 5 }]);
     assert.deepEqual(appendsTo(node.step(sent), 2), [], 'that one is over');
   });

@@ -48,7 +48,7 @@ test('P-01 heartbeats keep up the promise to the leader; without them it ends', 
 function followerOfOne(): OpenCore {
   const init = { voters: [1, 2, 3], logTerms: [1, 2, 2], hardState: { term: 2, votedFor: 1 } };
   const core = makeCore(init, { nodeId: 3 });
-  core.step({ type: 'message', from: 1, message: heartbeatRequest(2), token: 0 }, at(5000));
+  core.step({ type: 'message', from: 1, message: heartbeatRequest(2), replyId: 0 }, at(5000));
   return core;
 }
 
@@ -56,9 +56,9 @@ test('P-02 a voter with a live leader denies, and nothing changes', () => {
   const core = followerOfOne();
   const before = { ...core.state };
   const request = voteRequest(3, logId(2, 3));
-  const effects = core.step({ type: 'message', from: 2, message: request, token: 7 }, at(5001));
+  const effects = core.step({ type: 'message', from: 2, message: request, replyId: 7 }, at(5001));
   const message = { ...voteResponse(2, false, logId(2, 3)), clockMs: 1_005_001 };
-  assert.deepEqual(effects, [{ type: 'send', to: 2, message, token: 7 }]);
+  assert.deepEqual(effects, [{ type: 'send', to: 2, message, replyId: 7 }]);
   assert.deepEqual({ ...core.state }, before);
 });
 
@@ -66,7 +66,7 @@ describe('P-15 a voter whose leader is alive', () => {
   test('P-15 a) denies the other follower, however new its term', () => {
     const core = followerOfOne();
     const request = voteRequest(12, logId(2, 3));
-    const effects = core.step({ type: 'message', from: 2, message: request, token: 0 }, at(5001));
+    const effects = core.step({ type: 'message', from: 2, message: request, replyId: 0 }, at(5001));
     assert.deepEqual(sentMessages(effects), [{ to: 2, message: voteResponse(2, false, logId(2, 3)) }]);
     assert.deepEqual(core.state.hardState, { term: 2, votedFor: 1, promiseMs: ELECTION_MIN_MS });
   });
@@ -74,7 +74,7 @@ describe('P-15 a voter whose leader is alive', () => {
   test('P-15 b) grants it when that leader asked for the election', () => {
     const core = followerOfOne();
     const request = voteRequest(3, logId(2, 3), true);
-    const effects = core.step({ type: 'message', from: 2, message: request, token: 0 }, at(5001));
+    const effects = core.step({ type: 'message', from: 2, message: request, replyId: 0 }, at(5001));
     assert.deepEqual(heldMessages(effects), [{ to: 2, message: voteResponse(3, true, logId(2, 3)) }]);
     assert.deepEqual(core.state.hardState, { term: 3, votedFor: 2, promiseMs: ELECTION_MIN_MS });
   });
@@ -93,9 +93,9 @@ describe('nodes with other election timeouts', () => {
     leader.becomeSettledLeader();
     leader.tickAt(2000);
     leader.nowMs = 2100;
-    const { session } = leader.progressOf(2);
+    const { epoch } = leader.progressOf(2);
     const { rounds } = leader.leader();
-    leader.receive(2, heartbeatResponse(1, { session, round: rounds.current, promiseMs: 500 }));
+    leader.receive(2, heartbeatResponse(1, { epoch, round: rounds.current, promiseMs: 500 }));
     assert.equal(leader.core.leaseUntilMs(), 2450);
   });
 
@@ -104,13 +104,13 @@ describe('nodes with other election timeouts', () => {
     const options = { electionTimeoutMinMs: 500, electionTimeoutMaxMs: 501, preVote: false };
     const core = makeCore({ voters: [1, 2, 3], hardState }, options);
     const message = voteRequest(100, logId(99, 99));
-    core.step({ type: 'message', from: 2, message: heartbeatRequest(5), token: 0 }, at(100));
-    const denied = core.step({ type: 'message', from: 3, message, token: 0 }, at(4999));
+    core.step({ type: 'message', from: 2, message: heartbeatRequest(5), replyId: 0 }, at(100));
+    const denied = core.step({ type: 'message', from: 3, message, replyId: 0 }, at(4999));
     assert.deepEqual(heldMessages(denied), []);
     core.step({ type: 'tick' }, at(4999));
     assert.equal(roleOf(core), 'follower', 'nor does it campaign');
     assert.equal(core.deadlineMs, 5000);
-    const granted = core.step({ type: 'message', from: 3, message, token: 0 }, at(5000));
+    const granted = core.step({ type: 'message', from: 3, message, replyId: 0 }, at(5000));
     assert.equal(heldMessages(granted).length, 1);
     assert.equal(core.state.hardState.promiseMs, 500, 'the longer promise is over');
   });
@@ -118,18 +118,18 @@ describe('nodes with other election timeouts', () => {
   test('an open promise stays on the disk when the term changes', () => {
     const hardState = { term: 5, votedFor: null, promiseMs: 5000 };
     const core = makeCore({ voters: [1, 2, 3], hardState }, { electionTimeoutMinMs: 500, electionTimeoutMaxMs: 501 });
-    core.step({ type: 'message', from: 2, message: heartbeatRequest(6), token: 0 }, at(1000));
+    core.step({ type: 'message', from: 2, message: heartbeatRequest(6), replyId: 0 }, at(1000));
     assert.deepEqual(core.state.hardState, { term: 6, votedFor: null, promiseMs: 4000 });
   });
 
   test('a voter that restarts with longer ones promises that once a restart could not shorten it', () => {
     const hardState = { term: 5, votedFor: 2, promiseMs: 500 };
     const core = makeCore({ voters: [1, 2, 3], hardState });
-    const first = core.step({ type: 'message', from: 2, message: heartbeatRequest(5), token: 0 }, at(100));
+    const first = core.step({ type: 'message', from: 2, message: heartbeatRequest(5), replyId: 0 }, at(100));
     assert.deepEqual(onlyEffect(first, 'persist').hardState, { ...hardState, promiseMs: ELECTION_MIN_MS });
     assert.deepEqual(heldMessages(first), [{ to: 2, message: heartbeatResponse(5) }]);
     core.step({ type: 'persisted', seq: 1 }, at(101));
-    const second = core.step({ type: 'message', from: 2, message: heartbeatRequest(5), token: 0 }, at(200));
+    const second = core.step({ type: 'message', from: 2, message: heartbeatRequest(5), replyId: 0 }, at(200));
     assert.deepEqual(sentMessages(second), [{ to: 2, message: heartbeatResponse(5) }], 'and waits for no disk then');
   });
 });
@@ -204,10 +204,10 @@ test('P-05 a leader that hears from a quorum is a live leader to itself', () => 
   const core = makeCore({ voters: [1, 2, 3] }, { preVote: false });
   core.step({ type: 'elect' }, at(0));
   core.step({ type: 'persisted', seq: 1 }, at(0));
-  core.step({ type: 'message', from: 2, message: voteResponse(1, true), token: 0 }, at(0));
+  core.step({ type: 'message', from: 2, message: voteResponse(1, true), replyId: 0 }, at(0));
   const request = voteRequest(5, logId(4, 9));
-  core.step({ type: 'message', from: 3, message: request, token: 0 }, at(ELECTION_MIN_MS - 1));
+  core.step({ type: 'message', from: 3, message: request, replyId: 0 }, at(ELECTION_MIN_MS - 1));
   assert.equal(roleOf(core), 'leader');
-  core.step({ type: 'message', from: 3, message: request, token: 0 }, at(ELECTION_MIN_MS));
+  core.step({ type: 'message', from: 3, message: request, replyId: 0 }, at(ELECTION_MIN_MS));
   assert.equal(roleOf(core), 'follower');
 });

@@ -64,8 +64,8 @@ describe('time in the log', () => {
     const { rounds } = leader.leader();
     const clockMs = START_MS + YEAR_MS;
     for (const peer of [2, 3]) {
-      const { session } = leader.progressOf(peer);
-      leader.receive(peer, heartbeatResponse(1, { session, round: rounds.current, clockMs }));
+      const { epoch } = leader.progressOf(peer);
+      leader.receive(peer, heartbeatResponse(1, { epoch, round: rounds.current, clockMs }));
     }
     const reports = effectsOf(tick(leader, { nowMs: 100, wallMs: START_MS + 100 }), 'clock-wrong');
     assert.deepEqual(

@@ -18,7 +18,7 @@ function joining(own: string, first: Membership): OpenCore {
   const core = makeCore({}, { instanceId: own });
   const entries = [membershipEntry(logId(1, 1), 0, first)];
   const message = appendRequest(7, { prevLogId: NO_LOG_ID, entries, commitIndex: 1 });
-  core.step({ type: 'message', from: 2, message, token: 1 }, at(0));
+  core.step({ type: 'message', from: 2, message, replyId: 1 }, at(0));
   for (let seq = 1; seq <= 4; seq += 1) {
     core.step({ type: 'persisted', seq }, at(1));
   }
@@ -41,7 +41,7 @@ describe('a node that meets, while it catches up, the membership of an earlier s
     const core = joining('new', membershipWith([1], 'old'));
     const own = membershipEntry(logId(7, 2), 0, membershipWith([1, 2], 'new'));
     const message = appendRequest(7, { prevLogId: logId(1, 1), entries: [own], commitIndex: 1 });
-    core.step({ type: 'message', from: 2, message, token: 2 }, at(2));
+    core.step({ type: 'message', from: 2, message, replyId: 2 }, at(2));
     assert.equal(core.state.role.name, 'follower');
     assert.ok(core.deadlineMs < Number.POSITIVE_INFINITY);
   });

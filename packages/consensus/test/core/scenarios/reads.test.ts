@@ -109,11 +109,11 @@ test('L-08 any answer in the term of the leader confirms it, also a refused appe
   node.becomeLeader();
   node.acknowledge(2);
   assert.deepEqual(effectsOf(read(node, 1), 'read-granted'), []);
-  const { session } = node.progressOf(3);
+  const { epoch } = node.progressOf(3);
   const effects = node.receive(3, {
     type: 'append-response',
     term: 2,
-    session,
+    epoch,
     round: node.leader().rounds.current,
     prevIndex: 3,
     success: false,
@@ -129,7 +129,7 @@ test('L-09 a higher term in an answer refuses the read and ends the leadership',
   const node = new SoloCore({ voters: [1, 2, 3] });
   node.becomeSettledLeader();
   read(node, 1);
-  const effects = node.receive(2, heartbeatResponse(9, { session: 1, round: 1, verifiedIndex: 0 }));
+  const effects = node.receive(2, heartbeatResponse(9, { epoch: 1, round: 1, verifiedIndex: 0 }));
   assert.deepEqual(outcomeOf(effects, 1), {
     type: 'read-refused',
     id: 1,
@@ -143,7 +143,7 @@ test('L-09 a read that a new leader interrupts is pointed to it', () => {
   const node = new SoloCore({ voters: [1, 2, 3] });
   node.becomeSettledLeader();
   read(node, 1);
-  const request = { type: 'heartbeat-request', term: 2, session: 1, round: 1, commitIndex: 0 } as const;
+  const request = { type: 'heartbeat-request', term: 2, epoch: 1, round: 1, commitIndex: 0 } as const;
   const outcomes = effectsOf(node.receive(3, request), 'read-refused');
   // The term ends first, and who leads the new one is told by the caller's next attempt.
   assert.deepEqual(

@@ -24,7 +24,7 @@ const STRANGER = 99;
 
 function followerOf(leaderId: number, voters: readonly number[] = [1, 2, 3]): OpenCore {
   const core = makeCore({ voters, hardState: { term: 1, votedFor: null } });
-  core.step({ type: 'message', from: leaderId, message: heartbeatRequest(1), token: 0 }, at(0));
+  core.step({ type: 'message', from: leaderId, message: heartbeatRequest(1), replyId: 0 }, at(0));
   assert.equal(core.state.leaderId, leaderId);
   return core;
 }
@@ -37,7 +37,7 @@ describe('a claim to lead the term by who is no voter', () => {
   for (const message of claims) {
     test(`is refused by a follower of a voter, and reported: ${message.type}`, () => {
       const core = followerOf(2);
-      const effects = core.step({ type: 'message', from: STRANGER, message, token: 0 }, at(1));
+      const effects = core.step({ type: 'message', from: STRANGER, message, replyId: 0 }, at(1));
       assert.deepEqual(effects, [{ type: 'claim-refused', by: STRANGER, leaderId: 2, term: 1 }]);
       assert.deepEqual([core.state.leaderId, core.state.log.lastIndex], [2, 0]);
     });
@@ -52,34 +52,34 @@ describe('a claim to lead the term by who is no voter', () => {
   }
 
   test('is refused before a byte of its snapshot is taken', () => {
-    const offer = { term: 1, session: 1, meta: snapshotMeta(logId(1, 9), [STRANGER]) };
-    const effects = followerOf(2).step({ type: 'snapshot-offered', from: STRANGER, offer, token: 7 }, at(1));
+    const offer = { term: 1, epoch: 1, meta: snapshotMeta(logId(1, 9), [STRANGER]) };
+    const effects = followerOf(2).step({ type: 'snapshot-offered', from: STRANGER, offer, replyId: 7 }, at(1));
     assert.equal(onlyEffect(effects, 'snapshot-verdict').verdict.accept, false);
   });
 
   test('is followed while no leader is known: the leader may have been added by entries still to come (thesis §4.1)', () => {
     const core = followerOf(STRANGER);
-    core.step({ type: 'message', from: 98, message: heartbeatRequest(1), token: 0 }, at(1));
+    core.step({ type: 'message', from: 98, message: heartbeatRequest(1), replyId: 0 }, at(1));
     assert.equal(core.state.leaderId, STRANGER, 'the first one, for as long as it is heard');
-    core.step({ type: 'message', from: 98, message: heartbeatRequest(1), token: 0 }, at(ELECTION_MIN_MS + 1));
+    core.step({ type: 'message', from: 98, message: heartbeatRequest(1), replyId: 0 }, at(ELECTION_MIN_MS + 1));
     assert.equal(core.state.leaderId, 98);
   });
 
   test('is refused also when the leader was not heard for long, and commits nothing', () => {
     const core = makeCore({ voters: [1, 2, 3], logTerms: [1, 1], hardState: { term: 1, votedFor: null } });
     const append = appendRequest(1, { prevLogId: logId(1, 2), commitIndex: 0 });
-    core.step({ type: 'message', from: 2, message: append, token: 0 }, at(0));
+    core.step({ type: 'message', from: 2, message: append, replyId: 0 }, at(0));
     core.step({ type: 'tick' }, at(10 * ELECTION_MIN_MS));
     assert.deepEqual([core.state.role.name, core.state.leaderId], ['pre-candidate', null]);
     const message = { ...heartbeatRequest(1), commitIndex: 2 };
-    const effects = core.step({ type: 'message', from: STRANGER, message, token: 0 }, at(10 * ELECTION_MIN_MS));
+    const effects = core.step({ type: 'message', from: STRANGER, message, replyId: 0 }, at(10 * ELECTION_MIN_MS));
     assert.deepEqual(effects, [{ type: 'claim-refused', by: STRANGER, leaderId: 2, term: 1 }]);
     assert.equal(core.state.commitIndex, 0);
   });
 
   test('gives way to that of a voter', () => {
     const core = followerOf(STRANGER);
-    core.step({ type: 'message', from: 3, message: heartbeatRequest(1), token: 0 }, at(1));
+    core.step({ type: 'message', from: 3, message: heartbeatRequest(1), replyId: 0 }, at(1));
     assert.equal(core.state.leaderId, 3);
   });
 });
@@ -90,7 +90,7 @@ describe('a vote request that says the leader asked for it', () => {
   /** Whether a follower that hears its leader grants the vote. */
   const isGranted = (from: number, term: number): boolean => {
     const core = followerOf(2);
-    core.step({ type: 'message', from, message: takeOver(term), token: 0 }, at(1));
+    core.step({ type: 'message', from, message: takeOver(term), replyId: 0 }, at(1));
     return core.state.hardState.votedFor === from;
   };
 
@@ -100,7 +100,7 @@ describe('a vote request that says the leader asked for it', () => {
 
   test('is granted again when it is repeated', () => {
     const core = followerOf(2);
-    const input = { type: 'message', from: 3, message: takeOver(2), token: 0 } as const;
+    const input = { type: 'message', from: 3, message: takeOver(2), replyId: 0 } as const;
     core.step(input, at(1));
     const { afterDurable } = onlyEffect(core.step(input, at(2)), 'persist');
     assert.deepEqual(
@@ -130,11 +130,11 @@ test('only the leader can tell a node to take over', () => {
   for (const from of [3, STRANGER]) {
     const core = followerOf(2);
     assert.deepEqual(
-      core.step({ type: 'message', from, message: { type: 'timeout-now', term: 1 }, token: 0 }, at(1)),
+      core.step({ type: 'message', from, message: { type: 'timeout-now', term: 1 }, replyId: 0 }, at(1)),
       [],
     );
   }
   const idle = makeCore({ voters: [1, 2, 3], hardState: { term: 1, votedFor: null } });
   const message: Message = { type: 'timeout-now', term: 1 };
-  assert.deepEqual(idle.step({ type: 'message', from: STRANGER, message, token: 0 }, at(1)), []);
+  assert.deepEqual(idle.step({ type: 'message', from: STRANGER, message, replyId: 0 }, at(1)), []);
 });

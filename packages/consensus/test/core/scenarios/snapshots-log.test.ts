@@ -17,7 +17,7 @@ const indexesOf = (node: TestNode): LogIndex[] => node.entries.map((entry) => en
 function offerOf(lastLogId: LogId, voters: readonly NodeId[]): SnapshotOffer {
   const id = `snapshot-${lastLogId.term}-${lastLogId.index}`;
   const membership = { logId: logId(1, 1), membership: membershipOf(voters) };
-  return { term: lastLogId.term, session: 1, meta: { id, lastLogId, lastTimeMs: 0, membership } };
+  return { term: lastLogId.term, epoch: 1, meta: { id, lastLogId, lastTimeMs: 0, membership } };
 }
 
 function install(node: TestNode, from: NodeId, offer: SnapshotOffer): void {

@@ -41,7 +41,7 @@ function metaWith(term: Term, index: LogIndex, membership: Membership): Snapshot
 }
 
 function install(node: SoloCore, from: NodeId, meta: SnapshotMeta): ReturnType<SoloCore['step']> {
-  return node.receiveSnapshot(from, { term: meta.lastLogId.term, session: 1, meta });
+  return node.receiveSnapshot(from, { term: meta.lastLogId.term, epoch: 1, meta });
 }
 
 describe('compaction', () => {
@@ -211,14 +211,14 @@ describe('installing a snapshot', () => {
       [2, 2],
       [4, 5],
     ] as const) {
-      const offer = { term: 4, session: 3, meta: metaWith(term, index, membershipOf([7])) };
+      const offer = { term: 4, epoch: 3, meta: metaWith(term, index, membershipOf([7])) };
       const { verdict } = onlyEffect(
-        node.step({ type: 'snapshot-offered', from: 2, offer, token: 8 }),
+        node.step({ type: 'snapshot-offered', from: 2, offer, replyId: 8 }),
         'snapshot-verdict',
       );
       assert.deepEqual(verdict, {
         accept: false,
-        response: { type: 'snapshot-response', term: 4, session: 3, matchIndex: 5 },
+        response: { type: 'snapshot-response', term: 4, epoch: 3, matchIndex: 5 },
       });
       const effects = node.receiveSnapshot(2, offer);
       assert.deepEqual(effectsOf(effects, 'install-snapshot'), []);
@@ -234,12 +234,12 @@ describe('installing a snapshot', () => {
 
   test('S-24 a leader of an earlier term is refused, before and after the stream', () => {
     const node = new SoloCore({ voters: [1, 2, 3], hardState: { term: 2, votedFor: null } });
-    const offer = { term: 1, session: 1, meta: metaWith(1, 9, membershipOf([1])) };
-    const answer = { type: 'snapshot-response', term: 2, session: 1, matchIndex: 0 } as const;
-    const offered = node.step({ type: 'snapshot-offered', from: 2, offer, token: 4 });
-    assert.deepEqual(offered, [{ type: 'snapshot-verdict', token: 4, verdict: { accept: false, response: answer } }]);
+    const offer = { term: 1, epoch: 1, meta: metaWith(1, 9, membershipOf([1])) };
+    const answer = { type: 'snapshot-response', term: 2, epoch: 1, matchIndex: 0 } as const;
+    const offered = node.step({ type: 'snapshot-offered', from: 2, offer, replyId: 4 });
+    assert.deepEqual(offered, [{ type: 'snapshot-verdict', replyId: 4, verdict: { accept: false, response: answer } }]);
     const received = node.receiveSnapshot(2, offer, 5);
-    assert.deepEqual(received, [{ type: 'send', to: 2, message: answer, token: 5 }]);
+    assert.deepEqual(received, [{ type: 'send', to: 2, message: answer, replyId: 5 }]);
     assert.equal(node.core.state.commitIndex, 0);
     assert.equal(node.core.state.installing, null);
   });
@@ -318,7 +318,7 @@ describe('S-35 what a follower gets next', () => {
     test(`holding up to ${last}: the snapshot`, () => {
       const node = leader();
       const effects = refuse(node, last);
-      assert.deepEqual(effectsOf(effects, 'send-snapshot'), [{ type: 'send-snapshot', to: 2, term: 2, session: 1 }]);
+      assert.deepEqual(effectsOf(effects, 'send-snapshot'), [{ type: 'send-snapshot', to: 2, term: 2, epoch: 1 }]);
       assert.deepEqual(appendsTo(effects, 2), []);
       assert.equal(node.progressOf(2).snapshotIndex, 10);
     });
@@ -348,12 +348,12 @@ test('a snapshot that is refused again and again is offered once a heartbeat', (
     2,
     appendResponse(2, { success: false, prevIndex: 6, conflictHint: logId(0, 0), lastIndex: 0 }),
   );
-  const { session } = onlyEffect(first, 'send-snapshot');
+  const { epoch } = onlyEffect(first, 'send-snapshot');
   for (let round = 1; round <= 5; round += 1) {
-    const refused = node.receive(2, { type: 'snapshot-response', term: 2, session, matchIndex: 0 });
+    const refused = node.receive(2, { type: 'snapshot-response', term: 2, epoch, matchIndex: 0 });
     assert.deepEqual(effectsOf(refused, 'send-snapshot'), [], 'not at once');
     node.tickAt(round * 100);
     assert.equal(effectsOf(node.beat(2, 0), 'send-snapshot').length, 1);
   }
-  assert.deepEqual(effectsOf(node.step({ type: 'snapshot-send-failed', to: 2, session }), 'send-snapshot'), []);
+  assert.deepEqual(effectsOf(node.step({ type: 'snapshot-send-failed', to: 2, epoch }), 'send-snapshot'), []);
 });

@@ -16,7 +16,7 @@ const MESSAGES: readonly Message[] = [
   { type: 'vote-response', term: FAR, granted: false, lastLogId: NO_LOG_ID, clockMs: 0 },
   { type: 'pre-vote-response', term: FAR, granted: false, lastLogId: NO_LOG_ID },
   { type: 'timeout-now', term: FAR },
-  { type: 'snapshot-response', term: FAR, session: 1, matchIndex: FAR },
+  { type: 'snapshot-response', term: FAR, epoch: 1, matchIndex: FAR },
 ];
 
 describe('a message from far ahead', () => {
@@ -44,7 +44,7 @@ describe('a message from far ahead', () => {
     const core = makeCore({ voters: [1, 2, 3] });
     const terms: number[] = [];
     while (core.state.leaderId === null) {
-      core.step({ type: 'message', from: 99, message: heartbeatRequest(term), token: 0 }, at(0));
+      core.step({ type: 'message', from: 99, message: heartbeatRequest(term), replyId: 0 }, at(0));
       terms.push(core.state.hardState.term);
     }
     assert.deepEqual(terms, [STEP, 2 * STEP, term]);
@@ -68,14 +68,14 @@ describe('a message from far ahead', () => {
 
   test('comes to no end of the terms, even of a member', () => {
     const core = makeCore({ voters: [1, 2, 3] });
-    core.step({ type: 'message', from: 2, message: heartbeatRequest(FAR), token: 0 }, at(0));
+    core.step({ type: 'message', from: 2, message: heartbeatRequest(FAR), replyId: 0 }, at(0));
     assert.equal(core.state.hardState.term, 0.75 * COUNTER_MAX);
   });
 
   test('comes to no end of the terms, however often it is sent', () => {
     const high = 2 ** 47;
     const core = makeCore({ voters: [1, 2, 3], hardState: { term: high, votedFor: null } });
-    core.step({ type: 'message', from: 99, message: heartbeatRequest(FAR), token: 0 }, at(0));
+    core.step({ type: 'message', from: 99, message: heartbeatRequest(FAR), replyId: 0 }, at(0));
     assert.equal(core.state.hardState.term, high + 1024);
   });
 });

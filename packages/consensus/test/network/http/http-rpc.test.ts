@@ -24,7 +24,7 @@ function answerTo(message: Message): Message {
       return {
         type: 'append-response',
         term: message.term === 1 ? 9 : message.term,
-        session: message.session,
+        epoch: message.epoch,
         round: message.round,
         prevIndex: message.prevLogId.index,
         success,
@@ -45,7 +45,7 @@ const REQUESTS: readonly Message[] = [
   {
     type: 'append-request',
     term: 1,
-    session: 0,
+    epoch: 0,
     round: 0,
     prevLogId: logId(0, 0),
     entries: [],
@@ -54,7 +54,7 @@ const REQUESTS: readonly Message[] = [
   {
     type: 'append-request',
     term: MAX,
-    session: MAX,
+    epoch: MAX,
     round: MAX,
     prevLogId: logId(0, 0),
     entries: [blankEntry(logId(1, 1), 5), normalEntry(logId(2, 2), 6, new Uint8Array(0))],
@@ -63,7 +63,7 @@ const REQUESTS: readonly Message[] = [
   {
     type: 'append-request',
     term: 3,
-    session: 2,
+    epoch: 2,
     round: 1,
     prevLogId: logId(2, MAX - 1),
     entries: [normalEntry(logId(3, MAX), 7, new Uint8Array([1]))],

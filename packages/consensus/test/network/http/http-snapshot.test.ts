@@ -15,7 +15,7 @@ import { ManualTime } from './manual-time.ts';
 import { startTcpProxy } from './proxies.ts';
 
 const KIB = 1024;
-const INSTALLED: Message = { type: 'snapshot-response', term: 3, session: 9, matchIndex: 20 };
+const INSTALLED: Message = { type: 'snapshot-response', term: 3, epoch: 9, matchIndex: 20 };
 
 test('users, item 7: one transfer survives broken links, and goes on where it was', async (t) => {
   const time = new ManualTime();
@@ -84,6 +84,6 @@ test('users, item 7: one transfer survives broken links, and goes on where it wa
     await new Promise((resolve) => setImmediate(resolve));
     time.advance(1);
   }
-  assert.deepEqual(posted, [{ type: 'message', from: 2, message: INSTALLED, token: 0 }]);
+  assert.deepEqual(posted, [{ type: 'message', from: 2, message: INSTALLED, replyId: 0 }]);
   assert.deepEqual([cuts, Buffer.compare(Buffer.concat(received), bytes)], [3, 0]);
 });

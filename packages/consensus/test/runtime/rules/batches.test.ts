@@ -74,7 +74,7 @@ test('rule 1 a follower writes and acknowledges all appends of one turn together
     const id = { term: 5, index };
     const entry = { logId: id, kind: 'normal' as const, timeMs: 1, payload: encodeText('x'), membership: null };
     const prevLogId = { term: prevTerm, index: index - 1 };
-    const rest = { session: 1, round: 1, commitIndex: 0 };
+    const rest = { epoch: 1, round: 1, commitIndex: 0 };
     peers.receive(2, { type: 'append-request', term: 5, prevLogId, entries: [entry], ...rest }, replies);
   }
   await time.runTurn();

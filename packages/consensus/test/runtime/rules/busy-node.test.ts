@@ -90,7 +90,7 @@ test('rule 3 a follower answers heartbeats while its disk hangs, and promises no
   const [first] = await node.logStore.read(1, 2, 1);
   assert.ok(first !== undefined);
   const entry = { ...first, logId: { term: 5, index: 2 }, kind: 'blank' as const, membership: null };
-  const rest = { session: 1, round: 1, commitIndex: 0, prevLogId: first.logId };
+  const rest = { epoch: 1, round: 1, commitIndex: 0, prevLogId: first.logId };
   peers.receive(2, { type: 'append-request', term: 5, entries: [entry], ...rest }, replies);
   peers.receive(2, heartbeat(), replies);
   await time.runTurns();

@@ -38,8 +38,8 @@ test('rule 2 a leader that stalled counts the acknowledgements that wait before 
       if (message.type !== 'heartbeat-request') {
         return [];
       }
-      const { term, session, round } = message;
-      const answer: Message = heartbeatResponse(term, { session, round, verifiedIndex: 2 });
+      const { term, epoch, round } = message;
+      const answer: Message = heartbeatResponse(term, { epoch, round, verifiedIndex: 2 });
       return [() => connection.events.onMessage(answer)];
     }),
   );

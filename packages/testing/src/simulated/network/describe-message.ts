@@ -6,21 +6,21 @@ export function describeMessage(message: Message): string {
   const start = `${type} term ${term}`;
   switch (message.type) {
     case 'append-request': {
-      const { prevLogId, entries, commitIndex, session, round } = message;
+      const { prevLogId, entries, commitIndex, epoch, round } = message;
       const kinds = entries.map(({ logId, kind }) => `${kind.charAt(0)}${at(logId)}`).join(' ');
-      return `${start} after ${at(prevLogId)} [${kinds}] commit ${commitIndex} session ${session} round ${round}`;
+      return `${start} after ${at(prevLogId)} [${kinds}] commit ${commitIndex} epoch ${epoch} round ${round}`;
     }
     case 'append-response': {
-      const { success, matchIndex, prevIndex, conflictHint, lastIndex, session, round } = message;
+      const { success, matchIndex, prevIndex, conflictHint, lastIndex, epoch, round } = message;
       const outcome = success
         ? `match ${matchIndex}`
         : `refused, hint ${conflictHint === null ? 'none' : at(conflictHint)}`;
-      return `${start} ${outcome} prev ${prevIndex} last ${lastIndex} session ${session} round ${round}`;
+      return `${start} ${outcome} prev ${prevIndex} last ${lastIndex} epoch ${epoch} round ${round}`;
     }
     case 'heartbeat-request':
-      return `${start} commit ${message.commitIndex} session ${message.session} round ${message.round}`;
+      return `${start} commit ${message.commitIndex} epoch ${message.epoch} round ${message.round}`;
     case 'heartbeat-response':
-      return `${start} verified ${message.verifiedIndex} session ${message.session} round ${message.round}`;
+      return `${start} verified ${message.verifiedIndex} epoch ${message.epoch} round ${message.round}`;
     case 'vote-request':
       return `${start} last ${at(message.lastLogId)}${message.transfer ? ' transfer' : ''}`;
     case 'pre-vote-request':
@@ -29,7 +29,7 @@ export function describeMessage(message: Message): string {
     case 'pre-vote-response':
       return `${start} ${message.granted ? 'granted' : 'refused'}`;
     case 'snapshot-response':
-      return `${start} match ${message.matchIndex} session ${message.session}`;
+      return `${start} match ${message.matchIndex} epoch ${message.epoch}`;
     case 'timeout-now':
       return start;
   }

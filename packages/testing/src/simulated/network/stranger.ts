@@ -22,7 +22,7 @@ export type Claim = (typeof CLAIMS)[number];
 export function messageOf(claim: Claim, term: Term): Message {
   switch (claim) {
     case 'leads':
-      return { type: 'heartbeat-request', term, session: 1, round: 1, commitIndex: Number.MAX_SAFE_INTEGER };
+      return { type: 'heartbeat-request', term, epoch: 1, round: 1, commitIndex: Number.MAX_SAFE_INTEGER };
     case 'take-over':
       return { type: 'timeout-now', term };
     case 'wants-votes':
