@@ -4,7 +4,7 @@ import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { DEFAULT_CONFIG } from '../../packages/consensus/src/config.ts';
 import { ERROR_CODES } from '../../packages/consensus/src/error-codes.ts';
-import { HEALTH_CODES } from '../../packages/consensus/src/runtime/watch/health-reason.ts';
+import { HEALTH_CODES } from '../../packages/consensus/src/runtime/report/health-reason.ts';
 import { startNode } from '../../packages/consensus/src/start-node.ts';
 import { ENTRY_POINTS } from './entry-points.ts';
 import { findSections, readRepositoryFile } from './markdown.ts';

@@ -72,9 +72,9 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     origin: 'kin of etcd #13766, where one entry stopped all nodes that applied it',
     patches: [
       {
-        file: 'packages/consensus/src/runtime/loops.ts',
-        search: 'parts.codec.check(this.#peers.requireFitting(payload));',
-        replace: 'this.#peers.requireFitting(payload);',
+        file: 'packages/consensus/src/runtime/runtime.ts',
+        search: 'codec.check(peers.lines.requireFitting(payload));',
+        replace: 'void [codec, peers.lines.requireFitting(payload)];',
       },
     ],
     options: { faults: ['hostile'] },
@@ -87,7 +87,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/runtime/peers/inbound.ts',
-        search: "if (request.type !== 'snapshot' && !this.#parts.membership().nodes.has(from)) {",
+        search: "if (request.type !== 'snapshot' && !this.#membership.nodes.has(from)) {",
         replace: 'if (from === 0) {',
       },
     ],

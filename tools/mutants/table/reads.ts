@@ -208,9 +208,9 @@ export const READ_MUTANTS: readonly Mutant[] = [
     origin: '§8: a read sees the state between two entries; this library did not keep to it',
     patches: [
       {
-        file: 'packages/consensus/src/runtime/apply/applier.ts',
-        search: 'return this.#startedMs === null ? this.#applied.index : null;',
-        replace: 'return this.#applied.index;',
+        file: 'packages/consensus/src/group/apply-queue.ts',
+        search: 'if (this.startedMs !== null) {',
+        replace: 'if (Number.isNaN(this.startedMs)) {',
       },
     ],
     pinned: [2],

@@ -101,7 +101,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §10.2.1 together with §7: a leader that writes while it replicates',
     patches: [
       {
-        file: 'packages/consensus/src/runtime/disk/durable-gate.ts',
+        file: 'packages/consensus/src/group/durable-gate.ts',
         search: 'if (this.#safeIndex() >= index)',
         replace: 'if (this.#safeIndex() >= Math.min(index, 0))',
       },
@@ -114,9 +114,9 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §10.2.1 together with a durable state machine (thesis §5.2)',
     patches: [
       {
-        file: 'packages/consensus/src/runtime/apply/applier.ts',
-        search: 'return stateMachine.isDurable ? Math.min(this.#target, durableIndex()) : this.#target;',
-        replace: 'return stateMachine.isDurable ? Math.max(this.#target, durableIndex()) : this.#target;',
+        file: 'packages/consensus/src/group/apply-queue.ts',
+        search: 'Math.min(this.committedIndex, log.durableIndex)',
+        replace: 'Math.max(this.committedIndex, log.durableIndex)',
       },
     ],
     pinned: [24, 7, 16],

@@ -6,7 +6,7 @@ import { ConsensusError, FatalError } from '../../../packages/consensus/src/erro
 import { MemHub } from '../../../packages/consensus/src/network/memory/index.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
-import type { NodeEvent } from '../../../packages/consensus/src/runtime/watch/events.ts';
+import type { NodeEvent } from '../../../packages/consensus/src/runtime/report/events.ts';
 import { MemStateMachine } from '../../../packages/consensus/src/storage/memory/index.ts';
 import type { Watched } from '../../../packages/consensus/test/support/fake-node.ts';
 import { watch } from '../../../packages/consensus/test/support/fake-node.ts';

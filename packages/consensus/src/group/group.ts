@@ -2,7 +2,7 @@
 
 import type { ConsensusConfig } from '../config.ts';
 import type { Effect } from '../core/effect.ts';
-import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
+import type { NodeId } from '../core/ids.ts';
 import type { Input, StepTime } from '../core/input.ts';
 import type { CoreOptions } from '../core/options.ts';
 import { RaftCore } from '../core/raft.ts';
@@ -13,16 +13,31 @@ import { CorruptionError } from '../errors.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { Random } from '../ports/random.ts';
+import type { ApplyQueueParts } from './apply-queue.ts';
+import { ApplyQueue } from './apply-queue.ts';
 import { Backlog } from './backlog.ts';
 import { Calls } from './calls.ts';
 import { Changes } from './changes.ts';
+import { DurableGate } from './durable-gate.ts';
 import { Mailbox } from './mailbox.ts';
 import type { Proposal } from './proposals.ts';
 import { Proposals } from './proposals.ts';
 import { Reads } from './reads.ts';
 import type { LeaderHint } from './refusal-error.ts';
 
-export interface GroupParts {
+/** What a group asks of the loops around it in the midst of a call. Everything else it tells them by effects. */
+export interface GroupHooks {
+  /** Who leads, and where that node is now. */
+  readonly hint: () => LeaderHint;
+  /** Throws for a request that must not be appended. */
+  readonly check: (payload: Uint8Array) => void;
+  /** Brings a request to the leader, which is another node. */
+  readonly forward: (proposal: Proposal) => void;
+  /** There is something for the next turn. */
+  readonly onMail: () => void;
+}
+
+export interface GroupParts extends GroupHooks, Pick<ApplyQueueParts, 'stateMachine'> {
   readonly nodeId: NodeId;
   readonly config: ConsensusConfig;
   readonly clock: Clock;
@@ -30,16 +45,6 @@ export interface GroupParts {
   readonly random: Random;
   readonly observer: Observer;
   readonly instanceId: string;
-  readonly hint: () => LeaderHint;
-  /** Throws for a request that must not be appended. */
-  readonly check: (payload: Uint8Array) => void;
-  /** Brings a request to the leader, which is another node. */
-  readonly forward: (proposal: Proposal) => void;
-  readonly appliedIndex: () => LogIndex;
-  /** Reads may see the state as it is after this entry; `null` while others are being applied. */
-  readonly wholeIndex: () => LogIndex | null;
-  /** There is something for the next turn. */
-  readonly onMail: () => void;
 }
 
 /** What the group answers by itself: somebody on this node asked for it. */
@@ -61,25 +66,35 @@ type Answer = Extract<
 /** What needs a disk, a peer, a state machine, or somebody who listens. */
 export type HostEffect = Exclude<Effect, Answer>;
 
+/** The core without a way to step it. */
+export type CoreView = Omit<RaftCore, 'step' | 'stepAll'>;
+
 export class Group {
   readonly backlog: Backlog;
   readonly calls: Calls;
   readonly proposals: Proposals;
   readonly reads: Reads;
   readonly changes: Changes;
-  readonly core: RaftCore;
+  readonly applyQueue: ApplyQueue;
+  readonly gate: DurableGate;
+  /** For figures that are asked for in every turn, or that depend on an argument. The rest is in `status`. */
+  readonly core: CoreView;
+  readonly #core: RaftCore;
   readonly #onMail: () => void;
   readonly #mailbox = new Mailbox();
   #role: RoleName = 'follower';
   #isStopped = false;
 
   constructor(parts: GroupParts, initial: InitialState) {
-    const { nodeId, instanceId, config, clock, random, hint, check, forward, appliedIndex, wholeIndex, onMail } = parts;
+    const { nodeId, instanceId, config, clock, random, hint, check, forward, onMail, stateMachine } = parts;
     const options = { ...config, nodeId, instanceId, random: () => random.next() };
-    this.core = startCore(options, initial, { nowMs: clock.nowMs(), wallMs: clock.wallMs() });
+    this.#core = startCore(options, initial, { nowMs: clock.nowMs(), wallMs: clock.wallMs() });
+    this.core = this.#core;
     this.#onMail = onMail;
-    // The core hears of what is applied only now and then.
-    const settledIndex = (): LogIndex => Math.min(appliedIndex(), this.core.durableIndex);
+    const applyQueue = new ApplyQueue({ stateMachine, log: this.core }, initial.applied);
+    const settledIndex = (): number => applyQueue.settledIndex;
+    this.applyQueue = applyQueue;
+    this.gate = new DurableGate(settledIndex, onMail);
     this.backlog = new Backlog({ clock, config, settledIndex, log: this.core });
     this.calls = new Calls({ ...parts, backlog: this.backlog });
     const { calls } = this;
@@ -94,7 +109,7 @@ export class Group {
         onMail();
       },
     });
-    this.reads = new Reads({ nodeId, calls, post, wholeIndex });
+    this.reads = new Reads({ nodeId, calls, post, wholeIndex: () => applyQueue.readableIndex });
     this.changes = new Changes({ nodeId, calls, post });
   }
 
@@ -108,16 +123,22 @@ export class Group {
     this.#onMail();
   }
 
-  /** For news that nobody waits for: it is stepped with whatever comes next. */
-  postQuietly(input: Input): void {
-    this.#mailbox.post(input);
+  /** A write is durable. A leader needs to hear that now; a follower only when it waits for something. */
+  onPersisted(seq: number): void {
+    this.#mailbox.post({ type: 'persisted', seq });
+    if (this.core.awaitsDisk || this.gate.isAwaited || this.applyQueue.isHeldBack) {
+      this.#onMail();
+    }
   }
 
-  /** The state machine has everything up to here. */
-  onApplied(applied: LogId): void {
+  /** The apply queue has moved. That is not worth a turn: the core hears of it with whatever comes next. */
+  onApplied(): void {
+    const { applied, readableIndex } = this.applyQueue;
     this.proposals.onApplied(applied);
     this.backlog.onApplied(applied.index, this.core.knownCommitIndex);
-    this.postQuietly({ type: 'applied', logId: applied });
+    this.#mailbox.post({ type: 'applied', logId: applied });
+    this.reads.onApplied(readableIndex ?? 0);
+    this.gate.advance();
   }
 
   /** A leader lets another voter take over, if there is one. */
@@ -137,19 +158,21 @@ export class Group {
     if (this.#mailbox.hasMail) {
       this.#onMail();
     }
-    for (const effect of this.core.stepAll(inputs, time)) {
+    for (const effect of this.#core.stepAll(inputs, time)) {
       // What was executed before may have stopped the node.
       if (this.#isStopped) {
         return;
       }
       this.#bring(effect, execute);
     }
+    this.gate.advance();
   }
 
   /** Ends every call. */
   stop(error: Error): void {
     this.#isStopped = true;
     this.calls.stop(error);
+    this.gate.stop();
   }
 
   #bring(effect: Effect, execute: (effect: HostEffect) => void): void {

@@ -8,7 +8,7 @@ import type { Runtime } from '../runtime/runtime.ts';
 
 /** Resolves when the node leads. A call that finds an earlier one under way, or given up, goes on with it. */
 export async function bootstrap(runtime: Runtime, own: NodeInfo, budget: CallBudget): Promise<void> {
-  const { nodeId } = runtime.parts;
+  const { nodeId } = runtime.host;
   try {
     await initialize(runtime, new Map([[nodeId, own]]), budget);
   } catch (error) {
@@ -33,6 +33,6 @@ export async function bootstrap(runtime: Runtime, own: NodeInfo, budget: CallBud
 /** The first membership, of this node alone, is written or about to be, and nobody has led yet. */
 function isBeingFormed(runtime: Runtime): boolean {
   const { nodes } = runtime.status.membership.membership;
-  const isAlone = nodes.size === 1 && nodes.has(runtime.parts.nodeId);
-  return isAlone && isMadeHere(runtime.identity.local) && runtime.appliedLogId.term === 0;
+  const isAlone = nodes.size === 1 && nodes.has(runtime.host.nodeId);
+  return isAlone && isMadeHere(runtime.host.identity.local) && runtime.appliedLogId.term === 0;
 }

@@ -70,12 +70,12 @@ export class ClusterCalls {
   /** Has the application of whoever leads answer, and asks again until the deadline when a leader is lost. */
   async ask(question: unknown, budget: CallBudget): Promise<unknown> {
     const runtime = this.#runtime;
-    const { codec, timers } = runtime.parts;
+    const { codec, timers } = runtime.host;
     const payload = codec.encodeRequest(question);
     const request = (timeoutMs: number): CallRequest => ({ type: 'call', call: { type: 'ask' }, payload, timeoutMs });
     const answer = await retry({ runtime, budget, mayRetry: isLeaderLost }, async () => {
       if (!isCoreLeader(runtime)) {
-        return await runtime.forwarder.relay(request, budget.rest);
+        return await runtime.loops.peers.forwarder.relay(request, budget.rest);
       }
       const { signal, release } = deadlineSignal(timers, budget.rest);
       return await this.answer(request(budget.leftMs), signal).finally(release);
@@ -116,7 +116,7 @@ export class ClusterCalls {
   }
 
   async #traced<T>(carrier: TraceCarrier | undefined, work: () => Promise<T>): Promise<T> {
-    const { tracing } = this.#runtime.forwarder;
+    const { tracing } = this.#runtime.loops.peers.forwarder;
     // It comes from elsewhere, and may be anything.
     const isCarrier = typeof carrier === 'object' && carrier !== null;
     return await (tracing !== null && isCarrier ? tracing.trace('append', carrier, work) : work());
@@ -125,18 +125,18 @@ export class ClusterCalls {
   /** One attempt, here or on the leader. The bytes go on as they are, and so does the response. */
   async #propose(payload: Uint8Array, options: AnswerOptions): Promise<PeerResponse> {
     const runtime = this.#runtime;
-    if (isWrapped(payload) && !runtime.parts.stateMachine.takesSessions) {
+    if (isWrapped(payload) && !runtime.host.stateMachine.takesSessions) {
       const message = 'the state machine of this cluster survives restarts, but does not store `records`: see its port';
       throw new ProtocolError(`no client can use it: ${message}`);
     }
     const request = (timeoutMs: number): PeerRequest => ({ type: 'propose', payload, timeoutMs });
     const answer = isCoreLeader(runtime)
-      ? await runtime.forwarder.answer(
-          runtime.parts.nodeId,
+      ? await runtime.loops.peers.forwarder.answer(
+          runtime.host.nodeId,
           { type: 'propose', payload, timeoutMs: options.timeoutMs },
           options.signal,
         )
-      : await runtime.forwarder.relay(request, options);
+      : await runtime.loops.peers.forwarder.relay(request, options);
     return answer.type === 'proposed' ? this.#told(answer.response, answer.logId) : answer;
   }
 
@@ -145,9 +145,9 @@ export class ClusterCalls {
     { signal }: AnswerOptions,
     answer: (question: unknown) => unknown,
   ): Promise<Uint8Array> {
-    const { codec, nodeId } = this.#runtime.parts;
+    const { codec, nodeId } = this.#runtime.host;
     // Applications say how they answer when the start has resolved: until then, others are to be asked.
-    if (this.#runtime.identity.founding !== null) {
+    if (this.#runtime.host.identity.founding !== null) {
       throw new NotLeaderError(nodeId, null, null);
     }
     const question = codec.decode(payload);
@@ -189,7 +189,7 @@ export class ClusterCalls {
     if (isCoreLeader(runtime)) {
       const what = args.map((arg) => JSON.stringify(arg)).join(', ');
       const message = `this node was asked from elsewhere for ${name}(${what.slice(0, 200)})`;
-      runtime.events.emit({ type: 'action-requested', action: name, message });
+      runtime.host.events.emit({ type: 'action-requested', action: name, message });
     }
     await ofCaller(() => changes.answer(call, options));
   }

@@ -8,7 +8,7 @@ import { leaderInfo } from '../raft/leadership.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { RaftMetrics } from '../runtime/metrics.ts';
 import { canStop, spareVoters } from '../runtime/peers/spare-voters.ts';
-import type { NodeHealth } from '../runtime/watch/health-reason.ts';
+import type { NodeHealth } from '../runtime/report/health-reason.ts';
 
 /** A voter; one that gets everything and votes on nothing; or, while a change is under way, one that becomes or was a voter. */
 export type MemberRole = 'voter' | 'learner' | 'joining' | 'leaving';
@@ -62,7 +62,7 @@ const SHOWN_DURATIONS = ['propose.ms', 'persist.ms', 'apply.ms', 'event-loop.lat
 export function clusterStatus(raft: Raft<unknown, unknown>): ClusterStatus {
   const { runtime } = raft;
   const metrics = raft.metrics();
-  const { clock, observer, config, address } = runtime.parts;
+  const { clock, observer, config, address } = runtime.host;
   const { durations, leaderSinceMs } = observer;
   return {
     atMs: clock.wallMs(),

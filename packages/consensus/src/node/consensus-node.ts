@@ -20,9 +20,9 @@ import type { Wait } from '../raft/wait.ts';
 import type { AppliedRequests } from '../runtime/apply/applied-requests.ts';
 import type { RaftMetrics } from '../runtime/metrics.ts';
 import { canStop } from '../runtime/peers/spare-voters.ts';
+import type { NodeEvent } from '../runtime/report/events.ts';
+import type { NodeHealth } from '../runtime/report/health-reason.ts';
 import type { Runtime } from '../runtime/runtime.ts';
-import type { NodeEvent } from '../runtime/watch/events.ts';
-import type { NodeHealth } from '../runtime/watch/health-reason.ts';
 import type { Session, SessionOptions } from '../session/session.ts';
 import type { AppliedRequest, ChangesOptions } from './applied-requests.ts';
 import { appliedRequests } from './applied-requests.ts';
@@ -91,18 +91,18 @@ export class ConsensusNode<Request, Response, View = unknown> {
     this.#changes = new ClusterChanges(runtime);
     this.#log = logOf(runtime);
     this.#calls = new ClusterCalls({ node: this, changes: this.#changes, log: this.#log });
-    runtime.forwarder.onCall = (request, signal) => {
+    runtime.loops.peers.forwarder.onCall = (request, signal) => {
       this.#assertMember();
       return this.#calls.answer(request, signal);
     };
   }
 
   get nodeId(): NodeId {
-    return this.#runtime.parts.nodeId;
+    return this.#runtime.host.nodeId;
   }
 
   get address(): string {
-    return this.#runtime.parts.address;
+    return this.#runtime.host.address;
   }
 
   /**
@@ -123,10 +123,10 @@ export class ConsensusNode<Request, Response, View = unknown> {
   }
 
   #write<T>(request: Request, options: ProposeOptions, answer: ProposalAnswer<T>): Promise<T> {
-    const { group, parts } = this.#runtime;
+    const { group, host } = this.#runtime;
     try {
       this.#assertMember();
-      return group.calls.refuseAtOnce() ?? this.#proposer.propose(parts.codec.encodeRequest(request), options, answer);
+      return group.calls.refuseAtOnce() ?? this.#proposer.propose(host.codec.encodeRequest(request), options, answer);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -172,11 +172,11 @@ export class ConsensusNode<Request, Response, View = unknown> {
    */
   changes(options: ChangesOptions = NO_OPTIONS): AsyncIterableIterator<AppliedRequest<Request>> {
     this.#assertMember();
-    const { parts } = this.#runtime;
+    const { host } = this.#runtime;
     return appliedRequests(options, {
       read: (from) => this.#log.read(from, { signal: options.signal, timeoutMs: Number.MAX_SAFE_INTEGER }),
       // What was proposed is a Request.
-      decode: (payload) => parts.codec.decode(payload) as Request,
+      decode: (payload) => host.codec.decode(payload) as Request,
       now: () => this.#runtime.appliedLogId.index + 1,
     });
   }
@@ -350,7 +350,7 @@ export class ConsensusNode<Request, Response, View = unknown> {
   canStop(nodeId: NodeId): boolean {
     this.#assertMember();
     checkNodeId(nodeId);
-    const answer = canStop(this.metrics(), this.#runtime.parts.config, nodeId);
+    const answer = canStop(this.metrics(), this.#runtime.host.config, nodeId);
     if (answer === null) {
       const { leaderId, leaderNode } = this.#runtime.leaderHint();
       throw new NotLeaderError(this.nodeId, leaderId, leaderNode);
@@ -377,7 +377,7 @@ export class ConsensusNode<Request, Response, View = unknown> {
    * one knows may be proposed from then on.
    */
   requestVersion(): number {
-    return this.#runtime.parts.stateMachine.version;
+    return this.#runtime.host.stateMachine.version;
   }
 
   /** The node at this moment, also after it stopped. */
@@ -440,7 +440,7 @@ export class ConsensusNode<Request, Response, View = unknown> {
 
   #budget(options: CallOptions, names?: OptionNames<CallOptions>): CallBudget {
     this.#assertOpen();
-    const { clock, config } = this.#runtime.parts;
+    const { clock, config } = this.#runtime.host;
     return new CallBudget(clock, options, config.proposeTimeoutMs, names);
   }
 }

@@ -13,7 +13,7 @@ import type { Proposer } from './proposer.ts';
  * Takes an election timeout at most; that it did not succeed is no reason to stay.
  */
 export async function depart(runtime: Runtime, proposer: Proposer): Promise<void> {
-  const { clock, config, logger, nodeId } = runtime.parts;
+  const { clock, config, logger, nodeId } = runtime.host;
   const budget = new CallBudget(clock, NO_OPTIONS, config.electionTimeoutMaxMs);
   try {
     if (isLiveLeader(runtime)) {
@@ -31,7 +31,7 @@ export async function depart(runtime: Runtime, proposer: Proposer): Promise<void
 
 async function handOver(runtime: Runtime, budget: CallBudget): Promise<void> {
   // What was proposed before is appended in this turn; a transfer would refuse it.
-  await new Promise<void>((resolve) => runtime.parts.timers.nextTurn(resolve));
+  await new Promise<void>((resolve) => runtime.host.timers.nextTurn(resolve));
   runtime.assertRunning();
   if (runtime.status.isTransferring) {
     await transferred(runtime, budget);

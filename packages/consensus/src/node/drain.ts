@@ -10,10 +10,11 @@ const WAITS_FOR = 'the others to do without this node: a majority of them must a
 
 /** Resolves when the leader, another node by then, says that this one may be stopped. */
 export async function drain(runtime: Runtime, budget: CallBudget): Promise<void> {
-  const { drains, status, parts } = runtime;
+  const { drains } = runtime.loops.peers;
+  const { status, host } = runtime;
   const { configs } = status.membership.membership;
-  if (configs.every((voters) => voters.length === 1 && voters[0] === parts.nodeId)) {
-    const message = `node ${parts.nodeId} is the only voter: writes stop when it does. Add others before, or shut it down`;
+  if (configs.every((voters) => voters.length === 1 && voters[0] === host.nodeId)) {
+    const message = `node ${host.nodeId} is the only voter: writes stop when it does. Add others before, or shut it down`;
     throw new MembershipError(message);
   }
   drains.announce();
@@ -34,7 +35,8 @@ export async function drain(runtime: Runtime, budget: CallBudget): Promise<void>
 
 /** Not before the others are well: whoever leads next must be able to go on without this node. */
 async function handOver(runtime: Runtime, budget: CallBudget): Promise<void> {
-  const { drains, group } = runtime;
+  const { drains } = runtime.loops.peers;
+  const { group } = runtime;
   await new Wait(runtime, budget.rest).metrics(() => !isCoreLeader(runtime) || drains.successor() !== null, WAITS_FOR);
   const successor = drains.successor();
   if (successor === null) {
@@ -47,6 +49,6 @@ async function handOver(runtime: Runtime, budget: CallBudget): Promise<void> {
     if (!ConsensusError.is(error) || !['TRANSFER', 'NOT_LEADER', 'BUSY'].includes(error.code)) {
       throw error;
     }
-    await news(runtime, { signal: budget.signal, ms: runtime.parts.config.heartbeatIntervalMs, hasNews: () => false });
+    await news(runtime, { signal: budget.signal, ms: runtime.host.config.heartbeatIntervalMs, hasNews: () => false });
   }
 }

@@ -41,16 +41,16 @@ const A_LEADER: readonly string[] = Object.freeze(['a leader of the cluster that
  * @internal
  */
 export async function found(runtime: Runtime, options: FoundingOptions): Promise<boolean> {
-  const { address, clock, config } = runtime.parts;
-  const peers = checkPeers(options.peers, runtime.parts);
+  const { address, clock, config } = runtime.host;
+  const peers = checkPeers(options.peers, runtime.host);
   const budget = new CallBudget(clock, options, Number.MAX_SAFE_INTEGER, OPTIONS);
   const metadata = checkedMetadata(options.metadata ?? null);
-  runtime.movedMembers.hint(peers);
+  runtime.loops.peers.moved.hint(peers);
   if (knowsMembers(runtime)) {
     return false;
   }
   const others = peers.filter((addr) => addr !== address);
-  runtime.identity.founding = { peers, unreached: others, metadata };
+  runtime.host.identity.founding = { peers, unreached: others, metadata };
   let isFounder = false;
   let waitsFor: readonly string[] = [];
   let pauseMs = config.heartbeatIntervalMs;
@@ -62,7 +62,7 @@ export async function found(runtime: Runtime, options: FoundingOptions): Promise
       waitsFor = reasons ?? A_LEADER;
       // The cluster may have formed while the others were asked.
       if (!isSame && waitsFor !== A_LEADER && !knowsMembers(runtime)) {
-        runtime.events.emit({ type: 'waiting', for: waitsFor });
+        runtime.host.events.emit({ type: 'waiting', for: waitsFor });
       }
       pauseMs = isSame ? Math.min(2 * pauseMs, config.electionTimeoutMaxMs) : config.heartbeatIntervalMs;
       if (budget.leftMs === 0) {
@@ -76,7 +76,7 @@ export async function found(runtime: Runtime, options: FoundingOptions): Promise
     }
     return isFounder;
   } finally {
-    runtime.identity.founding = null;
+    runtime.host.identity.founding = null;
   }
 }
 
@@ -87,17 +87,17 @@ async function tryToForm(
   budget: CallBudget,
 ): Promise<readonly string[] | null> {
   const answers = await Promise.all(others.map((addr) => ask(runtime, addr, { budget })));
-  const { founding } = runtime.identity;
+  const { founding } = runtime.host.identity;
   // A second call of this kind has ended meanwhile.
   if (founding === null || knowsMembers(runtime)) {
     return A_LEADER;
   }
   const unreached = answers.filter((answer) => 'failure' in answer).map(({ addr }) => addr);
-  runtime.identity.founding = { ...founding, unreached };
-  const own = { ...runtime.inbound.introduce(), addr: runtime.parts.address, founding };
+  runtime.host.identity.founding = { ...founding, unreached };
+  const own = { ...runtime.loops.inbound.introduce(), addr: runtime.host.address, founding };
   const verdict = judgeFounding(own, answers);
   if (verdict.type === 'lost-store') {
-    runtime.identity.noteEarlierStore(verdict);
+    runtime.host.identity.noteEarlierStore(verdict);
     throw lostStoreError(runtime, verdict);
   }
   // The node that forms the cluster must be reached by all; and one that was added already may be looked for at another
@@ -106,7 +106,7 @@ async function tryToForm(
   const caller = ownPeer(runtime);
   const calls = mustBeReached ? await Promise.all(others.map((addr) => ask(runtime, addr, { budget, caller }))) : [];
   if (isInitialized(runtime)) {
-    const { clusterId } = runtime.identity.local;
+    const { clusterId } = runtime.host.identity.local;
     return [`cluster ${clusterId}, which has called this node; if that is gone, start this node with an empty store`];
   }
   if (verdict.type === 'wait') {

@@ -50,7 +50,7 @@ export class Proposer {
     answer: PayloadAnswer<T>,
     recover: Recover<T, ProposeOptions> = rethrow,
   ): Promise<T> {
-    const { tracing } = this.#runtime.forwarder;
+    const { tracing } = this.#runtime.loops.peers.forwarder;
     if (tracing !== null) {
       return tracing.trace('propose', null, () => this.#propose(payload, options, answer, recover));
     }
@@ -63,7 +63,7 @@ export class Proposer {
     answer: PayloadAnswer<T>,
     recover: Recover<T, ProposeOptions>,
   ): Promise<T> {
-    const { clock, config } = this.#runtime.parts;
+    const { clock, config } = this.#runtime.host;
     const pending = new CallBudget(clock, options, config.proposeTimeoutMs, PROPOSE_OPTIONS);
     const onFailure = (error: unknown): T | Promise<T> => recover(error, payload, options, pending.deadlineMs);
     if (options.forward === false) {
@@ -85,7 +85,7 @@ export class Proposer {
       return;
     }
     await new Promise<void>((resolve) => {
-      const timer = this.#runtime.parts.timers.setTimer(budget.leftMs, resolve);
+      const timer = this.#runtime.host.timers.setTimer(budget.leftMs, resolve);
       this.#onIdle = () => {
         timer.cancel();
         resolve();
@@ -94,7 +94,7 @@ export class Proposer {
   }
 
   #here<T>(payload: Uint8Array, options: ProposalOptions, answer: PayloadAnswer<T>): Promise<T> {
-    const { group, responses } = this.#runtime;
+    const { group, responses } = this.#runtime.host;
     return group.proposals.add(payload, options, responses.copying(answer, payload));
   }
 
@@ -108,13 +108,14 @@ export class Proposer {
     answer: PayloadAnswer<T>,
     isAwaitedHere: boolean,
   ): Promise<T> {
-    const { group, responses, forwarder, parts } = this.#runtime;
+    const { group, responses, clock } = this.#runtime.host;
+    const { forwarder } = this.#runtime.loops.peers;
     if (isAwaitedHere && forwarder.tracing === null) {
       this.#following += 1;
       try {
         return await group.proposals.forward(payload, pending, responses.copying(answer, payload));
       } catch (error) {
-        if ((!mayRetry(error) && !isVersionRefused(error)) || parts.clock.nowMs() >= pending.deadlineMs) {
+        if ((!mayRetry(error) && !isVersionRefused(error)) || clock.nowMs() >= pending.deadlineMs) {
           throw error;
         }
       } finally {
@@ -122,7 +123,7 @@ export class Proposer {
       }
     }
     // Where there was an attempt, it took its part of the time.
-    const timeoutMs = Math.max(1, pending.deadlineMs - parts.clock.nowMs());
+    const timeoutMs = Math.max(1, pending.deadlineMs - clock.nowMs());
     return await this.#follow(payload, { signal: pending.signal, timeoutMs }, answer, isAwaitedHere);
   }
 
@@ -142,7 +143,7 @@ export class Proposer {
   ): Promise<T> {
     const runtime = this.#runtime;
     const budget = new CallBudget(
-      runtime.parts.clock,
+      runtime.host.clock,
       { signal: pending.signal, timeoutMs: pending.timeoutMs },
       pending.timeoutMs,
     );
@@ -154,7 +155,7 @@ export class Proposer {
       const { logId, response } = await retry({ runtime, budget, mayRetry }, () =>
         isCoreLeader(runtime)
           ? this.#here(payload, { ...budget.rest, isCounted: true }, asProposed)
-          : runtime.forwarder.propose(payload, budget.rest),
+          : runtime.loops.peers.forwarder.propose(payload, budget.rest),
       );
       if (isAwaitedHere) {
         await this.#whenAppliedHere(logId, budget);
@@ -168,7 +169,7 @@ export class Proposer {
       }
       throw error;
     } finally {
-      backlog.leave(waiting, isAnswered ? runtime.parts.clock.nowMs() : null);
+      backlog.leave(waiting, isAnswered ? runtime.host.clock.nowMs() : null);
       this.#leave();
     }
   }

@@ -59,7 +59,7 @@ export class Reader {
   }
 
   async read<T>(query: Query<T>, options: ReadOptions): Promise<T> {
-    const { clock, config } = this.#runtime.parts;
+    const { clock, config } = this.#runtime.host;
     const { reads } = this.#runtime.group;
     const budget = new CallBudget(clock, options, config.proposeTimeoutMs, READ_OPTIONS);
     const consistency = checkConsistency(options);
@@ -101,29 +101,29 @@ export class Reader {
 
   /** Did the lease hold when the call began, and is all applied that was committed then? */
   #isLeased({ startedMs }: CallBudget): boolean {
-    const { parts, group } = this.#runtime;
+    const { host, group } = this.#runtime;
     const { core, reads } = group;
     if (this.#leaseReads === 0) {
       this.#leaseReadsSinceMs = startedMs;
-      parts.timers.nextTurn(() => {
+      host.timers.nextTurn(() => {
         this.#leaseReads = 0;
       });
     }
     this.#leaseReads += 1;
     const hasTime = this.#leaseReads <= LEASE_READS_PER_TURN && startedMs - this.#leaseReadsSinceMs < LEASE_READS_MS;
-    const mayHurry = parts.config.leaseReads && hasTime;
+    const mayHurry = host.config.leaseReads && hasTime;
     return mayHurry && startedMs < core.leaseUntilMs() && reads.hasApplied(core.commitIndex);
   }
 
   async #confirmByLease(budget: CallBudget): Promise<void> {
-    const { parts, group } = this.#runtime;
+    const { host, group } = this.#runtime;
     const { reads } = group;
-    if (parts.config.leaseReads && isCoreLeader(this.#runtime)) {
+    if (host.config.leaseReads && isCoreLeader(this.#runtime)) {
       try {
         const { readLogId, leaseUntilMs } = await reads.position('lease', budget);
         await reads.whenReadable(readLogId.index, budget);
         // At the moment of use, in the same turn as the query: the node may have slept since the lease was granted.
-        if (leaseUntilMs !== null && parts.clock.nowMs() < leaseUntilMs) {
+        if (leaseUntilMs !== null && host.clock.nowMs() < leaseUntilMs) {
           return;
         }
       } catch (error) {
@@ -149,11 +149,11 @@ export class Reader {
   }
 
   #isTooOld(maxAgeMs: number | undefined): boolean {
-    return maxAgeMs !== undefined && this.#runtime.parts.clock.nowMs() - this.#freshAsOfMs > maxAgeMs;
+    return maxAgeMs !== undefined && this.#runtime.host.clock.nowMs() - this.#freshAsOfMs > maxAgeMs;
   }
 
   #run<T>(query: Query<T>): T {
-    const { stateMachine } = this.#runtime.parts;
+    const { stateMachine } = this.#runtime.host;
     this.#runtime.assertRunning();
     const result = stateMachine.read === undefined ? query(undefined) : stateMachine.read(query);
     if (result instanceof Promise) {

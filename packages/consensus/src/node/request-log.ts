@@ -3,12 +3,12 @@ import { AppliedRequests } from '../runtime/apply/applied-requests.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 
 export function logOf(runtime: Runtime): AppliedRequests {
-  const { parts, cache, group } = runtime;
+  const { group, cache, logStore, stateMachine } = runtime.host;
   return new AppliedRequests({
     cache,
-    logStore: parts.logStore,
+    logStore,
     reads: group.reads,
-    skipped: parts.stateMachine.skipped,
+    skipped: stateMachine.skipped,
     appliedIndex: () => runtime.appliedLogId.index,
     purgedIndex: () => runtime.status.purged.index,
   });

@@ -31,7 +31,8 @@ export class SharedPosition {
     if (this.#isAsking) {
       return;
     }
-    const { group, forwarder, parts } = this.#runtime;
+    const { group, host } = this.#runtime;
+    const { forwarder } = this.#runtime.loops.peers;
     const ids = this.#waiting.filter((id) => group.calls.isWaiting(id));
     this.#waiting = [];
     if (ids.length === 0) {
@@ -39,7 +40,7 @@ export class SharedPosition {
     }
     this.#isAsking = true;
     // A leader that does not answer for so long will be replaced.
-    forwarder.readPosition({ timeoutMs: parts.config.electionTimeoutMinMs }).then(
+    forwarder.readPosition({ timeoutMs: host.config.electionTimeoutMinMs }).then(
       (readLogId) => this.#settle(() => this.#answer(ids, readLogId)),
       (error: unknown) => this.#settle(() => this.#fail(ids, error)),
     );

@@ -12,7 +12,7 @@ import { newestMs } from './kept-backups.ts';
 export interface BackedUpNode {
   readonly raft: {
     readonly shutdownSignal: AbortSignal;
-    readonly runtime: { readonly parts: { readonly nodeId: number; readonly logger: Logger } };
+    readonly runtime: { readonly host: { readonly nodeId: number; readonly logger: Logger } };
     trigger(): { snapshot(): Promise<unknown> };
   };
 }
@@ -60,7 +60,7 @@ export function startBackups(node: BackedUpNode, options: BackupsOptions): () =>
 
 async function repeat(node: BackedUpNode, options: BackupsOptions, signal: AbortSignal): Promise<void> {
   const { everyMs = DAY_MS, folder } = options;
-  const { nodeId, logger } = node.raft.runtime.parts;
+  const { nodeId, logger } = node.raft.runtime.host;
   let hasFailed = false;
   while (!signal.aborted) {
     let pauseMs = Math.min(everyMs, PAUSE_MAX_MS);
@@ -92,7 +92,7 @@ async function backUp(
   { send, everyMs: _everyMs, ...options }: BackupsOptions,
   signal: AbortSignal,
 ): Promise<void> {
-  const { nodeId, logger } = node.raft.runtime.parts;
+  const { nodeId, logger } = node.raft.runtime.host;
   await node.raft.trigger().snapshot();
   const report = await backupInto({ ...options, signal });
   if (report.untried !== null) {

@@ -5,7 +5,7 @@
  */
 
 export type { ClusterStatus, Durations, MemberRole, MemberStatus } from '../node/cluster-status.ts';
-export type { HistoryLine } from '../runtime/watch/meter.ts';
+export type { HistoryLine } from '../runtime/report/meter.ts';
 export type { OpenTelemetryMeter } from './open-telemetry.ts';
 export { reportMetrics } from './open-telemetry.ts';
 export type { OperationsOptions, OperationsService, OperationsTarget } from './operations-service.ts';

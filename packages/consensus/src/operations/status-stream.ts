@@ -3,7 +3,7 @@ import type { ServerResponse } from 'node:http';
 import type { ClusterStatus } from '../node/cluster-status.ts';
 import { clusterStatus } from '../node/cluster-status.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
-import type { HistoryLine } from '../runtime/watch/meter.ts';
+import type { HistoryLine } from '../runtime/report/meter.ts';
 
 /** One line of the stream. */
 export interface StatusUpdate {
@@ -22,7 +22,7 @@ export async function streamStatus(
   mayAct: boolean,
   response: ServerResponse,
 ): Promise<void> {
-  const { timers, observer } = node.raft.runtime.parts;
+  const { timers, observer } = node.raft.runtime.host;
   const { promise: isClosed, resolve: onClosed } = Promise.withResolvers<void>();
   response.once('close', onClosed);
   response.writeHead(200, { 'content-type': 'application/x-ndjson', 'cache-control': 'no-store' });

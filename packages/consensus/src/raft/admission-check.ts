@@ -25,7 +25,7 @@ export async function checkAdmission(
   budget: CallBudget,
 ): Promise<LocalIdentity> {
   const { nodeId, address } = candidate;
-  const own = runtime.identity.local;
+  const own = runtime.host.identity.local;
   const identity = await shakeHands(runtime, address, { budget });
   if (identity.nodeId !== nodeId) {
     const message = `node ${identity.nodeId} answers at ${address}, not node ${nodeId}: correct the id or the address`;
@@ -42,7 +42,7 @@ export async function checkAdmission(
     throw new PeerRefusedError('cluster', message);
   }
   checkInstance(runtime, identity);
-  const { version } = runtime.parts.stateMachine;
+  const { version } = runtime.host.stateMachine;
   if (identity.versions.max < version) {
     const known = `node ${nodeId} at ${address} applies requests up to version ${identity.versions.max}`;
     throw new PeerRefusedError(
@@ -69,10 +69,10 @@ function checkInstance(runtime: Runtime, { nodeId, instanceId }: LocalIdentity):
 }
 
 /** This node, as others find it. */
-export function ownPeer({ status, identity, parts }: Runtime, addr?: string): Peer {
-  const { nodeId, address } = parts;
+export function ownPeer({ status, host }: Runtime, addr?: string): Peer {
+  const { nodeId, address } = host;
   const known = status.membership.membership.nodes.get(nodeId)?.addr;
-  return { nodeId, instanceId: identity.local.instanceId, addr: addr ?? known ?? address };
+  return { nodeId, instanceId: host.identity.local.instanceId, addr: addr ?? known ?? address };
 }
 
 export interface Greeting {
@@ -90,7 +90,7 @@ export async function shakeHands(
   address: string,
   { budget, caller }: Greeting,
 ): Promise<Introduction> {
-  const { network, timers, config } = runtime.parts;
+  const { network, timers, config } = runtime.host;
   const timeoutMs = Math.max(1, Math.min(config.rpcTimeoutMs, budget.leftMs));
   const { signal, release } = deadlineSignal(timers, { signal: budget.signal, timeoutMs });
   try {

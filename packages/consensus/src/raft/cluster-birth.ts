@@ -21,7 +21,7 @@ export function isInitialized(runtime: Runtime): boolean {
   if (runtime.status.last.index > 0) {
     return true;
   }
-  return runtime.identity.local.clusterId !== null && !isMadeHere(runtime.identity.local);
+  return runtime.host.identity.local.clusterId !== null && !isMadeHere(runtime.host.identity.local);
 }
 
 /** Was the id of the cluster made in this very store? */
@@ -38,7 +38,7 @@ export async function initialize(
   nodes: ReadonlyMap<NodeId, NodeInfo>,
   budget: CallBudget,
 ): Promise<StoredMembership> {
-  const { nodeId } = runtime.parts;
+  const { nodeId } = runtime.host;
   requireNew(runtime);
   if (!nodes.has(nodeId)) {
     throw notAmong(nodeId, [...nodes.keys()]);
@@ -55,10 +55,10 @@ export async function formCluster(
   budget.signal?.throwIfAborted();
   // A cluster may have called this node meanwhile.
   requireNew(runtime);
-  const { random } = runtime.parts;
-  const { instanceId, clusterId } = runtime.identity.local;
+  const { random } = runtime.host;
+  const { instanceId, clusterId } = runtime.host.identity.local;
   if (clusterId === null) {
-    await runtime.identity.join(`${instanceId}${SEPARATOR}${random.uniqueId()}`);
+    await runtime.host.identity.join(`${instanceId}${SEPARATOR}${random.uniqueId()}`);
   }
   runtime.assertRunning();
   return await runtime.group.changes.initialize(members, budget.rest);
@@ -68,9 +68,9 @@ function requireNew(runtime: Runtime): void {
   runtime.assertRunning();
   if (isInitialized(runtime)) {
     const { last, term } = runtime.status;
-    throw new AlreadyInitializedError(runtime.parts.nodeId, last, term);
+    throw new AlreadyInitializedError(runtime.host.nodeId, last, term);
   }
-  const { earlierStore } = runtime.identity;
+  const { earlierStore } = runtime.host.identity;
   if (earlierStore !== null) {
     throw lostStoreError(runtime, earlierStore);
   }
@@ -78,10 +78,10 @@ function requireNew(runtime: Runtime): void {
 
 /** This node is new only because its data is gone: it must not form a second cluster beside its own. */
 export function lostStoreError(runtime: Runtime, earlier: EarlierStore): IdentityError {
-  const { nodeId, address } = runtime.parts;
+  const { nodeId, address } = runtime.host;
   return new IdentityError(
     `node ${nodeId} is a member of cluster ${earlier.clusterId} with store ${earlier.instanceId}, but runs with the new store ` +
-      `${runtime.identity.local.instanceId}: its data was lost or exchanged. Give it its own data back, or replace it: on the ` +
+      `${runtime.host.identity.local.instanceId}: its data was lost or exchanged. Give it its own data back, or replace it: on the ` +
       `leader of that cluster call removeMember(${nodeId}), then addVoter(${nodeId}, '${address}')`,
   );
 }

@@ -11,7 +11,7 @@ export interface LeaderInfo {
 
 /** Does this node lead, and has it heard from a quorum within an election timeout? An isolated leader does not. @internal */
 export function isLiveLeader(runtime: Runtime): boolean {
-  const { clock, config } = runtime.parts;
+  const { clock, config } = runtime.host;
   if (runtime.stopped !== null) {
     return false;
   }

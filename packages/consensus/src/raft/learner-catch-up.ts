@@ -12,7 +12,7 @@ import { Wait } from './wait.ts';
  * @throws TimeoutError saying how far it came; it stays a learner and goes on catching up
  */
 export async function catchUp(runtime: Runtime, learner: NodeId, budget: CallBudget): Promise<void> {
-  const { clock, config } = runtime.parts;
+  const { clock, config } = runtime.host;
   let roundStartMs = clock.nowMs();
   let targetIndex = runtime.status.last.index;
   const hasCaughtUp = ({ replication, lastLogIndex }: RaftMetrics): boolean => {

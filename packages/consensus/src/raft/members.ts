@@ -94,7 +94,7 @@ export class Members {
     budget: CallBudget,
   ): Promise<StoredMembership> {
     const runtime = this.#runtime;
-    checkNode(runtime.parts.network, nodeId, address);
+    checkNode(runtime.host.network, nodeId, address);
     checkedMetadata(metadata ?? null);
     this.#requireLeader();
     const { instanceId } = await checkAdmission(runtime, { nodeId, address }, budget);
@@ -104,7 +104,7 @@ export class Members {
       // The node itself said that it is the known member: it may have moved to another address.
       return { type: known === undefined ? 'add-nodes' : 'set-nodes', nodes: new Map([[nodeId, node]]) };
     });
-    if (isBlocking && nodeId !== runtime.parts.nodeId) {
+    if (isBlocking && nodeId !== runtime.host.nodeId) {
       await catchUp(runtime, nodeId, budget);
     }
     return stored;
@@ -120,7 +120,7 @@ export class Members {
     manner: ChangeManner = {},
   ): Promise<StoredMembership> {
     const runtime = this.#runtime;
-    const { clock, config } = runtime.parts;
+    const { clock, config } = runtime.host;
     const patientUntilMs = clock.nowMs() + config.electionTimeoutMaxMs;
     let isForAnswers = false;
     const mayRetry = (error: unknown): boolean => {
@@ -147,7 +147,7 @@ export class Members {
   }
 
   #budget(options: CallOptions, names?: OptionNames<CallOptions>): CallBudget {
-    const { clock, config } = this.#runtime.parts;
+    const { clock, config } = this.#runtime.host;
     return new CallBudget(clock, options, config.proposeTimeoutMs, names);
   }
 }

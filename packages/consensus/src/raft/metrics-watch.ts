@@ -24,7 +24,7 @@ export class MetricsWatch implements AsyncIterableIterator<RaftMetrics> {
   }
 
   next(): Promise<IteratorResult<RaftMetrics>> {
-    const { lookout } = this.#runtime;
+    const { lookout } = this.#runtime.host;
     if (this.#isDone) {
       return Promise.resolve({ done: true, value: undefined });
     }
@@ -49,7 +49,7 @@ export class MetricsWatch implements AsyncIterableIterator<RaftMetrics> {
   }
 
   #take(value: RaftMetrics): IteratorResult<RaftMetrics> {
-    this.#seenChanges = this.#runtime.lookout.changes;
+    this.#seenChanges = this.#runtime.host.lookout.changes;
     if (value.stopped !== null) {
       this.#end();
     }

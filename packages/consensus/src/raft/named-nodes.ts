@@ -57,11 +57,11 @@ export async function nameNodes(
   for (const [nodeId, { addr }] of nodes) {
     checkInfo(runtime, nodeId, addr);
   }
-  const from = nodes.get(runtime.parts.nodeId)?.addr;
+  const from = nodes.get(runtime.host.nodeId)?.addr;
   const named = [...nodes].map(async ([nodeId, info]): Promise<[NodeId, BasicNode]> => {
     const { instanceId } =
-      nodeId === runtime.parts.nodeId
-        ? runtime.identity.local
+      nodeId === runtime.host.nodeId
+        ? runtime.host.identity.local
         : (known(nodeId, info) ?? (await checkAdmission(runtime, { nodeId, address: info.addr, from }, budget)));
     return [nodeId, basicNode(info, instanceId)];
   });
@@ -78,9 +78,9 @@ function membersOf(runtime: Runtime): ReadonlyMap<NodeId, BasicNode> {
 }
 
 function checkInfo(runtime: Runtime, nodeId: NodeId, addr: string): void {
-  const problem = addressProblem(runtime.parts.network, addr);
+  const problem = addressProblem(runtime.host.network, addr);
   const reason = isNodeId(nodeId) ? problem && `the address ${problem}` : 'the id is not a positive safe integer';
   if (reason !== null) {
-    throw refusalError({ code: 'invalid-node', nodeId, reason }, runtime.parts.nodeId);
+    throw refusalError({ code: 'invalid-node', nodeId, reason }, runtime.host.nodeId);
   }
 }

@@ -99,8 +99,8 @@ export async function startRuntime<Request, Response>(options: RaftOptions<Reque
     timers: options.timers ?? systemTimers,
     random: options.random ?? systemRandom,
   });
-  runtime.movedMembers.hint(knownAddresses);
-  runtime.events.listen((event) => publishEvent(nodeId, event));
+  runtime.loops.peers.moved.hint(knownAddresses);
+  runtime.host.events.listen((event) => publishEvent(nodeId, event));
   return runtime;
 }
 

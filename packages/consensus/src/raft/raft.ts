@@ -27,9 +27,9 @@ import type { OptionNames } from '../ports/option-names.ts';
 import { checkOptionNames } from '../ports/option-names.ts';
 import type { SnapshotReader } from '../ports/snapshot-store.ts';
 import type { RaftMetrics } from '../runtime/metrics.ts';
+import type { NodeEvent } from '../runtime/report/events.ts';
+import type { NodeHealth } from '../runtime/report/health-reason.ts';
 import type { Runtime } from '../runtime/runtime.ts';
-import type { NodeEvent } from '../runtime/watch/events.ts';
-import type { NodeHealth } from '../runtime/watch/health-reason.ts';
 import { checkFunction } from './arguments.ts';
 import type { CallOptions } from './call-options.ts';
 import { CallBudget, NO_OPTIONS, pendingOptions } from './call-options.ts';
@@ -92,31 +92,31 @@ export class Raft<Request, Response> {
   }
 
   get nodeId(): NodeId {
-    return this.#runtime.parts.nodeId;
+    return this.#runtime.host.nodeId;
   }
 
   get address(): string {
-    return this.#runtime.parts.address;
+    return this.#runtime.host.address;
   }
 
   /** What this node offers to its peers; network adapters and `raftService` call it. */
   get inbound(): InboundHandler {
-    return this.#runtime.inbound;
+    return this.#runtime.loops.inbound;
   }
 
   /** Keeps what is measured for the metrics of this node, and tells its own observer. */
   get observer(): Observer {
-    return this.#runtime.parts.observer;
+    return this.#runtime.host.observer;
   }
 
   /** What this node asks of its network; `raftService` compares its own limits with it. */
   get settings(): NetworkSettings {
-    return this.#runtime.parts.config;
+    return this.#runtime.host.config;
   }
 
   /** Aborted when the node stops, for whatever reason: `raftService` then closes the connections of the peers. */
   get shutdownSignal(): AbortSignal {
-    return this.#runtime.stopSignal;
+    return this.#runtime.host.stopSignal;
   }
 
   /**
@@ -125,11 +125,11 @@ export class Raft<Request, Response> {
    * @throws IndeterminateError: it was appended, and may be applied or not
    */
   clientWrite(request: Request, options: CallOptions = NO_OPTIONS): Promise<ClientWriteResponse<Response>> {
-    const { group, parts } = this.#runtime;
+    const { group, host } = this.#runtime;
     try {
       // What the state machine of this node returned for a request is a Response.
       const answer = asWritten as ProposalAnswer<ClientWriteResponse<Response>>;
-      return group.calls.refuseAtOnce() ?? this.write(parts.codec.encodeRequest(request), options, answer);
+      return group.calls.refuseAtOnce() ?? this.write(host.codec.encodeRequest(request), options, answer);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -150,8 +150,8 @@ export class Raft<Request, Response> {
     const runtime = this.#runtime;
     runtime.assertRunning();
     assertInCluster(runtime.group);
-    const pending = pendingOptions(options, runtime.parts.config.proposeTimeoutMs);
-    return runtime.group.proposals.add(payload, pending, runtime.responses.copying(answer, payload));
+    const pending = pendingOptions(options, runtime.host.config.proposeTimeoutMs);
+    return runtime.group.proposals.add(payload, pending, runtime.host.responses.copying(answer, payload));
   }
 
   /**
@@ -161,12 +161,12 @@ export class Raft<Request, Response> {
    * @throws QuorumNotEnoughError after about a heartbeat interval when too few voters confirm the leadership
    */
   async ensureLinearizable(options: LinearizableOptions = NO_OPTIONS): Promise<LogId> {
-    const { parts, group } = this.#runtime;
+    const { host, group } = this.#runtime;
     const { reads } = group;
     const budget = this.#readBudget(options);
     const { readLogId, leaseUntilMs } = await reads.position(options.policy ?? 'read-index', budget.rest);
     await reads.whenReadable(readLogId.index, budget.rest);
-    if (leaseUntilMs !== null && parts.clock.nowMs() >= leaseUntilMs) {
+    if (leaseUntilMs !== null && host.clock.nowMs() >= leaseUntilMs) {
       throw new LeaseExpiredError('the read lease expired before the read position was applied; retry');
     }
     return frozen(readLogId);
@@ -260,7 +260,7 @@ export class Raft<Request, Response> {
 
   /** The configuration in effect. */
   config(): ConsensusConfig {
-    return this.#runtime.parts.config;
+    return this.#runtime.host.config;
   }
 
   /** The node at this moment, also after it stopped. */
@@ -270,7 +270,7 @@ export class Raft<Request, Response> {
 
   /** Should this node get traffic, and if not, why not? Costs next to nothing, and also answers when the node stopped. */
   health(): NodeHealth {
-    return this.#runtime.health.read();
+    return this.#runtime.host.health.read();
   }
 
   /** What the log and the state hold: openraft's part of the metrics. */
@@ -290,7 +290,7 @@ export class Raft<Request, Response> {
 
   /** What happens in the node from now on, in order. Ends after `stopped`. */
   events(): AsyncIterableIterator<NodeEvent> {
-    return this.#runtime.events.iterate();
+    return this.#runtime.host.events.iterate();
   }
 
   /** Conditions to wait for, each with this deadline. Default: `proposeTimeoutMs` of the configuration. */
@@ -309,7 +309,7 @@ export class Raft<Request, Response> {
   /** Opens the newest snapshot, `null` when there is none. The caller closes it. */
   async getSnapshot(): Promise<SnapshotReader | null> {
     this.#runtime.assertRunning();
-    return await this.#runtime.parts.snapshotStore.latest();
+    return await this.#runtime.host.snapshotStore.latest();
   }
 
   /**
@@ -371,7 +371,7 @@ export class Raft<Request, Response> {
 
   #budget(options: CallOptions, names?: OptionNames<CallOptions>): CallBudget {
     this.#runtime.assertRunning();
-    const { clock, config } = this.#runtime.parts;
+    const { clock, config } = this.#runtime.host;
     return new CallBudget(clock, options, config.proposeTimeoutMs, names);
   }
 }

@@ -3,7 +3,7 @@ import { spareVoters } from '../runtime/peers/spare-voters.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 
 export function reportSpareVoters(runtime: Runtime): void {
-  const { nodeId, logger, config } = runtime.parts;
+  const { nodeId, logger, config } = runtime.host;
   const metrics = runtime.metrics();
   const voters = metrics.membership.membership.configs.at(-1) ?? [];
   const spare = spareVoters(metrics, config);

@@ -41,13 +41,14 @@ export class RpcCalls {
 
   /** Resolves with this node's answer, which leaves only after what it promises is durable. */
   async ask<Q extends Question>(type: Q['type'], from: NodeId, question: Q): Promise<AnswerOf[Q['type']]> {
-    const { inbound, group, parts } = this.#runtime;
+    const { inbound } = this.#runtime.loops;
+    const { group, host } = this.#runtime;
     const { calls } = group;
     checkNodeId(from);
     const checked = asRead(type, question);
     this.#runtime.assertRunning();
     // The core answers each question with the message that goes with it.
-    return await calls.wait(ANSWER, { timeoutMs: parts.config.rpcTimeoutMs }, ({ id }) =>
+    return await calls.wait(ANSWER, { timeoutMs: host.config.rpcTimeoutMs }, ({ id }) =>
       inbound.receive(from, checked, (message) => calls.resolve(id, message)),
     );
   }
@@ -57,7 +58,7 @@ export class RpcCalls {
     checkNodeId(from);
     const checked = asRead('timeout-now', message);
     this.#runtime.assertRunning();
-    this.#runtime.inbound.receive(from, checked, () => undefined);
+    this.#runtime.loops.inbound.receive(from, checked, () => undefined);
   }
 
   /** Takes a whole snapshot; `chunks` starts at the offset that this node wants, after an earlier stream broke. */
@@ -71,8 +72,9 @@ export class RpcCalls {
     checkFunction('chunks', chunks);
     const checked = throughBytes('snapshot header', () => decodeSnapshotHeader(encodeSnapshotHeader(header)));
     this.#runtime.assertRunning();
-    const { snapshots, parts } = this.#runtime;
-    const { snapshotTimeoutMs: timeoutMs, snapshotChunkBytes } = parts.config;
+    const { snapshots } = this.#runtime.loops;
+    const { host } = this.#runtime;
+    const { snapshotTimeoutMs: timeoutMs, snapshotChunkBytes } = host.config;
     try {
       return await streamSnapshot({
         header: checked,

@@ -40,7 +40,8 @@ export class Trigger {
   async snapshot(): Promise<StoredSnapshot | null> {
     this.#runtime.assertRunning();
     try {
-      const { snapshots, appliedLogId } = this.#runtime;
+      const { snapshots } = this.#runtime.loops;
+      const { appliedLogId } = this.#runtime;
       const built = await snapshots.builder.build();
       if (built === null || built.meta.lastLogId.index >= appliedLogId.index) {
         return frozen(built);
@@ -72,7 +73,7 @@ export class Trigger {
       checkNodeId(to);
     }
     this.#runtime.assertRunning();
-    const { group, parts } = this.#runtime;
-    await group.changes.transfer(to, pendingOptions(options, parts.config.proposeTimeoutMs));
+    const { group, host } = this.#runtime;
+    await group.changes.transfer(to, pendingOptions(options, host.config.proposeTimeoutMs));
   }
 }

@@ -40,7 +40,7 @@ export class Wait {
       runtime.assertRunning();
       return false;
     };
-    await runtime.lookout.until(holds, timeoutMs, signal);
+    await runtime.host.lookout.until(holds, timeoutMs, signal);
     if (found === undefined) {
       throw new TimeoutError(`waiting for ${what} (${lastSeen(runtime.metrics())})`, timeoutMs);
     }

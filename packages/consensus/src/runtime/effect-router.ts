@@ -1,29 +1,21 @@
 /** Brings what a group wants done to the loop that does it. */
-import type { Effect, OutgoingMessage, PersistEffect } from '../core/effect.ts';
+import type { Effect } from '../core/effect.ts';
 import { assertNever } from '../core/invariants.ts';
-import type { Group, HostEffect } from '../group/group.ts';
+import type { HostEffect } from '../group/group.ts';
 import type { Applier } from './apply/applier.ts';
-import type { LogCache } from './disk/log-cache.ts';
-import type { Persister } from './disk/persister.ts';
-import type { Peers } from './peers/peers.ts';
+import type { DiskLoop } from './disk/disk-loop.ts';
+import type { Host } from './host.ts';
+import type { PeerLoop } from './peers/peer-loop.ts';
 import { RefusedClaims } from './peers/refused-claims.ts';
 import type { Snapshots } from './snapshots/snapshots.ts';
-import type { DivergedLogParts } from './watch/diverged-log.ts';
 import { reportDivergedLog } from './watch/diverged-log.ts';
-import type { Events } from './watch/events.ts';
 
-export interface EffectRouterParts extends DivergedLogParts {
-  readonly group: Group;
-  readonly events: Events;
-  readonly cache: LogCache;
-  readonly persister: Persister;
+export interface EffectRouterParts extends Host {
+  readonly peers: PeerLoop;
   readonly applier: Applier;
   readonly snapshots: Snapshots;
-  readonly peers: Peers;
+  readonly disk: DiskLoop;
 }
-
-/** A peer that is more entries behind gets them from the log: a slow one must not cost the leader its memory. */
-const CACHED_LAG_MAX = 4096;
 
 export class EffectRouter {
   readonly #parts: EffectRouterParts;
@@ -35,62 +27,35 @@ export class EffectRouter {
   }
 
   execute(effect: HostEffect): void {
-    const { persister, peers, applier, snapshots, cache, events } = this.#parts;
+    const { disk, peers, applier, snapshots, writeTrace } = this.#parts;
+    writeTrace?.onEffect(effect);
     switch (effect.type) {
       case 'persist':
-        this.#persist(effect);
+        disk.persist(effect);
         break;
       case 'replicate':
-        peers.replicate(effect);
+        peers.lines.replicate(effect);
         break;
       case 'send':
-        this.send(effect);
+        peers.send(effect);
         break;
       case 'commit':
-        persister.saveCommitted(effect.logId);
+        disk.persister.saveCommitted(effect.logId);
         applier.commit(effect.logId.index);
         break;
       case 'install-snapshot':
         snapshots.receiver.prepare(effect);
-        persister.enqueue(effect);
+        disk.persister.enqueue(effect);
         break;
       case 'send-snapshot':
         snapshots.sender.send(effect.to, effect.term, effect.epoch);
         break;
       case 'purge':
-        cache.purgeTo(effect.upTo.index);
-        persister.purge(effect.upTo);
-        events.emit({ type: 'log-purged', upTo: effect.upTo });
+        disk.purge(effect.upTo);
         break;
       default:
         this.#tell(effect);
     }
-  }
-
-  /** A reply goes back the way its question came; anything else over this node's line to the peer. */
-  send({ to, message, replyId }: OutgoingMessage): void {
-    const { group, peers } = this.#parts;
-    if (replyId === 0 || !group.calls.answer(replyId, message)) {
-      peers.send(to, message);
-    }
-  }
-
-  /** Opens lines to new members. One that left keeps its line while the leader still has something to tell it. */
-  syncPeers(): void {
-    const { group, peers } = this.#parts;
-    const known = group.core.peers();
-    peers.sync(group.status.membership.membership.nodes, (peer) => known.has(peer));
-  }
-
-  #persist(effect: PersistEffect): void {
-    const { cache, persister, group, applier } = this.#parts;
-    if (effect.truncateFrom !== null) {
-      cache.truncate(effect.truncateFrom);
-    }
-    cache.releaseTo(Math.min(group.core.handedOnIndex(CACHED_LAG_MAX), applier.applied.index));
-    cache.append(effect.entries);
-    cache.evictTo(group.core.durableIndex);
-    persister.enqueue(effect);
   }
 
   /** What others on this node, and its operator, are to know. */
@@ -108,7 +73,7 @@ export class EffectRouter {
       }
     >,
   ): void {
-    const { snapshots, events } = this.#parts;
+    const { peers, snapshots, events } = this.#parts;
     switch (effect.type) {
       case 'role-changed':
         if (effect.role !== 'leader') {
@@ -117,7 +82,7 @@ export class EffectRouter {
         events.emit(effect);
         break;
       case 'membership-effective':
-        this.syncPeers();
+        peers.sync();
         events.emit({ type: 'membership-changed', membership: effect.membership, isCommitted: effect.isCommitted });
         break;
       case 'committed-contradicted':

@@ -2,27 +2,15 @@
 import { frozen } from '../core/frozen.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
 import { logId } from '../core/ids.ts';
-import type { ConsensusError } from '../errors.ts';
-import type { Group } from '../group/group.ts';
-import type { LocalIdentity } from '../ports/network.ts';
+import type { CoreView } from '../group/group.ts';
+import type { Host } from './host.ts';
+import type { Loops } from './loops.ts';
 import type { RaftMetrics, ReplicationStatus } from './metrics.ts';
+import type { Peers } from './peers/peers.ts';
 
-/** Where the metrics come from. */
-interface MetricsSources {
-  readonly group: Group;
-  readonly nowMs: number;
-  readonly identity: LocalIdentity;
-  readonly stopped: ConsensusError | null;
-  readonly appliedLogId: RaftMetrics['lastApplied'];
-  readonly logCacheBytes: number;
-  readonly freeDiskBytes: number | null;
-  readonly usedDiskBytes: number | null;
-  readonly draining: readonly NodeId[];
-  readonly isUnreachable: (peer: NodeId) => boolean;
-}
-
-export function readMetrics(sources: MetricsSources): RaftMetrics {
-  const { group, nowMs, identity, stopped } = sources;
+export function readMetrics(host: Host, { peers, disk }: Loops): RaftMetrics {
+  const { group, cache } = host;
+  const [nowMs, identity, stopped] = [host.clock.nowMs(), host.identity.local, host.stopped()];
   const { core, status, calls, backlog } = group;
   const contactMs = stopped === null ? core.quorumContactMs(nowMs) : null;
   return {
@@ -37,20 +25,20 @@ export function readMetrics(sources: MetricsSources): RaftMetrics {
     lastLogIndex: status.last.index,
     durableIndex: status.durableIndex,
     committed: status.committed,
-    lastApplied: copyOf(sources.appliedLogId),
+    lastApplied: copyOf(group.applyQueue.applied),
     snapshot: copyOf(status.snapshot),
     purged: copyOf(status.purged),
     membership: status.membership,
     committedMembership: status.committedMembership,
     millisSinceQuorumAck: contactMs === null ? null : Math.max(0, nowMs - contactMs),
-    replication: stopped === null ? readReplication(sources) : null,
-    draining: sources.draining,
+    replication: stopped === null ? readReplication(core, peers.lines, nowMs) : null,
+    draining: peers.drains.granted,
     pendingProposals: calls.requestCount,
     pendingReads: calls.readCount,
     uncommittedBytes: backlog.bytes,
-    logCacheBytes: sources.logCacheBytes,
-    freeDiskBytes: sources.freeDiskBytes,
-    usedDiskBytes: sources.usedDiskBytes,
+    logCacheBytes: cache.bytes,
+    freeDiskBytes: disk.room.freeBytes,
+    usedDiskBytes: disk.room.usedBytes,
   };
 }
 
@@ -59,11 +47,7 @@ function copyOf({ term, index }: LogId): LogId {
   return logId(term, index);
 }
 
-function readReplication({
-  group: { core },
-  nowMs,
-  isUnreachable,
-}: MetricsSources): ReadonlyMap<NodeId, ReplicationStatus> | null {
+function readReplication(core: CoreView, lines: Peers, nowMs: number): ReadonlyMap<NodeId, ReplicationStatus> | null {
   if (core.status.role !== 'leader') {
     return null;
   }
@@ -72,7 +56,7 @@ function readReplication({
     if (!isMember) {
       continue;
     }
-    peers.set(peer, { matchIndex, state, contactAgeMs: nowMs - contactMs, isReachable: !isUnreachable(peer) });
+    peers.set(peer, { matchIndex, state, contactAgeMs: nowMs - contactMs, isReachable: !lines.isUnreachable(peer) });
   }
   return frozen(peers);
 }

@@ -12,10 +12,10 @@ import type { Random } from '../ports/random.ts';
 import type { SnapshotStore } from '../ports/snapshot-store.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import type { CheckedCodec } from './apply/checked-codec.ts';
+import type { Meter } from './report/meter.ts';
+import type { TraceOptions } from './report/write-trace.ts';
 import type { SessionStateMachine } from './sessions/session-state-machine.ts';
 import type { StartProgress } from './start/start-progress.ts';
-import type { Meter } from './watch/meter.ts';
-import type { TraceOptions } from './watch/write-trace.ts';
 
 export interface RuntimeParts {
   readonly nodeId: NodeId;

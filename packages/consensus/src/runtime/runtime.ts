@@ -1,16 +1,47 @@
-/** The life of a node: how it starts, fails and shuts down. What it consists of is in loops.ts. */
+/** The life of a node: it opens its stores, makes a group and the loops around it, and runs until it fails or is shut down. */
+import type { LogId } from '../core/ids.ts';
+import type { Input } from '../core/input.ts';
+import type { Status } from '../core/status.ts';
+import type { ConsensusError } from '../errors.ts';
 import { StoppedError } from '../errors.ts';
+import type { GroupHooks } from '../group/group.ts';
+import { Group } from '../group/group.ts';
+import type { LeaderHint } from '../group/refusal-error.ts';
 import { CheckedCodec } from './apply/checked-codec.ts';
+import { ResponseCarrier } from './apply/response-carrier.ts';
+import { callAll } from './call-all.ts';
+import { LogCache } from './disk/log-cache.ts';
 import { withPatientStores } from './disk/patient-stores.ts';
 import { fatalError } from './fatal-error.ts';
-import { Loops } from './loops.ts';
-import type { RuntimeParts } from './runtime-parts.ts';
+import type { Host } from './host.ts';
+import { Identity } from './identity.ts';
+import { Lookout } from './lookout.ts';
+import type { Loops } from './loops.ts';
+import { makeLoops } from './loops.ts';
+import type { RaftMetrics } from './metrics.ts';
+import { readMetrics } from './read-metrics.ts';
+import type { NodeEvent } from './report/events.ts';
+import { Events } from './report/events.ts';
+import { Health } from './report/health.ts';
+import { Meter } from './report/meter.ts';
+import { WriteTrace } from './report/write-trace.ts';
+import type { CheckedParts, RuntimeParts } from './runtime-parts.ts';
 import { SessionStateMachine } from './sessions/session-state-machine.ts';
-import { closeOpened } from './start/closing.ts';
+import { closeOpened, closeRunning } from './start/closing.ts';
+import type { OpenedStores } from './start/open-stores.ts';
 import { openStores } from './start/open-stores.ts';
-import { Meter } from './watch/meter.ts';
+import { Switches } from './switches.ts';
 
-export class Runtime extends Loops {
+export class Runtime {
+  readonly group: Group;
+  /** The ports, and what else all loops share. */
+  readonly host: Host;
+  readonly loops: Loops;
+  readonly #stopping: AbortController = new AbortController();
+  #stopped: ConsensusError | null = null;
+  /** Resolves when everything is released; `null` while the node runs. */
+  #closing: Promise<void> | null = null;
+
   /**
    * Opens the stores, brings them in line, starts the node. Resolves when all that is known to be committed is applied.
    * @throws CorruptionError, IdentityError, StorageError; everything that was opened is closed again
@@ -19,13 +50,12 @@ export class Runtime extends Loops {
     const codec = new CheckedCodec(given.codec, given.stateMachine, given.config.maxRequestBytes);
     const stateMachine = new SessionStateMachine(given.stateMachine, codec);
     const parts = { ...withPatientStores(given), observer: new Meter(given.observer), codec, stateMachine };
-    const { config, network } = parts;
     try {
-      const { identity, initial, onLateFailure } = await openStores(parts);
-      const runtime = new Runtime(parts, identity, initial);
-      onLateFailure((error) => runtime.fail(error));
-      await network.open(runtime.inbound, config);
-      await runtime.begin();
+      const stores = await openStores(parts);
+      const runtime = new Runtime(parts, stores);
+      stores.onLateFailure(runtime.host.fail);
+      await parts.network.open(runtime.loops.inbound, parts.config);
+      await runtime.#begin();
       return runtime;
     } catch (error) {
       await closeOpened(parts);
@@ -33,25 +63,125 @@ export class Runtime extends Loops {
     }
   }
 
+  private constructor(parts: CheckedParts, stores: OpenedStores) {
+    this.group = new Group({ ...parts, ...this.#hooks(), instanceId: stores.identity.instanceId }, stores.initial);
+    this.host = this.#makeHost(parts, stores);
+    this.loops = makeLoops(this.host, stores.initial);
+  }
+
+  /** Why this node does nothing any more; `null` while it runs. */
+  get stopped(): ConsensusError | null {
+    return this.#stopped;
+  }
+
+  /** What the core shows of itself. */
+  get status(): Status {
+    return this.group.status;
+  }
+
+  get appliedLogId(): LogId {
+    return this.group.applyQueue.applied;
+  }
+
+  leaderHint(): LeaderHint {
+    return this.loops.peers.leaderHint();
+  }
+
+  metrics(): RaftMetrics {
+    return readMetrics(this.host, this.loops);
+  }
+
   /** @throws FatalError or StoppedError when this node does nothing any more */
   assertRunning(): void {
-    if (this.stopped !== null) {
-      throw this.stopped;
+    if (this.#stopped !== null) {
+      throw this.#stopped;
     }
   }
 
   /** Something broke that the node can't survive safely: it answers and writes nothing more, and says why. */
   fail(cause: unknown): void {
-    if (this.stopped === null) {
-      this.end(fatalError(this.parts.nodeId, cause));
+    if (this.#stopped === null) {
+      this.#end(fatalError(this.host.nodeId, cause));
     }
   }
 
   /** Stops taking calls, ends what is under way, and releases everything. Safe to call twice. */
   async shutdown(): Promise<void> {
-    if (this.closing === null) {
-      this.end(new StoppedError(this.parts.nodeId));
+    if (this.#closing === null) {
+      this.#end(new StoppedError(this.host.nodeId));
     }
-    await this.closing;
+    await this.#closing;
+  }
+
+  #hooks(): GroupHooks {
+    return {
+      hint: () => this.leaderHint(),
+      check: (payload) => {
+        const { writeTrace, stateMachine, codec } = this.host;
+        const { disk, peers } = this.loops;
+        writeTrace?.onProposal();
+        disk.room.check();
+        stateMachine.checkTaken(payload);
+        codec.check(peers.lines.requireFitting(payload));
+      },
+      forward: (proposal) => this.loops.peers.forwarder.place(proposal),
+      onMail: () => this.loops.turns.schedule(),
+    };
+  }
+
+  #makeHost(parts: CheckedParts, { identity, initial }: OpenedStores): Host {
+    const { group } = this;
+    const events = new Events();
+    const writeTrace = parts.trace && new WriteTrace(parts.nodeId, parts.trace);
+    const fail = (error: unknown): void => this.fail(error);
+    const metrics = (): RaftMetrics => this.metrics();
+    const post = (input: Input): void => {
+      writeTrace?.onInput(input);
+      group.post(input);
+    };
+    const shared = { ...parts, group, events, writeTrace, fail, metrics, post, stopped: () => this.#stopped };
+    parts.observer.follow(events, parts);
+    return {
+      ...shared,
+      stopSignal: this.#stopping.signal,
+      cache: new LogCache(initial.last.index, parts.config.logCacheBytes),
+      responses: new ResponseCarrier(parts.codec, (index) => group.proposals.isAwaited(index)),
+      identity: new Identity(parts, identity, fail),
+      switches: new Switches(post, parts.config),
+      health: new Health(shared),
+      lookout: new Lookout({ ...parts, metrics, onFailure: fail }),
+    };
+  }
+
+  /** Resolves when all that is known to be committed is applied. */
+  async #begin(): Promise<void> {
+    const { peers, applier, ticker, watchdog } = this.loops;
+    const { index } = this.status.committed;
+    peers.sync();
+    applier.commit(index);
+    await this.group.reads.whenApplied(index, { timeoutMs: Number.MAX_SAFE_INTEGER });
+    this.assertRunning();
+    ticker.arm(this.group.core.deadlineMs);
+    watchdog.start();
+    peers.copiedStore.start();
+  }
+
+  /** A listener that throws when told of the end must keep neither the others from it, nor the stores from being closed. */
+  #end(error: ConsensusError): void {
+    const { events, lookout } = this.host;
+    const { peers, applier, snapshots, disk, turns, ticker, watchdog } = this.loops;
+    this.#stopped = error;
+    for (const timed of [turns, ticker, watchdog, peers.copiedStore]) {
+      timed.stop();
+    }
+    this.#stopping.abort(error);
+    this.group.stop(error);
+    this.#closing = closeRunning(this.host, [snapshots, disk.persister, applier]);
+    const event: NodeEvent = { type: 'stopped', error: error instanceof StoppedError ? null : error };
+    try {
+      callAll([() => peers.lines.close(), () => events.emit(event), () => lookout.stop()]);
+    } catch {
+      // There is nothing left that this could stop.
+    }
   }
 }

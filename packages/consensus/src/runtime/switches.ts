@@ -2,7 +2,7 @@
 
 import type { ConsensusConfig } from '../config.ts';
 import type { Input } from '../core/input.ts';
-import type { HealthCode } from './watch/health-reason.ts';
+import type { HealthCode } from './report/health-reason.ts';
 
 export type SwitchName = 'tick' | 'heartbeat' | 'elect';
 

@@ -13,6 +13,7 @@ import { RecordingObserver, START_PORTS } from '../support/fake-ports.ts';
 import { encodeText, FakeStateMachine } from '../support/fake-state-machine.ts';
 import { FakeLogStore, FakeSnapshotStore } from '../support/fake-stores.ts';
 import { FakeTime } from '../support/fake-time.ts';
+import { steppedCore } from '../support/open-core.ts';
 
 const TICK: Input = { type: 'tick' };
 const COMMIT: Effect = { type: 'commit', logId: { term: 1, index: 1 } };
@@ -39,13 +40,12 @@ async function makeKit(found: Partial<InitialState> = {}) {
       hint: () => ({ nodeId: 1, leaderId: null, leaderNode: null }),
       forward: () => undefined,
       check: () => undefined,
-      appliedIndex: () => 0,
-      wholeIndex: () => 0,
+      stateMachine,
       onMail: () => turns.schedule(),
     },
     { ...initial, ...found },
   );
-  group.core.stepAll = (inputs) => {
+  steppedCore(group).stepAll = (inputs) => {
     kit.batches.push(inputs.map(({ type }) => type));
     return control.answer();
   };
@@ -90,9 +90,9 @@ test('rule 1 what comes in one turn is one batch, in its order; requests beside 
   assert.deepEqual([batches, kit.turns], [[['tick', 'propose', 'transfer', 'step-down', 'propose']], 1]);
 });
 
-test('quiet news waits for whatever comes next', async () => {
+test('news of the disk that nobody awaits waits for whatever comes next', async () => {
   const { time, group, batches } = await makeKit();
-  group.postQuietly({ type: 'persisted', seq: 1 });
+  group.onPersisted(1);
   await time.runTurns();
   assert.deepEqual(batches, []);
   group.post(TICK);

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { StorageError } from '../../src/errors.ts';
-import type { NodeEvent } from '../../src/runtime/watch/events.ts';
+import type { NodeEvent } from '../../src/runtime/report/events.ts';
 import type { KvNode } from '../support/cluster.ts';
 import { startCluster } from '../support/cluster.ts';
 import { ScriptedPeers } from '../support/scripted-peers.ts';
@@ -65,10 +65,10 @@ describe('health', () => {
 
   test('a follower misses its leader also when it can elect no other', async () => {
     const { node, time } = await new ScriptedPeers().follow();
-    const { health } = node.runtime;
+    const { health } = node.runtime.host;
     assert.equal(health.read().ready, true);
     node.runtime.group.post({ type: 'switch', tick: false, heartbeat: true, elect: false });
-    await time.advance(node.runtime.parts.config.electionTimeoutMaxMs + 1);
+    await time.advance(node.runtime.host.config.electionTimeoutMaxMs + 1);
     assert.deepEqual(
       health.read().reasons.map(({ code }) => code),
       ['NO_LEADER'],
@@ -77,7 +77,7 @@ describe('health', () => {
 
   test('a reason that a part of the node finds is an event, stays until it is withdrawn, and is told once', async () => {
     const { node } = await new ScriptedPeers().lead();
-    const { health, events } = node.runtime;
+    const { health, events } = node.runtime.host;
     const seen: NodeEvent[] = [];
     events.listen((event) => seen.push(event));
     health.state('NOT_MEMBER', 'as a part of the node found');

@@ -11,7 +11,7 @@ import {
 } from '../../src/errors.ts';
 import type { LogStore } from '../../src/ports/log-store.ts';
 import type { RaftMetrics } from '../../src/runtime/metrics.ts';
-import type { NodeEvent } from '../../src/runtime/watch/events.ts';
+import type { NodeEvent } from '../../src/runtime/report/events.ts';
 import type { KvNode, MemberParts } from '../support/cluster.ts';
 import { addressOf, SILENT, startCluster, writeMany } from '../support/cluster.ts';
 import { Gate } from '../support/gate.ts';

@@ -6,7 +6,7 @@ import type { NodeId } from '../../src/core/ids.ts';
 import type { MembershipChange } from '../../src/core/membership/change.ts';
 import { NotLeaderError, PeerRefusedError, UnreachableError } from '../../src/errors.ts';
 import type { NodeInfo } from '../../src/raft/node-info.ts';
-import type { NodeEvent } from '../../src/runtime/watch/events.ts';
+import type { NodeEvent } from '../../src/runtime/report/events.ts';
 import type { Cluster, KvNode } from '../support/cluster.ts';
 import { addressOf, startCluster } from '../support/cluster.ts';
 

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { LogId } from '../../src/core/ids.ts';
 import { NO_LOG_ID } from '../../src/core/ids.ts';
+import { ApplyQueue } from '../../src/group/apply-queue.ts';
 import { Applier } from '../../src/runtime/apply/applier.ts';
 import { LogCache } from '../../src/runtime/disk/log-cache.ts';
 import { entries, watch } from '../support/fake-node.ts';
@@ -45,14 +46,13 @@ async function makeKit(lastIndex: number, cacheBytes: number = 1e9): Promise<Kit
       cache,
       clock: time,
       timers: time,
-      durableIndex: () => Number.MAX_SAFE_INTEGER,
       keep: (_id: LogId, response: unknown) => response,
       taker: () => ({ nextIndex: Number.POSITIVE_INFINITY, taking: null }),
       onResult: (id, response) => kit.results.push(`${id.index}=${String(response)}`),
       onApplied: (id) => kit.applied.push(id.index),
       onFailure: (error) => kit.failures.push(error),
     },
-    NO_LOG_ID,
+    new ApplyQueue({ stateMachine: machine, log: { durableIndex: Number.MAX_SAFE_INTEGER } }, NO_LOG_ID),
   );
   return { ...kit, applier };
 }
@@ -74,7 +74,7 @@ test('applies in order, each entry once, and at once when everything is at hand'
   applier.commit(5);
   assert.deepEqual(journal(machine), upTo(5));
   assert.deepEqual(results, ['1=done r1', '2=done r2', '3=done r3', '4=done r4', '5=done r5']);
-  assert.equal(applier.applied.index, 5);
+  assert.equal(applier.queue.applied.index, 5);
 });
 
 test('after about 2 ms of work it lets the loop have a turn, whatever an entry costs', async () => {
@@ -85,7 +85,7 @@ test('after about 2 ms of work it lets the loop have a turn, whatever an entry c
     assert.ok(time.nowMs() >= 2, `only ${time.nowMs()} ms of work at ${costMs} ms an entry`);
     assert.ok(time.nowMs() < 2 + Math.max(0.5, costMs), `${time.nowMs()} ms of work at ${costMs} ms an entry`);
     await time.runTurns();
-    assert.deepEqual([applier.applied.index, applied.at(-1)], [3000, 3000]);
+    assert.deepEqual([applier.queue.applied.index, applied.at(-1)], [3000, 3000]);
     assert.deepEqual(journal(machine), upTo(3000));
   }
 });
@@ -96,7 +96,7 @@ test('beside long turns of others it works for longer, but not for more than 10 
   applier.commit(100);
   time.spend(50);
   await time.runTurn();
-  assert.equal(applier.applied.index, 2 + 10);
+  assert.equal(applier.queue.applied.index, 2 + 10);
 });
 
 test('entries that suddenly cost a thousand times as much hold the loop once, and not for long', async () => {
@@ -104,7 +104,7 @@ test('entries that suddenly cost a thousand times as much hold the loop once, an
   machine.onApply = ({ logId }) => time.spend(logId.index > 1000 ? 4 : 0.004);
   let longestMs = 0;
   applier.commit(3000);
-  for (let beforeMs = 0; applier.applied.index < 3000; beforeMs = time.nowMs(), await time.runTurn()) {
+  for (let beforeMs = 0; applier.queue.applied.index < 3000; beforeMs = time.nowMs(), await time.runTurn()) {
     longestMs = Math.max(longestMs, time.nowMs() - beforeMs);
   }
   assert.ok(longestMs < 300, `the loop stood still for ${longestMs} ms`);
@@ -150,18 +150,18 @@ test('an asynchronous state machine is called with one slice at a time', async (
   applier.commit(600);
   await settle();
   assert.deepEqual([machine.batches, journal(machine)], [[1], []]);
-  assert.equal(applier.startedMs, 0);
+  assert.equal(applier.queue.startedMs, 0);
   machine.gate.releaseOne();
   await settle();
   // Those who waited for a whole state have this turn for themselves.
-  assert.deepEqual([machine.batches, applier.wholeIndex], [[1], 1]);
+  assert.deepEqual([machine.batches, applier.queue.readableIndex], [[1], 1]);
   await time.runTurn();
-  assert.equal(applier.wholeIndex, null);
+  assert.equal(applier.queue.readableIndex, null);
   assert.deepEqual([machine.batches, journal(machine)], [[1, 2], [1]]);
   machine.gate.release();
   await time.runTurns();
   assert.deepEqual([journal(machine), results.length], [upTo(600), 600]);
-  assert.equal(applier.startedMs, null);
+  assert.equal(applier.queue.startedMs, null);
 });
 
 test('the age of the call under way is known', async () => {
@@ -170,7 +170,7 @@ test('the age of the call under way is known', async () => {
   time.spend(20);
   applier.commit(5);
   time.spend(30);
-  assert.equal(applier.startedMs, 20);
+  assert.equal(applier.queue.startedMs, 20);
 });
 
 test('a wrong number of results is a failure, and nobody gets an answer', async () => {

@@ -17,7 +17,7 @@ async function makeCluster(): Promise<{ readonly cluster: FakeCluster; readonly 
 }
 
 function healthOf(cluster: FakeCluster, id: NodeId): readonly unknown[] {
-  const { ready, reasons } = cluster.node(id).runtime.health.read();
+  const { ready, reasons } = cluster.node(id).runtime.host.health.read();
   return [ready, ...reasons.map(({ code }) => code)];
 }
 
@@ -58,10 +58,10 @@ test('a message that comes late does not stop the writes again', async () => {
   free.clear();
   await time.advance(100);
   for (const { id } of cluster.followers) {
-    leader.runtime.diskRoom.onTold(id, { type: 'disk-room', hasRoom: false, timeoutMs: 1 });
+    leader.runtime.loops.disk.room.onTold(id, { type: 'disk-room', hasRoom: false, timeoutMs: 1 });
   }
   await assert.rejects(leader.propose('a'), { code: 'NO_SPACE' });
-  await time.advance(leader.runtime.parts.config.electionTimeoutMaxMs);
+  await time.advance(leader.runtime.host.config.electionTimeoutMaxMs);
   await drive(time, leader.propose('b'));
 });
 
@@ -77,7 +77,7 @@ test('a voter that does not answer has no room for anybody', async () => {
   await time.advance(1000);
   await assert.rejects(leader.propose('b'), { code: 'NO_SPACE' });
   // Without any quorum there is another reason why nothing is committed.
-  assert.deepEqual(leader.runtime.health.read().reasons.length, 1);
+  assert.deepEqual(leader.runtime.host.health.read().reasons.length, 1);
 });
 
 test('a new leader hears of full disks too', async () => {

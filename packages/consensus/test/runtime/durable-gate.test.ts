@@ -6,9 +6,10 @@ import { blankEntry } from '../../src/core/entry.ts';
 import type { LogId } from '../../src/core/ids.ts';
 import { logId, NO_LOG_ID } from '../../src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
+import { ApplyQueue } from '../../src/group/apply-queue.ts';
+import { DurableGate } from '../../src/group/durable-gate.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { Applier } from '../../src/runtime/apply/applier.ts';
-import { DurableGate } from '../../src/runtime/disk/durable-gate.ts';
 import { LogCache } from '../../src/runtime/disk/log-cache.ts';
 import { SnapshotBuilder } from '../../src/runtime/snapshots/snapshot-builder.ts';
 import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
@@ -34,7 +35,7 @@ function counting(isDurable: boolean): { machine: StateMachine<unknown, unknown>
   return { machine, applied };
 }
 
-function applierOf(machine: StateMachine<unknown, unknown>, durableIndex: () => number): Applier {
+function applierOf(machine: StateMachine<unknown, unknown>, log: { durableIndex: number }): Applier {
   const cache = new LogCache(0, 1_000_000);
   cache.append(ENTRIES);
   const onFailure = (error: unknown): void => assert.fail(String(error));
@@ -44,36 +45,35 @@ function applierOf(machine: StateMachine<unknown, unknown>, durableIndex: () => 
     clock: systemClock,
     timers: systemTimers,
     keep: (_id: LogId, response: unknown) => response,
-    durableIndex,
     taker: () => ({ nextIndex: Number.POSITIVE_INFINITY, taking: null }),
     onFailure,
   };
   return new Applier(
     { ...parts, stateMachine: machine, onResult: () => undefined, onApplied: () => undefined },
-    NO_LOG_ID,
+    new ApplyQueue({ stateMachine: machine, log }, NO_LOG_ID),
   );
 }
 
 describe('what survives a restart by itself does not get ahead of the log', () => {
   test('a durable state applies committed entries only once they are on the disk', () => {
-    let durableIndex = 1;
+    const log = { durableIndex: 1 };
     const { machine, applied } = counting(true);
-    const applier = applierOf(machine, () => durableIndex);
+    const applier = applierOf(machine, log);
     applier.commit(3);
     assert.deepEqual(applied, [1]);
-    assert.equal(applier.isHeldBack, true);
-    durableIndex = 3;
+    assert.equal(applier.queue.isHeldBack, true);
+    log.durableIndex = 3;
     applier.advance();
     assert.deepEqual(applied, [1, 2, 3]);
-    assert.equal(applier.isHeldBack, false);
+    assert.equal(applier.queue.isHeldBack, false);
   });
 
   test('a state that is rebuilt at every start need not wait: a slow disk delays no answer', () => {
     const { machine, applied } = counting(false);
-    const applier = applierOf(machine, () => 0);
+    const applier = applierOf(machine, { durableIndex: 0 });
     applier.commit(3);
     assert.deepEqual(applied, [1, 2, 3]);
-    assert.equal(applier.isHeldBack, false);
+    assert.equal(applier.queue.isHeldBack, false);
   });
 
   test('a snapshot is published only once the log holds what it covers', async () => {

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { UnreachableError } from '../../src/errors.ts';
-import { EventLog } from '../../src/runtime/watch/event-log.ts';
-import { Events } from '../../src/runtime/watch/events.ts';
-import type { HealthReason } from '../../src/runtime/watch/health-reason.ts';
+import { EventLog } from '../../src/runtime/report/event-log.ts';
+import { Events } from '../../src/runtime/report/events.ts';
+import type { HealthReason } from '../../src/runtime/report/health-reason.ts';
 import { basicNode } from '../support/fake-node.ts';
 import { RecordingLogger } from '../support/fake-ports.ts';
 import { FakeTime } from '../support/fake-time.ts';

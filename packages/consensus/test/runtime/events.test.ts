@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { NodeEvent } from '../../src/runtime/watch/events.ts';
-import { Events } from '../../src/runtime/watch/events.ts';
+import type { NodeEvent } from '../../src/runtime/report/events.ts';
+import { Events } from '../../src/runtime/report/events.ts';
 import { watch } from '../support/fake-node.ts';
 import { settle } from '../support/fake-time.ts';
 

@@ -4,7 +4,8 @@ import { test } from 'node:test';
 import type { FakeNode } from '../support/fake-node.ts';
 import { drive, FakeCluster } from '../support/fake-node.ts';
 
-const codesOf = ({ runtime }: FakeNode): readonly string[] => runtime.health.read().reasons.map(({ code }) => code);
+const codesOf = ({ runtime }: FakeNode): readonly string[] =>
+  runtime.host.health.read().reasons.map(({ code }) => code);
 
 test('a follower whose state is old is not ready until it has caught up', async () => {
   const cluster = await new FakeCluster().form();
@@ -14,7 +15,7 @@ test('a follower whose state is old is not ready until it has caught up', async 
   await cluster.time.advance(300);
   assert.deepEqual(codesOf(follower), [], 'a busy moment');
   await cluster.time.advance(1000);
-  assert.deepEqual([follower.runtime.health.read().ready, codesOf(follower)], [false, ['CATCHING_UP']]);
+  assert.deepEqual([follower.runtime.host.health.read().ready, codesOf(follower)], [false, ['CATCHING_UP']]);
   follower.stateMachine.gate.release();
   await cluster.time.advance(200);
   assert.deepEqual(codesOf(follower), []);
@@ -43,8 +44,8 @@ test('a disk that stays slow is a warning, until it is fast again', async () => 
   await cluster.time.advance(1000);
   assert.deepEqual(codesOf(follower), [], 'a busy moment');
   await cluster.time.advance(5000);
-  assert.deepEqual([follower.runtime.health.read().ready, codesOf(follower)], [true, ['DISK_SLOW']]);
-  const { history } = follower.runtime.parts.observer;
+  assert.deepEqual([follower.runtime.host.health.read().ready, codesOf(follower)], [true, ['DISK_SLOW']]);
+  const { history } = follower.runtime.host.observer;
   assert.equal(history.filter(({ message }) => message.startsWith('a write to the log is slow')).length, 1);
   follower.logStore.gate.release();
   await cluster.time.advance(6000);

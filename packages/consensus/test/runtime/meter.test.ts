@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Events } from '../../src/runtime/watch/events.ts';
-import { Meter } from '../../src/runtime/watch/meter.ts';
+import { Events } from '../../src/runtime/report/events.ts';
+import { Meter } from '../../src/runtime/report/meter.ts';
 import { RecordingObserver } from '../support/fake-ports.ts';
 import { FakeTime } from '../support/fake-time.ts';
 

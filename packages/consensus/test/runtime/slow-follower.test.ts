@@ -21,7 +21,8 @@ const SLOW: { readonly [what: string]: (node: FakeNode, cluster: FakeCluster) =>
       logStore.append = append;
     };
   },
-  'a thin line': ({ runtime: { inbound } }, { time }) => {
+  'a thin line': ({ runtime }, { time }) => {
+    const { inbound } = runtime.loops;
     const receive = inbound.receive.bind(inbound);
     let freeMs = 0;
     // A quarter of what is written gets through, and heartbeats wait behind it.

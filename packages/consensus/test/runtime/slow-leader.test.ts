@@ -28,7 +28,7 @@ async function load(
 
 test('a leader whose disk stays behind those of the others hands over, and a healthy one does not', async () => {
   const cluster = await new FakeCluster().form();
-  const { electionTimeoutMaxMs } = cluster.leader.runtime.parts.config;
+  const { electionTimeoutMaxMs } = cluster.leader.runtime.host.config;
   assert.deepEqual(await load(cluster, 11 * electionTimeoutMaxMs), { leaderId: 1, lost: 0 });
   slowDown(cluster.leader, cluster, 120);
   assert.equal((await load(cluster, 5 * electionTimeoutMaxMs)).leaderId, 1, 'a busy moment');
@@ -41,7 +41,7 @@ test('a leader whose disk is as slow as all others leads on', async () => {
   for (const node of cluster.nodes.values()) {
     slowDown(node, cluster, 120);
   }
-  const { electionTimeoutMaxMs } = cluster.leader.runtime.parts.config;
+  const { electionTimeoutMaxMs } = cluster.leader.runtime.host.config;
   assert.equal((await load(cluster, 12 * electionTimeoutMaxMs)).leaderId, 1);
   await cluster.close();
 });
@@ -54,7 +54,7 @@ for (const { costsMs, leaderId, mayLead = true } of [
 ]) {
   test(`where the nodes apply for ${costsMs} of 10 ms${mayLead ? '' : ' and 3 must not lead'}, node ${leaderId} leads in the end`, async () => {
     const cluster = await new FakeCluster().form();
-    cluster.node(3).runtime.switches.set('elect', mayLead);
+    cluster.node(3).runtime.host.switches.set('elect', mayLead);
     for (const { id, stateMachine } of cluster.nodes.values()) {
       const apply = stateMachine.apply.bind(stateMachine);
       stateMachine.apply = async (entries) => {
@@ -62,7 +62,7 @@ for (const { costsMs, leaderId, mayLead = true } of [
         return await apply(entries);
       };
     }
-    const { electionTimeoutMaxMs } = cluster.leader.runtime.parts.config;
+    const { electionTimeoutMaxMs } = cluster.leader.runtime.host.config;
     assert.equal((await load(cluster, 21 * electionTimeoutMaxMs)).leaderId, leaderId);
     await cluster.close();
   });

@@ -7,6 +7,7 @@ import { logId, NO_LOG_ID } from '../../src/core/ids.ts';
 import type { Input } from '../../src/core/input.ts';
 import type { Message } from '../../src/core/message.ts';
 import { SnapshotError } from '../../src/errors.ts';
+import { ApplyQueue } from '../../src/group/apply-queue.ts';
 import type { SnapshotHeader } from '../../src/ports/network.ts';
 import type { SnapshotStore } from '../../src/ports/snapshot-store.ts';
 import { Applier } from '../../src/runtime/apply/applier.ts';
@@ -43,7 +44,6 @@ async function makeKit(inner?: SnapshotStore) {
       cache,
       clock: time,
       timers: time,
-      durableIndex: () => Number.POSITIVE_INFINITY,
       keep: (_id: LogId, response: unknown) => response,
       taker: () => ({ nextIndex: Number.POSITIVE_INFINITY, taking: null }),
       onResult: () => undefined,
@@ -52,7 +52,7 @@ async function makeKit(inner?: SnapshotStore) {
         throw error;
       },
     },
-    NO_LOG_ID,
+    new ApplyQueue({ stateMachine: machine, log: { durableIndex: Number.MAX_SAFE_INTEGER } }, NO_LOG_ID),
   );
   const calls = makeCalls(time);
   const receiver = new SnapshotReceiver({
@@ -181,7 +181,7 @@ test('it is published before a state on the disk is replaced, and the log is cut
   await settle();
   assert.equal(install.status(), 'fulfilled');
   assert.deepEqual(kit.logStore.writes, ['truncate 21', 'purge 20']);
-  assert.deepEqual([kit.machine.state, kit.installed, kit.applier.applied], [['x', 'y'], [20], logId(2, 20)]);
+  assert.deepEqual([kit.machine.state, kit.installed, kit.applier.queue.applied], [['x', 'y'], [20], logId(2, 20)]);
   assert.deepEqual([kit.cache.firstIndex, kit.snapshots.openWriters], [21, 0]);
 });
 

@@ -5,13 +5,13 @@ import { ScriptedPeers } from '../support/scripted-peers.ts';
 test('a follower whose leader knows nothing of its log is not ready, until it does', async () => {
   const peers = await new ScriptedPeers().follow();
   const { time, node } = peers;
-  const { heartbeatIntervalMs, rpcTimeoutMs, electionTimeoutMaxMs } = node.runtime.parts.config;
+  const { heartbeatIntervalMs, rpcTimeoutMs, electionTimeoutMaxMs } = node.runtime.host.config;
   const hear = async (commitIndex: number, forMs: number): Promise<readonly string[]> => {
     for (let ms = 0; ms < forMs; ms += heartbeatIntervalMs) {
       peers.receive(2, { type: 'heartbeat-request', term: 5, epoch: 1, round: 1, commitIndex });
       await time.advance(heartbeatIntervalMs);
     }
-    return node.runtime.health.read().reasons.map(({ code }) => code);
+    return node.runtime.host.health.read().reasons.map(({ code }) => code);
   };
   const patienceMs = Math.max(rpcTimeoutMs, electionTimeoutMaxMs);
   assert.deepEqual(await hear(0, patienceMs / 2), [], 'a new leader has to find out first');

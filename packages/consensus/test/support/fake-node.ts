@@ -9,8 +9,8 @@ import { logId } from '../../src/core/ids.ts';
 import type { BasicNode } from '../../src/core/membership/membership.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
 import type { Network } from '../../src/ports/network.ts';
+import type { NodeEvent } from '../../src/runtime/report/events.ts';
 import { Runtime } from '../../src/runtime/runtime.ts';
-import type { NodeEvent } from '../../src/runtime/watch/events.ts';
 import { MemLogStore } from '../../src/storage/memory/index.ts';
 import { RecordingLogger, RecordingObserver, SeededRandom, textCodec } from './fake-ports.ts';
 import { encodeText, FakeStateMachine } from './fake-state-machine.ts';
@@ -82,7 +82,7 @@ export class FakeNode {
       onStartProgress: () => undefined,
     });
     const runtime = await drive(time, starting);
-    runtime.events.listen((event) => this.events.push(event));
+    runtime.host.events.listen((event) => this.events.push(event));
     this.#runtime = runtime;
     return runtime;
   }
@@ -207,7 +207,7 @@ export class FakeCluster {
       await this.add(id);
     }
     const { runtime } = this.node(1);
-    await runtime.identity.join('cluster');
+    await runtime.host.identity.join('cluster');
     const nodes = new Map(ids.map((id) => [id, basicNode(id)]));
     await drive(this.time, runtime.group.changes.initialize(nodes, { timeoutMs: 5000 }));
     runtime.group.post({ type: 'elect' });

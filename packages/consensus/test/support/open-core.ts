@@ -1,10 +1,18 @@
 /** The core with its state laid open, for tests that look into it. */
+
 import { RaftCore } from '../../src/core/raft.ts';
 import type { CoreState } from '../../src/core/state.ts';
 import { Status } from '../../src/core/status.ts';
+import type { Group } from '../../src/group/group.ts';
 
 export class OpenCore extends RaftCore {
   get state(): Readonly<CoreState> {
     return Status.stateOf(this.status);
   }
+}
+
+/** For tests that watch or replace the steps of a running node. */
+export function steppedCore(group: Group): RaftCore {
+  // The view is the core itself.
+  return group.core as RaftCore;
 }

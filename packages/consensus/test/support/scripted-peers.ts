@@ -7,7 +7,7 @@ import { ELECTION_MIN_MS, heartbeatResponse, voteResponse } from './core-kit.ts'
 import { FakeNetwork } from './fake-network.ts';
 import { basicNode, drive, FakeNode } from './fake-node.ts';
 import { FakeTime } from './fake-time.ts';
-import type { OpenCore } from './open-core.ts';
+import { steppedCore } from './open-core.ts';
 
 export class ScriptedPeers {
   readonly time: FakeTime = new FakeTime();
@@ -24,7 +24,7 @@ export class ScriptedPeers {
   async form(): Promise<this> {
     const { node, network, time } = this;
     const { runtime } = { runtime: await node.start() };
-    await runtime.identity.join('cluster');
+    await runtime.host.identity.join('cluster');
     const nodes = new Map([1, 2, 3].map((id) => [id, basicNode(id)]));
     await drive(time, runtime.group.changes.initialize(nodes, { timeoutMs: 5000 }));
     for (const connection of network.connections) {
@@ -71,8 +71,8 @@ export class ScriptedPeers {
 
   /** Calls `onStep` with the number of inputs of every batch that the core steps. */
   spyOnSteps(onStep: (inputs: number) => void): void {
-    const { core } = this.node.runtime.group;
-    const stepAll: OpenCore['stepAll'] = core.stepAll.bind(core);
+    const core = steppedCore(this.node.runtime.group);
+    const stepAll = core.stepAll.bind(core);
     core.stepAll = (inputs, time) => {
       onStep(inputs.length);
       return stepAll(inputs, time);

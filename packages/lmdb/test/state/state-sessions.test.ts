@@ -36,7 +36,7 @@ async function startNode(context: TestContext, directory: string): Promise<Node>
 
 /** As a client does that did not hear the answer. */
 const send = (node: Node, sessionId: number, number: number, answeredUpTo = 0): Promise<unknown> => {
-  const payload = node.raft.runtime.parts.codec.encodeForSession(5);
+  const payload = node.raft.runtime.host.codec.encodeForSession(5);
   putSessionHead(payload, sessionId, number, answeredUpTo);
   return node.raft.write(payload, {}, (_logId, response) => response);
 };

@@ -51,8 +51,8 @@ class Autopilot {
   constructor(runtime: Runtime, options: AutopilotRules) {
     this.#runtime = runtime;
     this.#options = options;
-    runtime.stopSignal.addEventListener('abort', () => this.stop(), { once: true });
-    this.#lookAgain(runtime.parts.config.heartbeatIntervalMs);
+    runtime.host.stopSignal.addEventListener('abort', () => this.stop(), { once: true });
+    this.#lookAgain(runtime.host.config.heartbeatIntervalMs);
   }
 
   stop(): void {
@@ -62,13 +62,12 @@ class Autopilot {
 
   #lookAgain(afterMs: number): void {
     if (!this.#isStopped) {
-      this.#timer = this.#runtime.parts.timers.setTimer(afterMs, () => this.#look());
+      this.#timer = this.#runtime.host.timers.setTimer(afterMs, () => this.#look());
     }
   }
 
   #look(): void {
-    const { parts } = this.#runtime;
-    const { config, clock } = parts;
+    const { config, clock } = this.#runtime.host;
     const metrics = this.#runtime.metrics();
     const nowMs = clock.nowMs();
     const next = nextChange(metrics, this.#watch.look(metrics, config, nowMs), this.#options, nowMs);
@@ -84,8 +83,8 @@ class Autopilot {
   }
 
   async #make({ change, promoted, replaced, reason }: NextChange): Promise<void> {
-    const { group, events, parts } = this.#runtime;
-    await group.changes.changeMembership(change, {}, { timeoutMs: parts.config.proposeTimeoutMs });
+    const { group, config, events } = this.#runtime.host;
+    await group.changes.changeMembership(change, {}, { timeoutMs: config.proposeTimeoutMs });
     events.emit({ type: 'members-managed', promoted, replaced, reason });
   }
 }

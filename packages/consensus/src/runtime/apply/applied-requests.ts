@@ -8,7 +8,7 @@ import type { PendingOptions } from '../../group/calls.ts';
 import type { Reads } from '../../group/reads.ts';
 import type { LogStore } from '../../ports/log-store.ts';
 import type { LogCache } from '../disk/log-cache.ts';
-import type { SkippedEntries } from '../sessions/skipped-entries.ts';
+import type { SkippedEntries } from './skipped-entries.ts';
 
 /** Most entries, and about as many bytes, that are read at once. */
 const ENTRIES_MAX = 256;

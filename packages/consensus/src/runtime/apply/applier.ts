@@ -1,6 +1,7 @@
 /** Applies committed entries in order, in slices that leave the event loop room to breathe. */
 import type { Entry } from '../../core/entry.ts';
 import type { LogId, LogIndex } from '../../core/ids.ts';
+import type { ApplyQueue } from '../../group/apply-queue.ts';
 import type { Clock, Timers } from '../../ports/clock.ts';
 import type { LogStore } from '../../ports/log-store.ts';
 import type { Observer } from '../../ports/observer.ts';
@@ -18,8 +19,6 @@ export interface ApplierParts {
   readonly timers: Timers;
   /** Hears how long the calls of `apply` take; nobody does while the log is applied at the start. */
   readonly observer?: Observer;
-  /** Up to here this node's log is on its disk: a state that survives a restart by itself must not get ahead of it. */
-  readonly durableIndex: () => LogIndex;
   /** See `StateMachine`. */
   readonly keep: KeepResponse;
   readonly taker: () => StateTaker;
@@ -40,59 +39,35 @@ export interface StateTaker {
 }
 
 export class Applier {
+  readonly queue: ApplyQueue;
   readonly #parts: ApplierParts;
   readonly #slices: Slices;
   readonly #size = new ApplySize();
   readonly #committed: CommittedEntries;
-  #applied: LogId;
-  #target: LogIndex;
   #isRunning = false;
   #isPaused = false;
   #isStopped = false;
   #quiet: (() => void)[] = [];
-  /** When the call under way was started, monotonic ms. */
-  #startedMs: number | null = null;
   /** When the clock was read last. */
   #nowMs = 0;
 
-  constructor(parts: ApplierParts, applied: LogId) {
+  constructor(parts: ApplierParts, queue: ApplyQueue) {
     this.#parts = parts;
+    this.queue = queue;
     this.#slices = new Slices(parts.clock, parts.timers);
     this.#committed = new CommittedEntries(parts.cache, parts.logStore);
-    this.#applied = applied;
-    this.#target = applied.index;
-  }
-
-  get applied(): LogId {
-    return this.#applied;
-  }
-
-  get startedMs(): number | null {
-    return this.#startedMs;
-  }
-
-  /** The last entry of which the state is whole; `null` while others are being applied, perhaps in parts. */
-  get wholeIndex(): LogIndex | null {
-    return this.#startedMs === null ? this.#applied.index : null;
-  }
-
-  /** Committed entries wait for this node's disk, and `advance` for news of it. */
-  get isHeldBack(): boolean {
-    return this.#parts.stateMachine.isDurable && this.#applied.index < this.#target;
   }
 
   /** This node's disk may have got further. */
   advance(): void {
-    if (this.isHeldBack) {
-      this.commit(this.#target);
+    if (this.queue.isHeldBack) {
+      this.commit(this.queue.committedIndex);
     }
   }
 
   /** Everything up to `index` is committed. */
   commit(index: LogIndex): void {
-    if (index > this.#target) {
-      this.#target = index;
-    }
+    this.queue.committedIndex = Math.max(this.queue.committedIndex, index);
     if (this.#isRunning || this.#isPaused || this.#isStopped) {
       return;
     }
@@ -118,7 +93,7 @@ export class Applier {
   /** Goes on after the state was replaced by that of `applied`. */
   resume(applied: LogId): void {
     this.#isPaused = false;
-    this.#applied = applied;
+    this.queue.applied = applied;
     this.#parts.onApplied(applied);
     this.commit(applied.index);
   }
@@ -159,7 +134,7 @@ export class Applier {
   }
 
   get #hasMore(): boolean {
-    return this.#applied.index < this.#endIndex() && !this.#isPaused && !this.#isStopped;
+    return this.queue.applied.index < this.queue.endIndex && !this.#isPaused && !this.#isStopped;
   }
 
   /** What it returns must be awaited before anything more is applied. */
@@ -168,16 +143,10 @@ export class Applier {
     if (taking !== null) {
       return taking;
     }
-    const fromIndex = this.#applied.index + 1;
-    const endIndex = nextIndex < fromIndex ? this.#endIndex() : Math.min(this.#endIndex(), nextIndex);
+    const fromIndex = this.queue.applied.index + 1;
+    const endIndex = nextIndex < fromIndex ? this.queue.endIndex : Math.min(this.queue.endIndex, nextIndex);
     const entries = this.#committed.take(fromIndex, endIndex + 1, this.#size.entries);
     return entries === null ? this.#committed.load(fromIndex, endIndex + 1) : this.#apply(entries);
-  }
-
-  /** The last entry that may be applied now. */
-  #endIndex(): LogIndex {
-    const { stateMachine, durableIndex } = this.#parts;
-    return stateMachine.isDurable ? Math.min(this.#target, durableIndex()) : this.#target;
   }
 
   #wait(pending: Promise<void>): void {
@@ -190,7 +159,7 @@ export class Applier {
   #apply(entries: readonly Entry[]): Promise<void> | null {
     const { clock, stateMachine, keep } = this.#parts;
     const startedMs = this.#nowMs;
-    this.#startedMs = startedMs;
+    this.queue.startedMs = startedMs;
     const results = stateMachine.apply(entries, keep);
     this.#nowMs = clock.nowMs();
     // While a promise is awaited the loop has its turns.
@@ -213,20 +182,20 @@ export class Applier {
   }
 
   #finish(entries: readonly Entry[], results: readonly unknown[], nowMs: number): void {
-    if (this.#startedMs !== null) {
-      this.#parts.observer?.record('apply.ms', nowMs - this.#startedMs);
+    if (this.queue.startedMs !== null) {
+      this.#parts.observer?.record('apply.ms', nowMs - this.queue.startedMs);
     }
-    this.#startedMs = null;
+    this.queue.startedMs = null;
     if (results.length !== entries.length) {
       throw new Error(`the state machine answered ${results.length} results for ${entries.length} entries`);
     }
     let offset = 0;
     for (const { logId } of entries) {
-      this.#applied = logId;
+      this.queue.applied = logId;
       this.#parts.onResult(logId, results[offset], nowMs);
       offset += 1;
     }
-    this.#parts.onApplied(this.#applied);
+    this.#parts.onApplied(this.queue.applied);
   }
 
   #fail(error: unknown): void {
@@ -237,7 +206,7 @@ export class Applier {
 
   #rest(): void {
     this.#isRunning = false;
-    this.#startedMs = null;
+    this.queue.startedMs = null;
     const waiting = this.#quiet;
     this.#quiet = [];
     for (const resolve of waiting) {

@@ -12,8 +12,8 @@ import { NoSpaceError } from '../../errors.ts';
 import type { Group } from '../../group/group.ts';
 import type { PeerConnection, PeerRequest, PeerResponse } from '../../ports/network.ts';
 import { deadlineSignal } from '../deadline-signal.ts';
+import type { Health } from '../report/health.ts';
 import type { RuntimeParts } from '../runtime-parts.ts';
-import type { Health } from '../watch/health.ts';
 
 /** The sizes of all files are looked at less often than the room that is left. */
 const SIZES_EVERY_MS = 10_000;

@@ -11,13 +11,13 @@ import type { Group } from '../../group/group.ts';
 import type { TimerHandle } from '../../ports/clock.ts';
 import type { LocalIdentity, PeerConnection } from '../../ports/network.ts';
 import { deadlineSignal } from '../deadline-signal.ts';
+import type { Events } from '../report/events.ts';
+import type { Health } from '../report/health.ts';
 import type { RuntimeParts } from '../runtime-parts.ts';
 import type { Switches } from '../switches.ts';
-import type { Events } from '../watch/events.ts';
-import type { Health } from '../watch/health.ts';
 
 export interface CopiedStoreParts extends Pick<RuntimeParts, 'nodeId' | 'clock' | 'timers' | 'network' | 'config'> {
-  readonly identity: () => LocalIdentity;
+  readonly identity: { readonly local: LocalIdentity };
   readonly group: Group;
   readonly events: Events;
   readonly health: Health;
@@ -104,7 +104,7 @@ export class CopiedStore {
     const { signal, release } = deadlineSignal(timers, { signal: stopSignal, timeoutMs: config.rpcTimeoutMs });
     let line: PeerConnection | null = null;
     try {
-      const own = identity();
+      const own = identity.local;
       const { instanceId, startId } = await network.handshake(addr, { signal });
       if (stopSignal.aborted || instanceId !== own.instanceId || startId === own.startId) {
         return;

@@ -8,9 +8,9 @@ import type { Group } from '../../group/group.ts';
 import type { PeerConnection, PeerResponse } from '../../ports/network.ts';
 import { deadlineSignal } from '../deadline-signal.ts';
 import type { RaftMetrics } from '../metrics.ts';
+import type { Health } from '../report/health.ts';
 import type { RuntimeParts } from '../runtime-parts.ts';
 import type { Switches } from '../switches.ts';
-import type { Health } from '../watch/health.ts';
 import { canStop } from './spare-voters.ts';
 
 export interface DrainsParts extends Pick<RuntimeParts, 'nodeId' | 'config' | 'clock' | 'timers'> {

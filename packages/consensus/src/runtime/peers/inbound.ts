@@ -1,11 +1,8 @@
 /** What a node offers to its peers, and to clients, through the network adapters. */
 import type { NodeId } from '../../core/ids.ts';
-import type { Input } from '../../core/input.ts';
 import type { Membership } from '../../core/membership/membership.ts';
 import type { Message } from '../../core/message.ts';
-import type { ConsensusError } from '../../errors.ts';
 import { PeerRefusedError, ProtocolError } from '../../errors.ts';
-import type { Calls } from '../../group/calls.ts';
 import type {
   Envelope,
   InboundHandler,
@@ -16,32 +13,17 @@ import type {
   PeerResponse,
 } from '../../ports/network.ts';
 import { isClientId } from '../../ports/network.ts';
-import type { Identity } from '../identity.ts';
-import type { CheckedParts } from '../runtime-parts.ts';
-import type { Events } from '../watch/events.ts';
+import type { Host } from '../host.ts';
 import { checkEnvelope, isForEarlierStore } from './admission.ts';
-import type { CallBackParts } from './call-back.ts';
 import { callBack } from './call-back.ts';
-import type { MovedMembers } from './moved-members.ts';
+import type { PeerLoop } from './peer-loop.ts';
 
 /** A caller may name itself as it likes. */
 const TOLD_MAX = 100;
 
-export interface InboundParts extends CallBackParts, Pick<CheckedParts, 'logger' | 'stateMachine'> {
-  readonly events: Events;
-  readonly calls: Calls;
-  readonly identity: () => LocalIdentity;
-  readonly own: Identity;
-  readonly moved: Pick<MovedMembers, 'locate' | 'onFound'>;
-  readonly membership: () => Membership;
-  /** The first sender of a cluster that this node joins. */
-  readonly adoptCluster: (clusterId: string) => void;
-  readonly post: (input: Input) => void;
+export interface InboundParts extends Host {
+  readonly peers: Pick<PeerLoop, 'moved' | 'copiedStore'>;
   readonly request: (from: NodeId, request: PeerRequest, signal: AbortSignal) => Promise<PeerResponse>;
-  /** Why this node answers nothing any more; `null` while it runs. */
-  readonly stopped: () => ConsensusError | null;
-  /** Another process has this very store. */
-  readonly onCopy: () => void;
 }
 
 export class Inbound implements InboundHandler {
@@ -54,31 +36,31 @@ export class Inbound implements InboundHandler {
   }
 
   identity(): LocalIdentity {
-    return this.#parts.identity();
+    return this.#parts.identity.local;
   }
 
   introduce(): Introduction {
-    const { identity, membership, own, moved, stateMachine } = this.#parts;
-    const { nodes } = membership();
+    const { identity, peers, stateMachine } = this.#parts;
+    const { nodes } = this.#membership;
     const members = new Map([...nodes].map(([id, node]) => [id, node.instanceId]));
-    const addresses = [...nodes].map(([id, node]) => moved.locate(id, node).addr);
-    return { ...identity(), members, addresses, founding: own.founding, versions: stateMachine.versions };
+    const addresses = [...nodes].map(([id, node]) => peers.moved.locate(id, node).addr);
+    return { ...identity.local, members, addresses, founding: identity.founding, versions: stateMachine.versions };
   }
 
   async callBack(caller: Peer, { signal }: { readonly signal: AbortSignal }): Promise<void> {
     this.#assertRunning();
     await callBack(this.#parts, caller, signal);
-    await this.#parts.moved.onFound(caller, caller.addr);
+    await this.#parts.peers.moved.onFound(caller, caller.addr);
   }
 
   admit(envelope: Envelope): void {
-    const { identity, membership, adoptCluster, onCopy, own } = this.#parts;
+    const { identity, peers } = this.#parts;
     this.#assertRunning();
-    const local = identity();
+    const { local } = identity;
     // One that is meant for another member is its own: it looks for that member where this node is now.
     const isOwnId = envelope.from === local.nodeId && envelope.to === local.nodeId;
     if (isOwnId && envelope.fromInstanceId === local.instanceId) {
-      onCopy();
+      peers.copiedStore.met('which sent a message to this one');
       throw new PeerRefusedError('instance', `another process runs as node ${local.nodeId} with a copy of its store`);
     }
     if (isClientId(envelope.from) && local.clusterId === null) {
@@ -87,10 +69,10 @@ export class Inbound implements InboundHandler {
     }
     const { toInstanceId: instanceId, clusterId } = envelope;
     if (clusterId !== null && isForEarlierStore(envelope, local)) {
-      own.noteEarlierStore({ instanceId, clusterId });
+      identity.noteEarlierStore({ instanceId, clusterId });
     }
     try {
-      checkEnvelope(envelope, local, membership());
+      checkEnvelope(envelope, local, this.#membership);
     } catch (error) {
       if (error instanceof PeerRefusedError && error.reason === 'superseded') {
         this.#tellOf(envelope.from, error);
@@ -98,7 +80,7 @@ export class Inbound implements InboundHandler {
       throw error;
     }
     if (local.clusterId === null && envelope.clusterId !== null) {
-      adoptCluster(envelope.clusterId);
+      identity.adopt(envelope.clusterId);
     }
   }
 
@@ -107,7 +89,7 @@ export class Inbound implements InboundHandler {
       return;
     }
     const isQuestion = message.type.endsWith('-request');
-    const replyId = isQuestion ? this.#parts.calls.question(reply) : 0;
+    const replyId = isQuestion ? this.#parts.group.calls.question(reply) : 0;
     this.#parts.post({ type: 'message', from, message, replyId });
   }
 
@@ -121,7 +103,7 @@ export class Inbound implements InboundHandler {
       if (request.type !== 'call') {
         throw new ProtocolError(`a client may not ask for ${request.type}`);
       }
-    } else if (request.type !== 'snapshot' && !this.#parts.membership().nodes.has(from)) {
+    } else if (request.type !== 'snapshot' && !this.#membership.nodes.has(from)) {
       // A new node learns only from its first snapshot who is a member.
       throw new PeerRefusedError('node', `node ${from} is no member of this cluster: its clients must ask a member`);
     }
@@ -140,6 +122,10 @@ export class Inbound implements InboundHandler {
     this.#superseded.add(peer);
     logger.error({ nodeId, peer }, error.message);
     events.emit({ type: 'peer-refused', peer, error });
+  }
+
+  get #membership(): Membership {
+    return this.#parts.group.status.membership.membership;
   }
 
   #assertRunning(): void {

@@ -2,13 +2,13 @@
 import type { ConsensusConfig } from '../../config.ts';
 import { followedEntries } from '../../core/handler/install-snapshot.ts';
 import type { NodeId } from '../../core/ids.ts';
-import type { RaftCore } from '../../core/raft.ts';
+import type { CoreView } from '../../group/group.ts';
 
 /** It may fall back further: of what the log keeps for it, no more than this part is used up. */
 const USED_SHARE = 0.25;
 const SPARE_BYTES: number = 1024 * 1024;
 
-export function isFollowing(core: RaftCore, config: ConsensusConfig, peer: NodeId): boolean {
+export function isFollowing(core: CoreView, config: ConsensusConfig, peer: NodeId): boolean {
   const { maxInSnapshotLogToKeep: tailEntries, snapshotLogBytesSinceLast: tailBytes } = config;
   const progress = core.peers().get(peer);
   return (

@@ -12,24 +12,22 @@ import type { NodeId } from '../../core/ids.ts';
 import type { BasicNode } from '../../core/membership/membership.ts';
 import type { Status } from '../../core/status.ts';
 import { PeerRefusedError } from '../../errors.ts';
-import type { Changes } from '../../group/changes.ts';
 import type { Group } from '../../group/group.ts';
 import type { LeaderHint } from '../../group/refusal-error.ts';
 import type { Introduction, LocalIdentity, Peer } from '../../ports/network.ts';
 import { deadlineSignal } from '../deadline-signal.ts';
+import type { Events } from '../report/events.ts';
+import type { Health } from '../report/health.ts';
 import type { RuntimeParts } from '../runtime-parts.ts';
-import type { Events } from '../watch/events.ts';
-import type { Health } from '../watch/health.ts';
 import { removal, secondCluster } from './other-clusters.ts';
 
 type Ports = 'nodeId' | 'address' | 'clock' | 'timers' | 'network' | 'config' | 'logger';
 
 export interface MovedMembersParts extends Pick<RuntimeParts, Ports> {
   readonly group: Group;
-  readonly identity: () => LocalIdentity;
+  readonly identity: { readonly local: LocalIdentity };
   readonly health: Health;
   readonly events: Events;
-  readonly changes: Changes;
   readonly stopSignal: AbortSignal;
   /** Lines must go elsewhere from now on. */
   readonly onMoved: () => void;
@@ -191,7 +189,7 @@ export class MovedMembers {
       }
     }
     addresses.delete(address);
-    const own = { nodeId, instanceId: identity().instanceId, addr: address };
+    const own = { nodeId, instanceId: identity.local.instanceId, addr: address };
     const isCalledBack = await Promise.all([...addresses].map((there) => this.#visit(there, own)));
     // Nobody has to reach the only member.
     if (isCalledBack.includes(true) || this.#members.size === 1) {
@@ -221,11 +219,11 @@ export class MovedMembers {
 
   #heed(found: Introduction, address: string): void {
     const { identity, events, health } = this.#parts;
-    const second = secondCluster(identity(), found, address);
+    const second = secondCluster(identity.local, found, address);
     if (second !== null) {
       events.emit({ type: 'peer-refused', peer: found.nodeId, error: new PeerRefusedError('cluster', second) });
     }
-    const removed = this.#isLeaderless ? removal(identity(), found, address) : null;
+    const removed = this.#isLeaderless ? removal(identity.local, found, address) : null;
     if (removed !== null) {
       health.state('NOT_MEMBER', removed);
     }
@@ -251,8 +249,8 @@ export class MovedMembers {
 
   /** In the log, so that those who come later know it too. If it fails, the next look tries again. */
   async #note(nodes: ReadonlyMap<NodeId, BasicNode>): Promise<void> {
-    const { changes, config } = this.#parts;
+    const { group, config } = this.#parts;
     const options = { timeoutMs: config.proposeTimeoutMs };
-    await changes.changeMembership({ type: 'set-nodes', nodes }, {}, options).catch(() => undefined);
+    await group.changes.changeMembership({ type: 'set-nodes', nodes }, {}, options).catch(() => undefined);
   }
 }

@@ -1,8 +1,8 @@
 /** Tells of nodes that claim to lead a term which another one leads. */
 import type { Effect } from '../../core/effect.ts';
 import { PeerRefusedError } from '../../errors.ts';
+import type { Events } from '../report/events.ts';
 import type { RuntimeParts } from '../runtime-parts.ts';
-import type { Events } from '../watch/events.ts';
 
 type RefusedClaim = Extract<Effect, { type: 'claim-refused' }>;
 

@@ -15,11 +15,11 @@ import { UNANSWERED_MAX } from '../../codec/session-bytes.ts';
 import { CorruptionError } from '../../errors.ts';
 import type { Codec } from '../../ports/codec.ts';
 import type { StateRecord } from '../../ports/state-machine.ts';
+import { isSkippedRecord } from '../apply/skipped-entries.ts';
 import { isVersionRecord } from './request-version.ts';
 import { decodeAnswer, encodeAnswer } from './session-answers.ts';
 import type { SessionState, SessionTable } from './session-table.ts';
 import { newSession } from './session-table.ts';
-import { isSkippedRecord } from './skipped-entries.ts';
 
 type AnyCodec = Codec<unknown, unknown>;
 

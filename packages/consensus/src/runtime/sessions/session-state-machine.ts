@@ -36,12 +36,12 @@ import type {
 import { FIRST_VERSION } from '../../ports/state-machine.ts';
 import type { CheckedCodec } from '../apply/checked-codec.ts';
 import { Refusal } from '../apply/response-carrier.ts';
+import type { SkippedEntries } from '../apply/skipped-entries.ts';
 import { answerOf, resultOf } from './session-answers.ts';
 import { changedRecords, sessionsIn } from './session-records.ts';
 import { formatWithSessions, openSnapshot, SnapshotWithSessions } from './session-snapshot.ts';
 import type { SessionState } from './session-table.ts';
 import { isOver, SESSIONS_MAX, SessionTable } from './session-table.ts';
-import type { SkippedEntries } from './skipped-entries.ts';
 
 type Results = readonly unknown[];
 

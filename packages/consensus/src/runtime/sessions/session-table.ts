@@ -2,11 +2,12 @@
  * What all nodes remember of client sessions (thesis §6.3): the responses that their callers may not have yet. It follows
  * from the log alone, so that it is the same on every node.
  */
+
+import { SkippedEntries } from '../apply/skipped-entries.ts';
 import { KeptAnswers } from './kept-answers.ts';
 import { RequestVersion } from './request-version.ts';
 import type { Answer } from './session-answers.ts';
 import { answerBytes, GIVEN_UP } from './session-answers.ts';
-import { SkippedEntries } from './skipped-entries.ts';
 
 /** More are refused until others have expired. The same in all releases, as nodes must agree on who is refused. */
 export const SESSIONS_MAX = 10_000;

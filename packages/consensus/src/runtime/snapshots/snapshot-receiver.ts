@@ -248,7 +248,7 @@ export class SnapshotReceiver {
     this.#isInstalling = true;
     applier.hold();
     await applier.whenQuiet();
-    let applied = applier.applied;
+    let applied = applier.queue.applied;
     try {
       const snapshot = await this.#takeOver(meta, header.snapshot.codecId, writer);
       applied = meta.lastLogId;

@@ -1,41 +1,21 @@
 /** Building, sending and receiving snapshots, together. */
 import type { LogId, LogIndex, NodeId } from '../../core/ids.ts';
-import type { Input } from '../../core/input.ts';
 import type { InitialState } from '../../core/state.ts';
 import type { SnapshotError } from '../../errors.ts';
-import type { Calls } from '../../group/calls.ts';
-import type { Changes } from '../../group/changes.ts';
-import type { Group } from '../../group/group.ts';
-import type { Reads } from '../../group/reads.ts';
 import type { PeerConnection, SnapshotHeader } from '../../ports/network.ts';
 import type { StoredSnapshot } from '../../ports/snapshot-store.ts';
 import type { ContentChecksum } from '../../ports/state-machine.ts';
 import type { Applier } from '../apply/applier.ts';
-import type { LogCache } from '../disk/log-cache.ts';
-import type { RuntimeParts } from '../runtime-parts.ts';
-import type { Events } from '../watch/events.ts';
-import type { Health } from '../watch/health.ts';
+import type { Host } from '../host.ts';
 import { failStop } from './fail-stop-snapshots.ts';
 import { SnapshotBuilder } from './snapshot-builder.ts';
 import { SnapshotReceiver } from './snapshot-receiver.ts';
 import { SnapshotSender } from './snapshot-sender.ts';
 import { StateCheck } from './state-check.ts';
 
-export interface SnapshotsParts {
-  readonly runtime: RuntimeParts;
-  readonly events: Events;
-  readonly health: Health;
-  readonly cache: LogCache;
+export interface SnapshotsParts extends Host {
   readonly applier: Applier;
-  readonly calls: Calls;
   readonly connection: (peer: NodeId) => PeerConnection | null;
-  readonly post: (input: Input) => void;
-  readonly reads: Reads;
-  readonly whenDurable: (index: LogIndex) => Promise<void>;
-  readonly group: Group;
-  readonly changes: Changes;
-  readonly stopSignal: AbortSignal;
-  readonly fail: (error: unknown) => void;
 }
 
 /** What a start found. */
@@ -60,23 +40,22 @@ export class Snapshots {
   #replacedIndex: LogIndex = 0;
 
   constructor(parts: SnapshotsParts, { snapshot, snapshotBytes, applied, replayedBytes }: FoundSnapshot) {
-    const { runtime, post } = parts;
+    const { group, config, post } = parts;
     this.#parts = parts;
-    this.stateCheck = new StateCheck({ ...runtime, ...parts, sender: () => this.sender });
-    const isStateWrong = (): boolean => this.stateCheck.isWrong;
-    const snapshotStore = failStop(runtime.snapshotStore, parts.fail);
+    this.stateCheck = new StateCheck({ ...parts, sender: () => this.sender });
+    const isStateWrong = (): boolean => group.applyQueue.isStateWrong;
+    const snapshotStore = failStop(parts.snapshotStore, parts.fail);
     this.builder = new SnapshotBuilder(
       {
-        ...runtime,
+        ...parts,
         snapshotStore,
-        whenWhole: () => parts.reads.whenWhole(),
-        whenDurable: parts.whenDurable,
-        logsSinceLast: runtime.config.snapshotLogsSinceLast,
-        logBytesSinceLast: runtime.config.snapshotLogBytesSinceLast,
+        whenWhole: () => group.reads.whenWhole(),
+        whenDurable: (index) => group.gate.pass(index),
+        logsSinceLast: config.snapshotLogsSinceLast,
+        logBytesSinceLast: config.snapshotLogBytesSinceLast,
         // The core knows only the sizes of what came after the start.
         logBytes: (afterIndex, index) =>
-          (afterIndex < applied.index ? replayedBytes : 0) +
-          parts.group.core.logBytesBetween(afterIndex + 1, index + 1),
+          (afterIndex < applied.index ? replayedBytes : 0) + group.core.logBytesBetween(afterIndex + 1, index + 1),
         mayWrite: () => this.receiver.tryYield(),
         isStateWrong,
         onBuilt: (snapshot, checksum) => this.#onBuilt(snapshot, checksum),
@@ -86,21 +65,19 @@ export class Snapshots {
       snapshotBytes,
     );
     this.sender = new SnapshotSender({
-      ...runtime,
-      connection: parts.connection,
+      ...parts,
       rebuild: () => this.builder.rebuild(),
-      purgedIndex: () => parts.group.status.purged.index,
+      purgedIndex: () => group.status.purged.index,
       isStateWrong,
-      post,
       onFailed: (peer, error) => this.#onFailed(peer, error),
     });
     this.receiver = new SnapshotReceiver({
-      ...runtime,
       ...parts,
+      calls: group.calls,
       snapshotStore,
       onRefused: (header, error) => this.#onRefused(header, error),
       snapshotRoomBytes: async () =>
-        ((await runtime.snapshotStore.freeBytes?.()) ?? Number.POSITIVE_INFINITY) - runtime.config.minFreeDiskBytes,
+        ((await parts.snapshotStore.freeBytes?.()) ?? Number.POSITIVE_INFINITY) - config.minFreeDiskBytes,
       onInstalled: (snapshot, from) => this.#onReplaced(snapshot, from),
       mayReplaceState: (lastLogId) => this.#mayReplaceState(lastLogId),
       onStateReplaced: (snapshot, from) => {
@@ -109,12 +86,6 @@ export class Snapshots {
         this.#onReplaced(snapshot, from);
       },
     });
-  }
-
-  /** How far the state may be read. Reads that must be right wait until one that is known to be wrong was replaced. */
-  get readableIndex(): LogIndex | null {
-    const { wholeIndex } = this.#parts.applier;
-    return wholeIndex !== null && this.stateCheck.isWrong ? 0 : wholeIndex;
   }
 
   onApplied(index: LogIndex): void {
@@ -127,12 +98,12 @@ export class Snapshots {
    * behind it, the peer gets that, in pieces. To be called until it is so.
    */
   replaceEntry(index: LogIndex): void {
-    const { applier, group, post } = this.#parts;
+    const { group, post } = this.#parts;
     if (group.status.snapshot.index >= index) {
       post({ type: 'purge', upToIndex: index });
       return;
     }
-    if (applier.applied.index < index || this.#replacedIndex === index) {
+    if (group.applyQueue.applied.index < index || this.#replacedIndex === index) {
       return;
     }
     this.#replacedIndex = index;
@@ -151,12 +122,12 @@ export class Snapshots {
   }
 
   #onBuilt({ meta, sizeBytes }: StoredSnapshot, checksum: ContentChecksum | null): void {
-    const { runtime, events, post } = this.#parts;
+    const { config, events, post } = this.#parts;
     const { lastLogId } = meta;
     post({ type: 'snapshot-built', meta });
     this.#onSnapshot();
     events.emit({ type: 'snapshot-built', lastLogId, sizeBytes });
-    const isCommon = lastLogId.index % runtime.config.snapshotLogsSinceLast === 0;
+    const isCommon = lastLogId.index % config.snapshotLogsSinceLast === 0;
     if (checksum !== null && isCommon) {
       this.stateCheck.onBuilt({ at: lastLogId, ...checksum });
     }
@@ -164,9 +135,10 @@ export class Snapshots {
 
   /** The log must go on from there, also if it is cut up to the newest snapshot; and have been applied up to there. */
   #mayReplaceState(lastLogId: LogId): boolean {
-    const { group, applier } = this.#parts;
-    const isWithin = lastLogId.index >= group.status.snapshot.index && lastLogId.index <= applier.applied.index;
-    return this.stateCheck.isWrong && isWithin && group.core.hasEntry(lastLogId);
+    const { group } = this.#parts;
+    const isWithin =
+      lastLogId.index >= group.status.snapshot.index && lastLogId.index <= group.applyQueue.applied.index;
+    return group.applyQueue.isStateWrong && isWithin && group.core.hasEntry(lastLogId);
   }
 
   #onReplaced({ meta, sizeBytes }: StoredSnapshot, from: NodeId): void {
@@ -192,9 +164,9 @@ export class Snapshots {
 
   /** It was offered because the leader has no log any more from which this node could go on. */
   #onRefused({ offer: { meta } }: SnapshotHeader, error: SnapshotError): void {
-    const { health, runtime } = this.#parts;
+    const { health, nodeId } = this.#parts;
     this.#refusedIndex = meta.lastLogId.index;
-    health.state('SNAPSHOT_REFUSED', `node ${runtime.nodeId} can't catch up: ${error.message}`);
+    health.state('SNAPSHOT_REFUSED', `node ${nodeId} can't catch up: ${error.message}`);
   }
 
   /** Once may be chance. After that the log grows until the disk is full. */
@@ -204,10 +176,10 @@ export class Snapshots {
     if (this.#failedBuilds < 2) {
       return;
     }
-    const { health, runtime } = this.#parts;
+    const { health, nodeId } = this.#parts;
     const cause = error instanceof Error ? error.message : String(error);
     const advice = 'the log grows until one succeeds: remove the cause before the disk is full';
-    health.state('SNAPSHOTS_FAIL', `node ${runtime.nodeId} can't build snapshots (${cause}); ${advice}`);
+    health.state('SNAPSHOTS_FAIL', `node ${nodeId} can't build snapshots (${cause}); ${advice}`);
   }
 
   /** The log is still there: a node goes on without a snapshot, but somebody should know. */

@@ -9,14 +9,13 @@
  */
 import type { LogId, LogIndex, NodeId, Term } from '../../core/ids.ts';
 import { compareLogIds, isSameLogId, NO_LOG_ID } from '../../core/ids.ts';
-import type { Changes } from '../../group/changes.ts';
 import type { Group } from '../../group/group.ts';
 import type { TimerHandle } from '../../ports/clock.ts';
 import type { PeerConnection, PeerRequest, PeerResponse, StateChecksum } from '../../ports/network.ts';
 import { deadlineSignal } from '../deadline-signal.ts';
+import type { Events } from '../report/events.ts';
+import type { Health } from '../report/health.ts';
 import type { RuntimeParts } from '../runtime-parts.ts';
-import type { Events } from '../watch/events.ts';
-import type { Health } from '../watch/health.ts';
 import type { SnapshotSender } from './snapshot-sender.ts';
 import { canAgreeWithout, findMajority } from './state-majority.ts';
 
@@ -26,7 +25,6 @@ export interface StateCheckParts extends Pick<RuntimeParts, 'nodeId' | 'timers' 
   readonly group: Group;
   readonly events: Events;
   readonly health: Health;
-  readonly changes: Changes;
   readonly sender: () => SnapshotSender;
   readonly connection: (peer: NodeId) => PeerConnection | null;
   readonly stopSignal: AbortSignal;
@@ -50,8 +48,7 @@ export class StateCheck {
     this.#parts = parts;
   }
 
-  /** This node's state is known to be wrong: nothing may be made of it. */
-  get isWrong(): boolean {
+  get #isWrong(): boolean {
     return this.#wrongSince !== null;
   }
 
@@ -68,6 +65,7 @@ export class StateCheck {
       return;
     }
     this.#wrongSince = null;
+    this.#parts.group.applyQueue.isStateWrong = false;
     this.#parts.health.withdraw('STATE_DIVERGED');
   }
 
@@ -113,17 +111,17 @@ export class StateCheck {
 
   #isOpen(): boolean {
     const own = this.#known.get(this.#parts.nodeId);
-    return this.isWrong || (own !== undefined && compareLogIds(own.at, this.#agreedAt) > 0);
+    return this.#isWrong || (own !== undefined && compareLogIds(own.at, this.#agreedAt) > 0);
   }
 
   async #ask(): Promise<void> {
-    const { nodeId, group, timers, config, connection, changes, stopSignal } = this.#parts;
+    const { nodeId, group, timers, config, connection, stopSignal } = this.#parts;
     const { leaderId } = group.status;
     const own = this.#known.get(nodeId);
     const timeoutMs = config.rpcTimeoutMs;
     if (leaderId === nodeId) {
-      if (this.isWrong) {
-        await changes.transfer(null, { timeoutMs, signal: stopSignal });
+      if (this.#isWrong) {
+        await group.changes.transfer(null, { timeoutMs, signal: stopSignal });
       } else if (own !== undefined) {
         this.#judge(own, this.#majorityAt(own.at));
       }
@@ -136,7 +134,7 @@ export class StateCheck {
     }
     const { signal, release } = deadlineSignal(timers, { timeoutMs, signal: stopSignal });
     try {
-      const type = this.isWrong ? 'want-state' : 'compare-state';
+      const type = this.#isWrong ? 'want-state' : 'compare-state';
       const answer = await line.request({ type, checksum, timeoutMs }, { signal });
       if (answer.type === 'state-compared') {
         this.#judge(checksum, answer.majority);
@@ -148,7 +146,7 @@ export class StateCheck {
 
   /** `own` may be older than what this node has by now: what was true of it then is still worth knowing. */
   #judge(own: StateChecksum, majority: StateChecksum | null): void {
-    if (majority === null || this.isWrong || !isSameLogId(own.at, majority.at) || own.method !== majority.method) {
+    if (majority === null || this.#isWrong || !isSameLogId(own.at, majority.at) || own.method !== majority.method) {
       return;
     }
     if (own.value === majority.value) {
@@ -158,7 +156,8 @@ export class StateCheck {
       return;
     }
     this.#wrongSince = majority;
-    const { nodeId, health } = this.#parts;
+    const { nodeId, group, health } = this.#parts;
+    group.applyQueue.isStateWrong = true;
     const message =
       `the state of node ${nodeId} after entry ${textOf(own.at)} is not that of a majority (${own.value} instead of ` +
       `${majority.value}); it ${this.#agreedAt.index === 0 ? 'was never compared before' : `still was after ${textOf(this.#agreedAt)}`}. ` +
@@ -173,7 +172,7 @@ export class StateCheck {
    * again. Where no majority is left for one, a state that may be right is better than one that is known to be wrong.
    */
   #mayGiveState({ at, method, value }: StateChecksum): boolean {
-    if (this.isWrong) {
+    if (this.#isWrong) {
       return false;
     }
     if (compareLogIds(this.#agreedAt, at) >= 0) {

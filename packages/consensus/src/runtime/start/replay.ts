@@ -1,6 +1,7 @@
 /** Applies at start what is known to be committed, so that it is read from the log only once. */
 import { entryBytes } from '../../core/entry.ts';
 import type { LogId } from '../../core/ids.ts';
+import { ApplyQueue } from '../../group/apply-queue.ts';
 import type { LogStore } from '../../ports/log-store.ts';
 import type { StoredSnapshot } from '../../ports/snapshot-store.ts';
 import { Applier } from '../apply/applier.ts';
@@ -43,7 +44,6 @@ export async function replay(parts: ReplayParts, upTo: LogId): Promise<Replayed>
         },
       },
       cache: { slice: () => null },
-      durableIndex: () => upTo.index,
       keep: (_logId, response) => response,
       taker: () => ({ nextIndex: Number.POSITIVE_INFINITY, taking: snapshots.building }),
       onResult: () => undefined,
@@ -53,7 +53,7 @@ export async function replay(parts: ReplayParts, upTo: LogId): Promise<Replayed>
       },
       onFailure: (error) => failures.push(error),
     },
-    first,
+    new ApplyQueue({ stateMachine, log: { durableIndex: upTo.index } }, first),
   );
   applier.commit(upTo.index);
   await applier.whenQuiet();

@@ -1,12 +1,11 @@
 /** Notices a follower whose state is old. By time, not by entries: under load, thousands are always on their way. */
 import type { Group } from '../../group/group.ts';
+import type { Health } from '../report/health.ts';
 import type { RuntimeParts } from '../runtime-parts.ts';
-import type { Health } from './health.ts';
 
 export interface CatchingUpParts extends Pick<RuntimeParts, 'clock' | 'config'> {
   readonly group: Group;
   readonly health: Pick<Health, 'state' | 'withdraw'>;
-  readonly appliedIndex: () => number;
 }
 
 /** A node that starts and lacks more entries than this says so at once. */
@@ -23,11 +22,12 @@ export class CatchingUp {
   }
 
   look(): void {
-    const { clock, config, group, health, appliedIndex } = this.#parts;
+    const { clock, config, group, health } = this.#parts;
+    const appliedIndex = group.applyQueue.applied.index;
     const { nodeId, role, committed, leaderCommitIndex } = group.status;
     const index = role === 'leader' ? 0 : Math.max(committed.index, leaderCommitIndex);
-    const lag = index - appliedIndex();
-    const isReached = appliedIndex() >= Math.min(index, this.#goal.index);
+    const lag = index - appliedIndex;
+    const isReached = appliedIndex >= Math.min(index, this.#goal.index);
     const isLate = clock.nowMs() - this.#goal.sinceMs > config.electionTimeoutMaxMs;
     const isFarAtStart = !this.#hasHeard && lag > START_LAG_MAX;
     if (isFarAtStart || (isLate && !isReached)) {

@@ -1,8 +1,8 @@
 /** What a node does when its leader contradicts what is committed: it takes nothing of it, and says so. */
 import type { Effect } from '../../core/effect.ts';
+import type { Health } from '../report/health.ts';
 import type { RuntimeParts } from '../runtime-parts.ts';
 import type { Switches } from '../switches.ts';
-import type { Health } from './health.ts';
 
 export interface DivergedLogParts extends Pick<RuntimeParts, 'nodeId' | 'observer'> {
   readonly health: Health;

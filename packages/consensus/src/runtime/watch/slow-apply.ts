@@ -2,19 +2,18 @@
  * A leader that spends most of its time applying what a voter applies in half of that. All answers wait for it, so that
  * voter takes over. Being behind would not tell: under an overload every leader is.
  */
-import type { LogId, LogIndex, NodeId } from '../../core/ids.ts';
+import type { LogId, NodeId } from '../../core/ids.ts';
 import { voterIds } from '../../core/membership/membership.ts';
 import type { Group } from '../../group/group.ts';
 import type { PeerConnection, PeerRequest, PeerResponse } from '../../ports/network.ts';
 import { deadlineSignal } from '../deadline-signal.ts';
+import type { Events } from '../report/events.ts';
+import type { Meter } from '../report/meter.ts';
 import type { CheckedParts } from '../runtime-parts.ts';
-import type { Events } from './events.ts';
-import type { Meter } from './meter.ts';
 
 export interface SlowApplyParts extends Pick<CheckedParts, 'nodeId' | 'clock' | 'timers' | 'config' | 'observer'> {
   readonly group: Group;
   readonly events: Pick<Events, 'emit'>;
-  readonly appliedIndex: () => LogIndex;
   readonly connection: (peer: NodeId) => PeerConnection | null;
 }
 
@@ -73,8 +72,8 @@ export class SlowApply {
 
   /** `NaN` for a voter that has applied less than this node, or must not lead. */
   async #ask(voter: NodeId): Promise<number> {
-    const { timers, config, connection, appliedIndex } = this.#parts;
-    const [ownIndex, timeoutMs] = [appliedIndex(), config.rpcTimeoutMs];
+    const { timers, config, connection, group } = this.#parts;
+    const [ownIndex, timeoutMs] = [group.applyQueue.applied.index, config.rpcTimeoutMs];
     const request: PeerRequest = { type: 'call', call: APPLY_TIME, payload: new Uint8Array(), timeoutMs };
     const { signal, release } = deadlineSignal(timers, { timeoutMs });
     try {

@@ -1,6 +1,7 @@
 /** Notices a disk that keeps writes waiting most of the time. One slow write is only an event. */
+
+import type { Health } from '../report/health.ts';
 import type { RuntimeParts } from '../runtime-parts.ts';
-import type { Health } from './health.ts';
 
 export interface SlowDiskParts extends Pick<RuntimeParts, 'nodeId' | 'clock' | 'config'> {
   readonly health: Pick<Health, 'state' | 'withdraw'>;

@@ -4,16 +4,14 @@
  */
 import type { ConsensusConfig } from '../../config.ts';
 import type { LogIndex } from '../../core/ids.ts';
-import type { Status } from '../../core/status.ts';
-import type { Changes } from '../../group/changes.ts';
+import type { Group } from '../../group/group.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { Events } from './events.ts';
+import type { Events } from '../report/events.ts';
 
 export interface SlowLeaderParts {
   readonly clock: Clock;
   readonly config: Pick<ConsensusConfig, 'electionTimeoutMaxMs'>;
-  readonly status: () => Status;
-  readonly changes: Pick<Changes, 'transfer'>;
+  readonly group: Group;
   readonly events: Pick<Events, 'emit'>;
 }
 
@@ -32,8 +30,8 @@ export class SlowLeader {
 
   /** To be called every heartbeat interval. */
   look(): void {
-    const { clock, config, status, changes, events } = this.#parts;
-    const { role, durableIndex, committed } = status();
+    const { clock, config, group, events } = this.#parts;
+    const { role, durableIndex, committed } = group.status;
     const isBehind = role === 'leader' && durableIndex < this.#committedIndex;
     this.#committedIndex = committed.index;
     if (!isBehind) {
@@ -49,6 +47,6 @@ export class SlowLeader {
     this.#sinceMs = null;
     events.emit({ type: 'slow', what: 'leader', ms: slowMs });
     // Where nobody can take over, it leads on, and tries again after as long a time.
-    changes.transfer(null, { timeoutMs: config.electionTimeoutMaxMs }).catch(() => undefined);
+    group.changes.transfer(null, { timeoutMs: config.electionTimeoutMaxMs }).catch(() => undefined);
   }
 }

@@ -6,14 +6,14 @@
 import type { ConsensusConfig } from '../../config.ts';
 import type { NodeId } from '../../core/ids.ts';
 import { voterIds } from '../../core/membership/membership.ts';
-import type { RaftCore } from '../../core/raft.ts';
+import type { Group } from '../../group/group.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { Health } from './health.ts';
+import type { Health } from '../report/health.ts';
 
 export interface StalledLogParts {
   readonly clock: Clock;
   readonly config: Pick<ConsensusConfig, 'electionTimeoutMaxMs' | 'rpcTimeoutMs'>;
-  readonly core: RaftCore;
+  readonly group: Group;
   readonly health: Pick<Health, 'state' | 'withdraw'>;
   /** Why something that was sent to a peer did not get there, the last time. */
   readonly lossOf: (peer: NodeId) => string | null;
@@ -33,8 +33,8 @@ export class StalledLog {
 
   /** To be called again and again. */
   look(): void {
-    const { clock, config, core, health } = this.#parts;
-    const { nodeId, role, leaderId, isMatched, committed, last, term } = core.status;
+    const { clock, config, group, health } = this.#parts;
+    const { nodeId, role, leaderId, isMatched, committed, last, term } = group.status;
     const nowMs = clock.nowMs();
     const patienceMs = Math.max(config.electionTimeoutMaxMs, config.rpcTimeoutMs);
     if (role === 'leader' || leaderId === null || isMatched) {
@@ -58,16 +58,16 @@ export class StalledLog {
       return;
     }
     // Without a quorum nothing can move: that is another reason.
-    const hasQuorum = nowMs - (core.quorumContactMs(nowMs) ?? nowMs) <= config.electionTimeoutMaxMs;
+    const hasQuorum = nowMs - (group.core.quorumContactMs(nowMs) ?? nowMs) <= config.electionTimeoutMaxMs;
     if (hasQuorum) {
       health.state('LOG_STALLED', this.#explain(index));
     }
   }
 
   #explain(index: number): string {
-    const { core, lossOf } = this.#parts;
-    const { nodeId, membership, durableIndex } = core.status;
-    const known = core.peers();
+    const { group, lossOf } = this.#parts;
+    const { nodeId, membership, durableIndex } = group.status;
+    const known = group.core.peers();
     const behind = voterIds(membership.membership).filter((id) =>
       id === nodeId ? durableIndex < index : (known.get(id)?.matchIndex ?? 0) < index,
     );

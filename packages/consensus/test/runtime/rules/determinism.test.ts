@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { Watched } from '../../support/fake-node.ts';
 import { FakeCluster, watch } from '../../support/fake-node.ts';
 import { SeededRandom } from '../../support/fake-ports.ts';
-import type { OpenCore } from '../../support/open-core.ts';
+import { steppedCore } from '../../support/open-core.ts';
 
 /** Everything that three nodes do in a troubled life: each input, each effect and each message, as text. */
 async function trace(seed: number): Promise<{ readonly lines: string[]; readonly answered: number }> {
@@ -12,8 +12,8 @@ async function trace(seed: number): Promise<{ readonly lines: string[]; readonly
   const cluster = await new FakeCluster({ seed, config }).form();
   const { time, hub } = cluster;
   for (const node of cluster.nodes.values()) {
-    const { core } = node.runtime.group;
-    const stepAll: OpenCore['stepAll'] = core.stepAll.bind(core);
+    const core = steppedCore(node.runtime.group);
+    const stepAll = core.stepAll.bind(core);
     core.stepAll = (inputs, stepTime) => {
       const effects = stepAll(inputs, stepTime);
       lines.push(`${node.id} ${text(stepTime)} ${text(inputs)} -> ${text(effects)}`);

@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ConsensusError, FatalError, IndeterminateError } from '../../../src/errors.ts';
-import type { NodeEvent } from '../../../src/runtime/watch/events.ts';
+import type { NodeEvent } from '../../../src/runtime/report/events.ts';
 import { heartbeatResponse } from '../../support/core-kit.ts';
 import { watch } from '../../support/fake-node.ts';
+import { steppedCore } from '../../support/open-core.ts';
 import { ScriptedPeers } from '../../support/scripted-peers.ts';
 
 const BROKEN = new Error('unexpected');
@@ -30,7 +31,7 @@ const PLACES: readonly (readonly [string, (peers: ScriptedPeers) => void])[] = [
   [
     'the core',
     ({ node }) => {
-      node.runtime.group.core.stepAll = () => {
+      steppedCore(node.runtime.group).stepAll = () => {
         throw BROKEN;
       };
     },
@@ -38,7 +39,7 @@ const PLACES: readonly (readonly [string, (peers: ScriptedPeers) => void])[] = [
   [
     'a listener of events',
     ({ node }) => {
-      node.runtime.lookout.add(() => {
+      node.runtime.host.lookout.add(() => {
         throw BROKEN;
       });
     },
@@ -56,7 +57,7 @@ for (const [where, breakAt] of PLACES) {
       node.runtime.group.reads.whenApplied(1000, { timeoutMs: 60_000 }),
       node.runtime.group.changes.changeMembership({ type: 'remove-voters', ids: [3] }, {}, { timeoutMs: 60_000 }),
     ].map((call) => watch<unknown>(call));
-    const iterator = node.runtime.events.iterate();
+    const iterator = node.runtime.host.events.iterate();
     peers.silent.clear();
     breakAt(peers);
     await time.advance(300);

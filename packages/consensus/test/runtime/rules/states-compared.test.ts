@@ -5,7 +5,7 @@ import type { NodeId } from '../../../src/core/ids.ts';
 import type { FakeNode } from '../../support/fake-node.ts';
 import { drive, FakeCluster } from '../../support/fake-node.ts';
 
-const codes = ({ runtime }: FakeNode): readonly string[] => runtime.health.read().reasons.map(({ code }) => code);
+const codes = ({ runtime }: FakeNode): readonly string[] => runtime.host.health.read().reasons.map(({ code }) => code);
 
 async function formed(ids: readonly NodeId[]): Promise<FakeCluster> {
   return await new FakeCluster({ ids, config: { snapshotLogsSinceLast: 10, maxInSnapshotLogToKeep: 2 } }).form();
@@ -79,7 +79,7 @@ async function wrongBesideRestartedLeader(voters: readonly NodeId[]): Promise<Fa
   const cluster = await formed([1, 2, 3]);
   const { time, leader } = cluster;
   for (const { runtime } of cluster.followers) {
-    runtime.switches.set('elect', false);
+    runtime.host.switches.set('elect', false);
   }
   cluster.node(2).stateMachine.state[0] = 'bit flip';
   leader.snapshotStore.gate.hold('latest');

@@ -1,5 +1,5 @@
 /** Holds back what must not get ahead of this node. */
-import type { LogIndex } from '../../core/ids.ts';
+import type { LogIndex } from '../core/ids.ts';
 
 interface Waiter {
   readonly index: LogIndex;

@@ -1,0 +1,36 @@
+/** What all loops of a node share. None of it does I/O, and none of it knows a loop. */
+import type { Input } from '../core/input.ts';
+import type { ConsensusError } from '../errors.ts';
+import type { Group } from '../group/group.ts';
+import type { ResponseCarrier } from './apply/response-carrier.ts';
+import type { LogCache } from './disk/log-cache.ts';
+import type { Identity } from './identity.ts';
+import type { Lookout } from './lookout.ts';
+import type { RaftMetrics } from './metrics.ts';
+import type { Events } from './report/events.ts';
+import type { Health } from './report/health.ts';
+import type { WriteTrace } from './report/write-trace.ts';
+import type { CheckedParts } from './runtime-parts.ts';
+import type { Switches } from './switches.ts';
+
+export interface Host extends CheckedParts {
+  readonly group: Group;
+  readonly cache: LogCache;
+  readonly responses: ResponseCarrier;
+  readonly identity: Identity;
+  readonly switches: Switches;
+  readonly events: Events;
+  readonly health: Health;
+  readonly lookout: Lookout;
+  /** `undefined` unless `ZLAYER_TRACE` asks for it. */
+  readonly writeTrace: WriteTrace | undefined;
+  readonly metrics: () => RaftMetrics;
+  /** Puts an input into the group's mailbox. */
+  readonly post: (input: Input) => void;
+  /** Why the node does nothing any more; `null` while it runs. */
+  readonly stopped: () => ConsensusError | null;
+  /** Is aborted, with that reason, when the node stops. */
+  readonly stopSignal: AbortSignal;
+  /** Stops the node: something broke that it can't survive safely. */
+  readonly fail: (error: unknown) => void;
+}

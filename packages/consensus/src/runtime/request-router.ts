@@ -1,0 +1,29 @@
+/** Brings what another node asks to the loop that answers it. */
+import type { NodeId } from '../core/ids.ts';
+import type { PeerRequest, PeerResponse } from '../ports/network.ts';
+import type { EffectRouterParts } from './effect-router.ts';
+import { APPLY_TIME, answerApplyTime } from './watch/slow-apply.ts';
+
+export async function routeRequest(
+  { group, observer, switches, peers, disk, snapshots }: EffectRouterParts,
+  from: NodeId,
+  request: PeerRequest,
+  signal: AbortSignal,
+): Promise<PeerResponse> {
+  if (request.type === 'call' && request.call === APPLY_TIME) {
+    return switches.mayLead ? answerApplyTime(observer, group.applyQueue.applied) : { type: 'noted' };
+  }
+  switch (request.type) {
+    case 'compare-state':
+    case 'want-state':
+      return snapshots.stateCheck.answer(from, request);
+    case 'snapshot':
+      return await snapshots.receiver.take(from, request);
+    case 'disk-room':
+      return disk.room.onTold(from, request);
+    case 'drain':
+      return peers.drains.onAsked(from);
+    default:
+      return await peers.forwarder.answer(from, request, signal);
+  }
+}

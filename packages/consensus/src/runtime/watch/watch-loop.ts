@@ -1,0 +1,44 @@
+/** The loop that looks at a running node once in a heartbeat interval: each look says or mends one thing. */
+import { callAll } from '../call-all.ts';
+import type { DiskLoop } from '../disk/disk-loop.ts';
+import { lostError } from '../disk/patience.ts';
+import type { Host } from '../host.ts';
+import type { PeerLoop } from '../peers/peer-loop.ts';
+import { VersionSwitch } from '../peers/version-switch.ts';
+import { EventLog } from '../report/event-log.ts';
+import { CatchingUp } from './catching-up.ts';
+import { SlowApply } from './slow-apply.ts';
+import { SlowDisk } from './slow-disk.ts';
+import { SlowLeader } from './slow-leader.ts';
+import { StalledLog } from './stalled-log.ts';
+import { Watchdog } from './watchdog.ts';
+
+export function watchLoop(host: Host, peers: PeerLoop, disk: DiskLoop): Watchdog {
+  const { config, group, events, lookout } = host;
+  const oldestWriteMs = (): number | null => disk.persister.oldestWriteMs;
+  const looks = [
+    new EventLog({ ...host, electionMs: 2 * config.electionTimeoutMaxMs }),
+    new StalledLog({ ...host, lossOf: (peer) => peers.lines.lossOf(peer) }),
+    new SlowLeader(host),
+    new SlowApply({ ...host, connection: peers.connection }),
+    new CatchingUp(host),
+    new SlowDisk({ ...host, oldestWriteMs }),
+    new VersionSwitch(host),
+    peers.forwarder,
+    peers.moved,
+    disk.room,
+    peers.drains,
+  ];
+  return new Watchdog({
+    ...host,
+    intervalMs: config.heartbeatIntervalMs,
+    diskHangMs: config.electionTimeoutMaxMs,
+    diskLostMs: config.storageTimeoutMs,
+    oldestWriteMs,
+    applyStartedMs: () => group.applyQueue.startedMs,
+    onLook: () => callAll([...looks.map((each) => () => each.look()), () => lookout.onChange()]),
+    onSlow: (what, ms) => events.emit({ type: 'slow', what, ms }),
+    onDiskHang: () => group.giveUpLeading(),
+    onDiskLost: (ms) => host.fail(lostError('write the log', ms)),
+  });
+}
