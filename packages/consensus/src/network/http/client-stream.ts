@@ -1,151 +1,212 @@
-/** The calling end of the stream between two nodes: messages and requests go out, their answers come in. */
-import type { Duplex } from 'node:stream';
-import { decodeRemoteFailure, encodeEnvelope, protocolOf } from '../../codec/envelope-bytes.ts';
+/**
+ * The calling end of the stream between two nodes. These frames travel on it:
+ *
+ * ```text
+ *   ClientStream                              ServerStream
+ *   send(message)     ──── message ───────>   the node takes it
+ *   onMessage         <─── message-reply ──   if the node has an answer
+ *   request(...)      ──── request, id ───>   the node answers it
+ *   resolves          <─── response, id ───
+ *   the caller left   ──── error, id ─────>   aborts what the node does for it
+ *   a long silence    ──── hello ─────────>
+ *                     <─── hello-ack ──────   a sign of life
+ *   the stream ends   <─── error ──────────   says why it refuses the stream
+ * ```
+ */
+import {
+  decodePeerResponse,
+  decodeRemoteFailure,
+  encodeEnvelope,
+  encodePeerRequest,
+  protocolOf,
+} from '../../codec/envelope-bytes.ts';
 import { decodeMessage, encodeMessage } from '../../codec/message-bytes.ts';
 import type { Frame } from '../../codec/peer-frame.ts';
-import { FRAME_HEADER_BYTES, frameBytes } from '../../codec/peer-frame.ts';
+import { frameBytes } from '../../codec/peer-frame.ts';
 import { fromRemoteFailure } from '../../codec/remote-error.ts';
 import type { Message } from '../../core/message.ts';
-import { PeerRefusedError, ProtocolError, UnreachableError } from '../../errors.ts';
+import { BusyError, IndeterminateError, PayloadTooLargeError, PeerRefusedError, ProtocolError } from '../../errors.ts';
 import type { PeerRequest, PeerResponse } from '../../ports/network.ts';
 import { envelopeTo } from '../../ports/network.ts';
 import { FrameIntake, TURN_BYTES } from './frame-intake.ts';
 import { FrameWriter, laneOf } from './frame-writer.ts';
 import type { LineParts, OpenedStream } from './open-stream.ts';
 import { toUnreachable } from './reach-error.ts';
-import { NO_REQUEST, OutgoingRequests } from './requests.ts';
 import { Silence } from './silence.ts';
+import { NO_REQUEST } from './wire.ts';
 
-export interface ClientStreamOptions extends LineParts {
-  /** The peer answered something: the stream works. */
-  readonly onAnswer: () => void;
-  /** The stream is closed; what was under way may be lost. Called at most once. */
-  readonly onLost: (error: Error) => void;
+/** These requests may have any size. Heartbeats must not wait behind them. */
+const LARGE: ReadonlySet<PeerRequest['type']> = new Set(['propose', 'place', 'snapshot', 'call']);
+
+/** A request without an answer. Thousands wait at a time, so each keeps little. */
+interface Asked {
+  readonly resolve: (response: PeerResponse) => void;
+  readonly reject: (reason: unknown) => void;
+  readonly signal: AbortSignal;
+  readonly onAbort: () => void;
+  /** Once it is written, it may have reached the peer. */
+  isWritten: boolean;
 }
 
 export class ClientStream {
-  readonly #options: ClientStreamOptions;
-  readonly #socket: Duplex;
-  readonly #protocolMax: number;
-  readonly #maxSendBytes: number;
+  /** Whether the peer has answered anything, which shows that the stream worked. */
+  hasAnswered = false;
+  readonly #line: LineParts;
+  readonly #opened: OpenedStream;
   readonly #intake: FrameIntake;
   readonly #writer: FrameWriter;
   readonly #silence: Silence;
-  readonly #requests: OutgoingRequests;
-  #isOpen = true;
+  readonly #asked = new Map<number, Asked>();
+  #lastId = NO_REQUEST;
+  /** It is `null` once the stream is closed. */
+  #onLost: ((error: Error) => void) | null;
 
-  constructor(options: ClientStreamOptions, { socket, protocolMax, maxFrameBytes }: OpenedStream) {
-    const { config, peer } = options;
-    this.#options = options;
-    this.#socket = socket;
-    this.#protocolMax = protocolMax;
-    this.#maxSendBytes = Math.min(config.maxFrameBytes, maxFrameBytes);
+  /** `onLost` is called at most once, when the stream breaks: what was under way may be lost. */
+  constructor(line: LineParts, opened: OpenedStream, onLost: (error: Error) => void) {
+    const { config } = line;
+    const { socket } = opened;
+    this.#line = line;
+    this.#opened = opened;
+    this.#onLost = onLost;
     this.#writer = new FrameWriter(socket, config);
-    this.#requests = new OutgoingRequests(this.#writer, peer.addr, { ...config, maxSendBytes: this.#maxSendBytes });
     this.#silence = new Silence({
-      limitMs: config.rpcTimeoutMs,
-      ports: config,
+      ...config,
       onProbe: () => this.#sendHello(),
-      onSilent: () => this.#lose(this.#unreachable(`no answer for ${config.rpcTimeoutMs} ms (rpcTimeoutMs)`)),
+      onSilent: () => this.#lose(`no answer for ${config.rpcTimeoutMs} ms (rpcTimeoutMs)`),
     });
-    socket.on('data', () => this.#silence.onReceived());
     this.#intake = new FrameIntake(socket, {
-      maxFrameBytes: config.maxFrameBytes,
-      timers: config.timers,
+      ...config,
       shareBytes: () => TURN_BYTES,
       isAnswering: false,
       onFrame: (frame) => this.#onFrame(frame),
       onError: (error) => this.#lose(error),
     });
+    socket.on('data', (chunk: Uint8Array) => {
+      this.#silence.onReceived();
+      this.#intake.add(chunk);
+    });
     socket.on('error', (error) => this.#lose(error));
-    socket.on('close', () => this.#lose(this.#unreachable('the peer closed the connection')));
+    socket.on('close', () => this.#lose('the peer closed the connection'));
   }
 
-  /** The largest message that both sides take. */
-  get maxMessageBytes(): number {
-    return this.#maxSendBytes - FRAME_HEADER_BYTES;
-  }
-
-  /** `false` when there is no room. */
+  /** Returns `false` when there is no room. */
   send(message: Message): boolean {
+    const { maxSendBytes } = this.#opened;
     const body = encodeMessage(message);
     const bytes = frameBytes(body);
-    if (bytes > this.#maxSendBytes) {
-      const what = `${message.type} of ${bytes} bytes is larger than ${this.#options.peer.addr} or this node allows`;
+    if (bytes > maxSendBytes) {
+      const what = `${message.type} of ${bytes} bytes is larger than ${this.#line.peer.addr} or this node allows`;
       const cure = 'raise maxFrameBytes of both, or lower maxPayloadBytes';
-      this.#options.events.onUnreachable(new ProtocolError(`${what} (${this.#maxSendBytes}): ${cure}`));
+      this.#line.events.onUnreachable(new ProtocolError(`${what} (${maxSendBytes}): ${cure}`));
       return true;
     }
-    const isSent = this.#writer.write(laneOf(message), { type: 'message', id: NO_REQUEST, body });
     this.#silence.onSent();
-    return isSent;
+    return this.#writer.write(laneOf(message), { type: 'message', id: NO_REQUEST, body });
   }
 
+  /** The stream must be open and the signal not aborted. See `PeerConnection.request` for the errors. */
   request(request: PeerRequest, signal: AbortSignal): Promise<PeerResponse> {
-    if (!this.#isOpen) {
-      return Promise.reject(this.#unreachable('the connection was lost'));
-    }
-    if (protocolOf(request) > this.#protocolMax) {
-      const { nodeId, addr } = this.#options.peer;
-      const message = `node ${nodeId} at ${addr} runs an older release without this: update it`;
-      return Promise.reject(new PeerRefusedError('version', message));
-    }
-    const answer = this.#requests.ask(request, signal);
     this.#silence.onSent();
-    return answer;
+    return new Promise((resolve, reject) => {
+      const id = this.#freeId();
+      const lane = LARGE.has(request.type) ? 'large' : 'small';
+      const onAbort = (): void => {
+        // It takes the lane of the request, so that it can't arrive before it.
+        this.#writer.write(lane, { type: 'error', id, body: [] });
+        this.#take(id)?.reject(signal.reason);
+      };
+      const asked = { resolve, reject, signal, onAbort, isWritten: false };
+      const onWritten = (): void => {
+        asked.isWritten = true;
+      };
+      if (!this.#writer.write(lane, { type: 'request', id, body: this.#encode(request) }, onWritten)) {
+        throw new BusyError('maxQueueBytes', `too much is waiting for ${this.#line.peer.addr}; retry later`);
+      }
+      this.#asked.set(id, asked);
+      signal.addEventListener('abort', onAbort);
+    });
   }
 
-  /** Ends everything at once; requests that wait fail as they would with a lost connection. */
+  /** Ends everything at once. A request that never left this process certainly did not reach the peer. */
   close(error: Error): void {
-    this.#isOpen = false;
+    this.#onLost = null;
     this.#silence.stop();
     this.#intake.close();
     this.#writer.close();
-    this.#socket.destroy();
-    this.#requests.failAll(error);
+    this.#opened.socket.destroy();
+    for (const [id, { isWritten }] of this.#asked) {
+      this.#take(id)?.reject(
+        isWritten ? new IndeterminateError(`the connection was lost: ${error.message}`, { cause: error }) : error,
+      );
+    }
   }
 
-  #onFrame(frame: Frame): void {
-    const { peer, events, onAnswer } = this.#options;
-    switch (frame.type) {
-      case 'message-reply': {
-        const message = decodeMessage(frame.body);
-        onAnswer();
-        events.onMessage(message);
-        break;
-      }
-      case 'response':
-        onAnswer();
-        this.#requests.onResponse(frame);
-        break;
-      case 'hello-ack':
-        // A sign of life.
-        break;
-      case 'error': {
-        const context = { nodeId: peer.nodeId, peerAddr: peer.addr, mayHaveAppended: false };
-        this.#lose(fromRemoteFailure(decodeRemoteFailure(frame.body), context));
-        break;
-      }
-      default:
-        throw new ProtocolError(`a ${frame.type} frame is no answer`);
+  /** Throws when the request must not be sent: the peer would end the stream, and all that is under way on it. */
+  #encode(request: PeerRequest): readonly Uint8Array[] {
+    const { config, peer } = this.#line;
+    const { protocolMax, maxSendBytes } = this.#opened;
+    if (protocolOf(request) > protocolMax) {
+      const message = `node ${peer.nodeId} at ${peer.addr} runs an older release without this: update it`;
+      throw new PeerRefusedError('version', message);
+    }
+    if (this.#asked.size >= config.maxPendingRequests) {
+      const what = `${config.maxPendingRequests} requests to ${peer.addr} are unanswered`;
+      throw new BusyError('maxPendingRequests', `${what}; retry later`);
+    }
+    const body = encodePeerRequest(request);
+    const bytes = frameBytes(body);
+    if (bytes > maxSendBytes) {
+      throw new PayloadTooLargeError(bytes, maxSendBytes, `what ${peer.addr} takes`);
+    }
+    return body;
+  }
+
+  #freeId(): number {
+    do {
+      this.#lastId = this.#lastId === 0xffff_ffff ? 1 : this.#lastId + 1;
+    } while (this.#asked.has(this.#lastId));
+    return this.#lastId;
+  }
+
+  /** Nobody waits for it any more. */
+  #take(id: number): Asked | undefined {
+    const asked = this.#asked.get(id);
+    this.#asked.delete(id);
+    asked?.signal.removeEventListener('abort', asked.onAbort);
+    return asked;
+  }
+
+  #onFrame({ type, id, body }: Frame): void {
+    const { peer, events } = this.#line;
+    if (type === 'message-reply') {
+      const message = decodeMessage(body);
+      this.hasAnswered = true;
+      events.onMessage(message);
+    } else if (type === 'response') {
+      this.hasAnswered = true;
+      // An answer to a request that was given up is not even read.
+      this.#asked.get(id)?.resolve(decodePeerResponse(body));
+      this.#take(id);
+    } else if (type === 'error') {
+      const context = { nodeId: peer.nodeId, peerAddr: peer.addr, mayHaveAppended: false };
+      throw fromRemoteFailure(decodeRemoteFailure(body), context);
+    } else if (type !== 'hello-ack') {
+      throw new ProtocolError(`a ${type} frame is no answer`);
     }
   }
 
   #sendHello(): void {
-    const { peer, identity } = this.#options;
+    const { peer, identity } = this.#line;
     const body = [encodeEnvelope(envelopeTo(peer, identity()))];
     this.#writer.write('small', { type: 'hello', id: NO_REQUEST, body });
   }
 
-  #lose(cause: unknown): void {
-    if (this.#isOpen) {
-      const error = toUnreachable(this.#options.peer.addr, cause);
+  #lose(reason: unknown): void {
+    const onLost = this.#onLost;
+    if (onLost !== null) {
+      const error = toUnreachable(this.#line.peer.addr, reason);
       this.close(error);
-      this.#options.onLost(error);
+      onLost(error);
     }
-  }
-
-  #unreachable(reason: string): UnreachableError {
-    return new UnreachableError(this.#options.peer.addr, reason);
   }
 }

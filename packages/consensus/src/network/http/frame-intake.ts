@@ -26,12 +26,10 @@ export interface FrameIntakeOptions {
 }
 
 export class FrameIntake {
-  /** How many were taken so far. */
-  takenFrames = 0;
   readonly #socket: Duplex;
   readonly #options: FrameIntakeOptions;
   #reader: FrameReader | null;
-  /** Since it last let others have their turn. */
+  /** What it has taken since it last let others have their turn. */
   #takenBytes = 0;
   #isResting = false;
 
@@ -39,7 +37,6 @@ export class FrameIntake {
     this.#socket = socket;
     this.#options = options;
     this.#reader = new FrameReader(options);
-    socket.on('data', (chunk: Uint8Array) => this.#onData(chunk));
     socket.on('drain', () => this.#take());
   }
 
@@ -59,7 +56,8 @@ export class FrameIntake {
     this.#take();
   }
 
-  #onData(chunk: Uint8Array): void {
+  /** Takes what the socket has read. The socket is paused until all of it is taken. */
+  add(chunk: Uint8Array): void {
     // What is dropped has its share, too.
     this.#count(chunk.byteLength);
     this.#reader?.add(chunk);
@@ -69,7 +67,6 @@ export class FrameIntake {
   #take(): void {
     try {
       for (let frame = this.#next(); frame !== null; frame = this.#next()) {
-        this.takenFrames += 1;
         this.#count(FRAME_COST_BYTES);
         this.#options.onFrame(frame);
       }

@@ -28,8 +28,10 @@ interface WaitingFrame {
 /** Up to this size the frames of a turn are copied together: that costs less than a write of several pieces. */
 const JOINED_BYTES_MAX = 16 * 1024;
 
-/** Room that only small frames may use, so that a queue full of appends drops no heartbeat. */
+/** Only small frames may use this room, so that a queue full of appends drops no heartbeat. */
 const SMALL_RESERVE_BYTES = 1024 * 1024;
+
+const RESOLVED = Promise.resolve();
 
 export class FrameWriter {
   readonly #socket: Duplex;
@@ -72,8 +74,8 @@ export class FrameWriter {
     }
     if (!this.#isScheduled) {
       this.#isScheduled = true;
-      // Cheaper than `queueMicrotask`, which makes a resource for async hooks.
-      void Promise.resolve().then(this.flush);
+      // This is cheaper than `queueMicrotask`, which makes a resource for async hooks.
+      void RESOLVED.then(this.flush);
     }
     return true;
   }

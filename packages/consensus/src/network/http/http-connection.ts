@@ -2,7 +2,7 @@
  * A line to one peer that comes back by itself:
  *
  * ```text
- *   idle ──send──> connecting ──> open ──lost──> resting ──(backoff is over)──> connecting
+ *   idle ──send──> connecting ──> open ──lost──> resting ──(the pause is over)──> idle, or connecting if messages wait
  *                      └──────failed──────────────^
  * ```
  *
@@ -10,58 +10,61 @@
  * next try and large ones are lost, as are all of them when the try fails.
  */
 import { encodeMessage } from '../../codec/message-bytes.ts';
-import { frameBytes } from '../../codec/peer-frame.ts';
+import { FRAME_HEADER_BYTES, frameBytes } from '../../codec/peer-frame.ts';
 import type { Message } from '../../core/message.ts';
 import type { PeerRefusedError } from '../../errors.ts';
 import { ConsensusError, UnreachableError } from '../../errors.ts';
 import type { TimerHandle } from '../../ports/clock.ts';
 import type { PeerConnection, PeerRequest, PeerResponse } from '../../ports/network.ts';
 import { abortable } from './abortable.ts';
-import { Backoff } from './backoff.ts';
 import { ClientStream } from './client-stream.ts';
 import { laneOf } from './frame-writer.ts';
 import type { LineParts } from './open-stream.ts';
 import { openStream } from './open-stream.ts';
 import { toUnreachable } from './reach-error.ts';
 
-export interface HttpConnectionOptions extends LineParts {
-  readonly onClose: () => void;
-}
-
 export class HttpConnection implements PeerConnection {
   /** What the peer said when it was last connected. */
   maxMessageBytes: number | null = null;
-  readonly #options: HttpConnectionOptions;
-  readonly #backoff: Backoff;
+  readonly #line: LineParts;
+  readonly #onClose: () => void;
   readonly #closing = new AbortController();
-  #stream: ClientStream | null = null;
-  /** Settles when a try is over, however it ended. */
+  /** At most one of these three is set: the line is connecting, open or resting. */
   #opening: Promise<void> | null = null;
-  /** Messages that wait for a stream. */
-  #waiting: Message[] = [];
+  #stream: ClientStream | null = null;
+  #pause: TimerHandle | null = null;
+  /** These messages wait for a stream. */
+  readonly #waiting: Message[] = [];
   #waitingBytes = 0;
-  #retryTimer: TimerHandle | null = null;
+  /** How many tries have failed since the peer last answered. */
+  #failures = 0;
   #lastError: Error;
   #isReportScheduled = false;
 
-  constructor(options: HttpConnectionOptions) {
-    this.#options = options;
-    this.#backoff = new Backoff(options.config);
-    this.#lastError = this.#unreachable('it was never connected');
+  constructor(line: LineParts, onClose: () => void) {
+    this.#line = line;
+    this.#onClose = onClose;
+    this.#lastError = new UnreachableError(line.peer.addr, 'it was never connected');
   }
 
   send(message: Message): boolean {
-    if (this.#isClosed) {
-      return false;
-    }
     if (this.#stream !== null) {
       return this.#stream.send(message);
     }
-    const isLost = this.#isResting && (laneOf(message) === 'large' || isFinal(this.#lastError));
-    if (!isLost) {
-      return this.#wait(message);
+    if (this.#isClosed) {
+      return false;
     }
-    this.#reportLoss();
+    if (this.#pause !== null && (laneOf(message) === 'large' || isFinal(this.#lastError))) {
+      this.#reportLoss();
+      return true;
+    }
+    const bytes = frameBytes(encodeMessage(message));
+    if (this.#waitingBytes > 0 && this.#waitingBytes + bytes > this.#line.config.maxQueueBytes) {
+      return false;
+    }
+    this.#waiting.push(message);
+    this.#waitingBytes += bytes;
+    void this.#open();
     return true;
   }
 
@@ -69,101 +72,65 @@ export class HttpConnection implements PeerConnection {
     if (signal.aborted) {
       return Promise.reject(signal.reason);
     }
-    return this.#stream === null
-      ? this.#opened(signal).then((stream) => stream.request(request, signal))
-      : this.#stream.request(request, signal);
+    return this.#stream?.request(request, signal) ?? this.#requestOnceOpen(request, signal);
   }
 
   close(): void {
     if (this.#isClosed) {
       return;
     }
-    this.#lastError = this.#unreachable('the connection was closed on this side');
+    this.#lastError = new UnreachableError(this.#line.peer.addr, 'the connection was closed on this side');
     this.#closing.abort(this.#lastError);
-    this.#retryTimer?.cancel();
-    this.#dropWaiting();
+    this.#pause?.cancel();
+    this.#takeWaiting();
     this.#stream?.close(this.#lastError);
     this.#stream = null;
-    this.#options.onClose();
+    this.#onClose();
   }
 
   get #isClosed(): boolean {
     return this.#closing.signal.aborted;
   }
 
-  get #isResting(): boolean {
-    return this.#opening === null && this.#backoff.remainingMs > 0;
-  }
-
-  #wait(message: Message): boolean {
-    const { config } = this.#options;
-    const bytes = frameBytes(encodeMessage(message));
-    if (this.#waitingBytes > 0 && this.#waitingBytes + bytes > config.maxQueueBytes) {
-      return false;
-    }
-    this.#waiting.push(message);
-    this.#waitingBytes += bytes;
-    if (!this.#isResting) {
-      void this.#open();
-    } else if (this.#retryTimer === null) {
-      this.#retryTimer = config.timers.setTimer(this.#backoff.remainingMs, () => void this.#open());
-    }
-    return true;
-  }
-
-  /** The stream, once it is open; fails at once while the connection rests. */
-  async #opened(signal: AbortSignal): Promise<ClientStream> {
-    if (!this.#isClosed && !this.#isResting) {
-      // It is told below why there is none.
-      await abortable(this.#open(), signal).catch(() => undefined);
-    }
+  /** Fails at once while the line rests. */
+  async #requestOnceOpen(request: PeerRequest, signal: AbortSignal): Promise<PeerResponse> {
+    await abortable(this.#open(), signal).catch(() => undefined);
     if (signal.aborted) {
-      // The caller must not take it for under way.
-      throw this.#unreachable('the caller left before anything was sent', signal.reason);
+      // The caller must not take the request for under way.
+      throw new UnreachableError(this.#line.peer.addr, 'the caller left before anything was sent', signal.reason);
     }
     if (this.#stream === null) {
       throw this.#lastError;
     }
-    return this.#stream;
+    return await this.#stream.request(request, signal);
   }
 
-  #open(): Promise<void> {
-    this.#retryTimer?.cancel();
-    this.#retryTimer = null;
-    this.#opening ??= this.#connect().finally(() => {
-      this.#opening = null;
-    });
-    return this.#opening;
+  /** Begins a try, if one may be made now. Resolves when it is over, however it ended. */
+  async #open(): Promise<void> {
+    if (!this.#isClosed && this.#pause === null) {
+      this.#opening ??= this.#connect();
+      await this.#opening;
+    }
   }
 
   async #connect(): Promise<void> {
     try {
-      const opened = await openStream(this.#options, this.#closing.signal);
-      const onAnswer = (): void => this.#backoff.succeed();
-      const onLost = (error: Error): void => {
-        this.#stream = null;
-        this.#rest(error);
-      };
-      const stream = new ClientStream({ ...this.#options, onAnswer, onLost }, opened);
+      const opened = await openStream(this.#line, this.#closing.signal);
+      const stream = new ClientStream(this.#line, opened, (error) => this.#rest(error));
       if (this.#isClosed) {
         stream.close(this.#lastError);
-      } else {
-        this.#use(stream);
+        return;
+      }
+      this.#opening = null;
+      this.#stream = stream;
+      this.maxMessageBytes = opened.maxSendBytes - FRAME_HEADER_BYTES;
+      // What was reported before is over: the same refusal would be news again.
+      this.#lastError = new UnreachableError(this.#line.peer.addr, 'the connection was lost');
+      for (const message of this.#takeWaiting()) {
+        stream.send(message);
       }
     } catch (error) {
-      this.#rest(toUnreachable(this.#options.peer.addr, error));
-    }
-  }
-
-  #use(stream: ClientStream): void {
-    this.#stream = stream;
-    this.maxMessageBytes = stream.maxMessageBytes;
-    // What was reported before is over: the same refusal would be news again.
-    this.#lastError = this.#unreachable('the connection was lost');
-    const waiting = this.#waiting;
-    this.#dropWaiting();
-    for (const message of waiting) {
-      stream.send(message);
+      this.#rest(toUnreachable(this.#line.peer.addr, error));
     }
   }
 
@@ -172,26 +139,40 @@ export class HttpConnection implements PeerConnection {
     if (this.#isClosed) {
       return;
     }
-    const { config, events } = this.#options;
+    const { config, events } = this.#line;
     const isRepeated = isRefusal(error) && error.message === this.#lastError.message;
-    this.#lastError = error;
-    if (isFinal(error)) {
-      this.#backoff.pause(config.refusedRetryMs);
-    } else {
-      this.#backoff.fail();
+    if (this.#stream?.hasAnswered === true) {
+      this.#failures = 0;
     }
-    this.#dropWaiting();
+    this.#opening = null;
+    this.#stream = null;
+    this.#lastError = error;
+    this.#takeWaiting();
+    this.#pause = config.timers.setTimer(isFinal(error) ? config.refusedRetryMs : this.#backOffMs(), () => {
+      this.#pause = null;
+      if (this.#waiting.length > 0) {
+        void this.#open();
+      }
+    });
     if (!isRepeated) {
       events.onUnreachable(error);
     }
   }
 
-  #dropWaiting(): void {
-    this.#waiting = [];
-    this.#waitingBytes = 0;
+  /** Each pause is twice as long. Half of it is random, so that nodes that lost the same peer do not return together. */
+  #backOffMs(): number {
+    const { backoffMinMs, backoffMaxMs, random } = this.#line.config;
+    const fullMs = Math.min(backoffMaxMs, backoffMinMs * 2 ** this.#failures);
+    this.#failures += 1;
+    return fullMs * (0.5 + 0.5 * random.next());
   }
 
-  /** Once for all messages of a turn; not at all for a refusal, which was reported. */
+  #takeWaiting(): readonly Message[] {
+    this.#waitingBytes = 0;
+    return this.#waiting.splice(0);
+  }
+
+  /** Reports once for all messages of a turn, and not at all after a refusal, which was reported. */
   #reportLoss(): void {
     if (this.#isReportScheduled || isRefusal(this.#lastError)) {
       return;
@@ -200,17 +181,13 @@ export class HttpConnection implements PeerConnection {
     queueMicrotask(() => {
       this.#isReportScheduled = false;
       if (!this.#isClosed) {
-        this.#options.events.onUnreachable(this.#lastError);
+        this.#line.events.onUnreachable(this.#lastError);
       }
     });
   }
-
-  #unreachable(reason: string, cause?: unknown): UnreachableError {
-    return new UnreachableError(this.#options.peer.addr, reason, cause);
-  }
 }
 
-/** Does one of the two not want to talk to the other? Said once, it is no news. */
+/** Does one of the two not want to talk to the other? Once that is said, it is no news. */
 function isRefusal(error: Error): boolean {
   return ConsensusError.is(error) && (error.code === 'UNAUTHENTICATED' || error.code === 'PEER_REFUSED');
 }
@@ -220,5 +197,6 @@ function isRefusal(error: Error): boolean {
  * changes by itself, say when a name still had the address of a machine that is gone.
  */
 function isFinal(error: Error): boolean {
+  // A cast: only a `PeerRefusedError` has a reason, also one from another copy of this package.
   return isRefusal(error) && (error as PeerRefusedError).reason !== 'node';
 }

@@ -45,13 +45,8 @@ export class HttpNetwork implements Network {
 
   connect(peer: Peer, events: PeerEvents): PeerConnection {
     const inbound = this.#opened();
-    const connection = new HttpConnection({
-      peer,
-      events,
-      config: this.#config,
-      identity: () => inbound.identity(),
-      onClose: () => this.#connections.delete(connection),
-    });
+    const line = { peer, events, config: this.#config, identity: () => inbound.identity() };
+    const connection = new HttpConnection(line, () => this.#connections.delete(connection));
     this.#connections.add(connection);
     return connection;
   }
@@ -69,7 +64,7 @@ export class HttpNetwork implements Network {
 
   async close(): Promise<void> {
     this.#closing.abort(new UnreachableError('any peer', 'the network was closed'));
-    for (const connection of [...this.#connections]) {
+    for (const connection of this.#connections) {
       connection.close();
     }
   }

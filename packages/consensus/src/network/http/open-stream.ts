@@ -35,8 +35,8 @@ export interface OpenedStream {
   readonly socket: Duplex;
   /** The newest protocol version that the peer speaks. */
   readonly protocolMax: number;
-  /** The largest frame that the peer takes. */
-  readonly maxFrameBytes: number;
+  /** The largest frame that both ends take. */
+  readonly maxSendBytes: number;
 }
 
 /** What all parts of the line to one peer work with. */
@@ -57,7 +57,8 @@ export async function openStream({ config, peer, identity }: LineParts, signal: 
   const { socket, headers } = await upgrade(attempt, envelopeToHeaders(envelopeTo(peer, own)));
   try {
     requireIdentity(introduction, peer, own);
-    return { socket, protocolMax: requireProtocol(headers).protocolMax, maxFrameBytes: maxFrameBytesOf(headers) };
+    const maxSendBytes = Math.min(config.maxFrameBytes, maxFrameBytesOf(headers));
+    return { socket, protocolMax: requireProtocol(headers).protocolMax, maxSendBytes };
   } catch (error) {
     socket.destroy();
     throw error;

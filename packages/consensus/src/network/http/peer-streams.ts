@@ -11,7 +11,7 @@ export interface PeerStream {
   readonly from: NodeId;
   /** Bytes of a frame that is not complete, and of answers that the peer has not read. */
   readonly keptBytes: number;
-  /** Called once a second: is everything in order? */
+  /** Checks that everything is in order; it is called once a second. */
   look(): void;
   /** Tells the peer why, and ends. */
   refuse(error: Error): void;
@@ -23,17 +23,17 @@ export const LOOK_INTERVAL_MS = 1000;
 /** So many peers may have all the unanswered requests that are allowed to one. */
 const BUSY_PEERS_MAX = 8;
 
-/** Of streams and of unanswered requests, clients may have this part: nodes always get through. */
+/** Clients may have this part of the streams and of the unanswered requests, so that nodes always get through. */
 const CLIENTS_SHARE = 0.875;
 
 const ANSWERS_SHARE = 0.75;
 
 export class PeerStreams {
-  /** Of all streams. */
+  /** How many requests of all streams the node works on. */
   unansweredRequests = 0;
   readonly config: RaftServiceConfig;
   readonly report: ServiceReport;
-  /** From the oldest to the newest. */
+  /** The oldest comes first. */
   readonly #streams = new Set<PeerStream>();
   #isWatched = false;
 
@@ -52,7 +52,7 @@ export class PeerStreams {
   }
 
   /**
-   * Before a stream of this peer is added. A peer that comes back may have lost the one before without a word: that has to go.
+   * Makes room for a stream of this peer. One that comes back may have lost the stream before without a word.
    * @throws BusyError
    */
   makeRoomFor(from: NodeId): void {
@@ -79,23 +79,21 @@ export class PeerStreams {
 
   /** A stream keeps more than before. When all together keep too much, the one that keeps most ends. */
   limitKept(): void {
-    let keptBytes = 0;
-    let greediest: PeerStream | null = null;
-    for (const stream of this.#streams) {
-      keptBytes += stream.keptBytes;
-      greediest = greediest === null || stream.keptBytes > greediest.keptBytes ? stream : greediest;
-    }
+    const keptBytes = this.#keptBytes;
     if (keptBytes > this.config.maxQueueBytes) {
+      const greediest = [...this.#streams].reduce((most, each) => (each.keptBytes > most.keptBytes ? each : most));
       const what = `frames that are not complete and answers that nobody reads take ${keptBytes} bytes`;
-      greediest?.refuse(new BusyError('maxQueueBytes', `${what}, most of them for node ${greediest.from}`));
+      greediest.refuse(new BusyError('maxQueueBytes', `${what}, most of them for node ${greediest.from}`));
     }
   }
 
-  /** For a large answer. Further ones leave a part to the frames that come in, which would otherwise end this stream. */
+  /**
+   * How large an answer on this stream may be. Others can't take the room for its first one. Further ones leave a part to
+   * the frames that come in, which would otherwise end this stream.
+   */
   roomBytes(stream: PeerStream): number {
     const { maxQueueBytes } = this.config;
-    const keptBytes = [...this.#streams].reduce((sum, each) => sum + each.keptBytes, 0);
-    return stream.keptBytes === 0 ? maxQueueBytes : ANSWERS_SHARE * maxQueueBytes - keptBytes;
+    return stream.keptBytes === 0 ? maxQueueBytes : ANSWERS_SHARE * maxQueueBytes - this.#keptBytes;
   }
 
   /** @throws BusyError when this peer has `unanswered` requests here, or all together have too many */
@@ -108,9 +106,17 @@ export class PeerStreams {
   }
 
   close(): void {
-    for (const stream of [...this.#streams]) {
+    for (const stream of this.#streams) {
       stream.close();
     }
+  }
+
+  get #keptBytes(): number {
+    let keptBytes = 0;
+    for (const stream of this.#streams) {
+      keptBytes += stream.keptBytes;
+    }
+    return keptBytes;
   }
 
   #watch(): void {
@@ -120,7 +126,7 @@ export class PeerStreams {
     this.#isWatched = true;
     this.config.timers.setTimer(LOOK_INTERVAL_MS, () => {
       this.#isWatched = false;
-      for (const stream of [...this.#streams]) {
+      for (const stream of this.#streams) {
         stream.look();
       }
       this.#watch();

@@ -1,26 +1,35 @@
-/** The answering end of the stream between two nodes: one that a peer opened. */
+/** The answering end of a stream that a peer opened. `client-stream.ts` draws the frames that travel on it. */
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { decodeEnvelope, encodeLocalIdentity, encodeRemoteFailure } from '../../codec/envelope-bytes.ts';
+import {
+  decodeEnvelope,
+  decodePeerRequest,
+  encodeLocalIdentity,
+  encodePeerResponse,
+  encodeRemoteFailure,
+} from '../../codec/envelope-bytes.ts';
 import { decodeMessage, encodeMessage } from '../../codec/message-bytes.ts';
 import type { Frame, FrameType } from '../../codec/peer-frame.ts';
 import { frameBytes } from '../../codec/peer-frame.ts';
 import { toRemoteFailure } from '../../codec/remote-error.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';
-import { ConsensusError, ProtocolError } from '../../errors.ts';
-import type { Envelope, InboundHandler } from '../../ports/network.ts';
+import { BusyError, ConsensusError, IndeterminateError, PayloadTooLargeError, ProtocolError } from '../../errors.ts';
+import type { Envelope, InboundHandler, PeerRequest, PeerResponse } from '../../ports/network.ts';
+import { isRead } from '../../ports/network.ts';
 import { isRevoked } from './bearer-token.ts';
 import { FrameIntake } from './frame-intake.ts';
 import { FrameWriter } from './frame-writer.ts';
 import type { PeerStream, PeerStreams } from './peer-streams.ts';
 import { LOOK_INTERVAL_MS } from './peer-streams.ts';
 import { toRefusal } from './refusal.ts';
-import { IncomingRequests, LARGE_ANSWER_BYTES, NO_REQUEST } from './requests.ts';
-import { maxFrameBytesOf } from './wire.ts';
+import { maxFrameBytesOf, NO_REQUEST } from './wire.ts';
 
 /** How long the reason of a refusal may take to reach the peer. */
 const LINGER_MS = 1000;
+
+/** Answers above this size wait for the socket, and need room. */
+const LARGE_ANSWER_BYTES = 64 * 1024;
 
 export interface ServerStreamOptions {
   readonly streams: PeerStreams;
@@ -34,36 +43,35 @@ export interface ServerStreamOptions {
 export class ServerStream implements PeerStream {
   readonly from: NodeId;
   readonly #options: ServerStreamOptions;
+  /** The largest frame that the peer takes. */
+  readonly #maxSendBytes: number;
   readonly #intake: FrameIntake;
   readonly #writer: FrameWriter;
-  readonly #requests: IncomingRequests;
+  /** The requests that the peer still waits for, by id. */
+  readonly #answering = new Map<number, AbortController>();
   readonly #reply = (message: Message): void => this.#write('message-reply', encodeMessage(message));
   #isOpen = true;
-  /** For how long nothing was taken although the peer has something to finish. */
+  /** For how long no frame was taken although the peer has something to finish. */
   #stuckMs = 0;
-  #takenFrames = 0;
+  #hasTakenFrame = false;
 
   constructor(options: ServerStreamOptions) {
     const { request, socket, streams } = options;
-    const { config } = streams;
     this.from = options.from;
     this.#options = options;
-    this.#writer = new FrameWriter(socket, config);
-    this.#requests = new IncomingRequests({
-      ...options,
-      maxSendBytes: maxFrameBytesOf(request.headers),
-      roomBytes: () => streams.roomBytes(this),
-      respond: (id, body) => this.#write('response', body, id),
-    });
+    this.#maxSendBytes = maxFrameBytesOf(request.headers);
+    this.#writer = new FrameWriter(socket, streams.config);
     this.#intake = new FrameIntake(socket, {
-      maxFrameBytes: config.maxFrameBytes,
-      timers: config.timers,
+      ...streams.config,
       shareBytes: () => streams.shareBytes,
       isAnswering: true,
       onFrame: (frame) => this.#onFrame(frame),
       onError: (error) => this.refuse(error),
     });
-    socket.on('data', () => this.#limitKept());
+    socket.on('data', (chunk: Uint8Array) => {
+      this.#intake.add(chunk);
+      this.#limitKept();
+    });
     // What broke the stream matters to nobody here: the peer opens another.
     for (const event of ['error', 'close', 'end']) {
       socket.on(event, () => this.#end());
@@ -82,9 +90,9 @@ export class ServerStream implements PeerStream {
     if (typeof authToken === 'function' && isRevoked(request.headers.authorization, authToken)) {
       this.refuse(new ConsensusError('UNREACHABLE', 'the token that opened this stream is not accepted any more'));
     }
-    const { takenFrames, keptBytes, isHeldUp } = this.#intake;
-    const isStuck = takenFrames === this.#takenFrames && (keptBytes > 0 || isHeldUp);
-    this.#takenFrames = takenFrames;
+    const { keptBytes, isHeldUp } = this.#intake;
+    const isStuck = !this.#hasTakenFrame && (keptBytes > 0 || isHeldUp);
+    this.#hasTakenFrame = false;
     this.#stuckMs = isStuck ? this.#stuckMs + LOOK_INTERVAL_MS : 0;
     if (this.#stuckMs >= frameTimeoutMs) {
       const what = isHeldUp ? 'answers were not read' : 'a frame was not finished';
@@ -109,10 +117,38 @@ export class ServerStream implements PeerStream {
     socket.end(() => socket.destroy());
   }
 
-  /** At once: a server that is being closed waits for its sockets. */
+  /** Ends at once, since a server that is being closed waits for its sockets. */
   close(): void {
     this.#writer.flush();
     this.#end();
+  }
+
+  #onFrame({ type, id, body }: Frame): void {
+    const { streams, inbound, from } = this.#options;
+    this.#hasTakenFrame = true;
+    if (type === 'message') {
+      const message = decodeMessage(body);
+      streams.report.messages += 1;
+      inbound.receive(from, message, this.#reply);
+    } else if (type === 'request') {
+      streams.report.requests += 1;
+      void this.#answer(id, decodePeerRequest(body));
+    } else if (type === 'error') {
+      this.#abandon(id);
+    } else if (type === 'hello') {
+      this.#onHello(decodeEnvelope(body));
+    } else {
+      throw new ProtocolError(`a ${type} frame asks nothing`);
+    }
+  }
+
+  /** The peer wants a sign of life, or says anew who it is. */
+  #onHello(envelope: Envelope): void {
+    if (envelope.from !== this.from) {
+      throw new ProtocolError(`the stream of node ${this.from} says hello as node ${envelope.from}`);
+    }
+    this.#options.inbound.admit(envelope);
+    this.#greet();
   }
 
   /** Says who answers. */
@@ -120,41 +156,57 @@ export class ServerStream implements PeerStream {
     this.#write('hello-ack', [encodeLocalIdentity(this.#options.inbound.identity())]);
   }
 
-  #onFrame(frame: Frame): void {
-    const { streams, inbound, from } = this.#options;
-    switch (frame.type) {
-      case 'message': {
-        const message = decodeMessage(frame.body);
-        streams.report.messages += 1;
-        inbound.receive(from, message, this.#reply);
-        break;
+  /** Never rejects: what the node throws is the answer, and any other failure ends the stream. */
+  async #answer(id: number, request: PeerRequest): Promise<void> {
+    if (this.#answering.has(id) || id === NO_REQUEST) {
+      this.refuse(new ProtocolError(`the request id ${id} is in use`));
+      return;
+    }
+    const { inbound, from, streams } = this.#options;
+    const abort = new AbortController();
+    this.#answering.set(id, abort);
+    streams.unansweredRequests += 1;
+    let response: PeerResponse;
+    try {
+      streams.limitRequests(from, this.#answering.size);
+      response = await inbound.request(from, request, { signal: abort.signal });
+    } catch (error) {
+      response = { type: 'failed', error: toRemoteFailure(error) };
+    }
+    streams.unansweredRequests -= 1;
+    try {
+      if (this.#answering.delete(id)) {
+        this.#write('response', this.#encode(request, response), id);
       }
-      case 'request':
-        streams.report.requests += 1;
-        this.#requests.onRequest(frame).catch((error: unknown) => this.refuse(error));
-        break;
-      case 'error':
-        this.#requests.onAbandoned(frame);
-        break;
-      case 'hello':
-        this.#onHello(decodeEnvelope(frame.body));
-        break;
-      default:
-        throw new ProtocolError(`a ${frame.type} frame asks nothing`);
+    } catch (error) {
+      this.refuse(error);
     }
   }
 
-  /** The peer wants a sign of life, or says anew who it is. */
-  #onHello(envelope: Envelope): void {
-    const { from, inbound } = this.#options;
-    if (envelope.from !== from) {
-      throw new ProtocolError(`the stream of node ${from} says hello as node ${envelope.from}`);
+  /** Encodes the answer, or why it can't travel. That must not look as if the request had changed nothing. */
+  #encode(request: PeerRequest, response: PeerResponse): readonly Uint8Array[] {
+    const body = encodePeerResponse(response);
+    const bytes = frameBytes(body);
+    const isTooLarge = bytes > this.#maxSendBytes;
+    if (!isTooLarge && (bytes <= LARGE_ANSWER_BYTES || bytes <= this.#options.streams.roomBytes(this))) {
+      return body;
     }
-    inbound.admit(envelope);
-    this.#greet();
+    const refusal = isTooLarge
+      ? new PayloadTooLargeError(bytes, this.#maxSendBytes, 'the maxFrameBytes of whoever asked', true)
+      : new BusyError('maxQueueBytes', `no room for an answer of ${bytes} bytes: ask for fewer large ones at a time`);
+    const done = 'logId' in response ? { logId: response.logId, isApplied: true } : {};
+    const error = isRead(request) ? refusal : new IndeterminateError(refusal.message, done);
+    return encodePeerResponse({ type: 'failed', error: toRemoteFailure(error) });
   }
 
-  /** An answer that finds no room is lost: a peer that reads nothing is not waited for. */
+  /** The caller does not wait any more. It may have been answered meanwhile. */
+  #abandon(id: number): void {
+    const abort = this.#answering.get(id);
+    this.#answering.delete(id);
+    abort?.abort();
+  }
+
+  /** An answer that the writer does not take is lost: a peer that reads nothing is not waited for. */
   #write(type: FrameType, body: readonly Uint8Array[], id: number = NO_REQUEST): void {
     this.#writer.write(frameBytes(body) > LARGE_ANSWER_BYTES ? 'large' : 'small', { type, id, body });
     this.#limitKept();
@@ -178,7 +230,9 @@ export class ServerStream implements PeerStream {
     this.#isOpen = false;
     this.#intake.close();
     this.#writer.close();
-    this.#requests.abortAll();
+    for (const id of this.#answering.keys()) {
+      this.#abandon(id);
+    }
     this.#options.streams.delete(this);
   }
 }

@@ -1,19 +1,16 @@
 /**
  * Notices a peer that takes everything and says nothing: a stopped process, or a network that lost the connection
- * without a word.
+ * without a word. Any byte from the peer starts this anew:
  *
  * ```text
- *   sent, no answer ──half the limit──> probe ──the limit──> silent
- *        any byte from the peer starts it anew
+ *   sent, no answer ──half of rpcTimeoutMs──> onProbe ──the other half──> onSilent
  * ```
  */
 import type { TimerHandle } from '../../ports/clock.ts';
-import type { SystemPorts } from './options.ts';
+import type { HttpNetworkConfig } from './options.ts';
 
-export interface SilenceOptions {
-  readonly limitMs: number;
-  readonly ports: Pick<SystemPorts, 'clock' | 'timers'>;
-  /** Ask the peer for a sign of life. */
+export interface SilenceOptions extends Pick<HttpNetworkConfig, 'rpcTimeoutMs' | 'clock' | 'timers'> {
+  /** Asks the peer for a sign of life. */
   readonly onProbe: () => void;
   readonly onSilent: () => void;
 }
@@ -23,7 +20,7 @@ export class Silence {
   /** When the peer is to be heard at the latest; `null` while it was asked nothing. */
   #dueMs: number | null = null;
   #isProbed = false;
-  /** Stays when the peer is heard, so that a busy line sets one timer per half limit and not one per message. */
+  /** It stays when the peer is heard, so that a busy line sets one timer per half limit and not one per message. */
   #timer: TimerHandle | null = null;
 
   constructor(options: SilenceOptions) {
@@ -37,7 +34,9 @@ export class Silence {
 
   onSent(): void {
     if (this.#dueMs === null) {
-      this.#expect();
+      const { rpcTimeoutMs, clock, timers } = this.#options;
+      this.#dueMs = clock.nowMs() + rpcTimeoutMs / 2;
+      this.#timer ??= timers.setTimer(rpcTimeoutMs / 2, this.#look);
     }
   }
 
@@ -47,43 +46,24 @@ export class Silence {
     this.#timer?.cancel();
   }
 
-  #expect(): void {
-    const { limitMs, ports } = this.#options;
-    this.#dueMs = ports.clock.nowMs() + limitMs / 2;
-    if (this.#timer === null) {
-      this.#lookIn(limitMs / 2);
-    }
-  }
-
-  #lookIn(delayMs: number): void {
-    this.#timer = this.#options.ports.timers.setTimer(delayMs, () => {
-      this.#timer = null;
-      this.#look();
-    });
-  }
-
-  #look(): void {
-    const { ports, onProbe, onSilent } = this.#options;
+  readonly #look = (): void => {
+    const { clock, timers, onProbe, onSilent } = this.#options;
     const dueMs = this.#dueMs;
+    this.#timer = null;
     if (dueMs === null) {
       return;
     }
-    const leftMs = dueMs - ports.clock.nowMs();
+    const leftMs = dueMs - clock.nowMs();
     if (leftMs > 0) {
-      this.#lookIn(leftMs);
-    } else if (!this.#isProbed) {
-      this.#isProbed = true;
-      onProbe();
-      this.#expect();
+      this.#timer = timers.setTimer(leftMs, this.#look);
+    } else if (this.#isProbed) {
+      // After a stall of this process the answer may lie unread in the socket, so that is read first.
+      timers.nextTurn(() => this.#dueMs === dueMs && onSilent());
     } else {
-      // After a stall of this process the answer may lie unread in the socket: read before judging.
-      ports.timers.nextTurn(() => {
-        if (this.#dueMs === dueMs) {
-          onSilent();
-        } else if (this.#timer === null) {
-          this.#look();
-        }
-      });
+      this.#isProbed = true;
+      this.#dueMs = null;
+      onProbe();
+      this.onSent();
     }
-  }
+  };
 }

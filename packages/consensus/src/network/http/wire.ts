@@ -17,6 +17,9 @@ export const ROUTES = { handshake: '/handshake', stream: '/stream' } as const;
 /** The status of an upgrade that arrived as a plain request. */
 export const NO_STREAM = 501;
 
+/** The id of frames that belong to no request. */
+export const NO_REQUEST = 0;
+
 /** Finds connections that the network lost without a word. */
 export const KEEP_ALIVE_DELAY_MS = 30_000;
 

@@ -1,25 +1,42 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Backoff } from '../../../src/network/http/backoff.ts';
+import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
+import { heartbeat, heartbeatAnswer, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
+import { HttpNetwork } from '../../../src/network/http/http-network.ts';
+import { reserveAddr, serve } from './http-world.ts';
 import { ManualTime } from './manual-time.ts';
 
-test('the pause after failures doubles up to its cap, is random in its upper half, and ends with a success', () => {
+test('the pause after failures doubles up to its cap, is random in its upper half, and ends with a success', async (t) => {
   const time = new ManualTime();
+  const setTimer = t.mock.method(time, 'setTimer');
   let drawn = 1;
-  const backoff = new Backoff({ backoffMinMs: 100, backoffMaxMs: 1000, clock: time, random: { next: () => drawn } });
-  assert.equal(backoff.remainingMs, 0);
-  const pauses = [1, 2, 3, 4, 5, 6].map(() => {
-    backoff.fail();
-    return backoff.remainingMs;
-  });
-  assert.deepEqual(pauses, [100, 200, 400, 800, 1000, 1000]);
-  drawn = 0;
-  backoff.fail();
-  assert.equal(backoff.remainingMs, 500);
-  time.advance(500);
-  assert.equal(backoff.remainingMs, 0);
-  backoff.succeed();
+  const random = { next: () => drawn };
+  const network = new HttpNetwork({ backoffMinMs: 100, backoffMaxMs: 1000, clock: time, timers: time, random });
+  t.after(async () => await network.close());
+  await network.open(new RecordingHandler(1));
+  const addr = await reserveAddr();
+  const events = new RecordingEvents();
+  const connection = network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events);
+  const pauses: number[] = [];
+  const waitOutFailure = async (): Promise<void> => {
+    await events.unreachable.reach(pauses.length + 1);
+    const pauseMs = setTimer.mock.calls.at(-1)?.arguments[0] ?? 0;
+    pauses.push(pauseMs);
+    time.advance(pauseMs);
+  };
+  for (drawn of [1, 1, 1, 1, 1, 1, 0]) {
+    connection.send(heartbeat(1));
+    await waitOutFailure();
+  }
+  assert.deepEqual(pauses, [100, 200, 400, 800, 1000, 1000, 500]);
+
+  const handler = new RecordingHandler(2);
+  handler.onMessage = ({ reply }) => reply(heartbeatAnswer(2));
+  const served = await serve(handler, { port: Number(addr.split(':')[1]) });
   drawn = 1;
-  backoff.fail();
-  assert.equal(backoff.remainingMs, 100, 'the first success clears it');
+  connection.send(heartbeat(2));
+  await events.messages.first();
+  await served.close();
+  await waitOutFailure();
+  assert.equal(pauses.at(-1), 100, 'the first success clears it');
 });

@@ -40,6 +40,7 @@ function start(
     onError: (error) => assert.fail(String(error)),
     ...options,
   });
+  socket.on('data', (chunk: Uint8Array) => intake.add(chunk));
   const turn = async (): Promise<void> => {
     const callbacks = ended;
     ended = [];

@@ -8,14 +8,12 @@ test('a silent peer is not blamed for a stall of this process: what arrived mean
   const happened: string[] = [];
   let afterReading = (): void => undefined;
   const silence = new Silence({
-    limitMs: 1000,
-    ports: {
-      clock: time,
-      timers: {
-        setTimer: (delayMs, callback) => time.setTimer(delayMs, callback),
-        nextTurn: (callback) => {
-          afterReading = callback;
-        },
+    rpcTimeoutMs: 1000,
+    clock: time,
+    timers: {
+      setTimer: (delayMs, callback) => time.setTimer(delayMs, callback),
+      nextTurn: (callback) => {
+        afterReading = callback;
       },
     },
     onProbe: () => happened.push('probe'),
