@@ -4,12 +4,7 @@ import type { ClientRequest, IncomingMessage } from 'node:http';
 import { request } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { decodeIntroduction } from '../../../packages/consensus/src/codec/introduction-bytes.ts';
-import {
-  envelopeToHeaders,
-  nodeHeaders,
-  ROUTES,
-  STREAM_PROTOCOL,
-} from '../../../packages/consensus/src/network/http/wire.ts';
+import { nodeHeaders, ROUTES, STREAM_PROTOCOL, toHeaders } from '../../../packages/consensus/src/network/http/wire.ts';
 import type { Envelope, Introduction } from '../../../packages/consensus/src/ports/network.ts';
 
 const PREFIX = '/raft';
@@ -30,7 +25,7 @@ export async function askIntroduction(target: Target): Promise<Introduction> {
 
 /** Resolves with the stream, or with `null` when the node wants none. */
 export async function openStream(target: Target, envelope: Envelope): Promise<Duplex | null> {
-  const headers = { ...envelopeToHeaders(envelope), connection: 'Upgrade', upgrade: STREAM_PROTOCOL };
+  const headers = { ...toHeaders(envelope), connection: 'Upgrade', upgrade: STREAM_PROTOCOL };
   const wish = start(target, 'GET', ROUTES.stream, headers);
   return await new Promise((resolve, reject) => {
     wish.on('upgrade', (_answer, socket, head) => {

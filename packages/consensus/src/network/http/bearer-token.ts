@@ -1,4 +1,4 @@
-/** The shared secret between nodes: how it is sent, and how it is compared without telling how much of it was right. */
+/** Sends the secret that nodes share, and compares it without telling how much of it was right. */
 import { createHash, timingSafeEqual } from 'node:crypto';
 import type { ConfigProblem } from '../../errors.ts';
 
@@ -32,10 +32,10 @@ export function tokenProblems(options: { readonly authToken?: AuthToken }): Conf
   return areGood ? [] : [{ field: 'authToken', rule }];
 }
 
-/** The `authorization` header to send; `null` without a token. */
-export function bearerHeader(authToken: AuthToken | undefined): string | null {
+/** Returns the `authorization` header to send, if there is a token. */
+export function bearerHeaders(authToken: AuthToken | undefined): { readonly authorization?: string } {
   const [token] = tokensOf(authToken);
-  return token === undefined ? null : `${SCHEME}${token}`;
+  return token === undefined ? {} : { authorization: `${SCHEME}${token}` };
 }
 
 /** Whether an `authorization` header carries an accepted token. Throws what the function `authToken` throws. */
@@ -43,7 +43,7 @@ export function isAuthorized(header: string | undefined, authToken: AuthToken): 
   const given = digest(header?.startsWith(SCHEME) === true ? header.slice(SCHEME.length) : '');
   let isAccepted = false;
   for (const token of tokensOf(authToken)) {
-    // No early exit: how long it takes must not tell which token matched.
+    // There is no early exit: how long it takes must not tell which token matched.
     isAccepted = timingSafeEqual(digest(token), given) || isAccepted;
   }
   return isAccepted && header !== undefined;
@@ -66,7 +66,7 @@ function tokensOf(authToken: AuthToken | undefined): readonly string[] {
   return (typeof tokens === 'string' ? [tokens] : tokens).filter((token) => token.length > 0);
 }
 
-/** Of equal length for all tokens, as the comparison needs. */
+/** It has the same length for all tokens, as the comparison needs. */
 function digest(token: string): Buffer {
   return createHash('sha256').update(token).digest();
 }

@@ -1,20 +1,22 @@
-/** One request to a peer, on a connection of its own: an answer comes, or an upgrade. */
+/** Makes one request to a peer, on a connection of its own, and says what the answer means. */
 import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { ConsensusError, ProtocolError, UnreachableError } from '../../errors.ts';
+import { fromRemoteFailure } from '../../codec/remote-error.ts';
+import { ConsensusError, ProtocolError, UnauthenticatedError, UnreachableError } from '../../errors.ts';
+import type { RemoteFailure } from '../../ports/network.ts';
 import { http, https } from '../../system/node-http.ts';
-import { bearerHeader } from './bearer-token.ts';
+import { abortable } from './abortable.ts';
+import { bearerHeaders } from './bearer-token.ts';
 import { lookUpOnce } from './look-up-once.ts';
 import type { HttpNetworkConfig } from './options.ts';
 import { addressProblem, parseAddress } from './peer-address.ts';
-import type { HttpAnswer } from './reach-error.ts';
 import { reasonOf, toUnreachable } from './reach-error.ts';
 import type { HttpHeaders } from './refusal.ts';
 import type { ExpectedNode } from './trust.ts';
-import { requireCallee } from './trust.ts';
-import { KEEP_ALIVE_DELAY_MS } from './wire.ts';
+import { requireCallee, TRUST_CURE } from './trust.ts';
+import { HEADERS, KEEP_ALIVE_DELAY_MS, nodeHeaders } from './wire.ts';
 
-/** Whom to reach, and for how long. */
+/** Says whom to reach, and for how long. */
 export interface Attempt {
   readonly config: HttpNetworkConfig;
   readonly addr: string;
@@ -22,15 +24,15 @@ export interface Attempt {
   readonly signal: AbortSignal;
 }
 
-export interface HttpCall extends Attempt {
+export interface HttpCall {
   readonly method: 'GET' | 'POST';
   /** What follows the prefix. */
   readonly route: string;
   readonly headers: HttpHeaders;
-  /** From the look-up of the name until the answer is here. */
+  /** The time counts from the look-up of the name until the answer is here. */
   readonly timeoutMs: number;
-  /** What it means that no answer came. */
-  readonly noAnswer: (reason: string, cause: unknown) => UnreachableError;
+  /** Says what it means that no answer came, where that is more than the reason. */
+  readonly explain?: (reason: string) => string;
 }
 
 /** The other side agreed to an upgrade. */
@@ -39,65 +41,77 @@ export interface Upgraded {
   readonly headers: IncomingHttpHeaders;
 }
 
+export interface HttpAnswer {
+  readonly status: number;
+  readonly headers: IncomingHttpHeaders;
+  readonly body: Buffer;
+}
+
+const STATUS_REASONS: Readonly<Record<number, string>> = {
+  404: 'no Raft endpoint is there (404): is raftService mounted, with this prefix?',
+  405: 'no Raft endpoint is there (405): is raftService mounted, with this prefix?',
+  503: 'the node, or what stands before it, is out of service (503)',
+};
+
 /** A node says who it is, or why not: what is longer comes from somebody else. */
 const ANSWER_BYTES_MAX = 64 * 1024;
 
 /**
  * @throws UnauthenticatedError, PeerRefusedError when somebody else is there, before anything is sent
- * @throws ProtocolError for an answer beyond the limit; what `noAnswer` returns; or the signal's reason
+ * @throws ProtocolError for an answer beyond the limit; UnreachableError without an answer; or the signal's reason
  */
-export async function call(wanted: HttpCall): Promise<Upgraded | HttpAnswer> {
-  const { config, addr, signal, timeoutMs, noAnswer } = wanted;
+export async function call(attempt: Attempt, wanted: HttpCall): Promise<Upgraded | HttpAnswer> {
+  const { config, addr, signal } = attempt;
+  const { timeoutMs, explain = (reason) => reason } = wanted;
   signal.throwIfAborted();
-  const request = startRequest(wanted);
+  const request = startRequest(attempt, wanted);
   const { promise: answered, resolve, reject } = Promise.withResolvers<Upgraded | HttpAnswer>();
-  const fail = (error: unknown): void => reject(ConsensusError.is(error) ? error : noAnswer(reasonOf(error), error));
+  const fail = (error: unknown): void =>
+    reject(ConsensusError.is(error) ? error : new UnreachableError(addr, explain(reasonOf(error)), error));
   request.on('error', fail);
   request.on('response', (response) => readAnswer(addr, response).then(resolve, fail));
   request.on('upgrade', (answer, socket, head) => {
     socket.unshift(head);
     resolve({ socket, headers: answer.headers });
   });
-  const onAbort = (): void => reject(signal.reason);
-  signal.addEventListener('abort', onAbort, { once: true });
   const check = 'check the DNS server, firewalls and routes, or whether the process hangs';
   const outOfTime = new Error(`no answer within ${timeoutMs} ms (connectTimeoutMs); ${check}`);
   const timer = config.timers.setTimer(timeoutMs, () => fail(outOfTime));
   try {
-    return await answered;
+    return await abortable(answered, signal);
   } catch (error) {
     request.destroy();
     throw error;
   } finally {
     timer.cancel();
-    signal.removeEventListener('abort', onAbort);
   }
 }
 
-/** Sends it as soon as it is sure who is there. */
-function startRequest({ config, addr, expected, method, route, headers }: HttpCall): ClientRequest {
+/** Sends the request as soon as it is sure who is there. */
+function startRequest({ config, addr, expected }: Attempt, { method, route, headers }: HttpCall): ClientRequest {
   const { tls, authToken, prefix, connectTimeoutMs } = config;
   const address = parseAddress(addr);
   if (address === null) {
     throw new UnreachableError(addr, `the address ${addressProblem(addr)}`);
   }
-  const bearer = bearerHeader(authToken);
   const options = {
     lookup: lookUpOnce,
-    autoSelectFamilyAttemptTimeout: perAddressMs(connectTimeoutMs),
-    ...tls?.(),
+    // Node.js gives each but the last address of a name 250 ms, which a peer on another continent can't meet: it would
+    // never be reached where its name also has an IPv6 address without a route.
+    autoSelectFamilyAttemptTimeout: Math.max(10, Math.ceil(connectTimeoutMs / 4)),
+    ...(typeof tls === 'function' ? tls() : tls),
     ...address,
     method,
     path: prefix + route,
     agent: false,
-    headers: { ...headers, ...(bearer !== null && { authorization: bearer }) },
+    headers: { ...nodeHeaders(config), ...headers, ...bearerHeaders(authToken) },
   };
-  const request = (tls === null ? http : https()).request(options);
+  const request = (tls === undefined ? http : https()).request(options);
   request.setNoDelay(true);
   request.setSocketKeepAlive(true, KEEP_ALIVE_DELAY_MS);
   request.once('socket', (socket) => {
-    // Before what is sent: the request waits for the same event.
-    socket.prependOnceListener(tls === null ? 'connect' : 'secureConnect', () => {
+    // The request waits for the same event, and must come after this.
+    socket.prependOnceListener(tls === undefined ? 'connect' : 'secureConnect', () => {
       try {
         requireCallee(socket, config, expected);
       } catch (error) {
@@ -106,14 +120,6 @@ function startRequest({ config, addr, expected, method, route, headers }: HttpCa
     });
   });
   return request.end();
-}
-
-/**
- * How long each but the last address of a name has. Node.js gives 250 ms, which a peer on another continent can't meet:
- * it would never be reached where its name also has an IPv6 address without a route.
- */
-function perAddressMs(connectTimeoutMs: number): number {
-  return Math.max(10, Math.ceil(connectTimeoutMs / 4));
 }
 
 async function readAnswer(addr: string, response: IncomingMessage): Promise<HttpAnswer> {
@@ -127,4 +133,41 @@ async function readAnswer(addr: string, response: IncomingMessage): Promise<Http
     chunks.push(chunk);
   }
   return { status: response.statusCode ?? 0, headers: response.headers, body: Buffer.concat(chunks) };
+}
+
+/** Whether the answer comes from a node of ours at all, rather than from something in between. */
+export function isOurs({ headers }: HttpAnswer): boolean {
+  return headers[HEADERS.protocol] !== undefined;
+}
+
+/** Returns the error that an answer stands for. */
+export function errorOf(answer: HttpAnswer, { addr, expected }: Attempt): ConsensusError {
+  const { status } = answer;
+  if (status === 401) {
+    return new UnauthenticatedError(`${addr} refused the credential (401): ${TRUST_CURE}`);
+  }
+  const failure = isOurs(answer) ? parseFailure(answer.body) : null;
+  if (failure !== null) {
+    return fromRemoteFailure(failure, { nodeId: expected.nodeId ?? 0, peerAddr: addr, mayHaveAppended: false });
+  }
+  return new UnreachableError(addr, STATUS_REASONS[status] ?? `something else answers there (HTTP ${status})`);
+}
+
+/** Returns `null` for what no node of ours would write. */
+function parseFailure(body: Buffer): RemoteFailure | null {
+  try {
+    const { code, message, leaderId, leaderAddr, details } = JSON.parse(body.toString('utf8'));
+    if (typeof code !== 'string' || typeof message !== 'string') {
+      return null;
+    }
+    return {
+      code,
+      message,
+      leaderId: typeof leaderId === 'number' ? leaderId : null,
+      leaderAddr: typeof leaderAddr === 'string' ? leaderAddr : null,
+      ...(details !== undefined && { details }),
+    };
+  } catch {
+    return null;
+  }
 }

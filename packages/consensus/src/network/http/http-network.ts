@@ -1,4 +1,4 @@
-/** The network port over HTTP: the side that calls. What it calls is `raftService`. */
+/** This side of the network over HTTP calls; `raftService` answers it. */
 import { UnreachableError } from '../../errors.ts';
 import type {
   HandshakeOptions,
@@ -10,8 +10,9 @@ import type {
   PeerConnection,
   PeerEvents,
 } from '../../ports/network.ts';
+import { greet } from './handshake.ts';
 import { HttpConnection } from './http-connection.ts';
-import { askIdentity } from './open-stream.ts';
+import { upgrade } from './open-stream.ts';
 import type { HttpNetworkConfig, HttpNetworkOptions } from './options.ts';
 import { resolveNetworkOptions } from './options.ts';
 import { addressProblem } from './peer-address.ts';
@@ -58,8 +59,12 @@ export class HttpNetwork implements Network {
   async handshake(addr: string, options: HandshakeOptions): Promise<Introduction> {
     const signal = AbortSignal.any([options.signal, this.#closing.signal]);
     const { clusterName } = this.#opened().identity();
-    const expected = { clusterName, nodeId: null };
-    return await askIdentity({ config: this.#config, addr, expected, signal }, options.caller ?? null);
+    const attempt = { config: this.#config, addr, expected: { clusterName, nodeId: null }, signal };
+    const introduction = await greet(attempt, options.caller ?? null);
+    // Streams must get there too, and from here on it is known who must prove to be there.
+    const { socket } = await upgrade({ ...attempt, expected: { clusterName, nodeId: introduction.nodeId } }, null);
+    socket.destroy();
+    return introduction;
   }
 
   async close(): Promise<void> {

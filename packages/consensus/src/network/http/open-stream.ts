@@ -1,33 +1,31 @@
 /**
- * The way to a peer, in two requests:
- *
- * ```text
- *   POST /handshake ──> 200 and who answers        plain, so that it passes everything that stands in between
- *   GET  /stream    ──> 101, then frames           with who calls whom; the peer may refuse
- * ```
- *
- * The first one tells a peer that is away from a proxy that passes no upgrade, and through it the peer's service learns
- * which server it is mounted in: there it listens for the second.
+ * The opening of a stream, from both ends: `GET /stream` with who calls whom, answered by 101 and then frames. A
+ * handshake comes before it. An upgrade that names nobody only tries whether upgrades arrive.
  */
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { decodeIntroduction } from '../../codec/introduction-bytes.ts';
-import { PeerRefusedError, UnreachableError } from '../../errors.ts';
-import type { Introduction, LocalIdentity, Peer, PeerEvents } from '../../ports/network.ts';
+import { PeerRefusedError, ProtocolError, UnreachableError } from '../../errors.ts';
+import type { Envelope, LocalIdentity, Peer, PeerEvents } from '../../ports/network.ts';
 import { envelopeTo } from '../../ports/network.ts';
+import { greet } from './handshake.ts';
 import type { Attempt, Upgraded } from './http-client.ts';
-import { call } from './http-client.ts';
+import { call, errorOf, isOurs } from './http-client.ts';
 import type { HttpNetworkConfig } from './options.ts';
-import { errorOf, isOurs } from './reach-error.ts';
-import type { HttpHeaders } from './refusal.ts';
+import type { PeerStreams } from './peer-streams.ts';
+import { ServerStream } from './server-stream.ts';
+import type { NodeFor } from './trust.ts';
 import {
-  callerToHeaders,
-  envelopeToHeaders,
+  HEADERS,
+  KEEP_ALIVE_DELAY_MS,
   maxFrameBytesOf,
   NO_STREAM,
   nodeHeaders,
+  nodeIdIn,
   ROUTES,
   requireProtocol,
   STREAM_PROTOCOL,
+  textIn,
+  toHeaders,
 } from './wire.ts';
 
 /** A stream to a peer that has admitted this node. */
@@ -48,13 +46,18 @@ export interface LineParts {
   readonly identity: () => LocalIdentity;
 }
 
+const UPGRADE = { upgrade: STREAM_PROTOCOL, connection: 'Upgrade' };
+
+const PROXY_CURE =
+  'What stands in between must pass upgrades on; nginx needs "proxy_http_version 1.1;", "proxy_set_header Upgrade $http_upgrade;" and "proxy_set_header Connection upgrade;"';
+
 /** @throws UnreachableError, PeerRefusedError, UnauthenticatedError, or the signal's reason */
 export async function openStream({ config, peer, identity }: LineParts, signal: AbortSignal): Promise<OpenedStream> {
   const own = identity();
   const expected = { clusterName: own.clusterName, nodeId: peer.nodeId };
   const attempt = { config, addr: peer.addr, expected, signal };
   const introduction = await greet(attempt, null);
-  const { socket, headers } = await upgrade(attempt, envelopeToHeaders(envelopeTo(peer, own)));
+  const { socket, headers } = await upgrade(attempt, envelopeTo(peer, own));
   try {
     requireIdentity(introduction, peer, own);
     const maxSendBytes = Math.min(config.maxFrameBytes, maxFrameBytesOf(headers));
@@ -65,68 +68,63 @@ export async function openStream({ config, peer, identity }: LineParts, signal: 
   }
 }
 
-/**
- * Asks whoever answers at an address who it is, and makes sure that streams to it can be opened. It is to reach the
- * `caller` before it answers, if there is one.
- */
-export async function askIdentity(attempt: Attempt, caller: Peer | null): Promise<Introduction> {
-  const introduction = await greet(attempt, caller);
-  // From here on it is known who must prove to be there.
-  const expected = { ...attempt.expected, nodeId: introduction.nodeId };
-  const { socket } = await upgrade({ ...attempt, expected }, {});
-  socket.destroy();
-  return introduction;
-}
-
-async function greet(attempt: Attempt, caller: Peer | null): Promise<Introduction> {
-  const { config, addr, expected } = attempt;
-  const answer = await call({
-    ...attempt,
-    method: 'POST',
-    route: ROUTES.handshake,
-    headers: { ...nodeHeaders(config), 'content-length': '0', ...(caller !== null && callerToHeaders(caller)) },
-    // To be called back takes its time.
-    timeoutMs: config.connectTimeoutMs * (caller === null ? 1 : 2),
-    noAnswer: (reason, cause) => new UnreachableError(addr, reason, cause),
-  });
-  if ('socket' in answer) {
-    answer.socket.destroy();
-    throw new UnreachableError(addr, 'something else answers there (with an upgrade that nobody asked for)');
-  }
-  if (answer.status !== 200 || !isOurs(answer)) {
-    throw errorOf(answer, expected.nodeId ?? 0, addr);
-  }
-  requireProtocol(answer.headers);
-  try {
-    return decodeIntroduction(answer.body);
-  } catch (error) {
-    throw new UnreachableError(addr, 'the answer to the handshake is not readable', error);
-  }
-}
-
-/** From a peer that was greeted just now: whoever keeps the upgrade from it stands in between. */
-async function upgrade(attempt: Attempt, envelope: HttpHeaders): Promise<Upgraded> {
-  const { config, addr, expected } = attempt;
-  const noStream = (reason: string, cause: unknown): UnreachableError =>
-    new UnreachableError(addr, `it answers requests, but no stream to it opens (${reason}). ${PROXY_CURE}`, cause);
-  const answer = await call({
-    ...attempt,
+/** The peer was greeted just now, so whatever keeps the upgrade from it stands in between. */
+export async function upgrade(attempt: Attempt, envelope: Envelope | null): Promise<Upgraded> {
+  const explain = (reason: string): string =>
+    `it answers requests, but no stream to it opens (${reason}). ${PROXY_CURE}`;
+  const answer = await call(attempt, {
     method: 'GET',
     route: ROUTES.stream,
-    headers: { ...nodeHeaders(config), ...envelope, connection: 'Upgrade', upgrade: STREAM_PROTOCOL },
-    timeoutMs: config.connectTimeoutMs,
-    noAnswer: noStream,
+    headers: { ...toHeaders(envelope ?? {}), ...UPGRADE },
+    timeoutMs: attempt.config.connectTimeoutMs,
+    explain,
   });
   if ('socket' in answer) {
     return answer;
   }
-  const failure = errorOf(answer, expected.nodeId ?? 0, addr);
+  const failure = errorOf(answer, attempt);
   const isRefused = answer.status === 401 || (isOurs(answer) && answer.status !== NO_STREAM);
-  throw isRefused ? failure : noStream(isOurs(answer) ? failure.message : `HTTP ${answer.status}`, failure);
+  const reason = isOurs(answer) ? failure.message : `HTTP ${answer.status}`;
+  throw isRefused ? failure : new UnreachableError(attempt.addr, explain(reason), failure);
 }
 
-const PROXY_CURE =
-  'What stands in between must pass upgrades on; nginx needs "proxy_http_version 1.1;", "proxy_set_header Upgrade $http_upgrade;" and "proxy_set_header Connection upgrade;"';
+/** Agrees to an upgrade, and adds its stream to the others. What it throws is the refusal: nothing was written then. */
+export function acceptStream(request: IncomingMessage, socket: Duplex, nodeFor: NodeFor, streams: PeerStreams): void {
+  const { method, httpVersion, headers } = request;
+  if (method !== 'GET' || httpVersion !== '1.1' || headers.upgrade?.toLowerCase() !== STREAM_PROTOCOL) {
+    throw new ProtocolError(`only a GET of HTTP/1.1 that upgrades to ${STREAM_PROTOCOL} is possible here`);
+  }
+  const envelope = envelopeIn(headers);
+  const inbound = nodeFor(envelope?.from ?? null);
+  const lines = Object.entries({ ...UPGRADE, ...nodeHeaders(streams.config) }).map((line) => line.join(': '));
+  const agreement = `HTTP/1.1 101 Switching Protocols\r\n${lines.join('\r\n')}\r\n\r\n`;
+  if (envelope === null) {
+    socket.end(agreement, () => socket.destroy());
+    return;
+  }
+  inbound.admit(envelope);
+  streams.makeRoomFor(envelope.from);
+  socket.write(agreement);
+  // A peer that stays connected must not keep a process alive that has nothing else to do.
+  request.socket.setTimeout(0).setNoDelay(true).setKeepAlive(true, KEEP_ALIVE_DELAY_MS).unref();
+  streams.add(new ServerStream({ streams, inbound, from: envelope.from, request, socket }));
+}
+
+/** Returns `null` when the upgrade names nobody. */
+function envelopeIn(headers: IncomingHttpHeaders): Envelope | null {
+  const protocol = requireProtocol(headers);
+  if (headers[HEADERS.to] === undefined) {
+    return null;
+  }
+  return {
+    ...protocol,
+    clusterId: headers[HEADERS.clusterId] === undefined ? null : textIn(headers, 'clusterId'),
+    from: nodeIdIn(headers, 'from'),
+    fromInstanceId: textIn(headers, 'fromInstanceId'),
+    to: nodeIdIn(headers, 'to'),
+    toInstanceId: textIn(headers, 'toInstanceId'),
+  };
+}
 
 /** The peer admitted us; is it the one that we mean? */
 function requireIdentity(identity: LocalIdentity, { nodeId, instanceId, addr }: Peer, own: LocalIdentity): void {

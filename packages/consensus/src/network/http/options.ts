@@ -1,4 +1,4 @@
-/** Options of the HTTP network, for both sides: what they mean, their defaults, and one check of all of them. */
+/** Says what the options of both sides mean, and has their defaults and one check of all of them. */
 import type { ConnectionOptions } from 'node:tls';
 import { FRAME_HEADER_BYTES } from '../../codec/peer-frame.ts';
 import type { ConfigProblem } from '../../errors.ts';
@@ -16,7 +16,7 @@ import { backgroundTimers, systemClock, systemRandom } from '../../system/system
 import { guardLogger, guardObserver } from '../../system/watchers.ts';
 import type { AuthToken } from './bearer-token.ts';
 import { tokenProblems } from './bearer-token.ts';
-import type { IdentifyCertificate } from './trust.ts';
+import type { IdentifyCertificate, TrustConfig } from './trust.ts';
 import { identifyByAltName } from './trust.ts';
 
 /** Settings of both sides. Sizes are in bytes. */
@@ -28,7 +28,7 @@ export interface SharedHttpSettings {
   /** The largest frame. Default 32 MiB; more than `maxRequestBytes` and `maxPayloadBytes` of the node. */
   readonly maxFrameBytes: number;
   /**
-   * How much may wait for one peer; beyond it messages are dropped. Default 32 MiB. Of the service: how much unfinished frames
+   * How much may wait for one peer; beyond it messages are dropped. Default 32 MiB. For the service, how much unfinished frames
    * and unread answers of all peers may take together; beyond it the stream that takes most is closed. Default 64 MiB.
    */
   readonly maxQueueBytes: number;
@@ -78,17 +78,17 @@ export interface SharedHttpOptions extends Partial<Pick<SystemPorts, 'clock' | '
   readonly identifyCertificate?: IdentifyCertificate;
 }
 
-/** All optional; given ones are checked together. */
+/** All are optional; given ones are checked together. */
 export interface HttpNetworkOptions extends Partial<HttpNetworkSettings>, SharedHttpOptions {
   /**
-   * Present (even empty) = TLS. Passed to `tls.connect` as it is: `ca`, `cert` and `key` (mutual TLS), `servername`, ...
+   * Turns TLS on, even when it is empty. It is passed to `tls.connect` as it is: `ca`, `cert` and `key` (mutual TLS), `servername`, ...
    * A function is called for each new connection, so that certificates can change while the node runs.
    */
   readonly tls?: ConnectionOptions | (() => ConnectionOptions);
   readonly random?: SystemPorts['random'];
 }
 
-/** All optional; given ones are checked together. */
+/** All are optional; given ones are checked together. */
 export interface RaftServiceOptions extends Partial<RaftServiceSettings>, SharedHttpOptions {
   /** Hears of what was refused, at a limited rate. */
   readonly logger?: Logger;
@@ -107,18 +107,13 @@ export interface RaftServiceTarget {
   readonly settings?: NetworkSettings;
 }
 
-interface SharedHttpConfig extends SystemPorts {
-  readonly authToken: AuthToken | undefined;
-  readonly identifyCertificate: IdentifyCertificate;
-}
-
 /** What the parts of the network work with. */
-export interface HttpNetworkConfig extends HttpNetworkSettings, SharedHttpConfig {
-  readonly tls: (() => ConnectionOptions) | null;
+export interface HttpNetworkConfig extends HttpNetworkSettings, SystemPorts, TrustConfig {
+  readonly tls: HttpNetworkOptions['tls'];
 }
 
 /** What the parts of the service work with. */
-export interface RaftServiceConfig extends RaftServiceSettings, SharedHttpConfig {
+export interface RaftServiceConfig extends RaftServiceSettings, Omit<SystemPorts, 'random'>, TrustConfig {
   readonly logger: Logger;
   readonly observer: Observer;
 }
@@ -152,7 +147,13 @@ export const DEFAULT_RAFT_SERVICE: RaftServiceSettings = Object.freeze({
   frameTimeoutMs: 30_000,
 });
 
-const SYSTEM_PORTS: SystemPorts = { clock: systemClock, timers: backgroundTimers, random: systemRandom };
+/** The defaults of `SharedHttpOptions`. */
+const PARTS = {
+  clock: systemClock,
+  timers: backgroundTimers,
+  authToken: undefined,
+  identifyCertificate: identifyByAltName,
+};
 
 /**
  * `node` is what the node's configuration says: it goes before the defaults, and behind the options.
@@ -162,50 +163,38 @@ export function resolveNetworkOptions(
   options: HttpNetworkOptions,
   node: Partial<NetworkSettings> = {},
 ): HttpNetworkConfig {
-  const names = { ...DEFAULT_HTTP_NETWORK, ...SYSTEM_PORTS, authToken: true, identifyCertificate: true, tls: true };
-  checkOptionNames('HttpNetwork', options, names);
-  const rpcTimeoutMs = node.rpcTimeoutMs ?? DEFAULT_HTTP_NETWORK.rpcTimeoutMs;
-  const config = resolve({ ...DEFAULT_HTTP_NETWORK, rpcTimeoutMs }, options, node);
-  const { tls = null } = options;
-  return { ...config, tls: tls === null || typeof tls === 'function' ? tls : () => tls };
+  const { rpcTimeoutMs = DEFAULT_HTTP_NETWORK.rpcTimeoutMs } = node;
+  const defaults = { ...DEFAULT_HTTP_NETWORK, rpcTimeoutMs, ...PARTS, random: systemRandom, tls: undefined };
+  return resolve('HttpNetwork', defaults, options, node);
 }
 
 /** @throws ConfigError naming every field that is wrong */
-export function resolveServiceOptions(
-  options: RaftServiceOptions,
-  { settings = {}, observer }: { readonly settings?: Partial<NetworkSettings>; readonly observer?: Observer } = {},
-): RaftServiceConfig {
-  const { clock, timers } = SYSTEM_PORTS;
-  const others = { clock, timers, authToken: true, identifyCertificate: true, logger: true, observer: true };
-  checkOptionNames('raftService', options, { ...DEFAULT_RAFT_SERVICE, ...others });
-  const config = resolve(DEFAULT_RAFT_SERVICE, options, settings);
-  return { ...config, logger: guardLogger(options.logger), observer: guardObserver(options.observer ?? observer) };
+export function resolveServiceOptions(options: RaftServiceOptions, target: RaftServiceTarget): RaftServiceConfig {
+  const defaults = { ...DEFAULT_RAFT_SERVICE, ...PARTS, logger: undefined, observer: target.observer };
+  const config = resolve('raftService', defaults, options, target.settings ?? {});
+  return { ...config, logger: guardLogger(config.logger), observer: guardObserver(config.observer) };
 }
 
-function resolve<Settings extends SharedHttpSettings>(
-  defaults: Settings,
-  options: SharedHttpOptions & { readonly [field in keyof Settings]?: Settings[field] | undefined },
+/** `defaults` has a field for every option that there is. An option that is `undefined` counts as left out. */
+function resolve<Config extends SharedHttpSettings>(
+  owner: string,
+  defaults: Config,
+  options: SharedHttpOptions,
   node: Partial<NetworkSettings>,
-): Settings & SharedHttpConfig {
-  const settings = withDefaults(defaults, options);
-  const problems = [...invalidFields(settings), ...tokenProblems(options)];
-  if (problems.length === 0) {
-    problems.push(...conflicts(settings, node));
-  }
+): Config {
+  checkOptionNames<object>(owner, options, defaults);
+  const fields = Object.entries(defaults).map(([field, value]) => [field, Reflect.get(options, field) ?? value]);
+  const config = Object.fromEntries(fields);
+  const invalid: ConfigProblem[] = Object.entries(CHECKS).flatMap(([field, check]) => {
+    const rule = field in config ? check(config[field]) : null;
+    return rule === null ? [] : [{ field, value: config[field], rule }];
+  });
+  invalid.push(...tokenProblems(options));
+  const problems = invalid.length > 0 ? invalid : conflicts(config, node);
   if (problems.length > 0) {
     throw new ConfigError(problems);
   }
-  const { authToken, identifyCertificate = identifyByAltName } = options;
-  return { ...withDefaults(SYSTEM_PORTS, options), ...settings, authToken, identifyCertificate };
-}
-
-/** Defaults, overridden by what is given and not `undefined`. */
-function withDefaults<T extends object>(defaults: T, given: { readonly [field in keyof T]?: T[field] | undefined }): T {
-  const merged = { ...defaults };
-  for (const field of Object.keys(defaults) as (keyof T)[]) {
-    merged[field] = given[field] ?? defaults[field];
-  }
-  return merged;
+  return config;
 }
 
 const time: Check = (value) =>
@@ -232,15 +221,7 @@ const CHECKS: { readonly [field in keyof (HttpNetworkSettings & RaftServiceSetti
   frameTimeoutMs: time,
 };
 
-function invalidFields(settings: SharedHttpSettings): ConfigProblem[] {
-  const fields = Object.entries(settings) as [keyof typeof CHECKS, unknown][];
-  return fields.flatMap(([field, value]) => {
-    const rule = CHECKS[field](value);
-    return rule === null ? [] : [{ field, value, rule }];
-  });
-}
-
-/** What does not fit together. What the node may append must get to its peers: nothing else would after it. */
+/** Finds what does not fit together. What the node may append must get to its peers: nothing else would after it. */
 function conflicts(
   { maxFrameBytes, ...settings }: SharedHttpSettings & Partial<HttpNetworkSettings>,
   node: Partial<NetworkSettings>,

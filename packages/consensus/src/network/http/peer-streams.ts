@@ -4,7 +4,7 @@ import { BusyError, ConsensusError } from '../../errors.ts';
 import { isClientId } from '../../ports/network.ts';
 import { TURN_BYTES } from './frame-intake.ts';
 import type { RaftServiceConfig } from './options.ts';
-import type { ServiceReport } from './service-report.ts';
+import { ServiceReport } from './service-report.ts';
 
 /** A stream, as the others feel it. */
 export interface PeerStream {
@@ -37,9 +37,9 @@ export class PeerStreams {
   readonly #streams = new Set<PeerStream>();
   #isWatched = false;
 
-  constructor(config: RaftServiceConfig, report: ServiceReport) {
+  constructor(config: RaftServiceConfig) {
     this.config = config;
-    this.report = report;
+    this.report = new ServiceReport(config);
   }
 
   get size(): number {

@@ -1,22 +1,12 @@
 /** What a service does not serve: the kind it is counted as, its status, and what whoever asked is told. */
-import type { PeerRefusedError } from '../../errors.ts';
+import type { ErrorCode } from '../../error-codes.ts';
+import type { PeerRefusal, PeerRefusedError } from '../../errors.ts';
 import { ConsensusError, UnauthenticatedError } from '../../errors.ts';
 
 export type HttpHeaders = Readonly<Record<string, string>>;
 
 /** Why something was refused. */
-export type RefusalKind =
-  | 'unauthenticated'
-  | 'version'
-  | 'cluster'
-  | 'superseded'
-  | 'node'
-  | 'instance'
-  | 'address'
-  | 'not-ready'
-  | 'malformed'
-  | 'no-such-endpoint'
-  | 'failed';
+export type RefusalKind = PeerRefusal | 'unauthenticated' | 'not-ready' | 'malformed' | 'no-such-endpoint' | 'failed';
 
 /** The status of each kind, unless a refusal has one of its own. */
 export const STATUSES: Readonly<Record<RefusalKind, number>> = {
@@ -31,6 +21,17 @@ export const STATUSES: Readonly<Record<RefusalKind, number>> = {
   malformed: 400,
   'no-such-endpoint': 404,
   failed: 500,
+};
+
+/** The kind that an error stands for. `PEER_REFUSED` names its kind itself, and any other code is a failure. */
+const KINDS: { readonly [code in ErrorCode]?: RefusalKind } = {
+  UNAUTHENTICATED: 'unauthenticated',
+  PROTOCOL: 'malformed',
+  SERIALIZATION: 'malformed',
+  BUSY: 'not-ready',
+  UNREACHABLE: 'not-ready',
+  STOPPED: 'not-ready',
+  FATAL: 'not-ready',
 };
 
 /** Strangers learn nothing, and nobody learns what went wrong inside: the log has it. */
@@ -55,33 +56,15 @@ export class HttpRefusal extends Error {
   }
 }
 
-/** Anything that was thrown while something was served. */
+/** Takes anything that was thrown while something was served. */
 export function toRefusal(error: unknown): HttpRefusal {
   if (error instanceof HttpRefusal) {
     return error;
   }
-  return new HttpRefusal(kindOf(error), error instanceof Error ? error : new Error(String(error)));
-}
-
-function kindOf(error: unknown): RefusalKind {
   if (!ConsensusError.is(error)) {
-    return 'failed';
+    return new HttpRefusal('failed', error instanceof Error ? error : new Error(String(error)));
   }
-  switch (error.code) {
-    case 'UNAUTHENTICATED':
-      return 'unauthenticated';
-    case 'PEER_REFUSED':
-      // By field, not by class: the error may come from another copy of this package.
-      return (error as PeerRefusedError).reason;
-    case 'PROTOCOL':
-    case 'SERIALIZATION':
-      return 'malformed';
-    case 'BUSY':
-    case 'UNREACHABLE':
-    case 'STOPPED':
-    case 'FATAL':
-      return 'not-ready';
-    default:
-      return 'failed';
-  }
+  // A cast: the code tells, and not the class, since the error may come from another copy of this package.
+  const kind = error.code === 'PEER_REFUSED' ? (error as PeerRefusedError).reason : KINDS[error.code];
+  return new HttpRefusal(kind ?? 'failed', error);
 }

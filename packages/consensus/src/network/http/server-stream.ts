@@ -22,7 +22,6 @@ import { FrameIntake } from './frame-intake.ts';
 import { FrameWriter } from './frame-writer.ts';
 import type { PeerStream, PeerStreams } from './peer-streams.ts';
 import { LOOK_INTERVAL_MS } from './peer-streams.ts';
-import { toRefusal } from './refusal.ts';
 import { maxFrameBytesOf, NO_REQUEST } from './wire.ts';
 
 /** How long the reason of a refusal may take to reach the peer. */
@@ -74,7 +73,7 @@ export class ServerStream implements PeerStream {
     });
     // What broke the stream matters to nobody here: the peer opens another.
     for (const event of ['error', 'close', 'end']) {
-      socket.on(event, () => this.#end());
+      socket.on(event, () => this.close());
     }
     this.#greet();
   }
@@ -106,7 +105,7 @@ export class ServerStream implements PeerStream {
       return;
     }
     const { streams, request, socket } = this.#options;
-    streams.report.onRefused(toRefusal(error), request);
+    streams.report.onRefused(error, request);
     const body = [encodeRemoteFailure(toRemoteFailure(error))];
     this.#writer.write('small', { type: 'error', id: NO_REQUEST, body });
     this.#writer.flush();
@@ -120,7 +119,8 @@ export class ServerStream implements PeerStream {
   /** Ends at once, since a server that is being closed waits for its sockets. */
   close(): void {
     this.#writer.flush();
-    this.#end();
+    this.#release();
+    this.#options.socket.destroy();
   }
 
   #onFrame({ type, id, body }: Frame): void {
@@ -216,11 +216,6 @@ export class ServerStream implements PeerStream {
     if (this.#isOpen && this.keptBytes > LARGE_ANSWER_BYTES) {
       this.#options.streams.limitKept();
     }
-  }
-
-  #end(): void {
-    this.#release();
-    this.#options.socket.destroy();
   }
 
   #release(): void {

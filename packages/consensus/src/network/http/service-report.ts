@@ -2,7 +2,7 @@
 import type { IncomingMessage } from 'node:http';
 import type { RaftServiceConfig } from './options.ts';
 import type { HttpRefusal, RefusalKind } from './refusal.ts';
-import { STATUSES } from './refusal.ts';
+import { STATUSES, toRefusal } from './refusal.ts';
 
 /** Counted since the service was made. */
 export interface RaftServiceStats {
@@ -16,21 +16,16 @@ export interface RaftServiceStats {
   readonly refused: Readonly<Record<RefusalKind, number>>;
 }
 
-/** One line per kind in this time; the next one tells how many were left out. */
+/** Each kind gets one line in this time; the next one tells how many were left out. */
 const LOG_INTERVAL_MS = 10_000;
-
-interface LogState {
-  readonly nextAtMs: number;
-  /** Lines that were left out since the last one. */
-  readonly suppressed: number;
-}
 
 export class ServiceReport {
   messages = 0;
   requests = 0;
   readonly #config: RaftServiceConfig;
-  readonly #logStates = new Map<RefusalKind, LogState>();
-  // Of the same keys.
+  /** When each kind was last logged, and how often it had happened by then. */
+  readonly #logged = new Map<RefusalKind, { readonly atMs: number; readonly count: number }>();
+  // A cast: it has the same keys.
   readonly #refused = Object.fromEntries(Object.keys(STATUSES).map((kind) => [kind, 0])) as Record<RefusalKind, number>;
 
   constructor(config: RaftServiceConfig) {
@@ -42,18 +37,20 @@ export class ServiceReport {
     return { messages, requests, openStreams, refused: { ...this.#refused } };
   }
 
-  onRefused({ kind, message }: HttpRefusal, { socket }: IncomingMessage): void {
-    this.#refused[kind] += 1;
+  /** Takes anything that was thrown, and returns the refusal that it stands for. */
+  onRefused(error: unknown, { socket }: IncomingMessage): HttpRefusal {
     const { clock, logger, observer } = this.#config;
+    const refusal = toRefusal(error);
+    const { kind, message: reason } = refusal;
+    this.#refused[kind] += 1;
     observer.count(`http.refused.${kind}`, 1);
-    const { nextAtMs, suppressed } = this.#logStates.get(kind) ?? { nextAtMs: 0, suppressed: 0 };
-    const nowMs = clock.nowMs();
-    if (nowMs < nextAtMs) {
-      this.#logStates.set(kind, { nextAtMs, suppressed: suppressed + 1 });
-      return;
+    const now = { atMs: clock.nowMs(), count: this.#refused[kind] };
+    const last = this.#logged.get(kind) ?? { atMs: Number.NEGATIVE_INFINITY, count: 0 };
+    if (now.atMs >= last.atMs + LOG_INTERVAL_MS) {
+      this.#logged.set(kind, now);
+      const suppressed = now.count - last.count - 1;
+      logger.warn({ kind, remote: socket.remoteAddress ?? 'unknown', suppressed, reason }, 'refused what a peer sent');
     }
-    this.#logStates.set(kind, { nextAtMs: nowMs + LOG_INTERVAL_MS, suppressed: 0 });
-    const remote = socket.remoteAddress ?? 'unknown';
-    logger.warn({ kind, remote, suppressed, reason: message }, 'refused what a peer sent');
+    return refusal;
   }
 }

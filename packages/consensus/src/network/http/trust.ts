@@ -1,5 +1,5 @@
 /**
- * Who may talk to whom. Something must prove who is at the other end: a token, or a certificate that names the node it
+ * Decides who may talk to whom. Something must prove who is at the other end: a token, or a certificate that names the node it
  * was made for. Without either, nodes talk within their own machine only.
  */
 import type { IncomingMessage } from 'node:http';
@@ -7,6 +7,7 @@ import type { Duplex } from 'node:stream';
 import type { PeerCertificate, TLSSocket } from 'node:tls';
 import type { NodeId } from '../../core/ids.ts';
 import { PeerRefusedError, UnauthenticatedError } from '../../errors.ts';
+import type { InboundHandler } from '../../ports/network.ts';
 import type { AuthToken } from './bearer-token.ts';
 import { isAuthorized } from './bearer-token.ts';
 import { HttpRefusal } from './refusal.ts';
@@ -27,19 +28,22 @@ export interface TrustConfig {
   readonly identifyCertificate: IdentifyCertificate;
 }
 
-/** Who should be at the other end; `nodeId` is `null` while nobody knows. */
+/** The node that should be at the other end; `nodeId` is `null` while nobody knows. */
 export interface ExpectedNode {
   readonly clusterName: string;
   readonly nodeId: NodeId | null;
 }
 
+/** Gives the node to a caller that speaks for `from`, or throws why it may not have it. */
+export type NodeFor = (from: NodeId | null) => InboundHandler;
+
 export const TRUST_CURE: string =
   'give an authToken to HttpNetwork and raftService of all nodes, or certificates that name them, or allowUnauthenticated';
 
-/** A kind and a name; Node.js quotes names that hold more than that, and one of ours never does. */
+/** Matches a kind and a name. Node.js quotes names that hold more than that, and one of ours never does. */
 const ALT_NAME = /([^:,"]+):("(?:[^"\\]|\\.)*"|[^,"]*)(?:, |$)/gy;
 
-/** The default: the certificate has the alternative name `URI:zlayer-consensus:/CLUSTER/NODE`. */
+/** By default the certificate has the alternative name `URI:zlayer-consensus:/CLUSTER/NODE`. */
 export function identifyByAltName({ subjectaltname = '' }: PeerCertificate): CertifiedNode | null {
   for (const [, kind, name = ''] of subjectaltname.matchAll(ALT_NAME)) {
     const [, clusterName, nodeId] = /^zlayer-consensus:\/([\w.!~*'()%-]+)\/([1-9]\d{0,15})$/.exec(name) ?? [];
@@ -113,7 +117,7 @@ function isOpen({ authToken, allowUnauthenticated }: TrustConfig): boolean {
   return authToken === undefined && !allowUnauthenticated;
 }
 
-/** The node that the certificate at the other end names; `null` without a proved certificate, or one that names none. */
+/** Returns the node that a proved certificate at the other end names; `null` if there is none, or it names none. */
 function certifiedNode(socket: Duplex, { identifyCertificate }: TrustConfig): CertifiedNode | null {
   // Plain sockets have none of this.
   const { authorized, isSessionReused } = socket as Partial<TLSSocket>;

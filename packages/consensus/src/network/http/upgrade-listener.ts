@@ -18,6 +18,8 @@ export interface UpgradeService {
   /** Whether an upgrade is for this service. */
   readonly handles: (request: IncomingMessage) => boolean;
   readonly onUpgrade: OnUpgrade;
+  /** Once it is aborted, the service gets no more upgrades. */
+  readonly signal: AbortSignal;
 }
 
 /** Where a server keeps what tells its upgrades apart, so that several services can share it. */
@@ -25,14 +27,16 @@ const SWITCH: unique symbol = Symbol.for('zlayer-consensus.upgrade') as never;
 
 interface SwitchedServer extends Server {
   [SWITCH]?: UpgradeSwitch;
-  /** Of a Node.js that asks. */
+  /** Only a Node.js that asks has it. */
   shouldUpgradeCallback?: (request: IncomingMessage) => boolean;
 }
 
-/** Gives a service its upgrades of a server from now on. Returns what ends that. */
-export function listenForUpgrades(server: SwitchedServer, service: UpgradeService): () => void {
-  server[SWITCH] ??= new UpgradeSwitch(server);
-  return server[SWITCH].add(service);
+/** Gives a service its upgrades of a server from now on. A second call changes nothing. */
+export function listenForUpgrades(server: SwitchedServer | null, service: UpgradeService): void {
+  if (server !== null && !service.signal.aborted) {
+    server[SWITCH] ??= new UpgradeSwitch(server);
+    server[SWITCH].add(service);
+  }
 }
 
 /** The server that a request came through: Node.js sets it on every socket that an HTTP server accepts. */
@@ -66,16 +70,20 @@ class UpgradeSwitch {
     }
   }
 
-  add(service: UpgradeService): () => void {
+  add(service: UpgradeService): void {
+    if (this.#services.has(service)) {
+      return;
+    }
     if (this.#services.size === 0) {
       this.#server.on('upgrade', this.#listener);
     }
     this.#services.add(service);
-    return () => {
-      if (this.#services.delete(service) && this.#services.size === 0) {
+    service.signal.addEventListener('abort', () => {
+      this.#services.delete(service);
+      if (this.#services.size === 0) {
         this.#server.off('upgrade', this.#listener);
       }
-    };
+    });
   }
 
   /** Does nobody listen but this? */

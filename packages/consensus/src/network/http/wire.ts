@@ -3,12 +3,12 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { NodeId } from '../../core/ids.ts';
 import { isNodeId } from '../../core/ids.ts';
 import { PeerRefusedError, ProtocolError } from '../../errors.ts';
-import type { Envelope, Peer } from '../../ports/network.ts';
+import type { Envelope } from '../../ports/network.ts';
 import { PROTOCOL_MAX, PROTOCOL_MIN } from '../../ports/network.ts';
 import { DEFAULT_HTTP_NETWORK } from './options.ts';
 import type { HttpHeaders } from './refusal.ts';
 
-/** Sent in the `upgrade` header for the binary stream. */
+/** What the `upgrade` header names for the binary stream. */
 export const STREAM_PROTOCOL = 'zlayer-consensus';
 
 /** What follows the prefix in the path. */
@@ -20,7 +20,7 @@ export const NO_STREAM = 501;
 /** The id of frames that belong to no request. */
 export const NO_REQUEST = 0;
 
-/** Finds connections that the network lost without a word. */
+/** Keep-alive finds connections that the network lost without a word. */
 export const KEEP_ALIVE_DELAY_MS = 30_000;
 
 export const HEADERS = {
@@ -42,46 +42,27 @@ const TEXT_LENGTH_MAX = 512;
 
 const OWN_PROTOCOL = `${PROTOCOL_MIN}-${PROTOCOL_MAX}`;
 
+type Field = keyof typeof HEADERS;
+
+/** Makes a header of each field that has a value. */
+export function toHeaders(fields: { readonly [field in Field]?: string | number | null | undefined }): HttpHeaders {
+  const headers = Object.entries(HEADERS).flatMap(([field, name]) => {
+    // A cast: these are the keys of `HEADERS`.
+    const value = fields[field as Field] ?? null;
+    return value === null ? [] : [[name, encodeURIComponent(value)]];
+  });
+  return Object.fromEntries(headers);
+}
+
 /** What each node says of itself, in requests and answers. */
 export function nodeHeaders({ maxFrameBytes }: { readonly maxFrameBytes: number }): HttpHeaders {
-  return { [HEADERS.protocol]: OWN_PROTOCOL, [HEADERS.maxFrameBytes]: String(maxFrameBytes) };
+  return toHeaders({ protocol: OWN_PROTOCOL, maxFrameBytes });
 }
 
 /** The largest frame that the sender of these headers takes. */
 export function maxFrameBytesOf(headers: IncomingHttpHeaders): number {
   const value = headers[HEADERS.maxFrameBytes];
   return typeof value === 'string' && /^\d{1,15}$/.test(value) ? Number(value) : DEFAULT_HTTP_NETWORK.maxFrameBytes;
-}
-
-export function envelopeToHeaders({ clusterId, from, fromInstanceId, to, toInstanceId }: Envelope): HttpHeaders {
-  return {
-    [HEADERS.from]: String(from),
-    [HEADERS.fromInstanceId]: encodeURIComponent(fromInstanceId),
-    [HEADERS.to]: String(to),
-    [HEADERS.toInstanceId]: encodeURIComponent(toInstanceId),
-    ...(clusterId !== null && { [HEADERS.clusterId]: encodeURIComponent(clusterId) }),
-  };
-}
-
-/** Of a greeting that names nobody: who asks for a call back. */
-export function callerToHeaders({ nodeId, instanceId, addr }: Peer): HttpHeaders {
-  return {
-    [HEADERS.from]: String(nodeId),
-    [HEADERS.fromInstanceId]: encodeURIComponent(instanceId),
-    [HEADERS.callBack]: encodeURIComponent(addr),
-  };
-}
-
-/**
- * `null` when nobody asks for a call back.
- * @throws ProtocolError
- */
-export function callerFromHeaders(headers: IncomingHttpHeaders): Peer | null {
-  const addr = text(headers, HEADERS.callBack);
-  if (addr === null) {
-    return null;
-  }
-  return { nodeId: nodeId(headers, HEADERS.from), instanceId: required(headers, HEADERS.fromInstanceId), addr };
 }
 
 /**
@@ -101,46 +82,25 @@ export function requireProtocol(headers: IncomingHttpHeaders): Pick<Envelope, 'p
   throw new PeerRefusedError('version', message);
 }
 
-/** @throws PeerRefusedError for the version, ProtocolError for anything else that is missing or malformed */
-export function envelopeFromHeaders(headers: IncomingHttpHeaders): Envelope {
-  return {
-    ...requireProtocol(headers),
-    clusterId: text(headers, HEADERS.clusterId),
-    from: nodeId(headers, HEADERS.from),
-    fromInstanceId: required(headers, HEADERS.fromInstanceId),
-    to: nodeId(headers, HEADERS.to),
-    toInstanceId: required(headers, HEADERS.toInstanceId),
-  };
-}
-
-function nodeId(headers: IncomingHttpHeaders, name: string): NodeId {
-  const value = required(headers, name);
+/** @throws ProtocolError when the header is missing or holds no node id */
+export function nodeIdIn(headers: IncomingHttpHeaders, field: Field): NodeId {
+  const value = textIn(headers, field);
   const id = /^\d{1,16}$/.test(value) ? Number(value) : null;
   if (isNodeId(id)) {
     return id;
   }
-  throw new ProtocolError(`the header ${name} holds no node id`);
+  throw new ProtocolError(`the header ${HEADERS[field]} holds no node id`);
 }
 
-function required(headers: IncomingHttpHeaders, name: string): string {
-  const value = text(headers, name);
-  if (value !== null) {
-    return value;
-  }
-  throw new ProtocolError(`the header ${name} is missing`);
-}
-
-function text(headers: IncomingHttpHeaders, name: string): string | null {
-  const value = headers[name];
-  if (value === undefined) {
-    return null;
-  }
+/** @throws ProtocolError when the header is missing or malformed */
+export function textIn(headers: IncomingHttpHeaders, field: Field): string {
+  const value = headers[HEADERS[field]];
   try {
     if (typeof value === 'string' && value.length <= TEXT_LENGTH_MAX) {
       return decodeURIComponent(value);
     }
   } catch {
-    // Half an escape.
+    // It holds half an escape.
   }
-  throw new ProtocolError(`the header ${name} is malformed`);
+  throw new ProtocolError(`the header ${HEADERS[field]} is ${value === undefined ? 'missing' : 'malformed'}`);
 }
