@@ -13,6 +13,13 @@ export const TURN_BYTES: number = 4 * 1024 * 1024;
 /** What a frame costs besides its bytes, as if it had more of them. */
 const FRAME_COST_BYTES = 8 * 1024;
 
+/**
+ * A node waits for answers, so that one read brings few of its messages. Those beyond this number are a flood, and cost
+ * more: what a turn has taken is alive when garbage is collected, and V8 grows its young generation by what survives.
+ */
+const FLOOD_MESSAGES = 256;
+const FLOOD_COST_BYTES = 16 * FRAME_COST_BYTES;
+
 export interface FrameIntakeOptions {
   readonly maxFrameBytes: number;
   readonly timers: Pick<Timers, 'nextTurn'>;
@@ -32,6 +39,8 @@ export class FrameIntake {
   /** What it has taken since it last let others have their turn. */
   #takenBytes = 0;
   #isResting = false;
+  /** How many messages it has taken of the last read. */
+  #messages = 0;
 
   constructor(socket: Duplex, options: FrameIntakeOptions) {
     this.#socket = socket;
@@ -60,6 +69,7 @@ export class FrameIntake {
   add(chunk: Uint8Array): void {
     // What is dropped has its share, too.
     this.#count(chunk.byteLength);
+    this.#messages = 0;
     this.#reader?.add(chunk);
     this.#take();
   }
@@ -67,7 +77,8 @@ export class FrameIntake {
   #take(): void {
     try {
       for (let frame = this.#next(); frame !== null; frame = this.#next()) {
-        this.#count(FRAME_COST_BYTES);
+        this.#messages += frame.type === 'message' ? 1 : 0;
+        this.#count(this.#messages > FLOOD_MESSAGES ? FLOOD_COST_BYTES : FRAME_COST_BYTES);
         this.#options.onFrame(frame);
       }
     } catch (error) {

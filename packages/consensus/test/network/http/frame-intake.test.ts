@@ -6,7 +6,8 @@ import { encodeFrame } from '../../../src/codec/peer-frame.ts';
 import type { FrameIntakeOptions } from '../../../src/network/http/frame-intake.ts';
 import { FrameIntake, TURN_BYTES } from '../../../src/network/http/frame-intake.ts';
 
-const FRAME = Buffer.concat(encodeFrame({ type: 'message', id: 0, body: [new Uint8Array(40)] }));
+const FRAME = Buffer.concat(encodeFrame({ type: 'request', id: 1, body: [new Uint8Array(40)] }));
+const MESSAGE = Buffer.concat(encodeFrame({ type: 'message', id: 0, body: [new Uint8Array(40)] }));
 
 interface Started {
   readonly intake: FrameIntake;
@@ -52,8 +53,8 @@ function start(
   return { intake, socket, taken, turn };
 }
 
-function frames(count: number): Buffer {
-  return Buffer.concat(Array.from({ length: count }, () => FRAME));
+function frames(count: number, frame: Buffer = FRAME): Buffer {
+  return Buffer.concat(Array.from({ length: count }, () => frame));
 }
 
 describe('a peer that sends without end', () => {
@@ -72,6 +73,22 @@ describe('a peer that sends without end', () => {
     socket.push(FRAME);
     await turn();
     assert.equal(taken.length, 601, 'it is read again');
+  });
+
+  test('gets far less of each turn once one read brings more messages than a node sends unanswered', async (t) => {
+    const { intake, taken, turn } = start(t, {});
+    intake.add(frames(1000, MESSAGE));
+    const atOnce = taken.length;
+    assert.ok(atOnce > 256 && atOnce < 300, `${atOnce} of 1000 in the first turn`);
+    await turn();
+    assert.equal(taken.length, atOnce + 32);
+    for (let more = 0; more < 30; more += 1) {
+      await turn();
+    }
+    assert.equal(taken.length, 1000, 'none is lost');
+    intake.add(frames(64, MESSAGE));
+    await turn();
+    assert.equal(taken.length, 1064, 'the next read is judged anew');
   });
 
   test('is not read while its answers wait for it; one that was asked itself is', async (t) => {
