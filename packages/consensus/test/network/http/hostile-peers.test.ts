@@ -5,6 +5,7 @@ import type { Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
+import { Journal } from '../../../../testing/src/conformance/network-journal.ts';
 import { append, heartbeat } from '../../../../testing/src/conformance/network-world.ts';
 import { decodePeerResponse, decodeRemoteFailure, encodePeerRequest } from '../../../src/codec/envelope-bytes.ts';
 import { encodeMessage } from '../../../src/codec/message-bytes.ts';
@@ -12,6 +13,7 @@ import type { Frame } from '../../../src/codec/peer-frame.ts';
 import { encodeFrame, FrameReader } from '../../../src/codec/peer-frame.ts';
 import type { Message } from '../../../src/core/message.ts';
 import type { RaftServiceOptions } from '../../../src/network/http/options.ts';
+import type { PeerRequest } from '../../../src/ports/network.ts';
 import type { Served } from './http-world.ts';
 import { serve } from './http-world.ts';
 import { ManualTime } from './manual-time.ts';
@@ -127,6 +129,52 @@ test('a large answer that finds no room is refused, and not lost', async (t) => 
     }
   }
   assert.deepEqual(answers.sort(), ['BUSY', 'answered']);
+});
+
+test('what other streams keep takes the room for further large answers: they are refused, and no stream ends', async (t) => {
+  const started = await start(t, { maxQueueBytes: MIB });
+  const { addr, handler, service } = started;
+  const [asking, other] = [await openStream(addr, 3), await openStream(addr, 4)];
+  const reader = new FrameReader({ maxFrameBytes: MIB });
+  const responses = new Journal<Frame>();
+  asking.on('data', (chunk: Buffer) => {
+    for (const frame of reader.push(chunk).filter(({ type }) => type === 'response')) {
+      responses.add(frame);
+    }
+  });
+  const logId = { term: 1, index: 1 };
+  const payload = new Uint8Array();
+  const read: PeerRequest = { type: 'call', call: { type: 'query' }, payload, timeoutMs: 1000 };
+  const write: PeerRequest = { type: 'call', call: { type: 'write' }, payload, timeoutMs: 1000 };
+  /** All three get their 200 KiB in one turn, so that none has left before the next needs room. */
+  const askThree = async (): Promise<readonly unknown[]> => {
+    const before = responses.items.length;
+    for (const [position, request] of [read, read, write].entries()) {
+      asking.write(Buffer.concat(encodeFrame({ type: 'request', id: position + 1, body: encodePeerRequest(request) })));
+    }
+    for (const { respond } of (await handler.requests.reach(before + 3)).slice(before)) {
+      respond({ type: 'answered', leader: null, logId, payload: new Uint8Array(200 * KIB) });
+    }
+    const frames = (await responses.reach(before + 3)).slice(before).toSorted((a, b) => a.id - b.id);
+    return frames
+      .map(({ body }) => decodePeerResponse(body))
+      .map((each) => (each.type === 'failed' ? [each.error.code, each.error.details] : each.type));
+  };
+
+  const large = frameOf(append(1, 1, 600 * KIB));
+  // A whole frame before it tells when its beginning has arrived.
+  other.write(Buffer.concat([FRAME, large.subarray(0, KIB)]));
+  await handler.messages.reach(1);
+  assert.deepEqual(await askThree(), [
+    'answered',
+    ['BUSY', { limit: 'maxQueueBytes', retryAfterMs: null }],
+    ['INDETERMINATE', { logId, isApplied: true }],
+  ]);
+  assert.equal(service.stats().openStreams, 2);
+
+  other.write(large.subarray(KIB));
+  await handler.messages.reach(2);
+  assert.deepEqual(await askThree(), ['answered', 'answered', 'answered'], 'the room is back');
 });
 
 test('a peer that opens ever new streams loses its own, and takes no room from others', async (t) => {
