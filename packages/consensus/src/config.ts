@@ -5,9 +5,9 @@ import { ConfigError } from './errors.ts';
 import type { Check } from './ports/field-checks.ts';
 import { flag, positiveInteger } from './ports/field-checks.ts';
 
-/** Times are in ms, sizes in bytes. docs/CONFIGURATION.md says of each field what goes wrong at the extremes. */
+/** Times are in ms, sizes in bytes. See docs/CONFIGURATION.md for how to tune each field. */
 export interface ConsensusConfig {
-  /** The user's name for the cluster. A store of another name is refused, and a node of one can't be added. Default `'zlayer'`. */
+  /** The cluster's name. Stores and nodes with a different name are refused. Default `'zlayer'`. */
   readonly clusterName: string;
   /** A follower campaigns after hearing nothing for a time drawn anew from [min, max). Defaults 1500 and 3000. */
   readonly electionTimeoutMinMs: number;
@@ -15,44 +15,44 @@ export interface ConsensusConfig {
   /** How often a leader says that it is alive. Default 200; at most a third of `electionTimeoutMinMs` is sensible. */
   readonly heartbeatIntervalMs: number;
   /**
-   * Build a snapshot after each entry whose index is a multiple of this; 0 = whatever their number. Default 10 000. A
-   * snapshot of more than 1 MiB is followed by the next one when the log since then is about as large.
+   * Build a snapshot after each entry whose index is a multiple of this; 0 = off. Default 10 000. After a snapshot of
+   * over 1 MiB, the next one waits until the log is about as large.
    */
   readonly snapshotLogsSinceLast: number;
   /**
-   * Build a snapshot also when the log since the last one has so many bytes, or as many as that one if it is larger; 0 =
-   * whatever the log takes. Of the log before a snapshot no more bytes stay. Default 64 MiB.
+   * Also build a snapshot when the log has grown by this many bytes, or by the last snapshot's size if larger; 0 = off.
+   * It also caps the log kept before a snapshot. Default 64 MiB.
    */
   readonly snapshotLogBytesSinceLast: number;
   /** Entries before a snapshot that stay in the log, for followers a little behind. Default 1000. */
   readonly maxInSnapshotLogToKeep: number;
-  /** Most entries in one append. Default 300. */
+  /** Maximum entries per append. Default 300. */
   readonly maxPayloadEntries: number;
-  /** Most bytes in one append (a larger single entry still travels, alone). Default 1 MiB. */
+  /** Maximum bytes per append; a larger entry is sent alone. Default 1 MiB. */
   readonly maxPayloadBytes: number;
-  /** Most unanswered appends to one peer. Default 64. */
+  /** Maximum unanswered appends per peer. Default 64. */
   readonly maxInflightAppends: number;
-  /** Most unanswered bytes to one peer. Default 16 MiB: at 1 ms of round trip that is 16 GB/s, at 100 ms 160 MB/s. */
+  /** Maximum unanswered bytes per peer. Default 16 MiB, which allows 160 MB/s at a round trip of 100 ms. */
   readonly maxInflightBytes: number;
-  /** Most bytes proposed and not yet applied; beyond it `propose` fails with `BUSY`. Default 32 MiB. */
+  /** Maximum bytes proposed but not yet applied; beyond it `propose` fails with `BUSY`. Default 32 MiB. */
   readonly maxUncommittedBytes: number;
-  /** Requests that would wait for longer, because of all that wait already, fail with `BUSY`. Default 500. */
+  /** Requests that would queue for longer than this fail with `BUSY`. Default 500. */
   readonly maxQueueDelayMs: number;
   /** Largest encoded request. Default 8 MiB. */
   readonly maxRequestBytes: number;
-  /** Most reads that wait for a confirmation. Default 65 536. */
+  /** Maximum reads awaiting confirmation. Default 65 536. */
   readonly maxPendingReads: number;
   /** Bytes of the newest entries kept in memory. Default 32 MiB. */
   readonly logCacheBytes: number;
   /** How long a single exchange with a peer may take. Default 5000. */
   readonly rpcTimeoutMs: number;
-  /** A snapshot transfer that makes no progress for so long is given up. Default 60 000. */
+  /** A snapshot transfer that stalls for this long is abandoned. Default 60 000. */
   readonly snapshotTimeoutMs: number;
-  /** What the stores do not answer for so long stops the node; a shutdown waits no longer. Default 30 000. */
+  /** The node stops if a store is silent for this long; shutdown waits no longer. Default 30 000. */
   readonly storageTimeoutMs: number;
   /**
-   * With fewer bytes free on the disks of so many voters that the others are no majority, writes are refused with
-   * `NO_SPACE`; reads go on. 0 = until a disk is full, which ends its node. Default 256 MiB.
+   * Writes fail with `NO_SPACE` unless a majority of the voters has this much free disk space; reads continue. 0 = off:
+   * a node stops when its disk is full. Default 256 MiB.
    */
   readonly minFreeDiskBytes: number;
   /** Size of the pieces a snapshot is sent in. Default 256 KiB. */
@@ -65,9 +65,9 @@ export interface ConsensusConfig {
   readonly checkQuorum: boolean;
   /** Allow reads that rely on clocks running at about the same speed. Default false. */
   readonly leaseReads: boolean;
-  /** Part of the election timeout by which clocks may drift apart. Default 0.1. */
+  /** The fraction by which clocks may drift apart; it shortens the lease. Default 0.1. */
   readonly clockDriftBound: number;
-  /** What the node starts with; `runtimeConfig()` of `Raft` turns each on and off later, and says what it does. Default true. */
+  /** The initial values of switches that `Raft.runtimeConfig()` documents and can change. Default true. */
   readonly enableTick: boolean;
   readonly enableHeartbeat: boolean;
   readonly enableElect: boolean;

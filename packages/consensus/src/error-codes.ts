@@ -2,7 +2,7 @@
 
 /**
  * Every code, once and for all: a code is never reused. `retry` tells whether calling again is
- * - `safe`: the request was certainly not applied; a node that stopped takes none any more, others do;
+ * - `safe`: the request was certainly not applied; if this node has stopped, use another;
  * - `unsafe`: it may have been applied, or still may be;
  * - `never`: the same call can't succeed.
  */
@@ -38,7 +38,7 @@ export const ERROR_CODES = {
   STOPPED: 'safe',
 } as const;
 
-/** What to match on. docs/ERRORS.md says of each what it means and what to do. */
+/** The value to match on. docs/ERRORS.md explains each code and what to do. */
 export type ErrorCode = keyof typeof ERROR_CODES;
 /** May the same call be made again? See `ERROR_CODES`. */
 export type Retry = 'safe' | 'unsafe' | 'never';

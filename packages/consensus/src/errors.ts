@@ -7,7 +7,7 @@ import { ERROR_CODES } from './error-codes.ts';
 
 const BRAND: unique symbol = Symbol.for('zlayer-consensus.ConsensusError') as never;
 
-/** The base of all. `ConsensusError.is(e)` also recognises errors of another copy of this package. */
+/** The base class of all errors. `ConsensusError.is(e)` also recognises those of another copy of this package. */
 export class ConsensusError extends Error {
   readonly code: ErrorCode;
   readonly retry: Retry;
@@ -20,12 +20,12 @@ export class ConsensusError extends Error {
     Object.defineProperty(this, BRAND, { value: true });
   }
 
-  /** With the message, which JSON leaves out of an error otherwise. */
+  /** Includes the message, which JSON would otherwise omit. */
   toJSON(): object {
     return { ...this, message: this.message };
   }
 
-  /** Is this an error of the library, also of another copy of it? */
+  /** Is this an error of this library, or of another copy of it? */
   static is(error: unknown): error is ConsensusError {
     return typeof error === 'object' && error !== null && BRAND in error;
   }
@@ -34,12 +34,12 @@ export class ConsensusError extends Error {
 /** A field that is wrong, and the rule that it breaks. */
 export interface ConfigProblem {
   readonly field: string;
-  /** Absent where it is a secret. */
+  /** Omitted for secrets. */
   readonly value?: unknown;
   readonly rule: string;
 }
 
-/** A wrong value as messages show it: what comes from the environment is often a text, and looks right without quotes. */
+/** Formats a wrong value. Strings are marked, since one from the environment can look like a number. */
 export function describeValue(value: unknown): string {
   if (typeof value === 'string') {
     return `${JSON.stringify(value)} (a string)`;
@@ -75,7 +75,7 @@ export class NoClusterError extends ConsensusError {
   }
 }
 
-/** Where a leader is. */
+/** The leader's address. */
 export type LeaderNode = Pick<BasicNode, 'addr'>;
 
 /** This node does not lead; nothing was done. Ask `leaderId`, or wait for a leader when it is `null`. */
@@ -96,13 +96,10 @@ export class NotLeaderError extends ConsensusError {
   }
 }
 
-/**
- * A limit is reached; nothing was done. Retry after a pause. It has no stack: thousands may come in a second, at the worst
- * of times.
- */
+/** A limit is reached; nothing was done. Retry after a pause. It has no stack, which would be costly under load. */
 export class BusyError extends ConsensusError {
   readonly limit: string;
-  /** About how long it takes until there is room again, ms; `null` when that is not known. */
+  /** Estimated ms until there is room again; `null` if unknown. */
   readonly retryAfterMs: number | null;
 
   constructor(limit: string, message: string, retryAfterMs: number | null = null) {
@@ -115,7 +112,7 @@ export class BusyError extends ConsensusError {
   }
 }
 
-/** `nodes` have less than `minFreeBytes` on their disks, and the rest is no majority; nothing was done. Reads go on. */
+/** `nodes` have less than `minFreeBytes` free, and the rest are not a majority. Nothing was done; reads still work. */
 export class NoSpaceError extends ConsensusError {
   readonly nodes: readonly NodeId[];
   readonly minFreeBytes: number;
@@ -133,7 +130,7 @@ export class PayloadTooLargeError extends ConsensusError {
   readonly sizeBytes: number;
   readonly limitBytes: number;
 
-  /** `limit`: what sets it. */
+  /** `limit` names the setting. */
   constructor(sizeBytes: number, limitBytes: number, limit = 'maxRequestBytes', isAnswer = false) {
     const [what, cure] = isAnswer
       ? ['answer', 'ask for less at a time, or raise that limit']
@@ -158,7 +155,7 @@ export class SerializationError extends ConsensusError {
 export interface ThrownError {
   readonly name: string;
   readonly message: string;
-  /** The error's own, such as `code`; without those that are no JSON. */
+  /** The error's own properties, such as `code`, if they are valid JSON. */
   readonly fields: { readonly [name: string]: JsonValue };
 }
 
@@ -172,14 +169,11 @@ export class InvalidRequestError extends ConsensusError {
   }
 }
 
-/**
- * `apply` threw for this request, on every node alike. All other requests go on. The caller is told the same, whichever
- * node it asked.
- */
+/** `apply` threw for this request, in the same way on every node. Other requests are unaffected. */
 export class ApplyFailedError extends ConsensusError {
-  /** Where the request stands in the log. */
+  /** The request's position in the log. */
   readonly logId: LogId;
-  /** `true`: the state is as if the request had not been there. `false`: what it changed before it threw stays. */
+  /** `true`: the request left no trace in the state. `false`: changes made before the throw remain. */
   readonly isUndone: boolean;
   readonly thrown: ThrownError;
 
@@ -199,7 +193,7 @@ export class ApplyFailedError extends ConsensusError {
 export class TimeoutError extends ConsensusError {
   readonly timeoutMs: number;
 
-  /** `outcome` is what did happen, for an action that came to a safe halt halfway. */
+  /** `outcome` says what was done, if the action stopped safely partway. */
   constructor(action: string, timeoutMs: number, outcome: string = 'nothing was changed') {
     super('TIMEOUT', `${action} did not finish within ${timeoutMs} ms; ${outcome}`);
     this.timeoutMs = timeoutMs;
@@ -227,8 +221,8 @@ export class LeaseExpiredError extends ConsensusError {
 }
 
 /**
- * The request was not applied: it came in a client session that has expired, or that had given it up. A `Session` begins
- * anew by itself; where an earlier attempt may have been applied, it fails with `INDETERMINATE`, and this as the cause.
+ * This attempt was not applied: its client session expired or had abandoned it. A `Session` registers again by itself;
+ * if an earlier attempt may have been applied, it fails with `INDETERMINATE`, with this as the cause.
  */
 export class SessionExpiredError extends ConsensusError {
   constructor(message: string) {
@@ -236,7 +230,7 @@ export class SessionExpiredError extends ConsensusError {
   }
 }
 
-/** The log does not reach back so far any more: what came before `oldestIndex` is in the state only. */
+/** The entry was purged: the log now begins at `oldestIndex`. */
 export class CompactedError extends ConsensusError {
   readonly oldestIndex: LogIndex;
 
@@ -248,16 +242,16 @@ export class CompactedError extends ConsensusError {
 }
 
 /**
- * The outcome is unknown: the request was appended, and leadership was lost, the deadline passed or the caller aborted
- * before it was known to be committed. It may be applied later. Retry only what is idempotent.
+ * The outcome is unknown: the request may be in the log, but the call ended before that was settled, for example at its
+ * deadline. It may be applied later. Retry only what is idempotent.
  */
 export class IndeterminateError extends ConsensusError {
-  /** Where the request stands in the log, if it is known. */
+  /** The request's position in the log, if known. */
   readonly logId: LogId | null;
-  /** Who leads now, if it is known. */
+  /** The current leader, if known. */
   readonly leaderId: NodeId | null;
   readonly leaderNode: LeaderNode | null;
-  /** `true`: it was applied, and only its response is missing. `false`: that is not known. */
+  /** `true`: it was applied, and only its response is missing. `false`: unknown. */
   readonly isApplied: boolean;
 
   constructor(
@@ -333,7 +327,7 @@ export class UnreachableError extends ConsensusError {
   }
 }
 
-/** What does not fit: the version of the messages, the cluster, the node, its store or its address. */
+/** What did not match: the protocol version, the cluster, the node, its store or its address. */
 export type PeerRefusal = 'version' | 'cluster' | 'superseded' | 'node' | 'instance' | 'address';
 
 /** Sender and receiver do not belong together. Not retried until the configuration changes. */
@@ -353,7 +347,7 @@ export class UnauthenticatedError extends ConsensusError {
   }
 }
 
-/** A peer sent bytes that are no valid message. */
+/** A peer sent an invalid message. */
 export class ProtocolError extends ConsensusError {
   constructor(message: string, cause?: unknown) {
     super('PROTOCOL', message, cause);

@@ -1,4 +1,4 @@
-/** The usual node in one call: written on the builder, as an application could do it. */
+/** Starts a typical node in one call. It uses only the builder, as an application could. */
 import type { SecureContextOptions } from 'node:tls';
 import { ConsensusClient } from './client/consensus-client.ts';
 import type { ConsensusConfig } from './config.ts';
@@ -34,62 +34,62 @@ export type NodeOptions<State, Request, Response> = CommonNodeOptions &
 export interface StateInMemory<State, Request, Response>
   extends Pick<MemStateMachineOptions<State, Request, Response>, 'initialState' | 'apply' | 'validate' | 'versions'> {}
 
-/** A state machine that was made before. */
+/** A ready-made state machine. */
 export interface StateElsewhere<State, Request, Response> {
-  /** Instead of `initialState` and `apply`, as an `LmdbStateMachine`: it has a directory of its own. */
+  /** Replaces `initialState` and `apply`. An `LmdbStateMachine`, for example, has its own directory. */
   readonly stateMachine: StateMachine<Request, Response, State>;
 }
 
-/** What `startNode` takes for any state. */
+/** The options of `startNode` that don't depend on the kind of state. */
 export interface CommonNodeOptions {
   /** A positive whole number that no other node of the cluster has, the same at every start. */
   readonly id: NodeId;
-  /** `host:port` under which the other nodes reach this one. */
+  /** The `host:port` at which the other nodes reach this one. */
   readonly address: string;
-  /** The addresses of the first nodes, this one's among them, in any order; later, those of all members. */
+  /** The addresses of the initial nodes, including this one, in any order. Later, list all members. */
   readonly peers: readonly string[];
   /** The application's own data about this node, kept in the membership when it joins: JSON of at most 64 KiB. */
   readonly metadata?: JsonValue | undefined;
   /**
-   * Has the node ask the cluster of its `peers` to take it, without anybody's call: it becomes a learner. Also in the place
-   * of what it was before it lost its data. Then `peers` need not have its own address. Default false.
+   * The node asks the cluster at `peers` to add it as a learner, replacing its old membership if it lost its data.
+   * `peers` then need not include its own address. Default false.
    */
   readonly join?: boolean | undefined;
-  /** Lets the leader give votes to learners, and replace voters that are gone: see `startAutopilot`. Default: by hand. */
+  /** Lets the leader promote learners and replace dead voters: see `startAutopilot`. Default: off. */
   readonly autopilot?: AutopilotOptions | undefined;
   /**
-   * Where this node alone keeps its data, on a local disk; made if it is not there.
-   * Without it the node forgets all when it stops, and has to be replaced.
+   * This node's data directory, on a local disk; created if missing. Without it, the node loses all data when it stops
+   * and must be replaced.
    */
   readonly directory?: string | undefined;
-  /** What all nodes of the cluster know. Without it, or `tls`, a node talks to its own machine only. */
+  /** The cluster's shared secret. Without it or `tls`, a node talks only to its own machine. */
   readonly authToken?: AuthToken;
-  /** `ca`, `cert` and `key` of this node: peers show their certificates to each other. */
+  /** This node's `ca`, `cert` and `key`, for mutual TLS between peers. */
   readonly tls?: SecureContextOptions | undefined;
-  /** For whoever watches the node and must not change anything, such as Prometheus. */
+  /** A read-only token for monitors such as Prometheus. */
   readonly readToken?: AuthToken;
-  /** Whether the dashboard may change the cluster, for those with the `authToken`. Default false: it shows. */
+  /** Lets holders of the `authToken` change the cluster from the dashboard. Default false. */
   readonly allowActions?: boolean | undefined;
   /**
-   * `host:port` of a second server, for probes and metrics only, in plain HTTP: for those who have no certificate, and for
-   * probes while the node reads its data. `address` serves them, too, once the node is there.
+   * The `host:port` of a second, plain HTTP server for probes and metrics. It needs no certificate, and answers while
+   * the node loads its data. `address` serves both too, once the node is up.
    */
   readonly operationsAddress?: string | undefined;
   /**
-   * Called once, before the node looks for the others: mounts the service in a server of your own, which must be reached
-   * under `address`. Default: the node has a server of its own there, on all interfaces if the host is a name.
+   * Mounts the service in your own server, which must be reachable at `address`. Called once, before the node looks for
+   * its peers. By default the node starts a server there, on all interfaces if the host is a name.
    */
   readonly listen?: ((service: RaftService) => unknown) | undefined;
   /**
-   * Shut the node down on SIGINT and SIGTERM, and then let the process end? What clients wait for fails then: a service
-   * that answers them first takes the function `stopOnSignals`. Default `false`.
+   * Shuts the node down on SIGINT and SIGTERM, then lets the process end. Requests in flight fail; to finish them
+   * first, use the function `stopOnSignals` instead. Default `false`.
    */
   readonly stopOnSignals?: boolean | undefined;
   /** Fields that differ from `DEFAULT_CONFIG`. */
   readonly config?: Partial<ConsensusConfig> | undefined;
-  /** Default: what an operator should know goes to the standard error output, a line each. */
+  /** Default: messages for operators go to standard error, one per line. */
   readonly logger?: Logger | undefined;
-  /** Ends the start; the call rejects with the signal's reason. */
+  /** Aborts startup; the call rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -125,11 +125,11 @@ const ELSEWHERE: OptionNames<CommonNodeOptions & StateElsewhere<unknown, unknown
 };
 
 /**
- * Starts a node that keeps the same state as all others. The same program runs on every node, at every start, in any
- * order: together the `peers` form a cluster, and later each takes its place in it again. A node that is no member of it
- * waits until `addVoter` is called on one that is.
+ * Starts a node that keeps the same state as all others. Run the same program on every node, in any order: the `peers`
+ * form a cluster the first time, and rejoin it after restarts. A node that is not a member waits until it is added with
+ * `addVoter`.
  *
- * Resolves when the node takes reads and writes.
+ * Resolves when the node accepts reads and writes.
  *
  * ```ts
  * const node = await startNode({
@@ -201,10 +201,10 @@ async function buildNode<State, Request, Response>(
   }
 }
 
-/** Serves the peers, and whoever watches the node. */
+/** Serves peers and monitors. */
 async function serve(node: ConsensusNode<unknown, unknown>, options: CommonNodeOptions): Promise<void> {
   const { address, tls, listen, logger = consoleLogger } = options;
-  // The probes of an application are its own.
+  // An application with its own server has its own probes.
   const operations = operationsService(node, { ...watchersOf(options), probes: listen === undefined });
   const service = mountedWith(operations, raftService(node.raft, { ...credentialsOf(options), logger }));
   if (listen !== undefined) {
@@ -214,7 +214,7 @@ async function serve(node: ConsensusNode<unknown, unknown>, options: CommonNodeO
   }
 }
 
-/** Forms the cluster together with the others, or has the one that is there take this node. */
+/** Forms the cluster with the others, or joins the existing one. */
 async function takePlace(node: ConsensusNode<unknown, unknown>, options: CommonNodeOptions): Promise<void> {
   const { address, peers, metadata, join = false, tls, config, signal } = options;
   const others = join && Array.isArray(peers) ? peers.filter((peer) => peer !== address) : [];
@@ -231,7 +231,7 @@ async function takePlace(node: ConsensusNode<unknown, unknown>, options: CommonN
   try {
     await node.bootstrapIfNeeded(founding);
   } catch (error) {
-    // The cluster knows what this node was before it lost its data.
+    // The cluster still knows this node by the store that it lost.
     if (!ConsensusError.is(error) || error.code !== 'IDENTITY') {
       throw error;
     }
@@ -240,7 +240,7 @@ async function takePlace(node: ConsensusNode<unknown, unknown>, options: CommonN
   }
 }
 
-/** One that is there but undefined was forgotten, and is refused. */
+/** An explicit `undefined` is probably a mistake: it is passed on, to be refused. */
 function credentialsOf(options: CommonNodeOptions): Pick<CommonNodeOptions, 'authToken'> {
   return 'authToken' in options ? { authToken: options.authToken } : {};
 }

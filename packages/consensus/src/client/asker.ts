@@ -1,4 +1,4 @@
-/** Has a node of the cluster answer a call, whichever can, within the caller's deadline. */
+/** Gets a call answered by any node that can, within the caller's deadline. */
 import { fromRemoteFailure } from '../codec/remote-error.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
 import type { BusyError, CompactedError, NotLeaderError, UnreachableError } from '../errors.ts';
@@ -14,13 +14,12 @@ import type { ClientParts } from './options.ts';
 
 type Answered = Extract<PeerResponse, { type: 'answered' }>;
 
-/** What is asked. */
 export interface Question {
   readonly call: ClusterCall;
   readonly payload: Uint8Array;
-  /** Does it change nothing? Then it is asked again although its answer was lost. */
+  /** A read changes nothing, so it is retried when its answer is lost. */
   readonly isRead: boolean;
-  /** Of the only node that may answer. */
+  /** If set, only this node may answer. */
   readonly address?: string | undefined;
 }
 
@@ -53,7 +52,8 @@ export class Asker {
   }
 
   /**
-   * Resolves with the first answer. Goes on until the deadline as long as nothing was done, and then throws the last failure.
+   * Resolves with the first answer. While nothing was changed, it retries until the deadline, then throws the last
+   * failure.
    * @throws IndeterminateError when something may have been changed, but the answer is missing
    * @throws the signal's reason, before that
    */
@@ -96,12 +96,12 @@ export class Asker {
     }
   }
 
-  /** Why nobody answers at the moment, in the words of the last attempt; `null` when somebody does. */
+  /** The last attempt's error message; `null` after a success. */
   get trouble(): string | null {
     return this.#lastFailure instanceof Error ? this.#lastFailure.message : null;
   }
 
-  /** Before somebody is asked again. @throws ConsensusError `STOPPED` once the client is closed */
+  /** Waits before a retry. @throws ConsensusError `STOPPED` once the client is closed */
   async pause(signal: AbortSignal | undefined, ms: number = PAUSE_MS): Promise<void> {
     if (this.#isClosed) {
       throw closedError();
@@ -116,7 +116,7 @@ export class Asker {
     await this.#lines.close();
   }
 
-  /** Those that failed have a rest first. */
+  /** Nodes that failed are not asked again at once. */
   async #whom(signal: AbortSignal): Promise<string> {
     const { address, inMs } = this.#nodes.next();
     if (inMs === 0) {
@@ -130,7 +130,7 @@ export class Asker {
     const { call, payload, isRead } = question;
     const { signal } = attempt;
     attempt.asked.add(address);
-    // A cast: it is JSON, which the compiler does not see of an interface.
+    // A cast: the compiler can't see that an interface is JSON.
     const request: PeerRequest = { type: 'call', call: call as unknown as JsonValue, payload, timeoutMs };
     const line = this.#lines.to(address, ({ addresses }) => this.#nodes.learn(addresses));
     let answer: PeerResponse;
@@ -173,15 +173,14 @@ export class Asker {
 }
 
 interface Attempt {
-  /** Of the whole call. */
+  /** Covers the whole call. */
   readonly signal: AbortSignal;
-  /** May a node have got it whose answer is missing? */
+  /** Might a node have received it without our getting the answer? */
   isSent: boolean;
   /** Would every other node say the same? */
   isFinal: boolean;
-  /** The addresses where it was tried. */
   readonly asked: Set<string>;
-  /** One node has cut its log; others may have cut theirs less. */
+  /** One node has purged the entry; others may still have it. */
   compacted: CompactedError | null;
 }
 
@@ -197,7 +196,7 @@ function mayGoOn({ call, isRead }: Question, error: unknown): boolean {
   return ELSEWHERE.has(error.code) || isUnderWay || (isRead && error.code === 'INDETERMINATE');
 }
 
-/** The time is over, or the caller left. */
+/** The deadline passed, or the caller aborted. */
 function gaveUp(
   { isRead }: Question,
   { signal, timeoutMs }: PendingOptions,

@@ -1,4 +1,4 @@
-/** What a cluster applies, asked for piece by piece of whichever node answers. */
+/** Fetches applied requests in pieces, from any node that answers. */
 import { decodeRecord } from '../codec/record.ts';
 import type { Entry } from '../core/entry.ts';
 import type { LogIndex } from '../core/ids.ts';
@@ -8,17 +8,17 @@ import type { Asker } from './asker.ts';
 
 const NOTHING = new Uint8Array(0);
 
-/** A node answers after half of it, if there is nothing new. */
+/** With nothing new, a node answers after half of this. */
 const ASK_MS = 20_000;
 
-/** Where the node is that answers first. */
+/** The next index of the first node that answers. */
 export async function askNow(asker: Asker, signal: AbortSignal | undefined): Promise<LogIndex> {
   const question = { call: { type: 'changes', from: null }, payload: NOTHING, isRead: true } as const;
   const { logId } = await asker.ask(question, { signal, timeoutMs: ASK_MS });
   return logId.index + 1;
 }
 
-/** Goes on until there is something, however long nobody answers: positions are the same on all nodes. */
+/** Retries indefinitely, on any node: positions are the same on all. */
 export async function askPiece(asker: Asker, from: LogIndex, signal: AbortSignal | undefined): Promise<AppliedPiece> {
   const question = { call: { type: 'changes', from }, payload: NOTHING, isRead: true } as const;
   for (;;) {

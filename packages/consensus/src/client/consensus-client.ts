@@ -1,4 +1,4 @@
-/** A cluster, as a process uses it that is none of its members. */
+/** The client for processes that are not members of the cluster. */
 import { encodeForSession } from '../codec/session-bytes.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { PendingOptions } from '../group/calls.ts';
@@ -22,7 +22,7 @@ import { askNow, askPiece } from './changes.ts';
 import type { ClientOptions, ClientParts } from './options.ts';
 import { resolveClientOptions } from './options.ts';
 
-/** Of `ask`. */
+/** The options of `ask`. */
 export interface AskOptions extends CallOptions {
   /** `host:port` of the node that is to answer. Default: any, the leader if possible. */
   readonly address?: string | undefined;
@@ -41,8 +41,8 @@ const CHANGE_OPTIONS: OptionNames<AddLearnerOptions & ChangeMembershipOptions> =
 };
 
 /**
- * Uses a cluster from outside. What a node has, too, is called the same and does the same. Calls go to the leader, and on
- * to another node when one is lost, until they are answered or their time is over.
+ * Uses a cluster from outside. Its methods match those of a node. Calls go to the leader, and fail over to other nodes
+ * until they are answered or time out.
  *
  * ```ts
  * const client = new ConsensusClient<Put, number>({ endpoints: ['10.0.0.1:9000', '10.0.0.2:9000'], authToken });
@@ -56,11 +56,11 @@ const CHANGE_OPTIONS: OptionNames<AddLearnerOptions & ChangeMembershipOptions> =
 export class ConsensusClient<Request = unknown, Response = unknown> {
   /** `null` unless `traceRequests` was given this client. */
   tracing: Tracing | null = null;
-  /** That of the cluster, as it was given. */
+  /** The configured cluster name. */
   readonly clusterName: string;
   readonly #parts: ClientParts;
   readonly #asker: Asker;
-  /** Of all requests that name none. */
+  /** The session that `propose` uses. */
   readonly #session: Session<Request, Response, CallOptions>;
   #isClosed = false;
 
@@ -73,15 +73,15 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
   }
 
   /**
-   * Has a request applied, once, however often it must be sent, and resolves with what the state machine returned.
-   * @throws IndeterminateError at the deadline, when it may be applied or not
-   * @throws what `ConsensusNode.propose` does: then it was not applied
+   * Applies a request once, however often it must be sent, and resolves with the state machine's response.
+   * @throws IndeterminateError at the deadline, if the outcome is unknown
+   * @throws the other errors of `ConsensusNode.propose`
    */
   propose(request: Request, options?: CallOptions): Promise<Response> {
     return this.#session.propose(request, options);
   }
 
-  /** One that others don't share: `propose` has one for all. */
+  /** Creates a session separate from the one that `propose` uses. */
   session(options: SessionOptions = {}): Session<Request, Response, CallOptions> {
     checkOptionNames('a session', options, SESSION_OPTIONS);
     const { clock, timers, codec, timeoutMs } = this.#parts;
@@ -108,10 +108,7 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
     });
   }
 
-  /**
-   * Has a question answered by the function that the nodes were given with `answerQueries`, from a state as fresh as
-   * `consistency` asks for: see `ReadConsistency`.
-   */
+  /** Sends a question to the nodes' `answerQueries` function. See `ReadConsistency` for how fresh the state is. */
   async query<Answer = unknown>(question: unknown, options: ReadOptions = NO_OPTIONS): Promise<Answer> {
     this.#assertOpen();
     const { codec, timeoutMs } = this.#parts;
@@ -124,8 +121,8 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
   }
 
   /**
-   * Has the application of a node answer, of the leader if it can be reached: see `ConsensusNode.answerCalls`. Asked again
-   * when the answer is lost, so that it must do no harm to be asked twice.
+   * Asks a node's `answerCalls` handler, preferably the leader's. A lost answer causes a retry, so the handler must be
+   * idempotent.
    */
   async ask<Answer = unknown>(question: unknown, options: AskOptions = NO_OPTIONS): Promise<Answer> {
     this.#assertOpen();
@@ -138,9 +135,8 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
   }
 
   /**
-   * The requests that the cluster applies, each once and in order. It goes on where it was when nodes come and go, for as
-   * long as it takes. Ends with the signal.
-   * @throws CompactedError here or later, when the next one is no longer in the log: see `ConsensusNode.changes`
+   * Yields the applied requests once each, in order, until the signal aborts. It resumes across node failures.
+   * @throws CompactedError, now or later, if the next entry was purged: see `ConsensusNode.changes`
    */
   changes(options: ChangesOptions = NO_OPTIONS): AsyncIterableIterator<AppliedRequest<Request>> {
     this.#assertOpen();
@@ -153,14 +149,14 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
     });
   }
 
-  /** The cluster as its leader sees it, if there is one: it alone knows how far the others are. */
+  /** The cluster's status, from the leader if there is one: only it knows how far the others are. */
   async status(options: CallOptions = NO_OPTIONS): Promise<ClusterStatus> {
     this.#assertOpen();
     const pending = pendingOptions(options, this.#parts.timeoutMs);
     const question = { call: { type: 'status' }, payload: NOTHING, isRead: true } as const;
     const first = await this.#asker.ask(question, pending);
     const { payload } = first.leader === null ? first : await this.#asker.ask(question, pending);
-    // What nodes of this release make of it.
+    // A cast: nodes of this release send this shape.
     return JSON.parse(Buffer.from(payload).toString()) as ClusterStatus;
   }
 

@@ -1,5 +1,5 @@
 /**
- * A cluster, as a process uses it that is none of its members. Begin with `ConsensusClient`.
+ * The client for processes that are not members of the cluster. Begin with `ConsensusClient`.
  *
  * @module zlayer-consensus/client
  */

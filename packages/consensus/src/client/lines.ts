@@ -8,13 +8,13 @@ import type { ClientParts } from './options.ts';
 
 type LinesParts = Pick<ClientParts, 'network' | 'random' | 'timers' | 'clusterName'>;
 
-/** A client sends requests, and learns from their answers what became of them. */
+/** A client sends only requests, whose answers report any failure. */
 const NO_EVENTS: PeerEvents = { onMessage: () => undefined, onUnreachable: () => undefined };
 
-/** For the answer to "who is there?". */
+/** The timeout of a handshake. */
 const GREETING_MS = 5000;
 
-/** A node that takes requests and says nothing for so long has stopped, or is cut off: another one is asked. */
+/** A node that is silent for this long is stopped or cut off, so another is asked. */
 const SILENCE_MS = 2000;
 
 export class Lines {
@@ -39,7 +39,7 @@ export class Lines {
   }
 
   /**
-   * The line to the node at an address, whose greeting is given to `onMet`. It stays until it is dropped.
+   * Returns the line to an address, which stays open until dropped. `onMet` gets the node's introduction.
    * @throws UnreachableError, UnauthenticatedError, PeerRefusedError, NoClusterError
    */
   to(address: string, onMet: (introduction: Introduction) => void): Promise<PeerConnection> {
@@ -53,7 +53,7 @@ export class Lines {
     return line;
   }
 
-  /** Another one is made when it is needed. What is under way on it fails. */
+  /** Fails the line's pending calls. A new line is opened on demand. */
   drop(address: string, line: Promise<PeerConnection>): void {
     if (this.#open.get(address) === line) {
       this.#open.delete(address);
@@ -92,7 +92,7 @@ export class Lines {
     }
   }
 
-  /** The first cluster that it meets is the one it stays with: an address may lead to another one some day. */
+  /** The client sticks to the first cluster it meets, since an address may later lead to another. */
   #join(address: string, { nodeId, clusterId }: Introduction): void {
     const own = this.#identity.clusterId;
     if (clusterId === null) {

@@ -1,25 +1,22 @@
-/**
- * Which node a client asks: the leader if it can, since others only hand things on to it; and the next one when a node
- * does not answer.
- */
+/** Chooses which node to ask: the leader, since others only forward to it, or the next one after a failure. */
 import type { Clock } from '../ports/clock.ts';
 
-/** Before a node that failed is asked again, if there are others or not. */
+/** The pause before a failed node is asked again. */
 const REST_MS = 100;
 
-/** Before a client tries again to reach a leader that it could not reach, though other nodes can. */
+/** The pause before retrying a leader that only other nodes can reach. */
 const UNREACHABLE_MS = 10_000;
 
-/** For so long others are asked rather than one that did not answer: meanwhile they elect a leader, if it led. */
+/** A silent node is avoided for this long, so that the others can elect a leader. */
 const ELECTION_MS = 3000;
 
 export class Nodes {
   readonly #clock: Clock;
   readonly #endpoints: readonly string[];
-  /** From the one that was asked longest ago to the last. */
+  /** Ordered with the most recent failure last. */
   #addresses: string[];
   #preferred: string | null = null;
-  /** When a node did not answer, or had nobody to ask. */
+  /** Set when a node did not answer, or knew no leader. */
   readonly #restsUntilMs = new Map<string, number>();
   readonly #unreachableUntilMs = new Map<string, number>();
 
@@ -58,12 +55,12 @@ export class Nodes {
     return { address: best, inMs: restOf(best) };
   }
 
-  /** It answered. `leader` is who could have done so sooner, if it is not the one that was asked. */
+  /** The node answered. `leader` is the leader's address, if that is another node. */
   onAnswer(address: string, leader: string | null): void {
     this.#preferred = leader !== null && this.#canBeReached(leader) ? leader : address;
   }
 
-  /** It was asked in vain. `leader` is whom it named instead. */
+  /** The node failed. `leader` is the address that it named instead. */
   onFailure(address: string, { isUnreachable, leader }: { isUnreachable: boolean; leader: string | null }): void {
     const nowMs = this.#clock.nowMs();
     this.#restsUntilMs.set(address, nowMs + REST_MS);

@@ -16,19 +16,19 @@ import { systemClock, systemRandom, systemTimers } from '../system/system-ports.
 export interface ClientOptions<Request = unknown, Response = unknown> {
   /** `host:port` of one or more nodes. The client learns of the others, and goes to the leader. */
   readonly endpoints: readonly string[];
-  /** That of the cluster. */
+  /** The cluster's shared secret. */
   readonly authToken?: AuthToken;
-  /** For nodes that have TLS: `ca` if their certificates are your own; `cert` and `key` if they ask for one. */
+  /** Enables TLS. Set `ca` for a private authority, and `cert` and `key` if the nodes require them. */
   readonly tls?: HttpNetworkOptions['tls'];
-  /** As that of the nodes, if they have another than `'zlayer'`; compared with their certificates. */
+  /** The nodes' `clusterName`, checked against their certificates. Default `'zlayer'`. */
   readonly clusterName?: string | undefined;
-  /** That of the nodes. Default: `msgpackCodec()`. */
+  /** Must match the nodes' codec. Default: `msgpackCodec()`. */
   readonly codec?: Codec<Request, Response> | undefined;
-  /** How long a call may take, in ms, if it does not say so itself. Default 10,000. */
+  /** The default timeout of calls, in ms. Default 10,000. */
   readonly timeoutMs?: number | undefined;
-  /** Instead of HTTP: one that belongs to this client, which closes it. */
+  /** Replaces HTTP. The client owns this network and closes it. */
   readonly network?: Network | undefined;
-  /** For simulations; what is left out is the real one. */
+  /** For simulations; the defaults are the real ones. */
   readonly clock?: Clock | undefined;
   readonly timers?: Timers | undefined;
   readonly random?: Random | undefined;
@@ -62,7 +62,7 @@ const OPTIONS: OptionNames<ClientOptions> = {
 export function resolveClientOptions<Request, Response>(options: ClientOptions<Request, Response>): ClientParts {
   checkOptionNames('ConsensusClient', options, OPTIONS);
   const { endpoints, tls, timeoutMs = DEFAULT_CONFIG.proposeTimeoutMs, clusterName, codec } = options;
-  // One that is there but undefined was forgotten, and is refused.
+  // An explicit `undefined` is probably a mistake: it is passed on, to be refused.
   const token = 'authToken' in options ? { authToken: options.authToken as AuthToken } : {};
   const network = options.network ?? new HttpNetwork({ ...token, ...(tls && { tls }) });
   const isList = Array.isArray(endpoints) && endpoints.length > 0;
@@ -84,7 +84,7 @@ export function resolveClientOptions<Request, Response>(options: ClientOptions<R
     timeoutMs,
     network,
     clock: options.clock ?? systemClock,
-    // A call that is under way keeps the process alive, also while nobody can be asked.
+    // A pending call keeps the process alive, even while no node is reachable.
     timers: options.timers ?? systemTimers,
     random: options.random ?? systemRandom,
   };

@@ -1,4 +1,4 @@
-/** How far a state machine on disk is, as bytes: stored beside its rows, and at the start of its snapshots. */
+/** An on-disk state machine's position as bytes, stored beside its rows and at the start of its snapshots. */
 import type { AppliedState } from '../ports/state-machine.ts';
 import type { MakeError } from './make-error.ts';
 import { readStoredMembership, writeStoredMembership } from './membership-bytes.ts';

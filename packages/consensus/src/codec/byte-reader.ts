@@ -20,7 +20,7 @@ export class ByteReader {
   readonly #counterMax: number;
   #offset = 0;
 
-  /** `counterMax`: `COUNTER_MAX` for what comes from a peer. A disk is believed more: it may have to be mended. */
+  /** `counterMax` is `COUNTER_MAX` for peers. Disks get a higher limit, so that their data can be repaired. */
   constructor(bytes: Uint8Array, makeError: MakeError, counterMax: number = Number.MAX_SAFE_INTEGER) {
     this.#counterMax = counterMax;
     this.#bytes = bytes;
@@ -103,7 +103,7 @@ export class ByteReader {
     return this.boolean() ? read() : null;
   }
 
-  /** How many elements follow, each of at least `elementBytesMin`: more than can be there are refused at once. */
+  /** Reads a count of elements, and refuses it at once if they can't fit in the remaining bytes. */
   count(elementBytesMin: number): number {
     const count = this.u32();
     if (count * elementBytesMin > this.remaining) {

@@ -1,4 +1,4 @@
-/** Memory for many small pieces of bytes that are written once: a buffer for each would cost more than what is in it. */
+/** Shared memory for small write-once byte arrays, for which separate buffers would cost too much. */
 
 /** Pieces of up to a quarter of a slab share one. */
 const SLAB_BYTES = 4096;
@@ -8,7 +8,7 @@ export class ByteSlabs {
   #slab = new ArrayBuffer(0);
   #used = 0;
 
-  /** Zeros, for the caller alone. */
+  /** Returns zeroed bytes that belong to the caller. */
   take(size: number): Uint8Array {
     if (size > SHARED_BYTES_MAX) {
       return new Uint8Array(size);

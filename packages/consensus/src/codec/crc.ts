@@ -1,7 +1,7 @@
 /** CRC-32 (the one of zlib and Ethernet) over several pieces of memory. */
 import { crc32 } from 'node:zlib';
 
-/** For no more bytes than these, a view of them and a call out of JavaScript cost more than the work. */
+/** Up to this length, JavaScript is faster than making a view and a native call. */
 const SHORT_BYTES = 128;
 
 /** The remainder of each byte (RFC 1952, §8). */

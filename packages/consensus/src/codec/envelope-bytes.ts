@@ -49,10 +49,10 @@ const RESPONSE_TYPES = {
   placed: 10,
 } as const;
 
-/** The protocol versions that brought what the first had not. */
+/** The protocol version that introduced each later request. */
 const REQUESTS_SINCE: Partial<Record<PeerRequest['type'], number>> = { call: 2, drain: 2, place: 3 };
 
-/** The first protocol version with such a request: an older node takes it for damage. */
+/** The oldest protocol version that knows this request; older nodes would see it as damage. */
 export function protocolOf({ type }: PeerRequest): number {
   return REQUESTS_SINCE[type] ?? 1;
 }
@@ -139,7 +139,7 @@ export function encodePeerRequest(request: PeerRequest): Uint8Array[] {
     for (const { byteLength } of request.payloads) {
       writer.u32(byteLength);
     }
-    // Most are small, and one piece costs less on its way than many.
+    // Most are small, and one chunk is cheaper to send than many.
     const together = Buffer.concat(request.payloads);
     return [seal(writer, [together]), together];
   }

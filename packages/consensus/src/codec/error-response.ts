@@ -1,10 +1,10 @@
-/** An `Error` that a state machine returned, as plain data. What names a file or a line of one node is left out. */
+/** An `Error` that a state machine returned, as plain data. The stack is omitted, as it differs between nodes. */
 import { SerializationError } from '../errors.ts';
 
 interface ErrorFields {
   readonly name: string;
   readonly message: string;
-  /** Its own, such as `code`. */
+  /** Its own properties, such as `code`. */
   readonly fields: Readonly<Record<string, unknown>>;
 }
 

@@ -150,7 +150,7 @@ export function writeJson(writer: ByteWriter, value: JsonValue): void {
   writer.string(text);
 }
 
-/** Only text that `writeJson` writes: then the value that is read is the value that was written. */
+/** Accepts only canonical text, so that the value read equals the value written. */
 export function readJson(reader: ByteReader): JsonValue {
   const text = reader.string();
   let value: JsonValue;

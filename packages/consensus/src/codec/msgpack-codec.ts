@@ -16,17 +16,15 @@ const KEPT_BYTES_MAX = 1024 * 1024;
 
 /**
  * Encodes plain data: `null`, `undefined`, booleans, numbers, bigints, strings, arrays, plain objects, `Map`, `Set`,
- * `Date`, `ArrayBuffer`, `DataView`, typed arrays and `Buffer`, nested at will. Each comes back as what it was, also
- * negative zeros, holes in arrays, objects without a prototype, half of a surrogate pair, and an object that can be
- * reached in two ways. Binary data comes back with memory of its own. Each value is encoded by itself: no bytes are
- * needed to read others.
+ * `Date`, `ArrayBuffer`, `DataView`, typed arrays and `Buffer`, nested at will. Values come back unchanged, including
+ * negative zeros, holes in arrays, objects without a prototype, lone surrogates, and shared references. Binary data
+ * comes back with memory of its own. Each value is encoded by itself: no bytes are needed to read others.
  *
- * Refused with a `SerializationError` that names the place: functions, symbols, instances of classes, fields named by a
- * symbol, and arrays and the like with fields of their own, as `match` returns them. In requests also fields named
- * `__proto__` and nesting of more than 256 levels; elsewhere 512. What a getter returns is kept, not the getter, and
- * nothing is frozen any more.
+ * A `SerializationError` names the path of anything else: functions, symbols, class instances, symbol keys, and
+ * collections with extra properties, such as the result of `match`. Requests may nest 256 levels deep and have no
+ * `__proto__` field; other values may nest 512. Getters become plain values, and nothing stays frozen.
  *
- * A response may also be an `Error`: its name, its message and fields of its own arrive, its class and stack don't.
+ * A response may also be an `Error`: its name, message and own properties arrive, but not its class or stack.
  *
  * Encoded values of up to 1 KiB lie next to each other in slabs of 4 KiB, requests apart from responses; they are never
  * written again. Larger ones have their memory to themselves.
@@ -62,7 +60,7 @@ export function msgpackCodec<Request, Response>(): Codec<Request, Response> {
   return codec;
 }
 
-/** By the codecs themselves: what is made of one, with a method of its own, is another. */
+/** Keyed by identity: a codec derived from one may override its methods. */
 const requestCodecs = new WeakMap<object, ValueCodec>();
 
 /** What encodes the requests of `msgpackCodec`, also behind a head; `null` for other codecs. */
@@ -70,7 +68,7 @@ export function requestCodecOf(codec: object): ValueCodec | null {
   return requestCodecs.get(codec) ?? null;
 }
 
-/** Stands before the fields of a response that is an `Error`; no format of values. */
+/** Marks a response that is an `Error`; no value format uses this byte. */
 const ERROR_MARK = new Uint8Array([0xff]);
 
 /** Encodes values of one sort, named `what` in errors, as `msgpackCodec` does. */

@@ -1,7 +1,7 @@
 /** Numbers objects in the order in which they are met. */
 import { ObjectMap } from './object-map.ts';
 
-/** So few are found faster by looking at all of them. */
+/** Up to this many, a linear search is faster. */
 const LISTED_MAX = 8;
 
 export class ObjectIds {
@@ -35,7 +35,7 @@ export class ObjectIds {
   }
 
   clear(): void {
-    // So it keeps its room.
+    // Popping keeps the array's capacity.
     while (this.#listed.length > 0) {
       this.#listed.pop();
     }

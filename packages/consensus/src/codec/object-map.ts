@@ -1,6 +1,6 @@
 /** A map from objects without the limits of a `Map`. */
 
-/** A `Map` takes 2 ** 24 keys at most, and moves all of them at once when it grows: 20 ms for these. */
+/** A `Map` holds at most 2 ** 24 keys, and rehashes all at once when it grows: 20 ms at this size. */
 const PART_KEYS_MAX = 2 ** 20;
 
 export class ObjectMap<Value extends number | object> {

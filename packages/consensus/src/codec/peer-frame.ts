@@ -16,7 +16,7 @@ import { putU32 } from './byte-writer.ts';
 import { crcIn, crcOf } from './crc.ts';
 import { hex } from './sealed-bytes.ts';
 
-/** Who sends what is up to the network adapter. A number is never reused. */
+/** The network adapter decides who sends which type. A number is never reused. */
 export const FRAME_TYPES = {
   hello: 1,
   'hello-ack': 2,
@@ -32,7 +32,7 @@ export type FrameType = keyof typeof FRAME_TYPES;
 export interface Frame {
   readonly type: FrameType;
   readonly id: number;
-  /** A view of received bytes: whoever keeps it keeps them. */
+  /** A view of the received bytes; keeping it keeps them in memory. */
   readonly body: Uint8Array;
 }
 
@@ -48,7 +48,7 @@ export const FRAME_HEADER_BYTES = 20;
 
 const FRAME_MAGIC = 0x5a;
 const FRAME_VERSION = 1;
-/** A node has one group so far: that of every frame. */
+/** The group is always 0 so far. */
 const GROUP_AT = 12;
 const CRC_AT = 16;
 const U32_MAX = 0xffff_ffff;
@@ -56,7 +56,7 @@ const U32_MAX = 0xffff_ffff;
 /** Leading chunks up to this size travel in one piece with the header: a copy costs less than one more write. */
 const JOINED_BYTES_MAX = 1024;
 
-/** What is reserved at a time for an announced frame: more than most have, and no more than a small part of the largest. */
+/** Memory for an announced frame is reserved in steps of this size, which covers most frames. */
 const PIECE_BYTES = 2 * 1024 * 1024;
 
 const NO_BYTES: Uint8Array = new Uint8Array();
@@ -111,7 +111,7 @@ function countJoined(body: readonly Uint8Array[]): { joinedChunks: number; joine
 /** Makes frames of a stream of bytes, however these are cut into chunks. One per connection. */
 export class FrameReader {
   readonly #maxFrameBytes: number;
-  /** Of a frame whose end is not here yet. */
+  /** The header of an incomplete frame. */
   readonly #header: Buffer = Buffer.alloc(FRAME_HEADER_BYTES);
   /** What is here of its body; all but the last piece have `PIECE_BYTES`. */
   #pieces: Buffer[] = [];
@@ -126,7 +126,7 @@ export class FrameReader {
     this.#maxFrameBytes = maxFrameBytes;
   }
 
-  /** What a frame whose end is not here will take, as far as that is known. */
+  /** The memory that an incomplete frame will need, as far as is known. */
   get keptBytes(): number {
     return this.#pieces.length === 0 ? this.#keptBytes : FRAME_HEADER_BYTES + u32At(this.#header, 8);
   }
@@ -246,7 +246,7 @@ function toFrame(bytes: Uint8Array, at: number, body: Uint8Array): Frame {
   return { type, id: u32At(bytes, at + 4), body };
 }
 
-/** No `Buffer`, which has methods of its own. */
+/** Returns a plain `Uint8Array`, since some methods of `Buffer` behave differently. */
 function viewOf(bytes: Uint8Array, start = 0, end = bytes.length): Uint8Array {
   return new Uint8Array(bytes.buffer, bytes.byteOffset + start, end - start);
 }

@@ -5,7 +5,7 @@ import type { ContainerType } from './value-format.ts';
 /** Listing the names of a longer array takes longer than comparing it with a copy. */
 const LISTED_ITEMS_MAX = 64;
 
-/** Stands for as many holes of an array, one after the other. */
+/** Stands for a run of holes in an array. */
 export class Holes {
   readonly count: number;
 
@@ -14,7 +14,7 @@ export class Holes {
   }
 }
 
-/** `null` for what is no container, or none that plain data consists of. */
+/** `null` unless the value is a plain-data container. */
 export function containerTypeOf(value: object): ContainerType | null {
   const prototype: unknown = Object.getPrototypeOf(value);
   switch (prototype) {
@@ -46,7 +46,7 @@ export function extraFieldOf(value: object, type: ContainerType | null): string 
 }
 
 function extraFieldOfArray(array: readonly unknown[]): string | null {
-  // Without a hole in it: a copy of an array with holes may take as long as the array is.
+  // Only without holes: copying a sparse array may take time proportional to its length.
   if (array.length > LISTED_ITEMS_MAX && !array.includes(undefined) && isDeepStrictEqual(array, array.slice())) {
     return null;
   }

@@ -39,7 +39,7 @@ const HIGH_MAX = 0x1f_ffff;
 
 const corruption = corruptionErrorIn('log record');
 
-/** An array that was encoded has its bytes under this key. In a `WeakMap` they would outlive it by a collection. */
+/** Caches an array's encoding. A `WeakMap` would keep the bytes alive for one more garbage collection. */
 const ENCODED = Symbol('records');
 
 type Entries = readonly Entry[] & { readonly [ENCODED]?: Uint8Array };

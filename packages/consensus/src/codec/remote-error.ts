@@ -38,11 +38,11 @@ export interface RemoteContext {
    * only reads or offers. It decides what a peer's breakdown means.
    */
   readonly mayHaveAppended?: boolean;
-  /** It was to change the cluster: whom the leader does not reach then is the node that it was to add. */
+  /** For a membership change, `UNREACHABLE` refers to the node being added. */
   readonly isChange?: boolean;
 }
 
-/** The code of what is no `ConsensusError`: nothing is known about it. */
+/** The code for anything other than a `ConsensusError`. */
 const UNEXPECTED = 'UNEXPECTED';
 
 /** A message is cut to this many characters. */
@@ -85,9 +85,10 @@ export function toRemoteFailure(error: unknown): RemoteFailure {
  * The error that the caller of a remote request gets: with the code, the message, the leader and the details that the
  * peer sent.
  *
- * A peer that stopped says so of what it did not append: that is `UNREACHABLE`, which is safe to retry elsewhere. Where it
- * broke down in another way (its storage failed, or it says something that this release does not know), the code alone
- * would not say whether the request took effect. Then the error is `INDETERMINATE` if anything may have been appended.
+ * A stopped peer reports that only for requests it did not append, so this becomes `UNREACHABLE`: safe to retry
+ * elsewhere. If it failed in another way (its storage failed, or it says something that this release does not know),
+ * the code alone would not say whether the request took effect. Then the error is `INDETERMINATE` if anything may have
+ * been appended.
  */
 export function fromRemoteFailure(failure: RemoteFailure, context: RemoteContext): ConsensusError {
   const error = rebuild(failure, context);
@@ -174,7 +175,7 @@ function rebuildPlain({ code, message }: RemoteFailure): ConsensusError | null {
   }
 }
 
-/** With these a node answers what it did not take: the rest it leaves open. */
+/** A node uses these codes only for requests that it did not append. */
 const NOT_TAKEN: ReadonlySet<string> = new Set<ErrorCode>(['STOPPED', 'FATAL']);
 
 function breakdown(

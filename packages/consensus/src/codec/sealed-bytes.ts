@@ -5,8 +5,8 @@
  *   CRC-32 of all that follows : u32 | what it is : u8 | format version : u8 | content ...
  * ```
  *
- * The checksum makes every damage an error, the other two every confusion. The first six bytes mean this in all
- * versions, for ever, so that bytes of another version are recognised as such.
+ * The checksum detects damage; the other two fields detect mix-ups. The first six bytes mean this in all versions, for
+ * ever, so that bytes of another version are recognised as such.
  */
 import { ByteReader } from './byte-reader.ts';
 import { ByteWriter, putU32 } from './byte-writer.ts';

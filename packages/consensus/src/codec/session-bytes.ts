@@ -38,7 +38,7 @@ const ACTIVATION_BYTES = 9;
 /** What a session adds to each request. */
 const SESSION_HEAD_BYTES = 23;
 
-/** So many requests of a session can be without an answer, from the oldest to the newest. */
+/** The maximum span from a session's oldest unanswered request to its newest. */
 export const UNANSWERED_MAX = 4096;
 
 /** Which request of which session it is. */
@@ -64,7 +64,7 @@ export function wrapPlain(request: Uint8Array): Uint8Array {
   return wrapped(new Uint8Array(PLAIN_BYTES + request.byteLength), PLAIN, request);
 }
 
-/** The request of a session, whose head is still to be filled in. `own`: for whoever does it often. */
+/** Encodes a session's request, leaving room for the head. Frequent callers pass `own` to skip the lookup. */
 export function encodeForSession(
   codec: Pick<AnyCodec, 'encodeRequest'>,
   request: unknown,
@@ -105,22 +105,22 @@ export function isInSession(payload: Uint8Array): boolean {
   return unanswered > 0 && unanswered <= Math.min(numberIn(payload), UNANSWERED_MAX);
 }
 
-/** The same of one that was looked at before. */
+/** A cheaper `isInSession`, for a payload that was already validated. */
 export function isKnownInSession(payload: Uint8Array): boolean {
   return payload[TYPE_OFFSET] === IN_SESSION && isWrapped(payload);
 }
 
-/** Of a payload that `isInSession`. */
+/** Requires `isInSession`. */
 export function sessionIdIn(payload: Uint8Array): number {
   return counterAt(payload, SESSION_ID_OFFSET);
 }
 
-/** Of a payload that `isInSession`. */
+/** Requires `isInSession`. */
 export function numberIn(payload: Uint8Array): number {
   return counterAt(payload, NUMBER_OFFSET);
 }
 
-/** Of a payload that `isInSession`. */
+/** Requires `isInSession`. */
 export function answeredUpToIn(payload: Uint8Array, number: number = numberIn(payload)): number {
   return number - unansweredIn(payload);
 }
@@ -155,7 +155,7 @@ export function encodeActivation(version: number): Uint8Array {
   return bytes;
 }
 
-/** A leader appends one for itself, and takes none from others. */
+/** Only the leader creates activations; it accepts none from others. */
 export function isActivation(payload: Uint8Array): boolean {
   return isWrapped(payload) && payload[TYPE_OFFSET] === ACTIVATION;
 }

@@ -1,18 +1,18 @@
-/** Text out of bytes. Every node does this for every request, and most of the cost lies around it. */
+/** Decodes text quickly: every node does this for every request, and call overhead dominates. */
 import { Buffer } from 'node:buffer';
 
 /** Up to so many bytes, a call out of JavaScript costs more than reading them. */
 const SHORT_BYTES = 16;
 
-/** By their length. */
+/** Scratch arrays, indexed by length. */
 const CODES = Array.from({ length: SHORT_BYTES + 1 }, (_, length) => Array.from({ length }, () => 0));
 
 type Utf8Slice = (this: Uint8Array, start: number, end: number) => string;
 
-/** What `toString` of a `Buffer` calls. It is not documented, but takes any bytes, without a `Buffer` being made of them. */
+/** The undocumented method behind `Buffer`'s `toString`. It works on any bytes, without making a `Buffer`. */
 const utf8Slice: Utf8Slice = Buffer.prototype.utf8Slice ?? sliceOfView;
 
-/** From `start` to before `end`, which lie within the bytes. What is no UTF-8 becomes U+FFFD. */
+/** Decodes `[start, end)`, which must be in range. Invalid UTF-8 becomes U+FFFD. */
 export function textIn(bytes: Uint8Array, start: number, end: number): string {
   const codes = end - start <= SHORT_BYTES ? CODES[end - start] : undefined;
   if (codes !== undefined) {

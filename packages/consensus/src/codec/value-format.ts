@@ -75,14 +75,14 @@ export type Integrity = 0 | 1 | 2 | 3;
 
 /** What may be written and read besides the format. */
 export interface ValueRules {
-  /** How many levels of containers: no node may read what another one, with a smaller stack, can't. */
+  /** The maximum nesting, so that a node with a smaller stack can read whatever another can. */
   readonly depthMax: number;
   /** May plain objects have a field named `__proto__`? Copied by assignment it would change the prototype. */
   readonly allowsProto: boolean;
 }
 
-/** Of what comes from outside. It leaves room: what an application makes of it nests deeper. */
+/** Requests get a lower limit, since applications nest them inside their state. */
 export const REQUEST_RULES: ValueRules = Object.freeze({ depthMax: 256, allowsProto: false });
 
-/** Of what applications answer and store. */
+/** The rules for responses and states. */
 export const VALUE_RULES: ValueRules = Object.freeze({ depthMax: 512, allowsProto: true });

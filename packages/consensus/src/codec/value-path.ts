@@ -1,4 +1,4 @@
-/** Where in a request or response a value stands that can not be encoded, as messages show it. */
+/** Formats the path of a value that can't be encoded, for error messages. */
 
 /** How much of a path is shown. */
 const PATH_STEPS_MAX = 12;

@@ -9,7 +9,7 @@ import { EXT, MEMORY_TYPES } from './value-format.ts';
 const CACHED_NAME = 24;
 const CACHED_NAMES = 512;
 
-/** So many holes at once take memory, unless the array is made for few items first. */
+/** More holes than this would take memory, unless the array is first made sparse. */
 const MANY_HOLES = 1024;
 const ARRAY_LENGTH_MAX = 2 ** 32 - 1;
 
@@ -254,7 +254,7 @@ export class ValueReader {
     return new (Type as new (memory: ArrayBuffer) => object)(buffer);
   }
 
-  /** It may be referred to from now on, also by what is in it. */
+  /** Registers the object, so that later values, including its members, can refer to it. */
   protected meet<T extends object>(object: T): T {
     this.objects.push(object);
     return object;
@@ -271,7 +271,7 @@ export class ValueReader {
     const tag = this.bytes[this.at] ?? 0;
     const length = tag - 0xa0;
     if (length > CACHED_NAME || length < 0) {
-      // So deep that it can be no container.
+      // This depth rules out a container.
       const name = this.read(this.#rules.depthMax + 1);
       if (typeof name !== 'string') {
         throw this.damage('a field without a name');

@@ -9,7 +9,7 @@ import { describePath } from './value-path.ts';
 /** A text of so many characters is written character by character: that is faster than a call of a native function. */
 const SHORT_TEXT = 24;
 
-/** Of a longer text the exact size is asked for, instead of reserving the most that it can take. */
+/** Longer strings are measured, instead of reserving their worst-case size. */
 const MEASURED_TEXT = 4096;
 
 const EXT_32_HEAD_BYTES = 6;
@@ -28,13 +28,13 @@ export class ValueFault extends Error {
 
 export class ValueWriter {
   protected bytes: Buffer = Buffer.allocUnsafeSlow(4096);
-  /** Of `bytes`, which begin where it does: to ask them for it is a call out of JavaScript. */
+  /** Caches `bytes.buffer`, which is a native call. `bytes` begins at its offset 0. */
   #buffer = this.bytes.buffer;
   protected at = 0;
   protected readonly ids: ObjectIds = new ObjectIds();
   /**
-   * The way to what is being written: a field by its name, an item by its number, the key of an entry by a number below
-   * zero, -1 - 2 * position, and its value by the next one below.
+   * The path to the current value: a field's name, an item's index, or for a map -1 - 2 * position for a key and one
+   * less for its value.
    */
   protected readonly path: (string | number)[] = [];
   readonly #rules: ValueRules;
@@ -323,7 +323,7 @@ export class ValueWriter {
     this.endExt(start);
   }
 
-  /** `false` for what is no binary data. */
+  /** `false` if the value is not binary data. */
   #memory(value: object): boolean {
     const prototype: unknown = Object.getPrototypeOf(value);
     if (prototype === Uint8Array.prototype) {
@@ -363,7 +363,7 @@ export class ValueWriter {
     }
   }
 
-  /** Room for so many bytes more, which every other method here needs to have. */
+  /** Ensures room for `count` more bytes. The methods that write directly rely on it. */
   protected reserve(count: number): void {
     const needed = this.at + count;
     if (needed <= this.bytes.length) {

@@ -8,6 +8,6 @@ export interface Core {
   readonly options: CoreOptions;
   readonly state: CoreState;
   readonly out: Outbox;
-  /** Of the step under way. */
+  /** The time of the current step. */
   time: StepTime;
 }

@@ -7,7 +7,7 @@ import type { Message, SnapshotMeta } from './message.ts';
 import type { MembershipRefusal, ProposalRefusal, ReadRefusal, TransferRefusal } from './refusal.ts';
 import type { RoleName } from './role/role.ts';
 
-/** A message and where it goes. `replyId` is that of the request it answers, 0 for a message of its own accord. */
+/** A message and its target. `replyId` is that of the request it answers, or 0. */
 export interface OutgoingMessage {
   readonly to: NodeId;
   readonly message: Message;
@@ -88,14 +88,14 @@ export type Effect =
   | { readonly type: 'purge'; readonly upTo: LogId }
   | { readonly type: 'role-changed'; readonly role: RoleName; readonly term: Term; readonly leaderId: NodeId | null }
   | { readonly type: 'membership-effective'; readonly membership: StoredMembership; readonly isCommitted: boolean }
-  /** A leader sent another entry than the one that is committed here. Nothing of it was taken. */
+  /** A leader's entry differs from the one committed here. Its message was refused. */
   | {
       readonly type: 'committed-contradicted';
       readonly by: NodeId;
       readonly committed: LogId;
       readonly received: LogId;
     }
-  /** Somebody who is not known as voter claims to lead a term that has a leader. Nothing of it was taken. */
+  /** A node that is not a known voter claims a term that already has a leader. It was ignored. */
   | { readonly type: 'claim-refused'; readonly by: NodeId; readonly leaderId: NodeId; readonly term: Term }
   /** A voter's wall clock, perhaps this node's, is far from the median of all; it is not used for time in the log. */
   | { readonly type: 'clock-wrong'; readonly nodeId: NodeId; readonly aheadMs: number }
@@ -107,5 +107,5 @@ export type Effect =
       readonly lastIndex: LogIndex;
     };
 
-/** Stream it; or it is refused, and this is the answer. */
+/** Accepts an offered snapshot, or refuses it with this response. */
 export type SnapshotVerdict = { readonly accept: true } | { readonly accept: false; readonly response: Message };

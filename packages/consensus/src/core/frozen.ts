@@ -1,4 +1,4 @@
-/** Plain data that nobody can change any more, so that it may be handed to anybody. */
+/** Makes plain data immutable, so that it is safe to hand out. */
 
 function toJson(this: ReadonlyMap<unknown, unknown>): object {
   return Object.fromEntries(this);
@@ -18,11 +18,11 @@ export function frozen<T>(value: T): T {
   }
   const prototype: unknown = Object.getPrototypeOf(value);
   if (value instanceof Map) {
-    // Freezing a Map does not keep anybody from `set`.
+    // Freezing a Map does not prevent `set`.
     for (const name of ['set', 'delete', 'clear']) {
       Object.defineProperty(value, name, { value: UNCHANGEABLE });
     }
-    // Without it JSON has no trace of what is in a Map.
+    // Otherwise JSON shows a Map as empty.
     Object.defineProperty(value, 'toJSON', { value: toJson });
     for (const item of value.values()) {
       frozen(item);

@@ -1,4 +1,4 @@
-/** Identifiers of nodes, terms and log positions. Everything else in the core is spoken in these. */
+/** Identifiers of nodes, terms and log positions. */
 
 /** Identifies a node for its whole life. A positive safe integer, chosen by the user. */
 export type NodeId = number;
@@ -19,8 +19,8 @@ export interface LogId {
 export const NO_LOG_ID: LogId = Object.freeze({ term: 0, index: 0 });
 
 /**
- * The most that a peer may name as term, index, time or size: far enough below 2^53 that nothing a node adds to such a
- * number ever gets there. Checked where the bytes of a message are decoded.
+ * The largest term, index, time or size that a peer may send: far enough below 2^53 that arithmetic on it stays exact.
+ * Checked when a message is decoded.
  */
 export const COUNTER_MAX: number = 2 ** 48;
 

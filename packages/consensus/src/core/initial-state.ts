@@ -14,7 +14,7 @@ import type { CoreState, InitialState } from './state.ts';
  * what was committed.
  *
  * Every node starts as follower or learner: a stored vote for itself is no candidacy, and a stored leadership is over.
- * What it may have promised to a leader it keeps, from now on and in full.
+ * Any promise it may have made to a leader restarts in full.
  */
 export function createState(options: CoreOptions, init: InitialState, nowMs: number): CoreState {
   const { nodeId, instanceId, electionTimeoutMinMs, electionTimeoutMaxMs, random } = options;
@@ -62,8 +62,8 @@ export function createState(options: CoreOptions, init: InitialState, nowMs: num
 }
 
 /**
- * With a slow log store, state or snapshot may have become durable before the term of their last entry did. Nothing was
- * said in that term then, so no vote is forgotten. A log without its term is another matter: the term was lost.
+ * With a slow log store, a state or snapshot may become durable before the term of its last entry. The node sent
+ * nothing in that term, so no vote is forgotten. A log without its term is different: there the term was lost.
  */
 function hardStateOf({ hardState, purged, last }: InitialState): HardState {
   const isOnlyState = last.index === purged.index;
@@ -71,8 +71,8 @@ function hardStateOf({ hardState, purged, last }: InitialState): HardState {
 }
 
 /**
- * Anybody who took part in a term may have followed its leader, also who had voted for itself. Not so the only voter
- * that voted for itself after it became that: no one else could win since then, so it restarts without delay.
+ * A node in any term may have followed its leader, even after voting for itself. The exception is a sole voter that
+ * voted for itself after becoming that: nobody else could win, so it restarts without delay.
  */
 function mayHavePromised({ term, votedFor }: HardState, membership: MembershipState, nodeId: NodeId): boolean {
   const { effective } = membership;

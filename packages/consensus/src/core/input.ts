@@ -8,7 +8,7 @@ import type { Message, SnapshotMeta, SnapshotOffer } from './message.ts';
 export interface StepTime {
   /** Monotonic ms; what timeouts and leases are measured in. */
   readonly nowMs: number;
-  /** Wall clock ms; one of those that time in the log follows, and nothing else. */
+  /** Wall clock ms; used only for the time of log entries. */
   readonly wallMs: number;
 }
 
@@ -31,7 +31,7 @@ export type Input =
       readonly id: number;
       readonly change: MembershipChange;
       readonly retain: boolean;
-      /** Refuse it when the voters that answer would be no majority afterwards. Default `false`. */
+      /** Refuse it if the voters that answer would not be a majority afterwards. Default `false`. */
       readonly needsMajority?: boolean;
     }
   /** Forms a cluster (openraft's `initialize`). Answered like `change-membership`. */

@@ -35,8 +35,8 @@ export interface Watermark {
 }
 
 /**
- * Constant-time checks; see docs/INVARIANTS.md for the sentence and the section behind each. Written out, since this runs
- * several times for each write: what `invariant` is given to explain itself would be most of what a turn allocates.
+ * Constant-time checks; see docs/INVARIANTS.md. They avoid `invariant`, because this runs several times per write, and
+ * its closures would be most of what a turn allocates.
  */
 export function checkState(state: CoreState, before: Watermark): void {
   const { hardState, commitIndex, durableIndex, snapshot } = state;

@@ -46,7 +46,7 @@ export interface VoteResponse {
 export interface AppendRequest {
   readonly type: 'append-request';
   readonly term: Term;
-  /** Names the replication stream; a response of another stream is ignored. */
+  /** Echoed in the response, so that answers from before a peer's removal are ignored. */
   readonly epoch: number;
   /** The leader's heartbeat round when this was sent; its echo confirms leadership. */
   readonly round: number;
@@ -93,8 +93,8 @@ export interface HeartbeatResponse {
   /** How much of its log the follower has checked against this leader; may not be durable yet. */
   readonly verifiedIndex: LogIndex;
   /**
-   * For so long after it heard of the round the responder helps nobody else to lead, also when it restarts meanwhile;
-   * 0 for a leader of an earlier term. Lease reads rest on it (thesis §6.4.1).
+   * The responder will not vote or campaign for this long after receiving the round, even if it restarts; 0 for a
+   * leader of an earlier term. Lease reads rely on it (thesis §6.4.1).
    */
   readonly promiseMs: number;
   /** As in `VoteResponse`. */

@@ -4,7 +4,7 @@ import type { NodeId } from './ids.ts';
 /** See `ConsensusConfig`, which has most of them. Times are in ms, sizes in bytes. */
 export interface CoreOptions {
   readonly nodeId: NodeId;
-  /** Of this node's store: the membership knows members by it. */
+  /** Identifies this node's store in the membership. */
   readonly instanceId: string;
   readonly electionTimeoutMinMs: number;
   readonly electionTimeoutMaxMs: number;
@@ -13,26 +13,26 @@ export interface CoreOptions {
   readonly preVote: boolean;
   /** A leader that hears from no quorum for an election timeout steps down (thesis §6.2). */
   readonly checkQuorum: boolean;
-  /** Most entries in one append. */
+  /** Maximum entries per append. */
   readonly maxPayloadEntries: number;
-  /** Most bytes in one append; a single larger entry still travels, alone. */
+  /** Maximum bytes per append; a larger entry is sent alone. */
   readonly maxPayloadBytes: number;
-  /** Most unanswered appends to one peer. */
+  /** Maximum unanswered appends per peer. */
   readonly maxInflightAppends: number;
-  /** Most unanswered bytes to one peer. */
+  /** Maximum unanswered bytes per peer. */
   readonly maxInflightBytes: number;
-  /** Most bytes appended by this leader and not yet committed. */
+  /** Maximum bytes appended by this leader and not yet committed. */
   readonly maxUncommittedBytes: number;
   /** Entries before the snapshot that stay in the log, so that a slow follower needs no snapshot. */
   readonly maxInSnapshotLogToKeep: number;
-  /** Most bytes of them; 0 = any number. */
+  /** Maximum bytes of those entries; 0 = unlimited. */
   readonly snapshotLogBytesSinceLast: number;
-  /** Most reads that wait for a round. */
+  /** Maximum reads waiting for a round. */
   readonly maxPendingReads: number;
   readonly leaseReads: boolean;
-  /** Part of the election timeout by which clocks may drift apart, e.g. 0.1; shortens a read lease. */
+  /** The fraction by which clocks may drift apart, e.g. 0.1; shortens a read lease. */
   readonly clockDriftBound: number;
-  /** As the input `switch` sets them later. */
+  /** Initial values; the `switch` input changes them. */
   readonly enableTick: boolean;
   readonly enableHeartbeat: boolean;
   readonly enableElect: boolean;

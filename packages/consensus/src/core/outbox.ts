@@ -16,7 +16,7 @@ export class Outbox {
   /** The write that holds the current hard state. */
   #hardStateSeq = 0;
   #truncateFrom: LogIndex | null = null;
-  /** As they came: an array that is written as it was received need not be encoded again. */
+  /** Kept as received, since an unchanged array need not be encoded again. */
   #entries: (readonly Entry[])[] = [];
   #afterDurable: OutgoingMessage[] = [];
   /** The log's last index after everything collected so far. */
@@ -31,7 +31,7 @@ export class Outbox {
     this.#effects.push(effect);
   }
 
-  /** Leaves at once, unless the term it is of may still be forgotten (figure 2). */
+  /** Sends at once, unless the current term is not yet durable (figure 2). */
   send(to: NodeId, message: Message, replyId = 0): void {
     if (this.#hardStateSeq > this.#durable.completedSeq) {
       this.sendWhenDurable(to, message, replyId);

@@ -44,7 +44,7 @@ export class RaftCore {
   readonly #core: Core;
   readonly #watermark: Watermark;
   #violation: Error | null = null;
-  /** Made when it is asked for, once for each batch. */
+  /** Built lazily, once per batch. */
   #status: Status | null = null;
 
   constructor(options: CoreOptions, initial: InitialState, time: StepTime) {
@@ -59,13 +59,13 @@ export class RaftCore {
     return this.#status;
   }
 
-  // What is asked for in every turn, without the rest of the status.
+  // Cheaper than `status`, for what every turn needs.
 
   get isLeader(): boolean {
     return this.#core.state.role.name === 'leader';
   }
 
-  /** `null` also for a leader of which this node knows no address. */
+  /** Also `null` if this node does not know the leader's address. */
   get leaderId(): NodeId | null {
     const { leaderId, membership } = this.#core.state;
     return leaderId !== null && membership.effective.membership.nodes.has(leaderId) ? leaderId : null;
@@ -89,7 +89,7 @@ export class RaftCore {
     return this.isLeader ? commitIndex : Math.max(commitIndex, leaderCommitIndex);
   }
 
-  /** What is durable here, and was sent to all peers that are less than `entriesMax` behind that. */
+  /** The last index that is durable here and sent to all peers lagging by less than `entriesMax`. */
   handedOnIndex(entriesMax: number): LogIndex {
     let index = this.durableIndex;
     for (const { nextIndex } of this.#leader()?.progress.values() ?? []) {
@@ -98,12 +98,12 @@ export class RaftCore {
     return index;
   }
 
-  /** Does it know a membership, also one that it is no part of any more? */
+  /** Does it know any membership, even one that it has left? */
   get isInCluster(): boolean {
     return this.#core.state.membership.effective.membership.nodes.size > 0;
   }
 
-  /** Can it go on only when a write of this node is durable? Otherwise that is no news worth a turn. */
+  /** Is progress blocked on a local write? If not, a finished write does not need a turn. */
   get awaitsDisk(): boolean {
     const { role, ownVoteSeq, installing, initializing } = this.#core.state;
     return role.name === 'leader' || ownVoteSeq !== null || installing !== null || initializing !== null;
@@ -119,7 +119,7 @@ export class RaftCore {
     return this.#core.state.log.has(entry);
   }
 
-  /** The size of the log from `fromIndex` to before `toIndex`, or to its end, without what was there before the start. */
+  /** The bytes in `[fromIndex, toIndex)`, not counting entries from before this process started. */
   logBytesBetween(fromIndex: LogIndex, toIndex: LogIndex = this.#core.state.log.lastIndex + 1): number {
     return this.#core.state.sizes.knownBytesBetween(fromIndex, toIndex);
   }
@@ -240,7 +240,7 @@ export class RaftCore {
         handlePersisted(core, input.seq);
         break;
       case 'applied':
-        // A state that was replaced applies some entries again: it held them before, which is all the core wants to know.
+        // A replaced state reapplies some entries, which the core already counts as applied.
         if (input.logId.index > core.state.applied.index) {
           core.state.applied = input.logId;
         }
@@ -304,7 +304,7 @@ export class RaftCore {
         }
         break;
       case 'elect':
-        // A live leader relies on this node, too.
+        // A manual election must keep the promise to a live leader, too.
         if (leader === null && !isLeaderLive(core)) {
           campaign(core, { transfer: false });
         }

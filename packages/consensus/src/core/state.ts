@@ -20,7 +20,7 @@ export interface InitialState {
   readonly committed: LogId;
   readonly applied: LogId;
   readonly snapshot: LogId;
-  /** Of the applied state. */
+  /** The membership of the applied state. */
   readonly membership: StoredMembership;
   /** Found in the log after the applied state, oldest first. */
   readonly logMemberships: readonly StoredMembership[];
@@ -30,7 +30,7 @@ export interface InitialState {
 
 /**
  * ```text
- *   purged <= snapshot <= applied <= commit <= last        durable <= last
+ *   purged <= applied <= commit <= last        snapshot <= applied        durable <= last
  * ```
  * `commit` may be ahead of `durable`: the other voters hold what this disk does not yet.
  * While a snapshot is being installed it counts as applied.
@@ -41,15 +41,15 @@ export interface CoreState {
   hardState: HardState;
   /** `leader` only with the votes of a quorum in this term (§5.2). */
   role: Role;
-  /**
-   * The leader of this term, once it was heard of; `null` when it is not heard any more. A leader follows itself (I8).
-   */
+  /** The leader followed in this term; `null` while none is known or it campaigns. A leader follows itself (I8). */
   leaderId: NodeId | null;
-  /** Whom the node followed last in this term, or itself: a term has no other leader. */
+  /** The last non-null `leaderId` of this term, against which other claims are checked (I1). */
   termLeaderId: NodeId | null;
   /** Its last term is at most the current one (I7). */
   readonly log: LogIds;
+  /** Ends where `log` ends. It may lack the sizes of older entries. */
   readonly sizes: LogSizes;
+  /** Tracks the pending writes; `durableIndex` always equals its `index()`. */
   readonly durable: DurableLog;
   /** At most the end of the log (I6); goes back when entries are replaced. */
   durableIndex: LogIndex;
@@ -57,30 +57,36 @@ export interface CoreState {
   commitIndex: LogIndex;
   /** Never decreases (I4); at most `commitIndex` (I5). */
   applied: LogId;
-  /** The newest one; at most `applied`, and so is what was purged (I5). */
+  /** The newest snapshot. Neither it nor the purged index exceeds `applied` (I5). */
   snapshot: LogId;
   /** The snapshot that is being installed, until the write `seq` is done. */
   installing: { readonly meta: SnapshotMeta; readonly seq: number } | null;
-  /** How much of the log is known to equal that of this term's leader: `commitIndex` goes no further on a follower. */
+  /**
+   * The log is known to match this term's leader up to here. A follower commits no further. Reset to `commitIndex` in
+   * each new term.
+   */
   verifiedIndex: LogIndex;
-  /** Has the leader found where this log agrees with its own? Before that it sends nothing that can be committed. */
+  /** Did the last heartbeat carry a commit index, as it does once the leader has matched this log? Starts `true`. */
   isMatched: boolean;
-  /** What the last append said is committed, however much of it is here; 0 before any. Nothing is decided by it. */
+  /** The commit index in the last append, which may exceed this log; 0 before any. The algorithm ignores it. */
   leaderCommitIndex: LogIndex;
-  /** `timeMs` of the last entry: entries never go back in time. */
+  /** At least the `timeMs` of the last entry. Never decreases, even when the log is truncated. */
   lastTimeMs: number;
+  /** The effective one is the newest in the log or snapshot; the committed one is at most `commitIndex`. */
   readonly membership: MembershipState;
-  /** Until then this node promised to leaders that it helps nobody else to lead. */
+  /** This node has promised not to vote or campaign until then, unless its leader asks. Never decreases. */
   quietUntilMs: number;
-  /** When the election timer was last reset, and what was drawn for it (§5.2). */
+  /** When the election timer was last reset; never in the future. */
   electionResetMs: number;
+  /** Drawn from [`electionTimeoutMinMs`, `electionTimeoutMaxMs`) (§5.2). */
   electionTimeoutMs: number;
-  /** The write that makes this node's vote durable, while it is awaited. */
+  /** The write that makes a candidate's own vote durable; `null` once that is done, or on becoming a follower. */
   ownVoteSeq: number | null;
-  /** `initialize` waits for this write. */
+  /** Set from `initialize` until its write is durable. The election timer does not fire meanwhile. */
   initializing: { readonly id: number; readonly seq: number } | null;
-  /** A transfer this node started, also after it stepped down for it. */
+  /** The one transfer that this node has started. It may outlast the leadership, but is settled before the next. */
   transfer: OutgoingTransfer | null;
+  /** These three change only with the `switch` input. */
   tickEnabled: boolean;
   heartbeatEnabled: boolean;
   electEnabled: boolean;
@@ -92,5 +98,6 @@ export interface OutgoingTransfer {
   readonly id: number | null;
   readonly to: NodeId;
   readonly deadlineMs: number;
+  /** Set once the target holds the whole log; never reset. */
   timeoutNowSent: boolean;
 }

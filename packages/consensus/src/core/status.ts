@@ -1,4 +1,4 @@
-/** What the core shows of itself: all that those around it may know and decide by. */
+/** The view of the core on which the rest of the library bases its decisions. */
 import type { LogId, LogIndex, NodeId, Term } from './ids.ts';
 import { logId } from './ids.ts';
 import type { Leader } from './leader/leader.ts';
@@ -13,7 +13,7 @@ export class Status {
   readonly role: RoleName;
   readonly term: Term;
   readonly votedFor: NodeId | null;
-  /** Whom the node follows, or itself; `null` when it hears nobody. */
+  /** The leader that the node follows, possibly itself; `null` when it knows none. */
   readonly leaderId: NodeId | null;
   /** The end of the log; `purged` when that is empty. */
   readonly last: LogId;
@@ -70,7 +70,7 @@ export class Status {
   }
 }
 
-/** What a leader knows of another member, or of a former one that it still has something to tell. */
+/** What a leader knows of a member, or of a removed one that it still has to inform. */
 export interface PeerStatus {
   /** The last entry that the peer holds durably; 0 = none. */
   readonly matchIndex: LogIndex;

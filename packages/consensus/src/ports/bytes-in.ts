@@ -2,7 +2,7 @@
 import type { FileSystem } from './file-system.ts';
 import { isMissing } from './storage-failure.ts';
 
-/** What the files of a directory take together. What goes meanwhile does not count. */
+/** The total size of a directory's files, ignoring any that vanish meanwhile. */
 export async function bytesIn(fileSystem: FileSystem, directory: string): Promise<number> {
   let bytes = 0;
   for (const name of await fileSystem.list(directory)) {

@@ -1,13 +1,13 @@
-/** Changes of the cluster, as they are handed on to whoever leads. */
+/** Cluster changes, as they are forwarded to the leader. */
 import type { JsonValue } from '../core/membership/membership.ts';
 
-/** By the names of the methods that nodes and clients have for them. */
+/** The names of the methods on nodes and clients. */
 export type ChangeName = 'addLearner' | 'addVoter' | 'changeMembership' | 'removeMember' | 'transferLeadership';
 
 /** What a method takes before its options. */
 export type ChangeArgs = readonly JsonValue[];
 
-/** Signal and time go beside it. */
+/** The signal and the timeout travel separately. */
 export interface ChangeCall {
   readonly type: 'change';
   readonly name: ChangeName;
@@ -18,6 +18,6 @@ export interface ChangeCall {
 export function changeCall(name: ChangeName, args: ChangeArgs, options: object): ChangeCall {
   const { signal: _signal, timeoutMs: _timeoutMs, ...rest } = options as Readonly<Record<string, unknown>>;
   const given = Object.entries(rest).filter(([, value]) => value !== undefined);
-  // A cast: flags and metadata, which whoever leads checks.
+  // A cast: these are flags and metadata, which the leader checks.
   return { type: 'change', name, args, options: Object.fromEntries(given) as ChangeCall['options'] };
 }

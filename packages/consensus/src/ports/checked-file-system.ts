@@ -2,7 +2,7 @@
 import type { FileSystem, OpenFile } from './file-system.ts';
 import { storageFailure } from './storage-failure.ts';
 
-/** Every call as it is, but a failure becomes a StorageError with the platform's error as its cause. */
+/** Wraps every failure in a StorageError, with the platform's error as its cause. */
 export function checkedFileSystem(inner: FileSystem): FileSystem {
   return {
     makeDirectory: (path) => attempt('make the directory', path, () => inner.makeDirectory(path)),

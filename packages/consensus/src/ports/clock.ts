@@ -9,11 +9,11 @@ export interface Clock {
 
 /** A timer that has not run yet. */
 export interface TimerHandle {
-  /** The callback will not run any more. Harmless when it already ran. */
+  /** Cancels the callback. Harmless if it already ran. */
   cancel(): void;
 }
 
-/** All waiting of a node goes through here: simulators bring their own. */
+/** A node does all its waiting through this, so that simulators can replace it. */
 export interface Timers {
   /** Runs `callback` once, `delayMs` or more from now. */
   setTimer(delayMs: number, callback: () => void): TimerHandle;

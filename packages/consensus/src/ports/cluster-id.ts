@@ -1,17 +1,17 @@
 /**
- * The id of a cluster. One that took over the data of another (`recoverQuorum`, `restoreBackup`) names that one, and so all
- * its members know whom they must not meet again:
+ * The id of a cluster. One that took over another's data (`recoverQuorum`, `restoreBackup`) names its predecessors, so
+ * that its members can recognise them:
  *
  *   STORE/UNIQUE after FORMER after FORMER ...
  */
 
 const AFTER = ' after ';
 
-/** So that the id fits where it is sent. */
+/** Keeps the id short enough to send. */
 const FORMER_MAX = 4;
 
 export interface ClusterOrigin {
-  /** Of the store in which it is made. */
+  /** The store in which the id is made. */
   readonly instanceId: string;
   readonly uniqueId: string;
   /** The cluster whose data it takes over; `null` when it starts empty. */

@@ -4,13 +4,13 @@ export interface Codec<Request, Response> {
   readonly id: string;
   /** @throws SerializationError when the value can't be represented */
   encodeRequest(request: Request): Uint8Array;
-  /** @throws when the bytes are none of this codec: the request is refused before it is appended */
+  /** @throws if the bytes are invalid; the request is then refused before it is appended */
   decodeRequest(bytes: Uint8Array): Request;
   /**
-   * Responses travel from the leader to the node that forwarded the request. On the leader itself they pass through here
-   * as well, primitive values excepted: the caller gets a copy, and the same as on any other node.
+   * Responses travel from the leader to the node that forwarded the request. Except for primitives, they are encoded on
+   * the leader too, so the caller gets the same copy on every node.
    */
   encodeResponse(response: Response): Uint8Array;
-  /** What `encodeResponse` was given, errors among it. */
+  /** Reverses `encodeResponse`, including for errors. */
   decodeResponse(bytes: Uint8Array): Response;
 }

@@ -1,24 +1,24 @@
 /**
- * What stands among the results of `apply` for a request that threw. Committed is committed: a node that stopped for it
- * would stop again after each restart, and the others with it. So the request alone fails, on every node alike.
+ * The result of `apply` for a request that threw. The entry is committed, so stopping for it would stop every node,
+ * again after each restart. Instead only the request fails, in the same way on every node.
  */
 import type { LogId } from '../core/ids.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
 import type { ThrownError } from '../errors.ts';
 import { ConsensusError, StorageError } from '../errors.ts';
 
-/** The result of a request that the application threw for. */
+/** The result of a request for which the application threw. */
 export class FailedRequest {
   readonly error: unknown;
-  /** Is the state as if the request had not been there? */
+  /** Did the request leave no trace in the state? */
   readonly isUndone: boolean;
-  /** What callers are told: made at once, because an error may show a part of the state, which goes on changing. */
+  /** What callers see. Captured at once, because the error may refer to state that keeps changing. */
   readonly thrown: ThrownError;
 
   /**
    * For state machines that catch what an application's function throws.
-   * @throws the error itself when others may not have met it: memory or stack ran out, the system or a store failed. A
-   *   node that went on would have another state than they have.
+   * @throws the error itself if other nodes may not hit it: memory or stack ran out, or the system or a store failed.
+   *   Continuing would make this node's state diverge.
    */
   constructor(error: unknown, { isUndone }: { readonly isUndone: boolean }) {
     if (isOfThisNode(error)) {
@@ -30,7 +30,7 @@ export class FailedRequest {
   }
 }
 
-/** What ends a state machine: says at which entry, which can be left out if no node can apply it. */
+/** A fatal error that names the entry, so that an operator can skip it if no node can apply it. */
 export function entryFailure({ term, index }: LogId, cause: unknown): ConsensusError {
   if (isOfStore(cause)) {
     return cause;
@@ -51,19 +51,17 @@ function isOfThisNode(error: unknown): boolean {
       cause = cause.cause;
     }
   } catch {
-    // Looking at it meets a getter or a proxy that throws, on every node alike.
+    // A getter or proxy threw, as it would on every node.
   }
   return false;
 }
 
-/** A value that has no bytes has none on all nodes; all other errors of the library are about one. */
+/** Serialization fails on all nodes alike; any other error of the library is local to this one. */
 function isOfStore(error: unknown): error is ConsensusError {
   return ConsensusError.is(error) && error.code !== 'SERIALIZATION';
 }
 
-/**
- * What V8 says, word for word: an application's errors speak of allocations too, and may repeat what a request says.
- */
+/** Matches V8's exact words: an application's errors may mention allocations too, or quote a request. */
 const OUT_OF_MEMORY = /^(Maximum call stack size exceeded|Array buffer allocation failed|WebAssembly\.\w+\(\): .*)$/;
 
 function isOfMachine(error: Error & { readonly syscall?: unknown; readonly code?: unknown }): boolean {
@@ -102,7 +100,7 @@ function fieldsOf(error: Error): ThrownError['fields'] {
   return Object.fromEntries(fields);
 }
 
-/** `undefined` for what JSON has no words for. */
+/** `undefined` if JSON can't represent it. */
 function jsonOf(value: unknown): string | undefined {
   try {
     return JSON.stringify(value);

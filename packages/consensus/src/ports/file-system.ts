@@ -1,16 +1,16 @@
 /** Files as the stores need them: every call that must reach the disk says so. */
 
 /**
- * One file, open. Reads and writes name their position; two writes to one file are never under way at once.
+ * An open file. Reads and writes name their position; writes to one file never overlap in time.
  *
- * After any call failed nothing is known about the file: a store that wrote to it must stop.
+ * After any failure the file's content is unknown, so a store that wrote to it must stop.
  */
 export interface OpenFile {
   /** How long the file is now. */
   sizeBytes(): Promise<number>;
   /** Up to `length` bytes from `position` on; fewer only at the end of the file. The bytes belong to the caller. */
   read(position: number, length: number): Promise<Uint8Array>;
-  /** All of `bytes`, or a rejection. In the page cache when it resolves: durable only after `sync`. */
+  /** Writes all of `bytes` to the page cache, or rejects. They are durable only after `sync`. */
   write(position: number, bytes: Uint8Array): Promise<void>;
   /** Cuts the file, or extends it with zeros. */
   truncate(sizeBytes: number): Promise<void>;
@@ -33,8 +33,8 @@ export interface FileSystem {
   /** Opens a file for reading and writing, with what it holds; makes an empty one when there is none. */
   openForWriting(path: string): Promise<OpenFile>;
   /**
-   * Opens an existing file in which every write is durable when it resolves, content and size, in one go with the device
-   * where the platform can do that. Rejects with `ENOENT` when there is none.
+   * Opens an existing file so that each write, and the new size, is durable when it resolves: in one device operation
+   * if the platform allows. Rejects with `ENOENT` if there is no such file.
    */
   openForDurableWriting(path: string): Promise<OpenFile>;
   /** Puts a file or a directory in the place of `to`, atomically. Durable only after `syncDirectory`. */

@@ -1,6 +1,6 @@
-/** How often values of a size came: enough for averages and percentiles, at the cost of one addition each. */
+/** Counts values in buckets: enough for averages and percentiles, at one addition each. */
 
-/** The upper end of the first bucket, ms; that of each further one is twice as far. */
+/** The upper end of the first bucket, ms; each further one doubles it. */
 const FIRST_MS = 0.125;
 
 const BUCKETS = 18;
@@ -10,9 +10,9 @@ export const BUCKET_ENDS_MS: readonly number[] = Object.freeze(
   Array.from({ length: BUCKETS }, (_, bucket) => FIRST_MS * 2 ** bucket),
 );
 
-/** Of durations in ms. */
+/** Counts durations in ms. */
 export class Histogram {
-  /** By bucket, the one without an end last. */
+  /** One per bucket; the last is unbounded. */
   readonly counts: readonly number[];
   readonly #counts: number[] = new Array<number>(BUCKETS + 1).fill(0);
   #sumMs = 0;
@@ -35,7 +35,7 @@ export class Histogram {
     this.#sumMs += ms;
   }
 
-  /** The end of the bucket in which this part of all values lies, ms; `null` while there are none. */
+  /** The upper end of the bucket that holds this quantile, ms; `null` while empty. */
   percentileMs(part: number): number | null {
     let left = Math.ceil(part * this.count);
     if (left === 0) {

@@ -6,7 +6,7 @@ import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 /** Tells stores apart: whose data this is. */
 export interface StoreIdentity {
   readonly nodeId: NodeId;
-  /** Made when the store was created; a copied or wiped disk is recognised by it. */
+  /** Generated when the store is created, so that a wiped or replaced disk is recognised. */
   readonly instanceId: string;
   /** Made at bootstrap and adopted by every joiner; `null` until then. */
   readonly clusterId: string | null;
@@ -20,7 +20,7 @@ export interface LogStoreOpenOptions {
   readonly clusterName: string;
   /** The instance id to record if this store is new. */
   readonly newInstanceId: string;
-  /** Told of a write that failed although no call waits for it: the node must not go on with this store. */
+  /** Called when a write fails that no call waits for; the node must stop using this store. */
   readonly onFailure?: (error: unknown) => void;
 }
 
@@ -33,19 +33,19 @@ export interface LogStoreState {
   readonly lastPurged: LogId;
   /** The last entry; equals `lastPurged` when the log is empty. */
   readonly lastLogId: LogId;
-  /** What an operator should know of, although the store goes on. */
+  /** A problem to report to the operator, although the store works. */
   readonly warning?: string;
 }
 
 /**
  * The log: a range of entries without holes, `(lastPurged, lastLogId]`.
  *
- * Writes take effect in the order of the calls, also when the caller does not wait in between; a promise resolves when
- * its write and all before it are durable. After a write failed, every later one fails too. Entries are read as
- * written; after `truncate` or `purge` resolved no reader sees what was removed, and a read never mixes old and new.
+ * Writes take effect in call order, even when the caller does not wait in between; a promise resolves when its write
+ * and all before it are durable. After a write failed, every later one fails too. Entries are read as written; after
+ * `truncate` or `purge` resolved no reader sees what was removed, and a read never mixes old and new.
  */
 export interface LogStore {
-  /** Is what was acknowledged still there after the process ended? `false` for a log in memory. */
+  /** Do acknowledged writes survive the process? `false` for a log in memory. */
   readonly isDurable: boolean;
   /**
    * Opens (or creates) the store. Called once.
@@ -73,7 +73,7 @@ export interface LogStore {
    * range holds any. Indexes outside the log are left out.
    */
   read(fromIndex: LogIndex, toIndex: LogIndex, maxBytes: number): Promise<readonly Entry[]>;
-  /** How many bytes there is room for. Only stores on a disk have it: a node refuses writes before that is full. */
+  /** Free bytes on the disk, if there is one. A node refuses writes before it is full. */
   freeBytes?(): Promise<number>;
   /** How many bytes it takes on the disk. */
   usedBytes?(): Promise<number>;

@@ -1,14 +1,14 @@
 /**
- * Where a node writes what an operator should know. The shape of pino, bunyan and most others. One that throws is told
- * nothing more, and the process is warned.
+ * Receives messages for operators; compatible with pino, bunyan and most others. If it throws, it is not called again,
+ * and a process warning is emitted.
  */
 export interface Logger {
-  /** What only who looks for a fault wants to read. */
+  /** Details for troubleshooting. */
   debug(fields: object, message: string): void;
   /** What an operator may want to know. */
   info(fields: object, message: string): void;
-  /** What somebody should look after; the node goes on. */
+  /** Needs attention, but the node continues. */
   warn(fields: object, message: string): void;
-  /** What somebody must look after. */
+  /** Needs intervention. */
   error(fields: object, message: string): void;
 }

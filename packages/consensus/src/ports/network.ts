@@ -5,15 +5,15 @@ import type { Message, SnapshotOffer } from '../core/message.ts';
 import type { StoredSnapshot } from './snapshot-store.ts';
 import type { ContentChecksum, RequestVersions } from './state-machine.ts';
 
-/** From here on ids are those of clients, which take one at random. */
+/** Clients pick a random id at or above this. */
 const CLIENT_IDS_FROM = 2 ** 52;
 
-/** Is it a client, and no node? */
+/** Does the id belong to a client rather than a node? */
 export function isClientId(id: NodeId): boolean {
   return id >= CLIENT_IDS_FROM;
 }
 
-/** For a client; `fraction` is at least 0 and less than 1. */
+/** `fraction` is in [0, 1). */
 export function clientId(fraction: number): NodeId {
   return CLIENT_IDS_FROM + Math.floor(fraction * CLIENT_IDS_FROM);
 }
@@ -27,7 +27,7 @@ export interface Envelope {
   readonly from: NodeId;
   readonly fromInstanceId: string;
   readonly to: NodeId;
-  /** The store that the sender means: its membership names it. */
+  /** The receiver's store, according to the sender's membership. */
   readonly toInstanceId: string;
 }
 
@@ -37,13 +37,13 @@ export interface LocalIdentity {
   readonly instanceId: string;
   readonly clusterId: string | null;
   readonly clusterName: string;
-  /** Made anew at each start: two processes with copies of one store differ in it. */
+  /** New at each start, to tell apart two processes that run on copies of one store. */
   readonly startId: string;
 }
 
 /** What a node knows about the cluster that it is to form together with others. */
 export interface Founding {
-  /** The addresses of all first voters, as this node was given them, in ascending order. */
+  /** The addresses of all initial voters, as given to this node, sorted. */
   readonly peers: readonly string[];
   /** Those of them that this node has not reached. */
   readonly unreached: readonly string[];
@@ -55,7 +55,7 @@ export interface Founding {
 export interface Introduction extends LocalIdentity {
   /** The stores of the members of its cluster; none while it knows no membership. */
   readonly members: ReadonlyMap<NodeId, string>;
-  /** Where it finds them. */
+  /** The members' addresses. */
   readonly addresses: readonly string[];
   /** `null` unless it waits for its first membership with `bootstrapIfNeeded`. */
   readonly founding: Founding | null;
@@ -63,14 +63,14 @@ export interface Introduction extends LocalIdentity {
   readonly versions: RequestVersions;
 }
 
-/** Whom a connection leads to. Another store than `instanceId` under the address is refused. */
+/** The target of a connection. It is refused if its store is not `instanceId`. */
 export interface Peer {
   readonly nodeId: NodeId;
   readonly addr: string;
   readonly instanceId: string;
 }
 
-/** What the state of a node is after an entry. */
+/** The checksum of a node's state after an entry. */
 export interface StateChecksum extends ContentChecksum {
   readonly at: LogId;
 }
@@ -86,56 +86,56 @@ export interface SnapshotPiece {
   readonly header: SnapshotHeader;
   /** Where in the snapshot they begin. */
   readonly offsetBytes: number;
-  /** None to ask how far the receiver is, and once it has them all, what became of the snapshot. */
+  /** Empty to ask how much the receiver has or, once it has everything, for the outcome. */
   readonly bytes: Uint8Array;
 }
 
 /** What nodes ask each other, for themselves or on behalf of their clients. */
 export type PeerRequest =
   | { readonly type: 'propose'; readonly payload: Uint8Array; readonly timeoutMs: number }
-  /** Requests of the sender's callers, up to `PLACED_MAX`: it learns the responses when it applies them itself. */
+  /** Up to `PLACED_MAX` forwarded requests. The sender gets the responses by applying them itself. */
   | { readonly type: 'place'; readonly payloads: readonly Uint8Array[]; readonly timeoutMs: number }
   | { readonly type: 'read-index'; readonly timeoutMs: number }
-  /** This is the sender's state: is it that of a majority? */
+  /** Does the sender's state match that of a majority? */
   | { readonly type: 'compare-state'; readonly checksum: StateChecksum; readonly timeoutMs: number }
-  /** The sender's state is wrong, this is what the majority has: stream it a snapshot. */
+  /** The sender has diverged from the majority's `checksum`, and needs a snapshot. */
   | { readonly type: 'want-state'; readonly checksum: StateChecksum; readonly timeoutMs: number }
-  /** Has the sender room for further entries on its disk? Told again and again while it has none. */
+  /** Reports whether the sender has disk space; repeated while it has none. */
   | { readonly type: 'disk-room'; readonly hasRoom: boolean; readonly timeoutMs: number }
-  /** May the sender be stopped? Asked again and again until it is. */
+  /** May the sender stop? Repeated until it does. */
   | { readonly type: 'drain'; readonly timeoutMs: number }
   /** From a leader whose log does not reach back far enough for the receiver. */
   | { readonly type: 'snapshot'; readonly piece: SnapshotPiece; readonly timeoutMs: number }
   /** From whoever uses the cluster: a client, which is no member, or a member that does not lead. */
   | { readonly type: 'call'; readonly call: JsonValue; readonly payload: Uint8Array; readonly timeoutMs: number };
 
-/** Calls that change nothing; the rest may, also those that only a newer release knows. */
+/** Read-only calls. Any other may write, including those that only a newer release knows. */
 const READS: ReadonlySet<unknown> = new Set(['query', 'ask', 'status', 'changes']);
 
-/** Does it leave nothing behind, so that nothing is open when its answer is lost? */
+/** Is it free of side effects, so that a lost answer leaves no doubt? */
 export function isRead(request: PeerRequest): boolean {
-  // A cast: any value has fields by name, if it has fields.
+  // A cast: reading a field is safe on any value but `null`.
   return request.type === 'call' && READS.has((request.call as { readonly type?: unknown } | null)?.type);
 }
 
-/** More are taken for damage. */
+/** A larger count is treated as damage. */
 export const PLACED_MAX = 1024;
 
 /** What a node answers to a `PeerRequest`, by its type. */
 export type PeerResponse =
   | { readonly type: 'proposed'; readonly logId: LogId; readonly response: Uint8Array }
-  /** Where each of them stands in the log, or why it does not. */
+  /** Each request's position in the log, or why it was refused. */
   | { readonly type: 'placed'; readonly places: readonly (LogId | RemoteFailure)[] }
   | { readonly type: 'read-index'; readonly readLogId: LogId }
-  /** What a majority has there; `null` as long as none is known to agree. */
+  /** The majority's checksum; `null` until a majority is known to agree. */
   | { readonly type: 'state-compared'; readonly majority: StateChecksum | null }
   | { readonly type: 'noted' }
   | { readonly type: 'drain'; readonly isSafe: boolean }
-  /** All bytes before this offset are here: go on from there. When that is the end, ask again what became of it. */
+  /** All bytes before this offset have arrived. Continue from there or, at the end, ask for the outcome. */
   | { readonly type: 'snapshot-arrived'; readonly offsetBytes: number }
   /** The snapshot is installed, or not wanted: this is the receiver's answer to its sender. */
   | { readonly type: 'snapshot-settled'; readonly message: Message }
-  /** To a `call`. `leader` is where the next one is answered sooner: `null` if here, or if nobody knows. */
+  /** Answers a `call`. `leader` is the address to use next; `null` if it is this node or unknown. */
   | { readonly type: 'answered'; readonly leader: string | null; readonly logId: LogId; readonly payload: Uint8Array }
   | { readonly type: 'failed'; readonly error: RemoteFailure };
 
@@ -156,12 +156,12 @@ export interface InboundHandler {
   /** The answer to a handshake. */
   introduce(): Introduction;
   /**
-   * Before the answer to a handshake that names its `caller`: resolves when this node reaches it at its address.
+   * Resolves once this node can reach a handshake's `caller` at its address. The answer waits for it.
    * @throws PeerRefusedError (`address`) saying who can't reach whom, and why
    */
   callBack(caller: Peer, options: { readonly signal: AbortSignal }): Promise<void>;
   /**
-   * Checks that a message is meant for this node. Before any other call with this envelope; for a connection once.
+   * Checks that a message is meant for this node. Call it first for each envelope, or once per connection.
    * @throws PeerRefusedError (version, cluster, node or instance mismatch), which the sender must not retry
    */
   admit(envelope: Envelope): void;
@@ -171,17 +171,17 @@ export interface InboundHandler {
   request(from: NodeId, request: PeerRequest, options: { readonly signal: AbortSignal }): Promise<PeerResponse>;
 }
 
-/** What happened on a connection that nobody asked for. */
+/** Events that a connection reports on its own. */
 export interface PeerEvents {
   /** An answer to a message that was sent. */
   onMessage(message: Message): void;
-  /** Messages were or may have been lost. `error` says why; a `PeerRefusedError` is permanent until configured away. */
+  /** Messages may have been lost. A `PeerRefusedError` lasts until the configuration changes. */
   onUnreachable(error: Error): void;
 }
 
 /** A line to one peer. Connects by itself, lazily, and again after a failure. */
 export interface PeerConnection {
-  /** The largest encoded message that gets there; `null` while that is not known. Without it there is no limit. */
+  /** The largest encoded message that the peer accepts; `null` while unknown. Omit it if there is no limit. */
   readonly maxMessageBytes?: number | null;
   /**
    * Sends without waiting; in order, but small messages (anything but appends with entries) may overtake large ones.
@@ -198,31 +198,31 @@ export interface PeerConnection {
   close(): void;
 }
 
-/** What a node's configuration asks of its network, where the adapter's own options say nothing else. */
+/** Settings from the node's configuration; the adapter's own options override them. */
 export interface NetworkSettings {
-  /** How long a peer may be silent although it was asked something. */
+  /** How long to wait for a silent peer's answer. */
   readonly rpcTimeoutMs: number;
   /** The largest request: it travels in one message, with `MESSAGE_OVERHEAD_BYTES` around it. */
   readonly maxRequestBytes: number;
-  /** What the entries of one message may have together, if there are several. */
+  /** The maximum total size of the entries in one message, if it has several. */
   readonly maxPayloadBytes: number;
 }
 
-/** No message has more than this besides a request, or several entries. */
+/** The most that a message adds to its request or entries. */
 export const MESSAGE_OVERHEAD_BYTES = 256;
 
 /** Who asks, and for how long. */
 export interface HandshakeOptions {
   readonly signal: AbortSignal;
-  /** This node, if the other one shall answer only when it reaches it, too, at this address. */
+  /** Set to this node if the other should answer only once it can reach back. */
   readonly caller?: Peer | undefined;
 }
 
 /** One per node. */
 export interface Network {
-  /** Why nobody could reach a node at this address: what it must be instead. `null` when its form is right. */
+  /** The rule that a malformed address breaks; `null` if it is well-formed. */
   addressProblem(address: string): string | null;
-  /** Called once, before anything else: who sends, who answers what arrives, and what the node's configuration says. */
+  /** Called once, before anything else. */
   open(inbound: InboundHandler, settings: NetworkSettings): Promise<void>;
   /** Makes the connection to a peer, which sends what it is given and connects again by itself. */
   connect(peer: Peer, events: PeerEvents): PeerConnection;
@@ -242,14 +242,14 @@ export interface Network {
  */
 export const PROTOCOL_MIN = 1;
 /**
- * The newest version of the messages that this release speaks. What it added is sent only to nodes that speak it, too:
+ * The newest version of the messages that this release speaks. Additions go only to nodes that speak them:
  *
  * 2: the requests `call` and `drain`; `versions` of an introduction
  * 3: the request `place`
  */
 export const PROTOCOL_MAX = 3;
 
-/** What `own` says to a peer before anything else. */
+/** The envelope that `own` sends to a peer first. */
 export function envelopeTo(peer: Peer, own: LocalIdentity): Envelope {
   return {
     protocolMin: PROTOCOL_MIN,

@@ -1,22 +1,22 @@
-/** What a node keeps, as one thing: the log, and the snapshots that take the place of what is cut from it. */
+/** A node's log, together with the snapshots that replace its purged entries. */
 import type { ConfigProblem } from '../errors.ts';
 import type { LogStore } from './log-store.ts';
 import type { SnapshotStore } from './snapshot-store.ts';
 
 /**
- * One node's log with its snapshots. `openDurableStorage` and `MemStorage` make it; stores of your own are given as
- * `{ logStore, snapshotStore }`. Both keep their data, or neither does.
+ * One node's log with its snapshots. `openDurableStorage` and `MemStorage` make it; pass custom stores as
+ * `{ logStore, snapshotStore }`. Both must be durable, or neither.
  */
 export interface NodeStorage {
   readonly logStore: LogStore;
   readonly snapshotStore: SnapshotStore;
-  /** Where members may be that moved: asked when no leader is heard. `zlayer-consensus set-address` writes them. */
+  /** Addresses of moved members, tried when no leader is heard. `zlayer-consensus set-address` writes them. */
   readonly knownAddresses?: readonly string[] | undefined;
 }
 
 const CURE = 'pass what openDurableStorage resolves with as a whole, or a MemStorage to keep everything in memory';
 
-/** Why a node would lose data with these stores, or with this state beside them; empty when it would not. */
+/** Lists the ways in which this combination of stores and state would lose data. */
 export function storageProblems(
   storage: Partial<NodeStorage> | undefined,
   state: { readonly isDurable: boolean },

@@ -1,6 +1,6 @@
-/** Receives measurements. Called on the hot path: it must be cheap. One that throws is told nothing more. */
+/** Receives measurements on the hot path, so it must be cheap. If it throws, it is not called again. */
 export interface Observer {
-  /** A thing happened `count` times, e.g. `append.sent`. */
+  /** Something happened `count` times, e.g. `leader.changed`. */
   count(name: string, count: number): void;
   /** A duration in ms or a size in bytes, as its name says, e.g. `persist.ms`. */
   record(name: string, value: number): void;

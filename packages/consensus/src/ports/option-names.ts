@@ -1,4 +1,4 @@
-/** Options as users write them: a misspelt one must not be taken for one that was left out. */
+/** Checks users' options, so that a misspelt one is not taken for an omitted one. */
 import { isCounter, isNodeId } from '../core/ids.ts';
 import { describeValue } from '../errors.ts';
 
@@ -26,12 +26,11 @@ const KINDS: { readonly [kind: string]: OptionRule } = {
   synchronous: { rule: 'must be a function that is neither async nor a generator', fits: isPlainFunction },
   count: { rule: 'must be a whole number', fits: isCounter },
   id: { rule: 'must be a positive safe integer', fits: isNodeId },
-  // Not by its class: test environments bring their own.
+  // Avoids `instanceof`: test environments have their own class.
   signal: { rule: 'must be an AbortSignal', fits: (value) => typeof Object(value).throwIfAborted === 'function' },
   text: { rule: 'must be a text that is not empty', fits: (value) => typeof value === 'string' && value !== '' },
 };
 
-/** What would only wait for itself if it were less. */
 function countFrom(least: number): OptionRule {
   const fits = (value: unknown): boolean => isCounter(value) && value >= least;
   return { rule: `must be a whole number of at least ${least}`, fits };
@@ -41,7 +40,7 @@ function isPlainFunction(value: unknown): boolean {
   return typeof value === 'function' && Object.prototype.toString.call(value) === '[object Function]';
 }
 
-/** @throws TypeError naming what does not exist, and what does; or what is of another kind */
+/** @throws TypeError for an unknown option or a value of the wrong kind */
 export function checkOptionNames<Options extends object>(
   owner: string,
   options: Options,
@@ -68,7 +67,7 @@ export function checkOptionNames<Options extends object>(
   }
 }
 
-/** By the list of names: every call of a node comes through here. */
+/** A cache, since every call on a node comes through here. */
 const rulesByNames = new WeakMap<object, readonly NamedRule[]>();
 
 function rulesOf(names: object): readonly NamedRule[] {

@@ -1,10 +1,10 @@
-/** Long work that gives the event loop its turn: heartbeats and requests wait for no more than a slice of it. */
+/** Splits long work so that heartbeats and requests wait for one slice at most. */
 import type { Clock, Timers } from './clock.ts';
 
 /** Longest uninterrupted work, ms. */
 const SLICE_MS = 2;
 
-/** Where others take longer it takes nearly as long, up to this: otherwise a busy node would take in more than it applies. */
+/** A slice grows to match other work, up to this; otherwise a busy node would accept more than it applies. */
 const SLICE_MAX_MS = 10;
 
 export class Slices {
@@ -18,12 +18,12 @@ export class Slices {
     this.#endMs = clock.nowMs() + SLICE_MS;
   }
 
-  /** Is it time for others? */
+  /** Is it time to yield? */
   get isOver(): boolean {
     return this.isOverAt(this.#clock.nowMs());
   }
 
-  /** For those who have looked at the clock. */
+  /** For callers that have already read the clock. */
   isOverAt(nowMs: number): boolean {
     return nowMs >= this.#endMs;
   }

@@ -20,7 +20,7 @@ export interface SnapshotWriter {
   readonly checksum: number;
   /** Resolves when the store wants more. The chunk must not change afterwards. */
   write(chunk: Uint8Array): Promise<void>;
-  /** What was written, to restore from before it is published. */
+  /** The bytes written so far, for restoring before the snapshot is published. */
   chunks(): AsyncIterable<Uint8Array>;
   /** Makes the snapshot durable and the newest one, atomically; older ones may be removed. */
   publish(): Promise<StoredSnapshot>;
@@ -44,14 +44,14 @@ export interface DamagedSnapshot {
   readonly problem: string;
 }
 
-/** Keeps the newest snapshot of a node, and takes the next one. */
+/** Keeps a node's newest snapshot, and receives the next one. */
 export interface SnapshotStore {
-  /** Are published snapshots still there after the process ended? Must be as that of the log, which is cut for them. */
+  /** Do published snapshots survive the process? Must match the log's `isDurable`, as they replace its entries. */
   readonly isDurable: boolean;
   /**
    * Opens the store; resolves with the newest good snapshot, `null` when there is none. Called once. `identity` is that
-   * of the log beside it: a durable store notes it with each snapshot.
-   * @throws IdentityError when a snapshot was kept beside another log
+   * of the node's log; a durable store records it with each snapshot.
+   * @throws IdentityError when a snapshot belongs to another log
    */
   open(identity: StoreIdentity): Promise<StoredSnapshot | null>;
   /** Starts writing, or resumes the unfinished one with the same meta id; another unfinished one is removed. */
@@ -59,16 +59,15 @@ export interface SnapshotStore {
   /** Opens the newest snapshot, `null` when there is none, or when it was found damaged since the store was opened. */
   latest(): Promise<SnapshotReader | null>;
   /**
-   * Gives the newest snapshot up, because its bytes can't be used: the one before it is the newest then. Resolves with
-   * that, `null` when there is none. Called while a node starts, before anything relies on what the newest one covers.
-   * Only stores that keep older snapshots have it.
+   * Discards an unusable newest snapshot, and resolves with the previous one or `null`. Called at startup, before
+   * anything relies on the newest. Only for stores that keep older snapshots.
    */
   discardLatest?(reason: unknown): Promise<StoredSnapshot | null>;
-  /** What was found damaged, oldest first: for messages. Only stores that keep such snapshots have it. */
+  /** The damaged snapshots that the store has kept, oldest first, for error messages. */
   damaged?(): readonly DamagedSnapshot[];
-  /** As that of the log store. */
+  /** See `LogStore.freeBytes`. */
   freeBytes?(): Promise<number>;
-  /** As that of the log store. */
+  /** See `LogStore.usedBytes`. */
   usedBytes?(): Promise<number>;
   /** Ends everything that is under way. */
   close(): Promise<void>;

@@ -7,7 +7,7 @@ import type { Codec } from './codec.ts';
 import type { FailedRequest } from './failed-request.ts';
 import type { StoreIdentity } from './log-store.ts';
 
-/** How far a state machine is. */
+/** The position that a state machine has reached. */
 export interface AppliedState {
   readonly lastApplied: LogId;
   /** `timeMs` of the last applied entry. */
@@ -15,9 +15,9 @@ export interface AppliedState {
   readonly membership: StoredMembership;
 }
 
-/** Of the content of a state. */
+/** A checksum of a state's content. */
 export interface ContentChecksum {
-  /** How it is made, with a version: only checksums of one method are compared. */
+  /** Names the algorithm and its version; only checksums of one method are compared. */
   readonly method: string;
   readonly value: string;
 }
@@ -28,7 +28,7 @@ export interface RequestVersions {
   readonly max: number;
 }
 
-/** What holds where nothing is said. */
+/** The default versions. */
 export const FIRST_VERSION: RequestVersions = Object.freeze({ min: 1, max: 1 });
 
 /** The `codecId` of a snapshot without bytes: it says that the state's own files are durable up to its position. */
@@ -41,9 +41,8 @@ export interface StateSnapshot {
   /** The bytes; may be iterated once. Yields to the event loop in between. */
   chunks(): AsyncIterable<Uint8Array>;
   /**
-   * A checksum of the content of the state, once all chunks were read: the same on all nodes whose states are equal,
-   * whether they applied every entry or began with a snapshot, and however entries were grouped; another one as soon as
-   * anything differs. Without one, or with `null`, the state is not compared.
+   * A checksum of the state's content, available once all chunks were read. It must be equal for equal states, however
+   * entries were batched or restored, and differ otherwise. Without it, or with `null`, the state is not compared.
    */
   checksum?(): ContentChecksum | null;
   /** Lets go of the view. Must be called, also after a failure. */
@@ -54,15 +53,15 @@ export interface StateSnapshot {
 export type ApplyResult<Response> = Response | FailedRequest | undefined;
 
 /**
- * Takes the response to an entry before the next one is applied, and returns what stands for it among the results. For
- * state machines that return parts of a state which later entries change.
+ * Captures a response before the next entry is applied, and returns the value to put in the results. Use it when a
+ * response is part of a state that later entries change.
  */
 export type KeepResponse = (logId: LogId, response: unknown) => unknown;
 
-/** Something small that the library keeps in a state, by its name of at most 50 characters; `null` when it is gone. */
+/** A small record that the library keeps in a state. Names have at most 50 characters; `null` deletes it. */
 export type StateRecord = readonly [name: string, bytes: Uint8Array | null];
 
-/** The records that changed with the entries of which `keep` was given the responses, told once. */
+/** Returns each record that changed with the entries passed to `keep`, once. */
 export type TakeRecords = () => Iterable<StateRecord>;
 
 /**
@@ -76,41 +75,40 @@ export interface StateMachine<Request, Response, View = unknown> {
    */
   readonly isDurable: boolean;
   /**
-   * `true` if payloads are read by nothing but the codec that `open` was given. Then they come as they are in the log, which
-   * saves a copy of entries in client sessions. Default: they are what the codec of the application made.
+   * Set it if only the codec passed to `open` reads payloads. They then arrive as they are in the log, which saves a
+   * copy in client sessions. By default they are what the application's codec produced.
    */
   readonly readsByCodec?: boolean;
   /**
-   * Called once, before anything else. `identity` is that of the node's log: a state that survives a restart by itself
-   * notes it, and again whenever it is replaced by that of a snapshot.
-   * @throws IdentityError when the state was kept beside another log
+   * Called once, before anything else. `identity` is that of the node's log: a durable state records it, and again
+   * after each restore.
+   * @throws IdentityError when the state belongs to another log
    */
   open(codec: Codec<Request, Response>, identity: StoreIdentity): Promise<AppliedState>;
-  /** How far the state is, at this moment. */
+  /** The current position. */
   applied(): AppliedState;
   /**
-   * The versions that this release applies; without it, only the first. The cluster goes on to a newer one by itself, as
-   * soon as all members have it. Not for a state that survives restarts without `records`.
+   * The request versions that this release can apply; default 1. The cluster moves to a newer one once all members
+   * support it. A durable state needs `records` to use this.
    */
   readonly versions?: RequestVersions;
-  /** From the next entry on this version holds. Called after `open` and `restore`, and between two calls of `apply`. */
+  /** Sets the version for the following entries. Called after `open` and `restore`, and between calls of `apply`. */
   useVersion?(version: number): void;
   /**
-   * Throws for a request that must not get into the log. Called on the leader, before it appends; what it throws, the
-   * caller gets as `InvalidRequestError`. It sees no state, and is no part of `apply`: an older release may let through
-   * what this one refuses. Without it every request that can be decoded is appended.
+   * Throws for a request that must not enter the log; the caller gets an `InvalidRequestError`. It runs on the leader
+   * and sees no state. `apply` can't rely on it, since an older release may have accepted what this one refuses.
+   * Without it, every decodable request is appended.
    */
   validate?(request: Request): void;
   /**
    * Applies the entries, which follow the last applied one. One result per entry. Must depend on nothing but state and
    * entries. `keep` need not be used.
    *
-   * A state machine with `records` gives `keep` the result of every entry, `undefined` too, in order. Whenever it stores
-   * what some entries changed, it calls `takeRecords` first, and stores those in the same transaction.
+   * A state machine with `records` gives `keep` the result of every entry, `undefined` too, in order. Before storing
+   * changes, it calls `takeRecords`, and stores those records in the same transaction.
    *
-   * A request that the application's code throws for has a `FailedRequest` as its result, and is applied by that. Which
-   * ones failed is a part of the state: snapshots hold it, and the checksum differs where others failed. An exception
-   * stops the node: it is for what other nodes may not have met.
+   * If the application throws for a request, return a `FailedRequest`; the entry counts as applied. Snapshots and the
+   * checksum must cover which entries failed. Throw only for errors that other nodes may not hit: it stops the node.
    */
   apply(
     entries: readonly Entry[],
@@ -118,28 +116,24 @@ export interface StateMachine<Request, Response, View = unknown> {
     takeRecords?: TakeRecords,
   ): readonly ApplyResult<Response>[] | Promise<readonly ApplyResult<Response>[]>;
   /**
-   * All records that are stored, in any order. They are a part of the state, and of its snapshots. Only for a state that
-   * survives a restart by itself: without it, there are no client sessions. For other states the library keeps them.
+   * All stored records, in any order. They are part of the state and its snapshots. A durable state needs this to
+   * support client sessions; for other states the library keeps the records.
    */
   records?(): Iterable<StateRecord>;
   /**
-   * Hands the state as it is now to a synchronous `query`, and returns what that does. Without it, what is passed to
-   * `ConsensusNode.read` gets nothing, and must know its way to the state.
+   * Runs a synchronous `query` on the current state and returns its result. Without this method, the callback of
+   * `ConsensusNode.read` gets no argument.
    */
   read?<T>(query: (view: View) => T): T;
-  /** Of the state as it is, or later. After entries where nodes compare states nothing is applied until it resolves. */
+  /** Captures the current state, or a later one. Where nodes compare states, applying waits for it. */
   snapshot(): Promise<StateSnapshot>;
-  /**
-   * The formats (`codecId`) that `restore` reads. A snapshot in another one is refused before its first byte is sent;
-   * without this, when all of it is there.
-   */
+  /** The formats (`codecId`) that `restore` reads. Others are refused before the transfer instead of after it. */
   readonly snapshotFormats?: readonly string[];
   /** Replaces the state by that of a snapshot, all or nothing. */
   restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void>;
   /**
-   * Reads a snapshot as `restore` does, but keeps the state. Called before the log is cut for one of its own, and
-   * before one of a leader takes the place of what the node has; a machine without it is trusted to read what it is
-   * given.
+   * Reads a snapshot as `restore` does, but keeps the state. Called before the log is purged for a local snapshot, and
+   * before a leader's replaces the node's data. Without it, snapshots are assumed to be readable.
    * @throws SnapshotError when it could not be restored
    */
   verify?(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void>;

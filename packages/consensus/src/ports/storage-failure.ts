@@ -1,4 +1,4 @@
-/** What the system below a store says, as an error that names the cause and the cure. */
+/** Turns system errors below a store into errors that name the cause and the cure. */
 import { ConsensusError, StorageError } from '../errors.ts';
 
 const CURES = new Map<unknown, string>([
@@ -19,7 +19,7 @@ export function isMissing(error: unknown): boolean {
   return code === 'ENOENT' || (cause !== undefined && cause !== null && isMissing(cause));
 }
 
-/** `action`: what could not be done at `place`. An error of this library stays as it is. */
+/** `action` is what failed at `place`. Errors of this library pass through. */
 export function storageFailure(action: string, place: string, error: unknown): ConsensusError {
   if (ConsensusError.is(error)) {
     return error;

@@ -1,4 +1,4 @@
-/** Whose a store is: the same rules for every log store. */
+/** The rules of ownership, shared by all log stores. */
 import type { LogIndex } from '../core/ids.ts';
 import { IdentityError } from '../errors.ts';
 import type { LogStoreOpenOptions, StoreIdentity } from './log-store.ts';
@@ -35,15 +35,15 @@ export function checkAdoption(current: StoreIdentity, next: StoreIdentity): void
 }
 
 /**
- * Names a log store, the same for ever. Snapshots and a state on the disk carry the name of the log they lie beside: in
- * another one the same positions have other entries.
+ * A log store's permanent name. Snapshots and on-disk states carry it, because another log has different entries at the
+ * same positions.
  */
 export function storeName({ nodeId, clusterName, instanceId }: StoreIdentity): string {
   return `node ${nodeId} of cluster '${clusterName}', store ${instanceId}`;
 }
 
 /**
- * `keptFor`: the name that was found; `place`: where.
+ * `keptFor` is the name that was found at `place`.
  * @throws IdentityError when that is another store than the node's log
  */
 export function checkKeptFor(keptFor: string, identity: StoreIdentity, place: string): void {

@@ -1,11 +1,11 @@
-/** How the way of a request across nodes is told to whoever collects traces. Nodes have none unless they are given one. */
+/** Traces a request across nodes. Nodes do so only when given a tracer. */
 
-/** What another node needs to go on with a span: texts by name, as `traceparent`. */
+/** Headers such as `traceparent`, with which another node continues a span. */
 export type TraceCarrier = Readonly<Record<string, string>>;
 
 export interface Tracing {
-  /** Does the work within a span: a part of the active one, or of that which `carrier` names. */
+  /** Runs the work in a child of the active span, or of the one that `carrier` names. */
   trace<T>(name: string, carrier: TraceCarrier | null, work: () => Promise<T>): Promise<T>;
-  /** Of the active span. */
+  /** The carrier of the active span. */
   carrier(): TraceCarrier;
 }

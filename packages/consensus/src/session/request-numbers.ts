@@ -6,14 +6,14 @@ export class RequestNumbers {
   readonly #sessionId: number;
   #last = 0;
   #answeredUpTo = 0;
-  /** Those after it that were answered before older ones. */
+  /** Numbers above `#answeredUpTo` that were answered out of order. */
   readonly #answered = new Set<number>();
 
   constructor(sessionId: number) {
     this.#sessionId = sessionId;
   }
 
-  /** For a new request. @throws BusyError when too many lie between it and the oldest one without an answer */
+  /** Numbers a new request. @throws BusyError when it is too far ahead of the oldest unanswered one */
   take(): number {
     if (this.#last - this.#answeredUpTo >= UNANSWERED_MAX) {
       const message = `${UNANSWERED_MAX} requests of this session wait for the answer to the oldest of them; retry later`;
@@ -28,7 +28,7 @@ export class RequestNumbers {
     putSessionHead(bytes, this.#sessionId, number, this.#answeredUpTo);
   }
 
-  /** Nobody wants an answer to it any more: if it has not been applied by then, it never will be. */
+  /** The caller no longer wants an answer. Once the cluster learns that, it will never apply the request. */
   end(number: number): void {
     if (number !== this.#answeredUpTo + 1) {
       this.#answered.add(number);

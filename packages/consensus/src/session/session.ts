@@ -10,8 +10,8 @@ import { RequestNumbers } from './request-numbers.ts';
 
 export interface SessionOptions {
   /**
-   * How long the cluster remembers a session that is not used, ms by the time of the log: at least as long as its
-   * requests may take, and 100. Default 600,000, which is ten minutes.
+   * How long the cluster remembers an idle session, in ms of log time. It should exceed the timeout of requests, and
+   * must be at least 100. Default 600,000 (ten minutes).
    */
   readonly ttlMs?: number | undefined;
 }
@@ -21,16 +21,16 @@ export const SESSION_OPTIONS: OptionNames<SessionOptions> = { ttlMs: 'count>=100
 
 export const DEFAULT_SESSION_TTL_MS = 600_000;
 
-/** Of a call; how it is sent may have more. */
+/** The options of a call; the sender may accept more. */
 export interface SessionCallOptions {
   readonly signal?: AbortSignal | undefined;
   readonly timeoutMs?: number | undefined;
 }
 
-/** Makes what the caller gets of a response, and of what was sent. */
+/** Builds the caller's result from the response and the payload. */
 export type SessionAnswer<T> = (logId: LogId, response: unknown, payload: Uint8Array) => T;
 
-/** Is given what a request failed with, and what was sent with which options, and goes on with it. */
+/** Takes over a failed request, to retry it. */
 export type Recover<T, Options> = (
   error: unknown,
   payload: Uint8Array,
@@ -60,7 +60,7 @@ export interface SessionParts<Options extends SessionCallOptions> {
   readonly trouble?: () => string | null;
 }
 
-/** A request on its way, from the call on. */
+/** A pending request. */
 interface SessionCall<Options> {
   /** With its number, once it has one. */
   readonly payload: Uint8Array;
@@ -68,20 +68,20 @@ interface SessionCall<Options> {
   readonly deadlineMs: number;
 }
 
-/** What a registered session numbers its requests with; its functions do for all of them. */
+/** A registered session. All its requests share these functions. */
 interface Registered<Response, Options> {
   readonly numbers: RequestNumbers;
   readonly answer: SessionAnswer<Response>;
   readonly recover: Recover<Response, Options>;
 }
 
-/** Between two attempts when the first one was in vain, too. */
+/** The pause between retries; the first retry is immediate. */
 const PAUSE_MS = 20;
 
 /**
- * Made by `ConsensusNode.session`. Up to 4,096 requests may be under way at once, in any order. Each is applied once at
- * most, and answered with what it returned then, although leaders and connections are lost meanwhile. The session begins
- * with its first request, and anew when it has expired.
+ * Made by `ConsensusNode.session`. Up to 4,096 requests may be in flight, in any order. Each is applied at most once
+ * and gets its original response, even if leaders or connections are lost. The session registers with its first
+ * request, and again after it expires.
  */
 export class Session<Request, Response, Options extends SessionCallOptions = SessionCallOptions> {
   readonly #parts: SessionParts<Options>;
@@ -94,9 +94,9 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
   }
 
   /**
-   * As `ConsensusNode.propose`, but goes on until the deadline when the outcome is unknown.
-   * @throws IndeterminateError: at the deadline, or when the session expired meanwhile, it may be applied or not. It will
-   *   not be applied after the next request of this session
+   * Like `ConsensusNode.propose`, but retries until the deadline when the outcome is unknown.
+   * @throws IndeterminateError if it is still unknown at the deadline, or when the session expires. The request will
+   *   not be applied after this session's next one
    */
   propose(request: Request, options?: Options): Promise<Response> {
     try {
@@ -146,7 +146,7 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
       const isExpired = codeOf(error) === 'SESSION_EXPIRED';
       if (isExpired && !mayBeApplied) {
         this.#registered = this.#registered === registered ? null : this.#registered;
-        // What was sent may lie in a log.
+        // Copied, because a log may still hold the bytes that were sent.
         return await this.#begin({ ...call, payload: new Uint8Array(call.payload) });
       }
       const isFinal = isAnswer(error) || (!mayBeApplied && !isUnknown(error));
@@ -167,7 +167,7 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
     }
   }
 
-  /** One registration for all that wait for it. What fails here was not applied. */
+  /** All waiting calls share one registration. A call that fails here was not applied. */
   async #register(call: SessionCall<Options>): Promise<Registered<Response, Options>> {
     for (;;) {
       this.#registering ??= this.#startRegistration();
@@ -182,7 +182,7 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
     }
   }
 
-  /** A client, which has a time of its own for the registration, may find somebody later. */
+  /** A client's registration has its own timeout, so a later one may still find a node. */
   #isNobodyThere(error: unknown): boolean {
     return (
       this.#parts.trouble !== undefined && ['UNREACHABLE', 'NO_CLUSTER', 'NOT_LEADER'].includes(codeOf(error) ?? '')
@@ -263,7 +263,7 @@ function codeOf(error: unknown): ErrorCode | null {
   return ConsensusError.is(error) ? error.code : null;
 }
 
-/** It may be applied, or still may be. */
+/** It may have been applied, or still may be. */
 function isUnknown(error: unknown): boolean {
   return codeOf(error) === 'INDETERMINATE' && !(error as IndeterminateError).isApplied;
 }

@@ -12,7 +12,7 @@ import { appendToLog, truncateLog } from '../role/append.ts';
 import { commitTo } from '../role/commit.ts';
 import { followLeader } from '../role/follower.ts';
 
-/** Of this term, so from its leader. An acknowledgement leaves only once what it acknowledges is durable. */
+/** The request is of this term, so from its leader. Entries are acknowledged only once durable. */
 export function handleAppendRequest(core: Core, from: NodeId, request: AppendRequest, replyId: number): void {
   const { state, out } = core;
   followLeader(core, from);
@@ -52,15 +52,15 @@ function isContiguous({ prevLogId, entries, term }: AppendRequest): boolean {
   return true;
 }
 
-/** With it, all before it agree too (§5.3, log matching). */
+/** The request's newest LogId up to the commit index. If it matches, so do all before it (§5.3). */
 function newestUpToCommit({ state }: Core, { prevLogId, entries }: AppendRequest): LogId {
   const known = Math.min(state.commitIndex - prevLogId.index, entries.length);
   return (known > 0 ? entries[known - 1]?.logId : null) ?? prevLogId;
 }
 
 /**
- * Is this another entry than the one that is committed here? A leader holds all that is committed (§5.4), so one of the
- * two lost or exchanged its data: nothing of it is taken, and somebody has to hear of it.
+ * Does the entry differ from the one committed here? A leader holds all committed entries (§5.4), so one of the two has
+ * lost or swapped its data. The caller refuses the message, and the conflict is reported.
  */
 export function contradictsCommitted({ state, out }: Core, by: NodeId, received: LogId): boolean {
   const committed = received.index > state.commitIndex ? null : state.log.logIdAt(received.index);
@@ -147,7 +147,7 @@ export function onAccepted(core: Core, leader: Leader, progress: Progress, match
   }
   if (progress.acknowledge(matchIndex, leader.rounds.current)) {
     leader.isCommitDirty = true;
-    // What it acknowledges only now may have been committed without it.
+    // The newly acknowledged entries may already be committed by others.
     if (usableCommit(core, progress) > progress.sentCommitIndex) {
       leader.isNoticeDue = true;
     }
@@ -182,7 +182,7 @@ function lastPossibleMatch({ state }: Core, hint: LogId, refusedIndex: LogIndex)
   return state.log.lastIndexWithTermAtMost(hint.term, maxIndex);
 }
 
-/** A refusal of what was acknowledged is stale, or the follower lost its log and can't be trusted any more. */
+/** The peer refused what it had acknowledged: either the refusal is stale, or the peer lost its log. */
 function detectLoss(core: Core, progress: Progress, response: AppendResponse): void {
   const isCurrent = response.round > progress.matchRound;
   if (!isCurrent || response.lastIndex >= progress.matchIndex || progress.isDiverged) {
@@ -191,6 +191,6 @@ function detectLoss(core: Core, progress: Progress, response: AppendResponse): v
   const { peer, matchIndex } = progress;
   core.out.add({ type: 'peer-diverged', peer, matchIndex, lastIndex: response.lastIndex });
   progress.isDiverged = true;
-  // What it lost is no part of any quorum.
+  // Lost entries must not count towards a quorum.
   progress.matchIndex = 0;
 }

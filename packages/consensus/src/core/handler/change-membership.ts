@@ -60,9 +60,7 @@ function tryChange(core: Core, leader: Leader, queued: QueuedChange): Membership
   return null;
 }
 
-/**
- * Removing a voter that lives while others are dead leaves a cluster without a majority, which can not even undo it.
- */
+/** Removing a live voter while others are dead can cost the majority, and then can't be undone. */
 function refuseMinority({ state, options, time }: Core, leader: Leader, next: Membership): MembershipRefusal | null {
   const voters = next.configs.at(-1) ?? [];
   if (voters.join() === state.membership.effective.membership.configs.at(-1)?.join()) {
@@ -71,7 +69,7 @@ function refuseMinority({ state, options, time }: Core, leader: Leader, next: Me
   const heardSinceMs = time.nowMs - options.electionTimeoutMinMs;
   const answering = voters.filter((id) => {
     const progress = leader.progress.get(id);
-    // A new one was asked for its store just now.
+    // A new voter has just answered the request for its store id.
     if (id === state.nodeId || progress === undefined || progress.removedAt !== null) {
       return true;
     }
@@ -84,7 +82,7 @@ function appendMembership(core: Core, leader: Leader, membership: Membership): v
   const id = logId(leader.term, core.state.log.lastIndex + 1);
   appendToLog(core, [membershipEntry(id, nextTimeMs(core, leader), membership)]);
   syncProgress(core, leader);
-  // A change of the voters changes what counts as a quorum, perhaps to one that is there already.
+  // The quorum changes with the voters, and the new one may already be reached.
   leader.isCommitDirty = true;
 }
 
@@ -125,7 +123,7 @@ export function handleInitialize(core: Core, { id, nodes }: Extract<Input, { typ
     return;
   }
   const membership = firstMembership(nodes);
-  // Without a time of its own, so that nodes which are all initialised alike hold the same entry 0:1 (§5.3).
+  // Its time is 0, so that nodes initialised alike hold the same entry 0:1 (§5.3).
   appendToLog(core, [membershipEntry(logId(0, 1), 0, membership)]);
   // The election waits for this entry: a leader without it would lead nobody.
   core.state.initializing = { id, seq: core.out.writeSeq() };

@@ -51,7 +51,7 @@ export function handleHeartbeatResponse(core: Core, leader: Leader, from: NodeId
   }
 }
 
-/** Two rounds after an append was sent there is no answer: either the append is lost or the answer to it. */
+/** If an append is unanswered two rounds later, it or its answer was lost. */
 function recoverLost(
   core: Core,
   leader: Leader,

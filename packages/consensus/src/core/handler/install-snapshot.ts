@@ -1,4 +1,4 @@
-/** Snapshots: own ones compact the log, a leader's replace log and state (§7). */
+/** Snapshots: a node's own compact its log; a leader's replace its log and state (§7). */
 import type { Core } from '../context.ts';
 import type { LogIndex, NodeId } from '../ids.ts';
 import { isSameLogId } from '../ids.ts';
@@ -9,7 +9,7 @@ import { followLeader } from '../role/follower.ts';
 import { updateRole } from '../role/own-role.ts';
 import { contradictsCommitted, onAccepted } from './append-entries.ts';
 
-/** Before any byte is streamed: is the snapshot of use? Of this term, so from its leader. */
+/** Decides whether the snapshot is needed, before any byte is streamed. The sender leads this term. */
 export function handleSnapshotOffer(core: Core, from: NodeId, offer: SnapshotOffer, replyId: number): void {
   followLeader(core, from);
   const isUseless = offer.meta.lastLogId.index <= core.state.commitIndex;
@@ -28,7 +28,7 @@ export function refuseSnapshot(core: Core, from: NodeId, offer: SnapshotOffer, r
   core.out.send(from, response(core, offer, 0), replyId);
 }
 
-/** The stream is complete: take its place in the log. The answer leaves once state, snapshot and log are durable. */
+/** The stream is complete, so install it. The answer leaves once state, snapshot and log are durable. */
 export function handleSnapshotReceived(core: Core, from: NodeId, offer: SnapshotOffer, replyId: number): void {
   const { state, out } = core;
   followLeader(core, from);
@@ -99,12 +99,12 @@ export function handleSnapshotBuilt(core: Core, meta: SnapshotMeta): void {
 }
 
 /**
- * For a peer that is taking appends the tail may be so many times as long. At full speed the usual one is written in some
- * milliseconds, and a pause of that length would cost a snapshot.
+ * The tail may be this many times longer for a replicating peer. At full speed the usual tail is written in
+ * milliseconds, so a short pause would cost a snapshot.
  */
 const FOLLOWED_TAILS = 60;
 
-/** A tail that was made as short as this is meant to be short. */
+/** A tail configured this short is never extended. */
 const SHORT_TAIL_ENTRIES = 100;
 
 /** How many entries before a snapshot a leader keeps for a peer that is fetching them; 0 when it keeps none for that. */
@@ -112,9 +112,7 @@ export function followedEntries(tailEntries: number): number {
   return tailEntries > SHORT_TAIL_ENTRIES ? FOLLOWED_TAILS * tailEntries : 0;
 }
 
-/**
- * Where the tail begins that stays for followers a little behind: so many entries, but no more bytes than are worth it.
- */
+/** The first entry kept for lagging followers, within the limits on entries and bytes. */
 function firstToKeep({ state, options }: Core): LogIndex {
   const { maxInSnapshotLogToKeep, snapshotLogBytesSinceLast } = options;
   const maxBytes = snapshotLogBytesSinceLast === 0 ? Number.POSITIVE_INFINITY : snapshotLogBytesSinceLast;
@@ -171,14 +169,14 @@ export function handleSnapshotSendFailed(core: Core, leader: Leader, to: NodeId,
   pauseSnapshots(core, progress);
 }
 
-/** Whatever was wrong will often be so again, and reads may bring signs of life all the time. */
+/** The failure will often recur, and reads bring constant signs of life, so wait before retrying. */
 function pauseSnapshots({ options, time }: Core, progress: Progress): void {
   progress.becomeProbe(progress.matchIndex + 1);
   progress.isPaused = true;
   progress.retryMs = time.nowMs + options.heartbeatIntervalMs;
 }
 
-/** Only what is durable here may be acknowledged, and nothing to a node that knows another past. */
+/** Acknowledges only what is durable here, and nothing to a leader whose history conflicts. */
 function alreadyThere(core: Core, from: NodeId, offer: SnapshotOffer): SnapshotResponse {
   if (contradictsCommitted(core, from, offer.meta.lastLogId)) {
     return response(core, offer, 0);

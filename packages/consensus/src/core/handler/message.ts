@@ -43,7 +43,7 @@ function isFromLeader(message: TermMessage): boolean {
   return message.type === 'append-request' || message.type === 'heartbeat-request';
 }
 
-/** Of another term: the answer says which one it is here. */
+/** Answers a message of another term with this node's term. */
 function refuse(core: Core, from: NodeId, message: TermMessage, replyId: number): void {
   if (message.type === 'append-request') {
     refuseAppend(core, from, message, replyId);

@@ -10,7 +10,7 @@ import { voterIds } from '../membership/membership.ts';
 import { isQuorum, quorumValue } from '../quorum/joint.ts';
 import { notLeader } from '../role/own-role.ts';
 
-/** So much longer a read takes when one of the few that were asked for it has failed. */
+/** How long a read waits for its witnesses before asking everybody. */
 const WITNESS_MS = 2;
 
 export function handleRead(core: Core, id: number, policy: ReadPolicy): void {
@@ -73,7 +73,7 @@ function startReadRound(core: Core, leader: Leader): number {
   return startRoundWith(core, leader, reads.witnesses);
 }
 
-/** Of the voters that have answered the round, no more than a quorum needs. */
+/** Picks just enough voters for a quorum, from those that answered the round. */
 function witnessesOf({ state }: Core, leader: Leader, round: number): NodeId[] {
   const { membership } = state.membership.effective;
   const witnesses: NodeId[] = [];

@@ -27,8 +27,8 @@ export function nextDeadlineMs(core: Core): number {
 }
 
 /**
- * Only a voter campaigns, and not while its state is being replaced or its first entry written, nor against a promise:
- * one from before a restart may last longer than the timeout of now. The only voter need not wait for others.
+ * Only a voter campaigns, and not while it installs a snapshot, writes its first entry or is bound by a promise. A
+ * promise from before a restart may outlast the current timeout. A sole voter skips the timeout.
  */
 function electionDeadlineMs({ state }: Core): number {
   if (!state.electEnabled || state.role.name === 'learner') {
@@ -56,7 +56,7 @@ export function handleTick(core: Core): void {
 }
 
 export function handleSwitch({ state, time }: Core, input: Extract<Input, { type: 'switch' }>): void {
-  // Without ticks no time passed for this node: nobody was silent.
+  // Time without ticks does not count as silence.
   if (input.tick && !state.tickEnabled) {
     state.electionResetMs = time.nowMs;
   }

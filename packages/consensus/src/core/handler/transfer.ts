@@ -55,7 +55,7 @@ export function handOver(core: Core, leader: Leader): void {
   state.transfer = { id: null, to, deadlineMs: time.nowMs + options.electionTimeoutMaxMs, timeoutNowSent: false };
 }
 
-/** The voter that holds most of the log; of equals the one heard last. */
+/** The voter that holds most of the log; ties go to the one heard last. */
 function bestSuccessor(core: Core, leader: Leader): NodeId | null {
   const { nodeId, membership } = core.state;
   let best: NodeId | null = null;
@@ -105,7 +105,7 @@ export function abandonTransfer(core: Core, peer: NodeId): void {
   }
 }
 
-/** The target did not take over in time: lead on, or step down all the same when this node is not a voter any more. */
+/** The target did not take over in time: keep leading, or step down if this node is no longer a voter. */
 export function expireTransfer(core: Core): void {
   const { state, time } = core;
   if (state.transfer === null || time.nowMs < state.transfer.deadlineMs) {
@@ -120,8 +120,8 @@ export function expireTransfer(core: Core): void {
 }
 
 /**
- * This node shall take over: it campaigns at once, without a pre-vote. Only its leader may say so; after a restart it may
- * not have heard who that is.
+ * Campaigns at once, without a pre-vote. Only the leader may ask for this, but a node that knows no leader, as after a
+ * restart, accepts any voter.
  */
 export function handleTimeoutNow(core: Core, from: NodeId, _message: TimeoutNow): void {
   const { leaderId, membership } = core.state;

@@ -41,8 +41,8 @@ export function handleVoteRequest(core: Core, from: NodeId, request: VoteRequest
 }
 
 /**
- * Did the leader ask for this election (thesis §3.10)? It knows whether it did. Others have to believe a voter, but
- * only about the next term: what is later was asked for by a leader to whom this node promised nothing.
+ * Did the leader ask for this election (thesis §3.10)? The leader knows. Others must believe a voter, but only for the
+ * next term: a later one was asked for by a leader to which this node promised nothing.
  */
 function isTakeOver({ state }: Core, from: NodeId, { transfer, term }: VoteRequest): boolean {
   const { role, hardState, membership } = state;
@@ -65,7 +65,7 @@ export function handleVoteResponse(core: Core, from: NodeId, response: VoteRespo
   countVote(core, from, response.granted);
 }
 
-/** A leader that a quorum answered just now is itself the live leader whose term others must not disturb. */
+/** A leader that has just heard from a quorum counts as live, and refuses votes too. */
 export function isLeadingQuorum(core: Core): boolean {
   const { role } = core.state;
   if (role.name !== 'leader') {

@@ -4,7 +4,7 @@ import type { Leader } from './leader.ts';
 import { promiseEndMs } from './lease.ts';
 import type { Progress } from './progress.ts';
 
-/** The peer's promise began when it heard of the round, so not before that was sent. */
+/** The peer's promise began when it received the round, so no earlier than the round was sent. */
 export function noteContact(
   core: Core,
   leader: Leader,

@@ -41,7 +41,7 @@ export class Inflights {
     this.#bytes += bytes;
   }
 
-  /** The newest ends there, earlier than it was planned. */
+  /** The newest append ended earlier than planned. */
   endAt(lastIndex: LogIndex): void {
     const newest = this.#queue.at(-1);
     if (newest !== undefined) {

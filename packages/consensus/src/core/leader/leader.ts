@@ -13,34 +13,41 @@ export interface QueuedChange {
   readonly needsMajority?: boolean;
 }
 
-/** Wall clocks are known by how far they are ahead of this node's monotonic one. */
+/** A wall clock is stored as its offset from this node's monotonic clock. */
 export interface LogTime {
   /** The median of the voters' clocks. */
   aheadMs: number;
-  /** The time in the log, and when it was that. */
+  /** The log's time, which never decreases, as of the monotonic time `atMs`. */
   timeMs: number;
   atMs: number;
 }
 
 export interface Leader {
+  /** Equals the current term (I8). */
   readonly term: Term;
   /** The blank entry that this leader appended first; committing it commits all before it (§8). */
   readonly blankIndex: LogIndex;
+  /** Has every other member of the effective membership, and removed ones until they are dropped. */
   readonly progress: Map<NodeId, Progress>;
+  /** Numbered from 1 in each leadership. */
   readonly rounds: Rounds;
+  /** Holds at most `maxPendingReads`, with at most one round open. */
   readonly reads: ReadQueue;
+  /** Greater than every epoch in `progress`; starts at 1. */
   nextEpoch: number;
   readonly time: LogTime;
-  /** Voters whose clocks were reported as far from the median. */
+  /** The voters already reported as far from the median, until their clocks come back. */
   readonly wrongClocks: Set<NodeId>;
+  /** At most one heartbeat interval ahead. */
   nextHeartbeatMs: number;
-  /** An answer arrived that may advance the commit index. */
+  /** Set whenever the commit index may be able to advance; cleared when that is checked. */
   isCommitDirty: boolean;
-  /** The commit index advanced, and a peer may not know. */
+  /** A peer may not know the commit index. Cleared when notices are sent. */
   isNoticeDue: boolean;
-  /** The change that is being appended or committed; `id` is `null` for an inherited one. */
+  /** The one change in progress, until its last entry commits; `id` is `null` if it was inherited. */
   change: { readonly id: number | null } | null;
+  /** At most 16, and added to only before the blank entry is committed. */
   readonly queuedChanges: QueuedChange[];
-  /** A take-over request was sent in this term: no lease is safe any more. */
+  /** A take-over request was sent in this term, so no lease is safe. Never reset. */
   isLeaseForfeit: boolean;
 }

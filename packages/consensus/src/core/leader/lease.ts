@@ -3,7 +3,7 @@ import type { Core } from '../context.ts';
 import { quorumValue } from '../quorum/joint.ts';
 import type { Leader } from './leader.ts';
 
-/** The receipt time of the newest answer that, with all newer ones, makes a quorum. */
+/** The latest time by which a quorum has been heard. */
 export function quorumContactMs(core: Core, leader: Leader): number {
   const { state, time } = core;
   return quorumValue(state.membership.effective.membership.configs, (id) =>
@@ -12,8 +12,8 @@ export function quorumContactMs(core: Core, leader: Leader): number {
 }
 
 /**
- * The end of the read lease: until then a quorum keeps still. Each voter tells for how long, since timeouts may differ.
- * `-Infinity` when forfeit.
+ * The end of the read lease: until then a quorum will not vote. Each voter reports its own duration, since timeouts may
+ * differ. `-Infinity` when forfeit.
  */
 export function leaseUntilMs(core: Core, leader: Leader): number {
   const { state, options, time } = core;
@@ -27,7 +27,7 @@ export function leaseUntilMs(core: Core, leader: Leader): number {
   );
 }
 
-/** By this clock, which may be slower than that of the node that promised. */
+/** Allows for this clock running slower than that of the node that promised. */
 export function promiseEndMs({ options }: Core, fromMs: number, promiseMs: number): number {
   return fromMs + promiseMs * (1 - options.clockDriftBound);
 }

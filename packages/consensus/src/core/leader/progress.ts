@@ -28,48 +28,52 @@ export interface ProgressInit {
   readonly limits: ProgressLimits;
 }
 
-/** Each field has what is always true of it beside it; the random clusters of the tests look after every step. */
+/** Each field states its invariant. The random clusters in the tests check the progress after every step. */
 export class Progress {
   readonly peer: NodeId;
-  /** Named in every append; responses of another stream are ignored, e.g. from before a removal. */
+  /** Unique within this leadership. Responses with another epoch, as from before a removal, are ignored. */
   readonly epoch: number;
-  /** Empty but in `replicate`. The oldest ends after `matchIndex`. */
+  /** Empty unless in `replicate`. The oldest ends after `matchIndex`. */
   readonly inflights: Inflights;
+  /** Starts as `probe`, and changes only through the `become` methods. */
   state: ProgressState = 'probe';
-  /** Everything up to here is durable on the peer. Never decreases; at most the end of the leader's log. */
+  /**
+   * Everything up to here is durable on the peer. At most the leader's last index. Never decreases, except to 0 when
+   * the peer is found to have diverged.
+   */
   matchIndex: LogIndex = 0;
   /** The heartbeat round when `matchIndex` last changed: later refusals are not stale. At most the current one. */
   matchRound = 0;
   /** The first entry of the next append. After `matchIndex`, and at most one past the end of the leader's log. */
   nextIndex: LogIndex;
-  /** An append of a probe is under way: only in `probe`. */
+  /** Only in `probe`: nothing is sent until the peer answers, because a probe is under way or sending failed. */
   isPaused = false;
   /** In `probe`: the leader's heartbeat round when the append was sent; 0 when none was. At most the current one. */
   probeRound = 0;
-  /** In `probe`: a pause lasts at least until then, after a snapshot that came to nothing. */
+  /** In `probe`: heartbeats don't end a pause before this time. Set after a failed snapshot. */
   retryMs: number = Number.NEGATIVE_INFINITY;
   /**
-   * Where an append of unknown size began that is under way, and may end earlier than planned: after `matchIndex`, and
-   * never in `snapshot`. Nothing more is sent before it is known.
+   * The first index of a pending append of unknown size, which may end earlier than planned. After `matchIndex`; `null`
+   * in `snapshot`. Nothing more is sent until its end is known.
    */
   unsizedFrom: LogIndex | null = null;
-  /** In `snapshot`: what is being sent. */
+  /** In `snapshot`: the leader's snapshot index when sending began. The log is not purged beyond it. */
   snapshotIndex: LogIndex = 0;
-  /** When anything of this term was last received from the peer. */
+  /** When the peer last answered in this epoch; at first, when the epoch began. Never decreases. */
   contactMs: number;
   /** Messages to the peer were lost, and it was not heard since. */
   isLost = false;
   /** The latest heartbeat round that it answered. Never decreases; at most the current one. */
   ackedRound = 0;
-  /** By how much its wall clock is ahead of this leader's monotonic one; `null` while unknown. */
+  /** The offset of its wall clock from this leader's monotonic clock; `null` while unknown. */
   clockAheadMs: number | null = null;
-  /** The peer helps nobody else to lead until then: the latest of what it promised, less the drift of clocks. */
+  /** The peer will not vote or campaign until then: its promise, less clock drift. Never decreases. */
   quietUntilMs: number = Number.NEGATIVE_INFINITY;
   /** The highest commit index that the peer was told and could use. At most that of the leader. */
   sentCommitIndex: LogIndex = 0;
   /** Set for a peer that is no longer a member: it gets the log up to the entry that removed it, then no more. */
   removedAt: { readonly index: LogIndex; readonly deadlineMs: number } | null = null;
-  /** The peer lost entries that it had acknowledged. */
+  /** The peer lost entries that it had acknowledged, and gets no more in this epoch. Never reset. */
   isDiverged = false;
 
   constructor({ peer, epoch, nextIndex, nowMs, limits }: ProgressInit) {
@@ -106,7 +110,7 @@ export class Progress {
     this.inflights.clear();
   }
 
-  /** An append of unknown size left, and is known now: the next one need not wait for the answer. */
+  /** The size of an unsized append is now known, so the next one need not wait for the answer. */
   onSent({ epoch, fromIndex, toIndex }: Extract<Input, { type: 'replicated' }>): void {
     if (epoch !== this.epoch || this.unsizedFrom !== fromIndex || this.state !== 'replicate') {
       return;
@@ -119,8 +123,8 @@ export class Progress {
   /** The peer holds everything up to `index`. Returns whether that is news. */
   acknowledge(index: LogIndex, round: number): boolean {
     this.inflights.freeTo(index);
-    // An answer to something before it, perhaps one that came twice, tells nothing of where it ended. To send on after that
-    // would double what is under way with each such answer.
+    // An earlier or duplicate answer does not tell where the unsized append ended. Sending more after it would double
+    // the data in flight each time.
     if (this.unsizedFrom !== null && index >= this.unsizedFrom) {
       this.unsizedFrom = null;
       this.inflights.clear();

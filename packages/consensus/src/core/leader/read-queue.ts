@@ -11,11 +11,11 @@ export interface OpenReads {
 
 export class ReadQueue {
   /**
-   * The peers that made a quorum first after the last round to all. Reads ask only them; `null` when they ask everybody.
-   * Only speed depends on it: what confirms a read is always a quorum of the membership in effect.
+   * The peers that first formed a quorum after the last full round. Reads ask only them, or everybody if `null`. This
+   * affects only speed: a read always needs a quorum of the effective membership.
    */
   witnesses: readonly NodeId[] | null = null;
-  /** When everybody is asked after all, if the round under way went to the witnesses. */
+  /** When to ask everybody, if the witnesses have not answered the current round. */
   askAllMs: number = Number.POSITIVE_INFINITY;
   #waiting: number[] = [];
   #open: OpenReads | null = null;

@@ -60,7 +60,7 @@ function sendRange(core: Core, leader: Leader, progress: Progress, endIndex: Log
   return toIndex;
 }
 
-/** An append without entries after what the peer has received: its answer tells once more what is durable there. */
+/** Sends an empty append after what the peer has received, so that it reports again what is durable. */
 export function askAgain(core: Core, leader: Leader, progress: Progress, index: LogIndex): void {
   if (core.state.log.termAt(index) === null) {
     progress.becomeProbe(progress.matchIndex + 1);
@@ -90,7 +90,7 @@ function replicate({ state, out }: Core, leader: Leader, progress: Progress, { f
   });
 }
 
-/** An append of a probe may be refused, and what it said of the commit index with it. */
+/** A probe may be refused, and then the peer ignores its commit index too. */
 function knownEnd(progress: Progress): LogIndex {
   return progress.state === 'replicate' && progress.unsizedFrom === null
     ? Number.POSITIVE_INFINITY

@@ -4,8 +4,8 @@ import type { Leader } from './leader.ts';
 import { Progress } from './progress.ts';
 
 /**
- * New members get a fresh stream. A member that left keeps its stream up to the entry that removed it, so that it
- * learns of its removal and does not campaign; at most for an election timeout.
+ * New members get a fresh epoch. A removed member is replicated to up to the entry that removed it, so that it learns
+ * of this and does not campaign, but for at most an election timeout.
  */
 export function syncProgress(core: Core, leader: Leader): void {
   const { state, options, time } = core;

@@ -25,7 +25,7 @@ export interface LogIdsInit {
 export class LogIds {
   #purged: LogId;
   #lastIndex: LogIndex;
-  /** First index of every run, and its term: two arrays of numbers, searched by halving. */
+  /** The first index and the term of every run, for binary search. */
   readonly #starts: LogIndex[] = [];
   readonly #terms: Term[] = [];
 
@@ -54,7 +54,7 @@ export class LogIds {
     return this.#lastIndex;
   }
 
-  /** That of the last entry. */
+  /** The term of the last entry. */
   get lastTerm(): Term {
     return this.#terms.at(-1) ?? this.#purged.term;
   }
@@ -186,7 +186,7 @@ function countAtMost(ascending: readonly number[], limit: number): number {
   let low = 0;
   let high = ascending.length;
   while (low < high) {
-    // From the end when there is a choice: nearly all questions are about the newest run.
+    // Try the end first: nearly all lookups are for the newest run.
     const middle = low === 0 && high === ascending.length ? high - 1 : (low + high) >>> 1;
     if ((ascending[middle] ?? 0) <= limit) {
       low = middle + 1;

@@ -51,8 +51,8 @@ export function missingMember(ids: readonly NodeId[], nodes: ReadonlyMap<NodeId,
 }
 
 /**
- * Refuses another store under the id of a member: what the one before acknowledged would count for it. It gets the id
- * when the member has left.
+ * Refuses a different store under a member's id, since the old store's acknowledgements would count for it. The id is
+ * free once the member has left.
  */
 export function checkStores(
   current: ReadonlyMap<NodeId, BasicNode>,

@@ -12,7 +12,7 @@ export interface Goal {
   voters: readonly NodeId[];
   changesVoters: boolean;
   readonly nodes: Map<NodeId, BasicNode>;
-  /** Members that go with their vote: their node is needed as long as they are in a config. */
+  /** Voters that are being removed; they stay in `nodes` while they are in a config. */
   readonly removed: Set<NodeId>;
 }
 

@@ -31,7 +31,7 @@ export class MembershipState {
 
   /** The newest, committed or not: the one to act by. */
   get effective(): StoredMembership {
-    // As a rule there are none, and every call of an application asks.
+    // A fast path: there are usually none, and every application call gets here.
     return (this.#uncommitted.length === 0 ? undefined : this.#uncommitted.at(-1)) ?? this.#committed;
   }
 

@@ -11,7 +11,7 @@ export type JsonValue = null | boolean | number | string | readonly JsonValue[] 
 export interface BasicNode {
   /** `host:port` of the node's Raft endpoint. */
   readonly addr: string;
-  /** Names the member's store, and was made with it. What another store says under this id counts for nothing. */
+  /** Identifies the member's store. Messages from another store under this node id are refused. */
   readonly instanceId: string;
   /** The application's own data about the node; `null` when there is none. */
   readonly metadata: JsonValue | null;
@@ -46,7 +46,7 @@ export const EMPTY_MEMBERSHIP: Membership = frozen({
   retainRemoved: false,
 });
 
-/** That of a node which belongs to no cluster. */
+/** The membership of a node that belongs to no cluster. */
 export const NO_MEMBERSHIP: StoredMembership = frozen({ logId: NO_LOG_ID, membership: EMPTY_MEMBERSHIP });
 
 export function isJoint(membership: Membership): boolean {
@@ -58,8 +58,8 @@ export function isVoter(membership: Membership, id: NodeId): boolean {
 }
 
 /**
- * Is this store a voter? Another store under its id is not: a node that joined anew under an id of old times meets, while
- * it catches up, memberships that speak of the store it replaces.
+ * Is this store a voter? A node that rejoins under an old id replays memberships that name the store it replaces, and
+ * must not act on them.
  */
 export function isVotingStore(membership: Membership, id: NodeId, instanceId: string): boolean {
   return isVoter(membership, id) && membership.nodes.get(id)?.instanceId === instanceId;

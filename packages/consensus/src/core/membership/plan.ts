@@ -100,7 +100,7 @@ function planGoal(current: Membership, goal: Goal, retain: boolean): MembershipP
   const kept = leaving.filter((id) => !goal.removed.has(id));
   const [nodeId] = kept;
   if (nodeId !== undefined && kept.length < leaving.length) {
-    // A joint config remembers one answer for all that leave it, across crashes and changes of the leader.
+    // A joint config stores one `retainRemoved` for all leaving voters.
     const reason = 'would stay while another leaving voter is removed; use two changes';
     return refused({ code: 'invalid-node', nodeId, reason });
   }

@@ -39,7 +39,7 @@ export function becomeLeader(core: Core, clocks: Ballot['clocks']): void {
     leader.change = { id: null };
   }
   setRole(core, { name: 'leader', leader }, state.nodeId);
-  // One that this node started in an earlier term came to nothing.
+  // Any transfer that this node started in an earlier term has failed.
   settleTransfer(core, null);
   syncProgress(core, leader);
   for (const [id, aheadMs] of clocks) {

@@ -1,4 +1,4 @@
-/** Campaigning: first in earnest of nothing (pre-vote), then for a new term. */
+/** Campaigning: first a pre-vote, then an election in a new term. */
 import type { Core } from '../context.ts';
 import type { NodeId } from '../ids.ts';
 import { voterIds } from '../membership/membership.ts';

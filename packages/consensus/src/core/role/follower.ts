@@ -7,8 +7,8 @@ import { saveHardState } from './save-hard-state.ts';
 import { settleTransfer } from './settle-transfer.ts';
 
 /**
- * Adopts the term and gives up any other role. The election timer runs on: a node that campaigns again and again but
- * can't win must not keep the others from it (§5.2). Only a leader had none.
+ * Adopts the term and gives up any other role. The election timer keeps running, so that a node that campaigns in vain
+ * can't delay the others (§5.2). Only a former leader needs a new timer.
  */
 export function becomeFollower(core: Core, term: Term, leaderId: NodeId | null): void {
   const { state } = core;
@@ -25,8 +25,8 @@ export function becomeFollower(core: Core, term: Term, leaderId: NodeId | null):
 }
 
 /**
- * A message of this term's leader arrived: follow it, and keep still for a while (thesis §4.2.3). The answer promises
- * that, so it waits until a restart could not shorten it.
+ * Follows this term's leader, and promises not to vote for a while (thesis §4.2.3). The answer carries that promise, so
+ * it waits until the promise would survive a restart.
  */
 export function followLeader(core: Core, leaderId: NodeId): void {
   const { state } = core;

@@ -1,23 +1,22 @@
-/** How far the word of others lifts this node's term. */
+/** Limits how far other nodes' messages can raise this node's term. */
 import type { Core } from '../context.ts';
 import type { NodeId, Term } from '../ids.ts';
 import { COUNTER_MAX } from '../ids.ts';
 import { becomeFollower } from './follower.ts';
 
-/** A message of a stranger lifts the term by no more. */
+/** The most that one message from a non-member raises the term. */
 const TERM_STEP_MAX = 2 ** 32;
 
-/** Above this term even hostile messages don't come to an end of the terms: by a thousand each they never get there. */
+/** Above this, steps are so small that hostile messages can't exhaust the terms. */
 const HIGH_TERM = COUNTER_MAX / 2;
 const HIGH_TERM_STEP_MAX = 1024;
 
-/** Up to here members are followed at once. Strangers lift nobody so far, and there are terms enough behind it. */
+/** Members are followed at once up to here. Non-members can't push anybody this far, and enough terms remain. */
 const MEMBER_TERM_MAX = HIGH_TERM + HIGH_TERM / 2;
 
 /**
- * Adopts a later term that somebody names (§5.1), or comes nearer to it: a single message must not use up all the terms
- * there are. Returns whether it is reached; if not, the sender is answered in this node's term, and lifts it again next
- * time.
+ * Adopts a later term (§5.1), or steps towards it, since one message must not use up all terms. Returns whether it was
+ * reached. If not, the sender is answered in this node's term, and its next message takes another step.
  */
 export function liftTerm(core: Core, from: NodeId, term: Term): boolean {
   const own = core.state.hardState.term;
@@ -28,9 +27,8 @@ export function liftTerm(core: Core, from: NodeId, term: Term): boolean {
 }
 
 /**
- * A member's term is one that it has: strangers may have lifted it there step by step, and a cluster whose nodes followed
- * it in such steps would be without a leader for as many elections. A node that knows no members yet follows whoever is
- * first.
+ * Non-members may have pushed one member far ahead. If the others followed it in steps, each step would cost an
+ * election. A node that knows no members yet treats everybody as one.
  */
 function isMember({ state }: Core, from: NodeId): boolean {
   const { nodes } = state.membership.effective.membership;

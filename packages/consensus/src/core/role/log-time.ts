@@ -19,7 +19,7 @@ export function clockMs({ time }: Core): number {
   return Math.max(0, Math.floor(time.wallMs));
 }
 
-/** When the answer was written lies somewhere between the round and now. One that took long tells nothing. */
+/** The answer was written between the round and now, so a slow one says too little. */
 export function noteClock(core: Core, leader: Leader, progress: Progress, response: HeartbeatResponse): void {
   const { nowMs } = core.time;
   const sentMs = leader.rounds.sentMs(response.round);
@@ -29,7 +29,7 @@ export function noteClock(core: Core, leader: Leader, progress: Progress, respon
   progress.clockAheadMs = response.clockMs - (sentMs + nowMs) / 2;
 }
 
-/** Of an even number the earlier one in the middle: a single clock that is ahead must not count, also among two. */
+/** Of two middle clocks the earlier one counts, so that a single fast clock never does, even among two. */
 export function followClocks(core: Core, leader: Leader): void {
   const { state, time } = core;
   const clocks: { readonly id: NodeId; readonly aheadMs: number }[] = [];
@@ -50,7 +50,7 @@ export function followClocks(core: Core, leader: Leader): void {
   }
 }
 
-/** Once when it goes wrong. */
+/** Reports each wrong clock once. */
 function report(core: Core, { wrongClocks }: Leader, nodeId: NodeId, aheadMs: number): void {
   if (Math.abs(aheadMs) <= FAR_OFF_MS) {
     wrongClocks.delete(nodeId);

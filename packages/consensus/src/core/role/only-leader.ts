@@ -5,10 +5,9 @@ import { invariant } from '../invariants.ts';
 import { isLeaderLive } from './own-role.ts';
 
 /**
- * Is the sender of what only a leader sends the leader of this term? No sender is refused merely because this node's
- * membership lacks it: it may have been added in entries that are still to come (thesis §4.1). But where two claim the
- * term, the one that is known as voter counts. Of two voters one was elected by votes that were given twice, and nothing
- * is safe any more.
+ * Is the sender of a leader's message this term's leader? It is not refused merely for missing from this node's
+ * membership, since entries still to come may add it (thesis §4.1). If two nodes claim the term, the known voter wins.
+ * If both are voters, somebody voted twice and nothing is safe any more.
  */
 export function isOnlyLeader(core: Core, from: NodeId): boolean {
   const { state, out } = core;

@@ -5,8 +5,8 @@ import type { NotLeader } from '../refusal.ts';
 import type { Role, RoleName } from './role.ts';
 
 /**
- * Only a voter campaigns. Also one whose removal is not committed yet: until then its vote counts, and if its log is
- * the longest nobody else can win (thesis §4.2.2).
+ * Only a voter campaigns. That includes one whose removal is uncommitted: its vote still counts, and if its log is the
+ * longest, nobody else can win (thesis §4.2.2).
  */
 export function isOwnVoter({ state, options }: Core): boolean {
   return state.membership.isVoter(state.nodeId, options.instanceId);

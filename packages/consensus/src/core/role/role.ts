@@ -15,11 +15,11 @@ export type RoleName = 'learner' | 'follower' | 'pre-candidate' | 'candidate' | 
 /** Answers so far, this node's included once it is durable. */
 export interface Ballot {
   readonly votes: Map<NodeId, boolean>;
-  /** By how many ms the wall clocks of those who answered are ahead of this node's monotonic one. */
+  /** The offsets of the responders' wall clocks from this node's monotonic clock, ms. */
   readonly clocks: Map<NodeId, number>;
 }
 
-/** What a node is in its term, with all that it only knows as such. */
+/** A node's role in its term, with the state that belongs to that role. */
 export type Role =
   | { readonly name: 'learner' }
   | { readonly name: 'follower' }

@@ -2,7 +2,7 @@
 import type { Core } from '../context.ts';
 import type { HardState } from '../hard-state.ts';
 
-/** Together with the longest promise that is open: one to come, or one from before a restart. */
+/** Also stores the longest promise: the next one, or what remains of one from before a restart. */
 export function saveHardState(core: Core, { term, votedFor }: Pick<HardState, 'term' | 'votedFor'>): void {
   const openMs = Math.ceil(core.state.quietUntilMs - core.time.nowMs);
   const hardState = { term, votedFor, promiseMs: Math.max(core.options.electionTimeoutMinMs, openMs) };

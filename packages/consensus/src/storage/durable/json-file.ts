@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { systemFileSystem } from '../../system/system-file-system.ts';
 
-/** `null` when there is no such file, `undefined` when it is no JSON. */
+/** `null` when the file is missing, `undefined` when it is not JSON. */
 export async function readJsonFile(directory: string, name: string): Promise<unknown> {
   try {
     return JSON.parse(await readFile(join(directory, name), 'utf8'));
@@ -18,7 +18,7 @@ export async function readJsonFile(directory: string, name: string): Promise<unk
   }
 }
 
-/** All of it is on the disk, or nothing has changed. */
+/** Replaces the file atomically and durably. */
 export async function writeJsonFile(directory: string, name: string, content: unknown): Promise<void> {
   const path = join(directory, name);
   const unfinished = `${path}.new`;

@@ -1,7 +1,6 @@
 /**
- * Where members are that moved, as an operator said: `{ "2": "10.0.0.22:9000" }`. It lies beside the log, as an entry
- * that was committed can't be changed on one node. The node that answers there must prove that it is a member, so a
- * wrong address costs a question.
+ * The addresses of moved members, set by an operator: `{ "2": "10.0.0.22:9000" }`. They are kept outside the log, since
+ * one node can't change a committed entry. A node must prove its membership, so a wrong address is harmless.
  */
 import { join } from 'node:path';
 import type { NodeId } from '../../core/ids.ts';

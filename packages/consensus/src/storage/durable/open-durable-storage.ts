@@ -12,16 +12,16 @@ import { readMovedMembers } from './moved-members-file.ts';
 
 /** Where the data is, and how much of the past is kept. */
 export interface DurableStorageOptions {
-  /** One node's own, on a local disk. Made if it is not there. */
+  /** A directory on a local disk, for this node only; created if missing. */
   readonly directory: string;
   /** Snapshots kept besides the newest one, to fall back on when that is damaged. Default 1. */
   readonly olderSnapshots?: number;
 }
 
-/** The storage of one node. Handed to a node as a whole, it is closed by it. */
+/** The storage of one node. Pass it to the node whole; the node closes it. */
 export interface DurableStorage extends NodeStorage, AsyncDisposable {
   readonly directory: string;
-  /** Where the state itself may be kept, if it is one that lives on the disk (`LmdbStateMachine`). */
+  /** The directory for an on-disk state (`LmdbStateMachine`). */
   readonly stateDirectory: string;
   /** Only needed when no node took the stores over. Safe to call twice. */
   close(): Promise<void>;
@@ -44,7 +44,7 @@ export interface DurableStorage extends NodeStorage, AsyncDisposable {
  *   .buildWith(storage, stateMachine, new HttpNetwork());
  * ```
  *
- * Whose data it is, is checked when a node is built with it: another node's or another cluster's is refused.
+ * Ownership is checked when a node is built with it: another node's or cluster's data is refused.
  * @throws StorageError when the directory can't be written, is in use, or is on a network file system
  */
 export async function openDurableStorage(options: DurableStorageOptions): Promise<DurableStorage> {
@@ -59,7 +59,7 @@ export async function openDurableStorage(options: DurableStorageOptions): Promis
     throw storageFailure('open the storage', directory, error);
   }
   const snapshotStore = new FileSnapshotStore({ directory: join(directory, 'snapshots'), keepOlder: olderSnapshots });
-  // The log closes last what the lock protects: the snapshots are at rest by then.
+  // Closing the log releases the lock, so the snapshot store must close first.
   const shared: DirectoryLock = {
     ...lock,
     release: async () => {

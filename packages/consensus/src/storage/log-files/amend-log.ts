@@ -7,7 +7,7 @@ import type { LogWrite } from './log-writer.ts';
 import { openLog } from './open-log.ts';
 
 /**
- * All writes or none of them. The directory must be locked. `owner`: whose log it is.
+ * Applies all writes or none. The directory must be locked, and belong to `owner`.
  * @throws StorageError, CorruptionError, IdentityError
  */
 export async function amendLog(directory: string, owner: StoreIdentity, writes: readonly LogWrite[]): Promise<void> {

@@ -22,23 +22,23 @@ import type { OpenedLog } from './open-log.ts';
 import { openLog } from './open-log.ts';
 import { SEGMENT_BYTES_MIN } from './segment-writer.ts';
 
-/** When no write takes the committed position along for so long, it gets one: a copy of a quiet node shall be complete. */
+/** If no write carries the commit position for this long, it is written alone, so that backups are complete. */
 const COMMITTED_WAIT_MS = 100;
 
 /** Where a log is kept. */
 export interface FileLogStoreOptions {
-  /** Of this log alone, on a local disk. Made if it is not there. */
+  /** A directory on a local disk, for this log only; created if missing. */
   readonly directory: string;
   /**
-   * The size of a segment of a long log, bytes; the first ones are smaller. Up to four times as much room is taken, and
-   * what the log holds. Default 32 MiB.
+   * The largest segment size in bytes; early ones are smaller. The log takes up to four times this, plus its content.
+   * Default 32 MiB.
    */
   readonly segmentBytes?: number;
-  /** Default: the real one, on which the directory is locked. One of your own must see to it that there is one store. */
+  /** Default: the real one, with the directory locked. A custom one must keep a second store out itself. */
   readonly fileSystem?: FileSystem;
-  /** Held already; released when the store is closed. Default: takes that of `directory`. */
+  /** A lock that is already held; released on close. By default the store locks `directory`. */
   readonly lock?: DirectoryLock;
-  /** Default: those of the system. */
+  /** Default: the system's. */
   readonly timers?: Timers;
 }
 
@@ -48,8 +48,8 @@ export const FILE_LOG_STORE_DEFAULTS: Readonly<Pick<Required<FileLogStoreOptions
 });
 
 /**
- * Log, hard state, committed position, last purged position and identity of a node in one stream, which is only ever
- * added to. What waits for the disk at the same time is one write of the device. The format is in `docs/LOG-FORMAT.md`.
+ * Keeps a node's log, hard state, positions and identity in one append-only stream. Concurrent writes share one device
+ * write. The format is in `docs/LOG-FORMAT.md`.
  *
  * ```ts
  * const logStore = new FileLogStore({ directory: '/var/lib/app/log' });
@@ -67,7 +67,7 @@ export class FileLogStore implements LogStore {
   /** The log as it will be when all writes under way are done. */
   #outline = new LogOutline();
   #identity: StoreIdentity | null = null;
-  /** Runs out when the committed position must be noted; `end` does that at once. */
+  /** Fires when the commit position must be written; `end` triggers that at once. */
   #noteTimer: { readonly handle: TimerHandle; readonly end: () => void } | null = null;
   #isOpened = false;
   #failure: unknown = null;
@@ -143,7 +143,7 @@ export class FileLogStore implements LogStore {
     if (this.#noteTimer !== null) {
       return;
     }
-    // This call ends with the note, so that somebody hears of a failure.
+    // The call waits for the write, so that a failure is reported.
     await new Promise<void>((end) => {
       this.#noteTimer = { handle: this.#timers.setTimer(COMMITTED_WAIT_MS, end), end };
     });
@@ -205,7 +205,7 @@ export class FileLogStore implements LogStore {
     return this.#closing;
   }
 
-  /** The first write that fails is the last. */
+  /** After one write fails, all later ones are refused. */
   async #write({ writer }: OpenedLog, write: LogWrite): Promise<void> {
     try {
       await writer.write(write);

@@ -29,7 +29,7 @@ export class FrameCursor {
 
   /**
    * Goes to the next frame. `false` when that is not all there: `end - start` says how many bytes it needs at least.
-   * @throws what `makeError` makes of what is no frame
+   * @throws from `makeError`, for an invalid frame
    */
   next(): boolean {
     this.start = this.end;
@@ -41,7 +41,7 @@ export class FrameCursor {
     return this.end <= this.#bytes.byteLength;
   }
 
-  /** Of an entry: its place in the log, as its record says. */
+  /** The LogId in an entry's record. */
   logId(): LogId {
     return logId(this.#counter(this.start + 12), this.#counter(this.start + 20));
   }

@@ -1,5 +1,5 @@
 /**
- * What is written to a log in one go: a head, and frames behind it. All of it counts, or nothing.
+ * One atomic write to a log: a head followed by frames.
  *
  * ```text
  *    0  CRC-32 of all that follows, counted on from that of the segment's header : u32
@@ -51,8 +51,8 @@ export class BatchBuffer {
   #kept: Uint8Array = new Uint8Array(64 * 1024);
 
   /**
-   * The batch with the zeros behind it. `lead` stays free before it, all zero. The bytes are good until the next call.
-   * `crc`: that of the segment's header, called for when `lead` was filled in.
+   * Returns the batch and its trailing zeros, after `leadBytes` of zeros; valid until the next call. `crc` is the
+   * segment header's checksum, or a function that fills in the lead and returns it.
    */
   assemble(
     frames: readonly Uint8Array[],

@@ -1,6 +1,5 @@
 /**
- * What is in a log besides entries, as bytes. Each is a frame that begins as the record of an entry does, so that whoever
- * looks for entries can step over it:
+ * The frames of a log that are not entries. Each begins like an entry's record, so that readers can skip it:
  *
  * ```text
  *    0  CRC-32 of all that follows : u32
@@ -22,7 +21,7 @@ import { readOutline, writeOutline } from './log-outline.ts';
 import type { Place } from './log-places.ts';
 import { readPlaces, writePlaces } from './log-places.ts';
 
-/** A change to a log that is no append. */
+/** Any change to a log other than an append. */
 export type LogChange =
   | { readonly type: 'identity'; readonly identity: StoreIdentity }
   | { readonly type: 'hard-state'; readonly hardState: HardState }

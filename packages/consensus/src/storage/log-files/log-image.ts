@@ -8,7 +8,7 @@ import type { LogChange } from './log-change.ts';
 import { LogOutline } from './log-outline.ts';
 import { LogPlaces } from './log-places.ts';
 
-/** Made by the same steps when a log is written and when it is read again. */
+/** Writing and recovery build it by the same steps. */
 export class LogImage {
   identity: StoreIdentity | null = null;
   hardState: HardState = INITIAL_HARD_STATE;
@@ -17,7 +17,7 @@ export class LogImage {
   places: LogPlaces = new LogPlaces();
   /** Was the store closed after the last write? */
   isClosed = false;
-  /** How often entries were taken away: a read that saw it change may have met something else in their place. */
+  /** Counts removals of entries. A read that sees it change may have read other data. */
   cuts = 0;
 
   /** `false` when the entry can't be the next one. */
@@ -59,7 +59,7 @@ export class LogImage {
     }
   }
 
-  /** All of it as changes: what a segment begins with, so that those before it can go. */
+  /** The image as changes. Each segment begins with them, so that older ones can be dropped. */
   summary(): readonly LogChange[] {
     const { identity, hardState, committed, outline, places } = this;
     return [

@@ -10,7 +10,7 @@ const LOG_ID_BYTES = 16;
 export class LogOutline {
   #lastPurged: LogId;
   #last: LogId;
-  /** The first entry of each term that is left, ascending; of the first one perhaps a purged entry. */
+  /** The first entry of each remaining term, ascending. The very first may be purged. */
   #terms: LogId[];
 
   constructor(lastPurged: LogId = NO_LOG_ID, last: LogId = lastPurged, terms: readonly LogId[] = []) {

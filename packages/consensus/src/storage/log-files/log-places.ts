@@ -1,4 +1,4 @@
-/** Where the entries of a log are: a place for every so many bytes, from which the others are found by stepping. */
+/** A sparse index of the log. Entries between two places are found by scanning. */
 import type { ByteReader } from '../../codec/byte-reader.ts';
 import type { ByteWriter } from '../../codec/byte-writer.ts';
 import type { LogIndex } from '../../core/ids.ts';
@@ -24,7 +24,7 @@ const PLACE_BYTES = 12;
  */
 export class LogPlaces {
   readonly #places: Place[];
-  /** Does the next entry not follow the last one in the file? */
+  /** Does the next entry need a place, because it does not follow the last one in the file? */
   #isDue = true;
 
   constructor(places: readonly Place[] = []) {

@@ -27,7 +27,7 @@ interface Range {
 export class LogReader {
   readonly #fileSystem: FileSystem;
   readonly #directory: string;
-  /** By the number of the segment; the one that was used last is the last. */
+  /** Keyed by segment number, most recently used last. */
   readonly #files = new Map<number, Promise<OpenFile>>();
 
   constructor(fileSystem: FileSystem, directory: string) {
@@ -161,7 +161,7 @@ class FoundRecords {
     this.nextIndex += 1;
   }
 
-  /** A piece that is small beside what was read is copied: it may live long, and would keep all of that in memory. */
+  /** A small piece of a large read is copied, since it may live long and would pin the whole buffer. */
   joined(): Uint8Array {
     const [first] = this.#pieces;
     if (this.#pieces.length === 1 && first !== undefined && 2 * first.byteLength >= first.buffer.byteLength) {

@@ -1,4 +1,4 @@
-/** The log in a directory as it is at one moment, for those who do not own it. Nothing is changed, and nobody kept out. */
+/** A read-only view of a log at one moment, for other processes. It takes no lock. */
 import { join } from 'node:path';
 import type { LogIndex } from '../../core/ids.ts';
 import { CorruptionError, StorageError } from '../../errors.ts';
@@ -13,7 +13,7 @@ import { LogRecovery } from './recover-log.ts';
 import { SEGMENT_HEADER_BYTES, SUCCESSOR_AT } from './segment-header.ts';
 import { segmentName } from './segment-names.ts';
 
-/** A node may go on, or start, while its files are looked at: what does not fit together then may do so the next time. */
+/** A running node may change the files during a read, so an inconsistency is retried. */
 const ATTEMPTS_MAX = 10;
 
 const CHUNK_BYTES: number = 1024 * 1024;
@@ -27,7 +27,7 @@ export type FoundInLog =
   /** The entries before `toIndex` can't be found. */
   | { readonly type: 'damage'; readonly index: LogIndex; readonly toIndex: LogIndex; readonly problem: string };
 
-/** The node gave back a segment while it was read. */
+/** The node dropped a segment while it was read. */
 class MovedOnError extends StorageError {}
 
 export class LogView {
@@ -45,7 +45,7 @@ export class LogView {
   }
 
   /**
-   * Hands a view to `read`, and begins anew when a running node gives back what is being read.
+   * Hands a view to `read`, and starts over if a running node drops what is being read.
    * @throws StorageError when there is no log, or it can't be read
    * @throws CorruptionError when the end of the log, or what describes it, is damaged
    */
@@ -64,10 +64,7 @@ export class LogView {
     }
   }
 
-  /**
-   * What there is from the entry with this index on, up to the end of the log, a piece at a time. Goes on behind what is
-   * damaged.
-   */
+  /** Yields the log from this index on, in pieces, continuing past any damage. */
   async *from(index: LogIndex): AsyncGenerator<readonly FoundInLog[], void> {
     const { outline, places } = this.log.image;
     const runs = places.all.slice(places.positionOf(index));
@@ -158,7 +155,7 @@ async function recover(directory: string, isInUse: boolean): Promise<RecoveredLo
   }
 }
 
-/** Without what is written there when the log goes on in the next segment. */
+/** Omits the successor field, which is written later. */
 async function headerOf(file: OpenFile): Promise<Uint8Array> {
   return (await file.read(0, SEGMENT_HEADER_BYTES)).subarray(0, SUCCESSOR_AT);
 }

@@ -1,4 +1,4 @@
-/** Writes to the disk what waits for it, all of it in one go, while the next writes gather. */
+/** Writes everything that is waiting as one batch, while the next writes gather. */
 
 import { u32At } from '../../codec/byte-reader.ts';
 import { crcOf } from '../../codec/crc.ts';
@@ -12,20 +12,20 @@ import { encodeChange } from './log-change.ts';
 import type { LogImage } from './log-image.ts';
 import type { SegmentWriter } from './segment-writer.ts';
 
-/** More waits for the next batch. */
+/** Anything beyond this waits for the next batch. */
 const BATCH_BYTES = 1024 * 1024;
 
-/** `null` changes nothing, but is done only when all before it is. */
+/** `null` is a barrier: it writes nothing, and resolves after all earlier writes. */
 export type LogWrite =
   | LogChange
   | { readonly type: 'append'; readonly entries: readonly Entry[] }
-  /** All of them or none, after a crash, too. */
+  /** Atomic, even across a crash. */
   | { readonly type: 'together'; readonly writes: readonly LogWrite[] }
   | null;
 
 interface WaitingWrite {
   readonly write: LogWrite;
-  /** Of this write; empty when it changes nothing. */
+  /** Empty for a barrier. */
   readonly frame: Uint8Array;
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
@@ -43,7 +43,7 @@ export class LogWriter {
   #isRunning = false;
   #failure: { readonly error: unknown } | null = null;
 
-  /** `image`: what is on the disk; changed when a write is. */
+  /** `image` mirrors the disk, and is updated after each write. */
   constructor(image: LogImage, segments: SegmentWriter) {
     this.#image = image;
     this.#segments = segments;
@@ -55,8 +55,8 @@ export class LogWriter {
       this.#waiting.push({ write, frame: frameOf(write), resolve, reject });
       if (!this.#isRunning) {
         this.#isRunning = true;
-        // What is called in the same turn goes together. What the node tells its peers in that turn leaves before: they
-        // have to write it, too, and this thread is busy for a while with putting a batch together.
+        // Calls of the same turn share a batch. That turn's messages leave first: peers must write too, and assembling
+        // a batch keeps this thread busy.
         void Promise.resolve()
           .then()
           .then(() => this.#run());
@@ -73,7 +73,7 @@ export class LogWriter {
     return this.#carried !== null;
   }
 
-  /** Marks the end, behind all writes under way: whoever finds the mark knows that what lies before it was whole. */
+  /** Writes an end mark after all pending writes, which proves that everything before it was complete. */
   async close(): Promise<void> {
     const isMarked = this.#image.isClosed && !this.#isRunning && !this.isCarrying;
     await this.write(isMarked ? null : { type: 'closed' });
@@ -189,7 +189,7 @@ function frameOf(write: LogWrite): Uint8Array {
   return write.type === 'append' ? encodeEntries(write.entries) : encodeChange(write);
 }
 
-/** The first index whose entry is another one afterwards. */
+/** The first index that the write changes. */
 function firstChanged(write: LogWrite): LogIndex {
   switch (write?.type) {
     case 'append':

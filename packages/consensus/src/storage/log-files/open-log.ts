@@ -46,13 +46,13 @@ export class OpenedLog {
     this.#firstSegment = image.places.all[0]?.segment ?? segments.number;
   }
 
-  /** As the port says. Sees every write that was called before. */
+  /** See `LogStore.read`. It sees all earlier writes. */
   async read(
     { fromIndex, toIndex }: { readonly fromIndex: LogIndex; readonly toIndex: LogIndex },
     maxBytes: number,
   ): Promise<readonly Entry[]> {
     if (this.writer.isChanging(toIndex)) {
-      // A failed write is told to its caller; what was there before can be read all the same.
+      // The write's caller gets the failure; earlier data is still readable.
       await this.writer.write(null).catch(() => undefined);
     }
     const { image } = this;
@@ -75,11 +75,11 @@ export class OpenedLog {
         throw error;
       }
     }
-    // What was read may have been taken away meanwhile, and something else be there.
+    // The entries may have been removed and overwritten during the read.
     return await this.read({ fromIndex, toIndex }, maxBytes);
   }
 
-  /** Gives back segments that hold nothing any more. One that can't be removed is tried again at the next start. */
+  /** Drops empty segments. A failed removal is retried at the next start. */
   dropPurged(): void {
     const firstNeeded = this.image.places.all[0]?.segment ?? this.#segments.number;
     for (let number = this.#firstSegment; number < firstNeeded; number += 1) {
@@ -92,7 +92,7 @@ export class OpenedLog {
     try {
       await this.writer.close();
     } catch {
-      // Whose write failed has been told.
+      // The caller of the failed write already has the error.
     }
     await this.#dropping;
     await this.#reader.close();
@@ -142,9 +142,9 @@ function warningOf({ directory }: SegmentWriterParts, recovered: RecoveredLog | 
 }
 
 /**
- * Makes sure that what was found is on the disk, before anybody is told of it. A system whose disk refused a write may go
- * on to show what was written, and say at the next sync that all is well. So what the last process wrote last is written
- * again: its last batch, or, if a segment has no more than its first one, the segment and its name.
+ * Makes the recovered data durable before it is reported. After a failed write, the system may keep showing the data
+ * and report success at the next sync. So the last write is repeated: the last batch or, if that is a segment's first,
+ * the segment and its name.
  */
 async function goOn(segments: SegmentWriter, parts: SegmentWriterParts, recovered: RecoveredLog): Promise<void> {
   const { fileSystem, directory } = parts;

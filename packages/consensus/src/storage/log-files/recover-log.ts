@@ -26,7 +26,7 @@ export interface RecoveredLog {
   readonly end: LogEnd;
   /** The last batch; `null` when that is the first one of the segment. */
   readonly lastBatch: { readonly offset: number; readonly bytes: Uint8Array } | null;
-  /** Is there something behind the end that was not written to its end, or damaged? */
+  /** Is there a torn or damaged write after the end? */
   readonly isTorn: boolean;
   /** Is the segment before the last one still there? */
   readonly hasPredecessor: boolean;

@@ -34,13 +34,13 @@ const SUCCESSOR_BYTES = 12;
 
 export interface SegmentHeader {
   readonly number: number;
-  /** Tells the stores apart whose files were mixed up. */
+  /** Detects files that belong to another store. */
   readonly storeCrc: number;
   readonly firstBatch: number;
 }
 
 export interface FoundHeader extends SegmentHeader {
-  /** Its checksum: those of its batches go on from it, so that nothing from elsewhere passes for one of them. */
+  /** The header's checksum. It seeds those of the batches, so that foreign bytes never pass for one. */
   readonly crc: number;
   /** The segment in which the log goes on; `null` when there is none yet. */
   readonly successor: number | null;
@@ -66,7 +66,7 @@ export function encodeSuccessor(number: number): Uint8Array {
   return bytes;
 }
 
-/** @throws what `makeError` makes of everything but a whole header */
+/** @throws from `makeError`, for anything but a whole header */
 export function readSegmentHeader(bytes: Uint8Array, makeError: MakeError): FoundHeader {
   const reader = new ByteReader(bytes, makeError);
   if (Buffer.compare(reader.raw(MAGIC.byteLength), MAGIC) !== 0) {

@@ -1,4 +1,4 @@
-/** Writes batches one behind the other, and begins a new segment when one is full. */
+/** Appends batches, and begins a new segment when one is full. */
 import { join } from 'node:path';
 import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
 import { BATCH_HEAD_BYTES, BatchBuffer, batchBytes } from './log-batch.ts';
@@ -6,7 +6,7 @@ import { encodeSuccessor, putSegmentHeader, SEGMENT_HEADER_BYTES, SUCCESSOR_AT }
 import { NEXT_NAME, SPARE_NAME, segmentName } from './segment-names.ts';
 import { SpareSegments } from './spare-segments.ts';
 
-/** The first segment is that much smaller than the largest. */
+/** The largest segment is this many times the size of the first. */
 const FIRST_SHARE = 32;
 
 /** When the log takes so many segments, the next one is larger by this factor. */
@@ -25,7 +25,7 @@ export interface CurrentSegment {
   /** `null` when it is gone: nothing can be written to it, but the next one can be begun. */
   readonly file: OpenFile | null;
   readonly sizeBytes: number;
-  /** That of its header. */
+  /** The checksum of its header. */
   readonly crc: number;
 }
 
@@ -94,8 +94,8 @@ export class SegmentWriter {
    * Begins the next segment with `frames`, which say all that is known of the log. There will be room for `nextBytes`
    * more.
    *
-   * It gets its name when it is whole, and its predecessor learns of it when it has its name: so a segment that is
-   * missing is noticed, and one that was never finished is not.
+   * It is named only when complete, and only then linked from its predecessor. A missing segment is thus noticed, but
+   * an unfinished one is not taken for damage.
    */
   async begin(frames: readonly Uint8Array[], storeCrc: number, nextBytes: number): Promise<void> {
     const { fileSystem, directory } = this.#parts;
@@ -123,12 +123,12 @@ export class SegmentWriter {
     this.#advance(bytes.byteLength, this.#current);
   }
 
-  /** Takes over the file that an earlier process made, perhaps not to its end. */
+  /** Adopts the spare file of an earlier process, which may be incomplete. */
   async adoptSpare(): Promise<void> {
     await this.#offer(SPARE_NAME);
   }
 
-  /** Gives back a segment that holds nothing any more. */
+  /** Recycles an empty segment. */
   async drop(number: number): Promise<void> {
     this.#firstNumber = Math.max(this.#firstNumber, number + 1);
     await this.#offer(segmentName(number));

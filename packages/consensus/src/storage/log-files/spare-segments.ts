@@ -1,4 +1,4 @@
-/** Files that become the next segments: written before, so that a write to the log changes bytes and nothing else. */
+/** Preallocated files for the next segments, so that a log write changes no file metadata. */
 import type { FileSystem } from '../../ports/file-system.ts';
 import { isMissing } from '../../ports/storage-failure.ts';
 
@@ -6,14 +6,14 @@ import { isMissing } from '../../ports/storage-failure.ts';
 const SYNC_BYTES: number = 1024 * 1024;
 
 /**
- * Linux keeps in one piece in memory what was written in one, and has to go through all of it for each later write: with
- * pieces of 1 MiB, 300 bytes took a quarter more of the processor.
+ * Linux caches each write as one piece, and walks all of it on later writes: with pieces of 1 MiB, writing 300 bytes
+ * took a quarter more CPU.
  */
 const STEP_BYTES: number = 256 * 1024;
 
 /**
- * So many are kept. A purge gives back several at once, which are all needed until the next one: with fewer, new ones
- * would be filled with zeros all the time, and the disk would write everything twice.
+ * A purge frees several segments at once, all needed before the next purge. With fewer spares, new files would
+ * constantly be zeroed, and the disk would write everything twice.
  */
 export const SPARE_SEGMENTS_MAX = 3;
 
@@ -38,13 +38,13 @@ export interface WantedFile {
   readonly isAwaited: boolean;
 }
 
-/** Everything that is done to them is done in the order of the calls. */
+/** Operations run in call order. */
 export class SpareSegments {
   readonly #parts: SpareSegmentsParts;
   #files: SpareFile[] = [];
   /**
-   * Writes to the log wait for a file. Then its zeros need not be on the disk: they have their room there, and each write
-   * brings what belongs to it. That takes such a write a little longer, but the zeros of a whole file much longer.
+   * If log writes are waiting for the file, its zeros are not synced: the space is reserved, and each write syncs its
+   * own part. That slows those writes a little, but far less than syncing a whole file.
    */
   #isAwaited = false;
   #last: Promise<unknown> = Promise.resolve();
@@ -53,7 +53,7 @@ export class SpareSegments {
     this.#parts = parts;
   }
 
-  /** Sees to it behind the scenes that there is one, and none smaller than this. When that fails, `take` tries again. */
+  /** Ensures in the background that a spare of at least this size exists. If that fails, `take` tries again. */
   prepare(sizeBytes: number): void {
     this.#inOrder(async () => {
       const outgrown = this.#files.filter((file) => file.sizeBytes < sizeBytes);
@@ -68,7 +68,7 @@ export class SpareSegments {
     }).catch(() => undefined);
   }
 
-  /** Gives a file another name, by which it is the caller's. Resolves with its size. */
+  /** Renames a spare file for the caller, and resolves with its size. */
   take(newPath: string, { sizeBytesMin, sizeBytes, isAwaited }: WantedFile): Promise<number> {
     this.#isAwaited = isAwaited;
     return this.#inOrder(async () => {
@@ -78,7 +78,7 @@ export class SpareSegments {
           await this.#parts.fileSystem.rename(file.path, newPath);
           return file.sizeBytes;
         } catch (error) {
-          // Somebody may have made room.
+          // Somebody may have deleted it to free space.
           if (!isMissing(error)) {
             throw error;
           }
@@ -89,7 +89,7 @@ export class SpareSegments {
     });
   }
 
-  /** A file that nobody needs: it stays where it is until it is taken, or goes when it is too small or one too many. */
+  /** Keeps an unneeded file as a spare, or removes it if it has the wrong size or there are enough. */
   offer(path: string, sizeBytesMin: number): Promise<void> {
     const { fileSystem, keptBytesMax } = this.#parts;
     return this.#inOrder(async () => {

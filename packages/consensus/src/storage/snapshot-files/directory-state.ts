@@ -77,7 +77,7 @@ async function newestPlace(
   }
 }
 
-/** What is wrong with the file, instead of a CorruptionError. */
+/** Returns a CorruptionError's message instead of throwing it. */
 async function orDamage<T>(read: () => Promise<T>): Promise<T | string> {
   try {
     return await read();

@@ -20,9 +20,9 @@
  *             16  CRC-32 of the snapshot : u32
  * ```
  *
- * All integers are little-endian. Blocks of one size make every offset a matter of arithmetic. A checksum that goes on
- * from that of the header makes a block of another file as bad as a damaged one. An unfinished file has no trailer, and
- * may end in a short block that is written again when more bytes come.
+ * All integers are little-endian. Blocks have one size, so every offset can be computed. Their checksums are seeded
+ * with the header's, so a block from another file counts as damage. An unfinished file has no trailer, and may end in a
+ * short block that is written again when more bytes come.
  *
  * The first 20 bytes mean this in all versions, for ever, so that a file of another version is recognised as such.
  */
@@ -52,7 +52,7 @@ const TRAILER_MARK = 0xffff_ffff;
 export interface FileHeader {
   readonly meta: SnapshotMeta;
   readonly codecId: string;
-  /** Names the log store that it is kept for; empty when nobody said. */
+  /** The name of the log store that it belongs to; empty if unknown. */
   readonly keptFor: string;
   /** Payload bytes of a full block. */
   readonly blockBytes: number;
@@ -146,7 +146,7 @@ export function sealBlock(block: Uint8Array, header: FileHeader, offset: number)
   putU32(block, 0, crcOf([block.subarray(4)], header.crc));
 }
 
-/** The payload, a view, of a block that begins where `bytes` do and may end before they end. */
+/** A view of the payload of the block at the start of `bytes`. */
 export function openBlock(bytes: Uint8Array, header: FileHeader, offset: number, damage: MakeError): Uint8Array {
   const reader = new ByteReader(bytes, damage);
   const expectedCrc = reader.u32();

@@ -9,7 +9,7 @@ export class FileSnapshotReader implements SnapshotReader {
   readonly #onDamage: (kept: KeptSnapshot) => Promise<void>;
   #isClosed = false;
 
-  /** Of a snapshot that is pinned for it. */
+  /** `kept` must already be pinned for this reader. */
   constructor(kept: KeptSnapshot, onDamage: (kept: KeptSnapshot) => Promise<void>) {
     this.#kept = kept;
     this.#onDamage = onDamage;

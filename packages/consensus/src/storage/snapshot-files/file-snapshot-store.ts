@@ -31,20 +31,20 @@ import { UnfinishedSnapshot } from './unfinished-snapshot.ts';
 
 /** Where the snapshots are, and how many. */
 export interface FileSnapshotStoreOptions {
-  /** Made when it is missing. Belongs to one store at a time; whoever opens it sees to that, e.g. by the log's lock. */
+  /** Created if missing. The caller must keep a second store out, e.g. with the log's lock. */
   readonly directory: string;
   /** How many complete snapshots stay beside the newest one. Default 1. */
   readonly keepOlder?: number;
   /**
-   * Bytes under one checksum, 512 to 16 Mi: what is in memory while a snapshot is written, and the pieces in which it
-   * is read. Default 256 Ki.
+   * The size of a checksummed block, 512 B to 16 MiB. Snapshots are buffered and read a block at a time. Default 256
+   * KiB.
    */
   readonly blockBytes?: number;
   /** Default: the real one. */
   readonly fileSystem?: FileSystem;
 }
 
-/** Older snapshots that are kept, and the size of the pieces that have a checksum each. */
+/** The defaults of `FileSnapshotStoreOptions`. */
 export const FILE_SNAPSHOT_STORE_DEFAULTS: Readonly<{ keepOlder: number; blockBytes: number }> = Object.freeze({
   keepOlder: 1,
   blockBytes: 256 * 1024,
@@ -54,9 +54,8 @@ export const FILE_SNAPSHOT_STORE_DEFAULTS: Readonly<{ keepOlder: number; blockBy
  * Each snapshot is a file of checksummed blocks. It gets its final name only when all of it is on the disk, so that a
  * crash at any moment leaves it complete or unfinished; older ones are removed only after the new one is durable.
  *
- * `open` checks what tells at once that a file is damaged: its header, its end and its size. Blocks are checked when
- * they are read, as a snapshot may be much larger than memory. A damaged file is renamed to `*.damaged` and left for
- * somebody to look at.
+ * `open` checks each file's header, trailer and size. Blocks are checked when they are read, as a snapshot may be much
+ * larger than memory. A damaged file is renamed to `*.damaged` and left for somebody to look at.
  */
 export class FileSnapshotStore implements SnapshotStore {
   readonly isDurable = true;
@@ -65,7 +64,7 @@ export class FileSnapshotStore implements SnapshotStore {
   readonly #fileSystem: FileSystem;
   readonly #kept: KeptSnapshots;
   #isOpen = false;
-  /** Ends when all calls that change something have ended: they run one after the other. */
+  /** Serialises the calls that change something. */
   #turn: Promise<unknown> = Promise.resolve();
   #lastSequence = 0;
   /** Names the log store beside it. */
@@ -95,7 +94,7 @@ export class FileSnapshotStore implements SnapshotStore {
   }
 
   /**
-   * Without `identity` the snapshots may be anybody's: for tools.
+   * Tools may omit `identity` to skip the ownership check.
    * @throws IdentityError when one was kept beside another log
    * @throws StorageError when it is open, when the directory can't be used, or for files of a newer release
    */
@@ -111,7 +110,7 @@ export class FileSnapshotStore implements SnapshotStore {
           checkKeptFor(file.header.keptFor, identity, this.#directory);
         }
       }
-      // A name that is seen need not be on the disk: it may be that of a run that ended before it was.
+      // A visible name may not be durable, if the last run ended before syncing it.
       await this.#fileSystem.syncDirectory(this.#directory);
       await this.#kept.load(state);
       for (const path of state.useless) {
@@ -245,7 +244,7 @@ export class FileSnapshotStore implements SnapshotStore {
 
   async #discardUnfinished(): Promise<void> {
     await this.#unfinished?.discard();
-    // Perhaps it is in the way of nobody but the room it takes: then the next open removes it.
+    // A failure only wastes space, until the next open removes the file.
     if (this.#resumable !== null) {
       await this.#fileSystem.remove(this.#resumable.path).catch(() => {});
     }
@@ -262,7 +261,7 @@ export class FileSnapshotStore implements SnapshotStore {
     try {
       await this.#fileSystem.syncDirectory(this.#directory);
     } catch (error) {
-      // It may be there after a crash, complete, or not. Either way nothing was said of it, and the older ones are there.
+      // The file may or may not survive a crash. Either is safe: it was never reported, and older ones remain.
       await this.#fileSystem.remove(path).catch(() => {});
       throw error;
     }

@@ -4,7 +4,7 @@ import type { SnapshotReader, SnapshotWriter, StoredSnapshot } from '../../ports
 import { readBlocks } from './snapshot-file.ts';
 import type { UnfinishedSnapshot } from './unfinished-snapshot.ts';
 
-/** The store of a writer, as far as its writers need it. */
+/** The part of the store that a writer needs. */
 export interface WriterOwner {
   /** Runs when everything before it has ended. */
   exclusive<T>(run: () => Promise<T>): Promise<T>;
@@ -70,7 +70,7 @@ export class FileSnapshotWriter implements SnapshotWriter {
     });
   }
 
-  /** What could not be kept is not there to be resumed, which nobody relies on. */
+  /** A snapshot that can't be kept is discarded; nobody relies on resuming it. */
   async #leave(keep: boolean): Promise<void> {
     if (!keep) {
       await this.#owner.discard();

@@ -22,7 +22,7 @@ export interface FoundFile extends KeptFile {
 /** A file of which every byte was read. */
 export interface VerifiedFile {
   readonly path: string;
-  /** `null` when the file does not say, because of what is wrong with it. */
+  /** `null` if damage makes the description unreadable. */
   readonly snapshot: StoredSnapshot | null;
   /** What is wrong and where; `null` when all of it is sound. */
   readonly problem: string | null;

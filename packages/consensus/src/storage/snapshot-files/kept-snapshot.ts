@@ -55,7 +55,7 @@ export class KeptSnapshot {
       return;
     }
     await this.#closeFile();
-    // Somebody may have come while it was closed.
+    // A new reader may have arrived while the file was closing.
     if (this.#isRetired && this.#pins === 0) {
       await this.#remove();
     }
@@ -99,7 +99,7 @@ export class KeptSnapshot {
         this.#checkOpen();
       }
     } catch (error) {
-      // The file was closed under a read: what that says is of no interest.
+      // If the store was closed during the read, report that instead.
       this.#checkOpen();
       if (isDamage(error)) {
         this.damage ??= error;
@@ -129,7 +129,7 @@ export class KeptSnapshot {
     await (await file)?.close().catch(() => {});
   }
 
-  /** When this fails the file is in nobody's way: the next open of the store removes it. */
+  /** A failure is harmless: the next open removes the file. */
   async #remove(): Promise<void> {
     await this.#fileSystem.remove(this.#path).catch(() => {});
   }

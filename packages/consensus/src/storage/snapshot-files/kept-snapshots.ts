@@ -51,7 +51,7 @@ export class KeptSnapshots {
     return [...this.#damaged];
   }
 
-  /** The newest one, unless it is damaged: an older one in its place would surprise who relies on what it covers. */
+  /** `null` if the newest is damaged. An older one is no substitute, as callers rely on what the newest covers. */
   newest(): KeptSnapshot | null {
     const newest = this.#list.at(-1);
     return newest === undefined || newest.damage !== null ? null : newest;
@@ -69,7 +69,7 @@ export class KeptSnapshots {
     return new FileSnapshotReader(kept, this.#parts.onDamage);
   }
 
-  /** Renames the file, so that it is neither used nor removed. As far as possible: it is not used in any case. */
+  /** Renames a damaged file so that it is neither used nor removed. It stays unused even if that fails. */
   async setAside(kept: KeptSnapshot): Promise<void> {
     if (kept.damage !== null) {
       await this.#setAside(kept.sequence, kept.damage.message, kept);

@@ -15,7 +15,7 @@ import {
 } from './file-format.ts';
 import type { BlockSource } from './snapshot-file.ts';
 
-/** So much is left to the page cache at most: a log on the same disk must not wait for gigabytes at the end. */
+/** Bounds unsynced data, so that a log on the same disk never waits behind gigabytes. */
 const SYNC_EVERY_BYTES: number = 32 * 1024 * 1024;
 
 export interface UnfinishedPlace {
@@ -54,7 +54,7 @@ export class UnfinishedSnapshot {
     }
   }
 
-  /** Goes on with a file of an earlier run: what is sound of it is kept, up to the first block that is not. */
+  /** Resumes a file of an earlier run, keeping everything before the first bad block. */
   static async resume(fileSystem: FileSystem, place: UnfinishedPlace): Promise<UnfinishedSnapshot> {
     const unfinished = new UnfinishedSnapshot(fileSystem, place, await fileSystem.openForWriting(place.path));
     try {
@@ -150,7 +150,7 @@ export class UnfinishedSnapshot {
       this.#checksum = crcOf([payload], this.#checksum);
       this.#offsetBytes += payload.byteLength;
     }
-    // A trailer from a publication that was interrupted must go: the next block takes its place only in part.
+    // Remove the trailer of an interrupted publication: the next block might overwrite only part of it.
     const end = blocksEnd(header, this.#offsetBytes);
     if ((await this.file.sizeBytes()) > end) {
       await this.file.truncate(end);
