@@ -1,8 +1,8 @@
 /** Following: what every node falls back to. */
 import type { Core } from '../context.ts';
 import type { NodeId, Term } from '../ids.ts';
-import { commitAcknowledged } from './commit.ts';
-import { isOwnVoter, notLeader, resetElectionTimer, setRole } from './own-role.ts';
+import { leaveLeadership } from './leave-leadership.ts';
+import { isOwnVoter, resetElectionTimer, setRole } from './own-role.ts';
 import { saveHardState } from './save-hard-state.ts';
 import { settleTransfer } from './settle-transfer.ts';
 
@@ -13,7 +13,7 @@ import { settleTransfer } from './settle-transfer.ts';
 export function becomeFollower(core: Core, term: Term, leaderId: NodeId | null): void {
   const { state } = core;
   if (state.role.name === 'leader') {
-    leaveLeadership(core, leaderId);
+    leaveLeadership(core, state.role.leader, leaderId);
     resetElectionTimer(core);
   }
   if (term > state.hardState.term) {
@@ -43,23 +43,4 @@ export function followLeader(core: Core, leaderId: NodeId): void {
   state.quietUntilMs = Math.max(state.quietUntilMs, core.time.nowMs + promiseMs);
   state.electionResetMs = core.time.nowMs;
   settleTransfer(core, leaderId);
-}
-
-/** What the leader still owes to callers is answered; what only the runtime knows follows from `role-changed`. */
-function leaveLeadership(core: Core, leaderId: NodeId | null): void {
-  const { state, out } = core;
-  if (state.role.name !== 'leader') {
-    return;
-  }
-  const { leader } = state.role;
-  commitAcknowledged(core, leader);
-  for (const id of leader.reads.drain()) {
-    out.add({ type: 'read-refused', id, refusal: notLeader(core, leaderId) });
-  }
-  for (const { id } of leader.queuedChanges.splice(0)) {
-    out.add({ type: 'membership-refused', id, refusal: notLeader(core, leaderId) });
-  }
-  if (state.transfer !== null && !state.transfer.timeoutNowSent) {
-    settleTransfer(core, leaderId);
-  }
 }
