@@ -11,7 +11,7 @@ import { freeAddresses } from '../../tools/shared/free-addresses.ts';
 
 const PROGRAM = new URL('../../examples/deploy/orders.ts', import.meta.url).pathname;
 
-test('the program takes who it is from its environment, says when it is ready, and ends when it is told to', async (t) => {
+test('the program takes its identity from its environment, says when it is ready, and ends when it is told to', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'zlayer-deploy-'));
   await writeFile(join(directory, 'token'), 'secret\n');
   // In the place of the real one, which needs a service manager.

@@ -65,7 +65,7 @@ describe('a port for clients', () => {
     assert.equal(gone, 3000);
   });
 
-  test('has pages for those who speak HTTP/1.1, and goes on after one who speaks neither', async () => {
+  test('has pages for clients that speak HTTP/1.1, and goes on after one that speaks neither', async () => {
     const stranger = connectSocket(Number(port.address.split(':')[1]), '127.0.0.1');
     stranger.end('PRI * HTTP/3.0\r\n\r\nSM\r\n\r\n');
     await buffer(stranger);

@@ -53,7 +53,7 @@ describe('three members with certificates', () => {
     rmSync(root, { recursive: true });
   });
 
-  test('let in who shows one, also with a browser', async () => {
+  test('let in a client that shows one, also with a browser', async () => {
     const url = `https://${members[0]?.address}/health`;
     // As browsers and curl do: HTTP/2, or else what all understand.
     const offered = { ca: cert, cert, key, ALPNProtocols: ['h2', 'http/1.1'] };
@@ -62,7 +62,7 @@ describe('three members with certificates', () => {
     await assert.rejects(once(get(url, { ca: cert, agent: false }), 'response'), /certificate required|ECONNRESET/);
   });
 
-  test('take for a peer who has one, also from another machine and although it names no node', async () => {
+  test('accept a peer that has one, even from another machine and although it names no node', async () => {
     const url = `https://${peers[0]}/raft/metrics`;
     // What comes through a proxy counts as coming from another machine.
     const headers = { via: '1.1 proxy', authorization: 'Bearer etcd-cluster' };

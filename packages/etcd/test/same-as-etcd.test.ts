@@ -58,7 +58,7 @@ describe(`beside etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian package
     }
   });
 
-  test('shows the same to those who watch', async () => {
+  test('shows the same to watchers', async () => {
     const key = Buffer.from('w');
     const put = async (value: string) =>
       (await ask('KV.Put', { key, value: Buffer.from(value) })).header?.revision ?? 0n;

@@ -119,7 +119,7 @@ describe('features 3.10 what waits for a quorum is limited', () => {
   });
 });
 
-describe('features 3.16 who is removed knows it', () => {
+describe('features 3.16 a removed node knows it', () => {
   for (const { name, isAway } of [
     { name: 'and is passive', isAway: false },
     { name: 'also if it was away, as long as it comes back within an election timeout', isAway: true },

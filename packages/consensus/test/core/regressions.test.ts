@@ -46,7 +46,7 @@ describe('features 3.1 a commit needs a true quorum', () => {
     assert.ok(node.core.state.commitIndex > commitIndex);
   });
 
-  test('whoever left is not counted any more', () => {
+  test('a removed member is not counted any more', () => {
     const node = new SoloCore({ voters: [1, 2, 3, 4, 5] });
     node.becomeSettledLeader();
     removeVoters(node, [4, 5], [2, 3, 4, 5]);
@@ -256,7 +256,7 @@ describe('features 3.13 reads are never stale', () => {
   });
 });
 
-describe('features 3.16 who is no voter disturbs nobody', () => {
+describe('features 3.16 a non-voter disturbs nobody', () => {
   test('learners, removed nodes and strangers never campaign, asked or not', () => {
     const removed = { membership: { logId: logId(1, 1), membership: membershipOf([2, 3]) } };
     for (const init of [{ voters: [2, 3], learners: [1] }, removed, {}]) {

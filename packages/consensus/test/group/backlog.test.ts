@@ -49,7 +49,7 @@ test('a single request may be larger than the limit', () => {
   backlog.leave(backlog.enter(new Uint8Array(5000), TIMEOUT_MS), time.nowMs());
 });
 
-test('whoever has less time than others wait is refused sooner', async () => {
+test('a call with less time than the queue takes is refused sooner', async () => {
   const { time, backlog } = makeKit();
   const waiting = [1, 2, 3, 4, 5].map(() => backlog.enter(SMALL, TIMEOUT_MS));
   for (const each of waiting.slice(0, 4)) {

@@ -53,7 +53,7 @@ test('the deadline rejects, and each call has its own', async () => {
   assert.equal(time.timerCount, 0);
 });
 
-test('whoever stops waiting for what may be done does not know whether it is', async () => {
+test('a call that stops waiting for what may be done has an unknown outcome', async () => {
   const { time, calls, ids, wait } = makeKit();
   const abort = new AbortController();
   const aborted = wait(CHANGE, { timeoutMs: 100, signal: abort.signal });

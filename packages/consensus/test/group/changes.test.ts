@@ -65,7 +65,7 @@ test('refusals are typed errors', async () => {
   await assert.rejects(transfer, TransferError);
 });
 
-test('once posted, who stops waiting does not know the outcome', async () => {
+test('once posted, a caller that stops waiting does not know the outcome', async () => {
   const { time, changes } = makeKit();
   const abort = new AbortController();
   const aborted = watch(changes.changeMembership(CHANGE, {}, { ...OPTIONS, signal: abort.signal }));

@@ -112,7 +112,7 @@ function countedIndex(index: number) {
   return counted;
 }
 
-test('whoever waits for a later entry is not looked at when others are applied', async () => {
+test('a read that waits for a later entry is not looked at when others are applied', async () => {
   const { reads, apply } = makeKit();
   const far = countedIndex(1e6);
   // A cast: JavaScript compares and subtracts it as the number that it stands for.

@@ -116,7 +116,7 @@ describe('adding members', () => {
     assert.deepEqual(cluster.node(1).allMemberIds(), [1]);
   });
 
-  test('whoever leaves while the node catches up hears that it is a member by now', async (t) => {
+  test('a caller that leaves while the node catches up hears that it is a member by now', async (t) => {
     const gate = new Gate();
     t.after(() => gate.open());
     const adapt = (parts: MemberParts, id: number): MemberParts => {
@@ -137,7 +137,7 @@ describe('adding members', () => {
     assert.match(error.message, /the caller stopped waiting, but node 2 is a learner now/);
   });
 
-  test('whoever answers under another id, or belongs elsewhere, is refused before anything is written', async (t) => {
+  test('a node that answers under another id, or belongs elsewhere, is refused before anything is written', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2, 3] });
     const node = cluster.node(1);
     await cluster.node(3).bootstrap();
@@ -157,7 +157,7 @@ describe('adding members', () => {
     await assertRefused(here.node(1).addVoter(2, addressOf(2)), 'cluster', /cluster name 'other', this node of 'test'/);
   });
 
-  test('BUG-10 the leader adds and removes for those who do not lead, or they say that there is none', async (t) => {
+  test('BUG-10 the leader adds and removes for nodes that do not lead, or they say that there is none', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2], spares: [3] });
     const node = cluster.node(2);
     await node.addLearner(3, addressOf(3), { metadata: 'kept' });
@@ -172,7 +172,7 @@ describe('adding members', () => {
     assert.ok((await failureOf(node.removeMember(1, { timeoutMs: 50 }))) instanceof NotLeaderError);
   });
 
-  test('whoever does not catch up in time stays a learner, and the error says so', async (t) => {
+  test('a node that does not catch up in time stays a learner, and the error says so', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2] });
     const node = cluster.node(1);
     cluster.hub.filter((envelope, message) =>

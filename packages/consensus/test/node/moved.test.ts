@@ -111,7 +111,7 @@ describe('members that moved', () => {
     await cluster.node(1).addVoter(2, 'n2:1');
   });
 
-  test('whoever was given a wrong address keeps its place, and hears of it', async (t) => {
+  test('a member that was given a wrong address keeps its place, and hears of it', async (t) => {
     const warnings: string[] = [];
     const cluster: Cluster = await startCluster(t, {
       ids: [],
@@ -145,7 +145,7 @@ describe('members that moved', () => {
     assert.deepEqual(cluster.node(2).learnerIds(), [2]);
   });
 
-  test('are told apart by their stores: whoever comes without that of a member is not taken for it', async (t) => {
+  test('are told apart by their stores: a node without the store of a member is not taken for it', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     await writeMany(cluster.node(1), 1);
     for (const id of [1, 2, 3]) {

@@ -48,7 +48,7 @@ describe('a node with a wrong own address', () => {
     }
   });
 
-  test('can add nobody, and hears who does not reach it where', async (t) => {
+  test('can add nobody, and hears which node fails to reach it at which address', async (t) => {
     const cluster = await startMistyped(t);
     const node = cluster.node(1);
     await node.bootstrap();

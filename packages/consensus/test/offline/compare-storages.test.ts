@@ -44,7 +44,7 @@ test('the survivor to recover is the one that reaches furthest, by its log or by
   assert.deepEqual([log.lastLogId, log.end], [ofShort.lastLogId, ofShort.end]);
 });
 
-test('the command names it, with what to do next, and leaves out who is damaged', async (t) => {
+test('the command names it, with what to do next, and leaves out damaged stores', async (t) => {
   const ground = await Ground.prepare(t);
   const { short, long, damaged } = await survivors(ground);
   const run = async (...directories: string[]): Promise<{ readonly code: number; readonly output: string }> => {

@@ -45,7 +45,7 @@ describe('setAddress', () => {
       .metrics(({ membership }) => isNoted([...membership.membership.nodes.values()].map(({ addr }) => addr)), 'notes');
   });
 
-  test('refuses who is no other member, and a directory in use', async (t) => {
+  test('refuses an id that is not another member, and a directory in use', async (t) => {
     const ground = await Ground.prepare(t);
     const running = await ground.single(1);
     const directory = ground.directory(1);

@@ -5,7 +5,7 @@ import { logId } from '../../src/core/ids.ts';
 import { CoreCluster } from '../support/core-cluster.ts';
 import { effectsOf, nodesOf } from '../support/core-kit.ts';
 
-test('§8 who is not leader refuses a request, and names the leader', () => {
+test('§8 a node that does not lead refuses a request, and names the leader', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   const { accepted, refusal } = cluster.node(2).propose('x');

@@ -73,7 +73,7 @@ describe('a membership names the stores of its members', () => {
     assertNamed(cluster, cluster.node(1), [1, 2, 3]);
   });
 
-  test('whoever does not answer, or has another store than the member had, is refused', async (t) => {
+  test('a node that does not answer, or has another store than the member had, is refused', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3], spares: [4] });
     const { raft } = cluster.node(1);
     const { lastLogIndex } = raft.metrics();

@@ -153,7 +153,7 @@ describe('building snapshots', () => {
 });
 
 describe('sending snapshots', () => {
-  test('S-13 who needs entries that are gone gets a snapshot, then entries', async (t) => {
+  test('S-13 a follower that needs entries that are gone gets a snapshot, then entries', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1],
       spares: [2],

@@ -104,7 +104,7 @@ test('a node without a cluster adopts the first that means it, durably, and no o
   assert.equal(node.runtime.host.identity.local.clusterId, 'first');
 });
 
-test('a node without a cluster is not taken by who does not know it', async () => {
+test('a node without a cluster is not taken by a peer that does not know it', async () => {
   const { node, network } = new ScriptedPeers();
   await node.start();
   // A node that names no store, or guesses, is no member of a cluster that this node was added to.

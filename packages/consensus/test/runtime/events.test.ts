@@ -31,7 +31,7 @@ test('subscribers get every event from then on, in order, until stopped', async 
   assert.deepEqual(await collect(late), [reachable(3), STOPPED]);
 });
 
-test('whoever waits already gets the event at once', async () => {
+test('a subscriber that is already waiting gets the event at once', async () => {
   const events = new Events();
   const iterator = events.iterate();
   const [first, second] = [iterator.next(), iterator.next()];
@@ -42,7 +42,7 @@ test('whoever waits already gets the event at once', async () => {
   assert.equal((await iterator.next()).done, true);
 });
 
-test('all who wait are let go at the end', async () => {
+test('all waiting subscribers are released at the end', async () => {
   const events = new Events();
   const iterator = events.iterate();
   const waits = [watch(iterator.next()), watch(iterator.next())];
@@ -54,7 +54,7 @@ test('all who wait are let go at the end', async () => {
   );
 });
 
-test('whoever subscribes after the end gets an end', async () => {
+test('a subscription made after the end ends at once', async () => {
   const events = new Events();
   events.emit(STOPPED);
   assert.deepEqual(await collect(events.iterate()), []);

@@ -101,7 +101,7 @@ test('a read position comes from the leader', async () => {
   assert.deepEqual(await forwarder.readPosition(OPTIONS), logId(3, 6));
 });
 
-test('whoever does not lead any more is followed by the new leader, with the time that is left', async () => {
+test('a request goes on from a former leader to the new one, with the time that is left', async () => {
   const kit = makeKit();
   kit.line(2).onRequest = async () => {
     kit.time.spend(400);
@@ -288,7 +288,7 @@ test('the leader answers a failure as a failure, never by throwing', async () =>
   assert.deepEqual(await granted, { type: 'read-index', readLogId: logId(3, 6) });
 });
 
-test('whoever led is named with an unknown outcome, if it is somebody else by now', async () => {
+test('an unknown outcome names the leader, if that is another node by now', async () => {
   const kit = makeKit();
   kit.line(2).onRequest = async () => {
     kit.leaderId = 3;

@@ -26,7 +26,7 @@ test('a slice holds exactly the range, and only a range that is cached as a whol
   assert.deepEqual([cache.firstIndex, cache.lastIndex], [11, 20]);
 });
 
-test('whoever asks for the same range gets the same array, first of all the one that was appended', () => {
+test('a read of the same range gets the same array, first of all the one that was appended', () => {
   const cache = new LogCache(0, 1_000_000);
   const appended = entries(1, 1, 4);
   cache.append(appended);

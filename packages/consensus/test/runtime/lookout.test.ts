@@ -16,7 +16,7 @@ function makeKit() {
   return { time, kit, lookout: new Lookout({ clock: time, timers: time, metrics, onFailure }) };
 }
 
-test('one picture of the node is made for all who look, and none for nobody', () => {
+test('one picture of the node is made for all watchers, and none without any', () => {
   const { kit, lookout } = makeKit();
   lookout.onChange();
   assert.equal(kit.pictures, 0);
@@ -31,7 +31,7 @@ test('one picture of the node is made for all who look, and none for nobody', ()
   assert.equal(kit.pictures, 1);
 });
 
-test('there is a limit to those who wait, but none to those whose condition holds', async () => {
+test('there is a limit on waiting calls, but none on those whose condition holds', async () => {
   const { lookout } = makeKit();
   Array.from({ length: 65_536 }, () => lookout.add(() => undefined));
   await assert.rejects(
@@ -41,7 +41,7 @@ test('there is a limit to those who wait, but none to those whose condition hold
   assert.equal(await lookout.until(() => true, 1000), true);
 });
 
-test('many who take long take a small part of the time, and miss no last change', async () => {
+test('many slow conditions take a small part of the time, and miss no last change', async () => {
   const { time, lookout } = makeKit();
   const looks: number[] = [];
   let change = 0;

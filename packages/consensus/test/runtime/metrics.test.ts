@@ -58,7 +58,7 @@ test('a stopped node shows why, and leads nobody', async () => {
   assert.deepEqual([currentLeader, replication, millisSinceQuorumAck], [null, null, null]);
 });
 
-test('whoever looks out is told of changes until it leaves', async () => {
+test('a watcher is told of changes until it leaves', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node } = peers;
   const seen: number[] = [];

@@ -160,7 +160,7 @@ test('a new address or store gets a new line, and a clean record', () => {
   assert.deepEqual([network.to(3).peer.instanceId, network.connections.length], ['new', 4]);
 });
 
-test('whoever left keeps its line while the leader has something to tell it', () => {
+test('a removed member keeps its line while the leader has something to tell it', () => {
   const { network, peers } = makeKit();
   peers.sync(members(1, 2, 3), nobody);
   peers.sync(members(1, 2), (peer) => peer === 3);

@@ -149,7 +149,7 @@ test('0 means only on demand', async () => {
   assert.equal(await drive(kit.time, kit.builder.build()), null);
 });
 
-test('one is built at a time; whoever asks meanwhile joins', async () => {
+test('one is built at a time; a call made meanwhile joins', async () => {
   const kit = await makeKit();
   kit.machine.gate.hold('chunk');
   kit.apply(10);

@@ -171,7 +171,7 @@ describe('a snapshot on its way', () => {
     assert.ok(source.startedAt.length > 1, 'some did overtake others');
   });
 
-  test('may take long to install: whoever sends it hears again and again that it is not forgotten', async () => {
+  test('may take long to install: the sender hears again and again that it is not forgotten', async () => {
     const receiver = new Receiver();
     const installing = Promise.withResolvers<void>();
     receiver.beforeInstalled = () => installing.promise;

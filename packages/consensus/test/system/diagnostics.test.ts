@@ -3,7 +3,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { test } from 'node:test';
 import { startCluster } from '../support/cluster.ts';
 
-test('whoever subscribes in the process hears the events of its nodes', async (t) => {
+test('a subscriber in the process hears the events of its nodes', async (t) => {
   const heard: unknown[] = [];
   const listener = (message: unknown): void => void heard.push(message);
   subscribe('zlayer-consensus:event', listener);

@@ -48,7 +48,7 @@ describe('an election', () => {
     assert.deepEqual(await waiting, { done: true, value: undefined });
   });
 
-  test('has those who hold the lock of that name for its leaders', async (t) => {
+  test('treats the holders of the lock of that name as its leaders', async (t) => {
     const cluster = await Cluster.start(t);
     const [{ keys }, second] = await cluster.roles();
     await keys.leaderTask('sweep', { ...LONG, value: 'here' }, async ({ token }) => {

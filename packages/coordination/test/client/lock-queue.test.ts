@@ -19,7 +19,7 @@ async function open(t: TestContext): Promise<{ machine: Machine; whenFirst(key: 
   return { machine, whenFirst: (key) => queues.whenFirst({ prefix, key, signal }) };
 }
 
-describe('who waits for a lock', () => {
+describe('a client that waits for a lock', () => {
   test('gets it in the order in which all have come, from wherever', async (t) => {
     const { machine, whenFirst } = await open(t);
     await machine.apply(put(first, ''), put(second, ''));
@@ -70,7 +70,7 @@ describe('who waits for a lock', () => {
     await Promise.all([assert.rejects(waiting, { code: 'CLOSED' }), machine.end()]);
   });
 
-  test('shares one look at all others with those who wait, too', async (t) => {
+  test('shares one look at all others with the other waiting clients', async (t) => {
     const { machine, whenFirst } = await open(t);
     const keys = Array.from({ length: 50 }, (_, number) => `${prefix}each ${number}`);
     await machine.apply(put(first, ''), ...keys.map((key) => put(key, '')));

@@ -258,7 +258,7 @@ describe('a lease', () => {
     assert.deepEqual(await leader.clock.renew([LEASE], {}), [LEASE]);
   });
 
-  test('is not ended by a leader who does not know yet that it was renewed', async (t) => {
+  test('is not ended by a leader that does not know yet that it was renewed', async (t) => {
     const { leader, isThere } = await start(t);
     leader.overtakeWith({ type: 'renew', leases: [LEASE] });
     await leader.advance(TTL_MS + 1000);

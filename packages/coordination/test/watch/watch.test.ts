@@ -62,7 +62,7 @@ describe('a watch', () => {
     );
   });
 
-  test('tells how far a reader is who waits', async (t) => {
+  test('tells how far a waiting reader is', async (t) => {
     const machine = await openMachine(t);
     const watched = watch(machine, 'a');
     assert.equal(watched.idleRevision, null);

@@ -5,7 +5,7 @@ import { Watcher } from '../../src/watch/watcher.ts';
 import { WatcherIndex } from '../../src/watch/watcher-index.ts';
 import { bytes } from '../support/bytes.ts';
 
-test('a change concerns those who watch its key or a prefix of it, and no others', () => {
+test('a change concerns the watchers of its key or a prefix of it, and no others', () => {
   const index = new WatcherIndex();
   const add = (key: string, options: Omit<WatchRequest, 'key'> = {}): Watcher => {
     const watcher = new Watcher({ key: bytes(key), ...options }, 1);

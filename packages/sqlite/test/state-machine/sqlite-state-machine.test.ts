@@ -127,7 +127,7 @@ describe('a SQLite database on three nodes', () => {
     assert.deepEqual(await Promise.all(members.map(balanceOn)), [60, 60, 60]);
   });
 
-  test('refuses what somebody proposes who does not know how transactions are made', async (t) => {
+  test('refuses a proposal that is not a well-formed transaction', async (t) => {
     const { node, state } = await new Cluster(t).start(1);
     await node.bootstrap();
     // Casts, because this is what the compiler is there to prevent.

@@ -337,7 +337,7 @@ describe('answers', () => {
 });
 
 describe('the board', () => {
-  test('keeps what an oracle found from who is watched, and tells once', () => {
+  test('keeps what an oracle found from the node that is watched, and tells once', () => {
     const found: string[] = [];
     const board = new OracleBoard({
       nodeOf: () => undefined,

@@ -121,7 +121,7 @@ test('a claim may lift the term, but not to its end', () => {
 });
 
 describe('kept promises', () => {
-  test('whoever claimed to lead may have asked for an election', () => {
+  test('any node that claimed to lead may have asked for an election', () => {
     const oracle = new KeptPromises();
     oracle.forged({ type: 'timeout-now', term: 3 });
     assert.doesNotThrow(() => votes(oracle, { id: 1, quietMs: 5 }, 1));

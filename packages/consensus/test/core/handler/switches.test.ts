@@ -89,7 +89,7 @@ describe('initialize', () => {
     assert.deepEqual([node.core.state.role.name, node.core.state.hardState.term], ['leader', 2 ** 32 + 1]);
   });
 
-  test('the first election waits for what was promised to whoever claimed to lead', () => {
+  test('the first election waits for what was promised to a node that claimed to lead', () => {
     const node = new SoloCore();
     node.receive(4000, heartbeatRequest(0));
     node.step({ type: 'initialize', id: 5, nodes: nodesOf([1]) });

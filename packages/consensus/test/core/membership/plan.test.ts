@@ -58,7 +58,7 @@ describe('planChange', () => {
     assert.deepEqual(current.configs, [[1], [2]]);
   });
 
-  test('add-voters adds who is unknown, promotes who is a learner, and keeps every known address', () => {
+  test('add-voters adds unknown nodes, promotes learners, and keeps every known address', () => {
     const nodes = new Map([...nodesOf(4, 3), [2, node('other')] as const]);
     const next = planned(membership([[1]], [2]), { type: 'add-voters', nodes });
     assert.deepEqual(next.configs, [[1], [1, 2, 3, 4]]);
@@ -282,7 +282,7 @@ describe('a change of a joint membership', () => {
     assert.deepEqual(roles(planned(joint, back, true)), { voters: [1, 2], learners: [3, 4] });
   });
 
-  test('on to a third voter set lets go of those who were only in the first', () => {
+  test('on to a third voter set drops the voters that were only in the first', () => {
     const on: MembershipChange = { type: 'replace-all-voters', ids: [4] };
     const next = planned(joint, on);
     assert.deepEqual(next.configs, [[2, 3], [4]]);

@@ -47,7 +47,7 @@ describe('E-01 a node starts passively', () => {
   }
 });
 
-describe('E-17 who is no voter never campaigns', () => {
+describe('E-17 a non-voter never campaigns', () => {
   const cases = [
     { name: 'a) a learner', init: { voters: [2, 3], learners: [1], logTerms: [1, 1] } },
     { name: 'b) a node outside of its own membership', init: { voters: [2, 3], logTerms: [1, 1] } },

@@ -64,7 +64,7 @@ test('A-05 a leader that is no member is not pointed to', () => {
   assert.deepEqual(askForAll(node), [NOBODY, NOBODY, NOBODY, NOBODY]);
 });
 
-test('A-06 a write that a new leader removes is known to be lost, and who leads', () => {
+test('A-06 a write that a new leader removes is known to be lost, and the error names the leader', () => {
   const cluster = new CoreCluster({ voters: [1, 2] });
   const node = cluster.elect(1);
   cluster.isolate(2);

@@ -29,7 +29,7 @@ function followerOf(leaderId: number, voters: readonly number[] = [1, 2, 3]): Op
   return core;
 }
 
-describe('a claim to lead the term by who is no voter', () => {
+describe('a claim to lead the term by a non-voter', () => {
   const claims: readonly Message[] = [
     heartbeatRequest(1),
     appendRequest(1, { prevLogId: logId(0, 0), entries: entriesOf([1]), commitIndex: 1 }),

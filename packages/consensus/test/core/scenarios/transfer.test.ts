@@ -90,7 +90,7 @@ describe('T-03 a transfer is', () => {
     assert.equal(leader.propose('x').accepted, 1);
   });
 
-  test('refused to who is no voter', () => {
+  test('refused to a non-voter', () => {
     const leader = new CoreCluster({ voters: [1, 2, 3], learners: [5] }).elect(1);
     for (const to of [4, 5]) {
       assert.deepEqual(transfer(leader, to, to), [

@@ -32,7 +32,7 @@ function bearer(token: string): Record<string, string> {
 
 const UPGRADE_LINE = 'GET /raft/stream HTTP/1.1\r\nhost: x\r\nconnection: Upgrade\r\nupgrade: zlayer-consensus\r\n';
 
-describe('who is let in', () => {
+describe('admission of peers', () => {
   test('N-02 all is checked that a request says of its sender before it reaches the node', async (t) => {
     const { addr, handler, service, server } = await start(t, { authToken: 'secret' });
     service.attach(server);

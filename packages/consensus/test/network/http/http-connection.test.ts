@@ -55,7 +55,7 @@ async function turns(count = 5): Promise<void> {
   }
 }
 
-test('whoever leaves before the line is open hears that nothing was sent', async (t) => {
+test('a caller that leaves before the line is open hears that nothing was sent', async (t) => {
   const silent = createNetServer();
   const addr = await listen(silent);
   const accepted = once(silent, 'connection');

@@ -104,7 +104,7 @@ describe('upgrades', () => {
     assert.match(answer, /GET \/a (Upgrade, )?HTTP2-Settings, close $/);
   });
 
-  test('somebody else who listens hears of all upgrades but those of peers', async (t) => {
+  test('another listener hears of all upgrades but those of peers', async (t) => {
     const { addr, server } = await startApp(t);
     const heard: unknown[] = [];
     server.on('upgrade', (request, socket) => {

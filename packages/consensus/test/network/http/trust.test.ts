@@ -78,7 +78,7 @@ function keepLines(): { readonly logger: Logger; readonly lines: string[] } {
 }
 
 describe('without token and certificates', () => {
-  test('a service serves its own machine only, also not who comes through a proxy there', async (t) => {
+  test('a service serves its own machine only, and refuses a caller that comes through a proxy there', async (t) => {
     const { logger, lines } = keepLines();
     const remote = await start(t, { logger }, remoteServer);
     const { status, headers, body } = await call(remote.addr);

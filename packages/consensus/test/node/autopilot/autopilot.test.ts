@@ -83,7 +83,7 @@ test('a voter that is gone is replaced by a learner that is well, and joins agai
   await cluster.close();
 });
 
-test('nobody takes a place who comes and goes, and of two that are gone one is replaced after the other', async () => {
+test('a learner that comes and goes replaces nobody, and of two that are gone one is replaced after the other', async () => {
   const cluster = await ManagedCluster.start([1, 2, 3, 4, 5], [6, 7]);
   const { time, hub } = cluster;
   const gone = cluster.followers

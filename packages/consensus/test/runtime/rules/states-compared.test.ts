@@ -124,7 +124,7 @@ test('a leader whose state differs hands over, sends no snapshot, and gets the s
   await cluster.close();
 });
 
-test('two who differ are an event: nobody can say who is right', async () => {
+test('two nodes that differ cause an event: nobody can say which is right', async () => {
   const cluster = await formed([1, 2]);
   const { time } = cluster;
   cluster.leader.stateMachine.state[0] = 'bit flip';
