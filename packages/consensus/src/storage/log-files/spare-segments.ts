@@ -11,6 +11,9 @@ const SYNC_BYTES: number = 1024 * 1024;
  */
 const STEP_BYTES: number = 256 * 1024;
 
+/** Each step takes a turn of the event loop. On a busy node, the log would wait for seconds for small ones. */
+const AWAITED_STEP_BYTES: number = 4 * 1024 * 1024;
+
 /**
  * A purge frees several segments at once, all needed before the next purge. With fewer spares, new files would
  * constantly be zeroed, and the disk would write everything twice.
@@ -118,10 +121,12 @@ export class SpareSegments {
     await fileSystem.remove(path);
     const file = await fileSystem.openForWriting(path);
     try {
-      const zeros = new Uint8Array(Math.min(STEP_BYTES, sizeBytes));
-      for (let done = 0; done < sizeBytes; done += zeros.byteLength) {
-        await file.write(done, zeros.subarray(0, sizeBytes - done));
-        if (!this.#isAwaited && (done + zeros.byteLength) % SYNC_BYTES === 0) {
+      const zeros = new Uint8Array(Math.min(AWAITED_STEP_BYTES, sizeBytes));
+      for (let done = 0; done < sizeBytes; ) {
+        const step = zeros.subarray(0, Math.min(this.#isAwaited ? AWAITED_STEP_BYTES : STEP_BYTES, sizeBytes - done));
+        await file.write(done, step);
+        done += step.byteLength;
+        if (!this.#isAwaited && done % SYNC_BYTES === 0) {
           await file.sync();
         }
       }

@@ -64,6 +64,18 @@ describe('a log in files', () => {
     assert.ok(filled <= lab.segments.length + 1, `${filled} for ${lab.segments.length} segments`);
   });
 
+  test('fills a file that a write waits for in few steps: each takes a turn of the event loop', async () => {
+    const lab = new LogLab();
+    await lab.open();
+    lab.operations = [];
+    await lab.store.append([sampleEntry(1, 1, 6 * 1024 * 1024)]);
+    const untilNamed = lab.operations.slice(
+      0,
+      lab.operations.findIndex(({ type }) => type === 'rename'),
+    );
+    assert.equal(untilNamed.filter(({ type }) => type === 'write').length, 2);
+  });
+
   test('fills no new file when each purge gives back several segments', async () => {
     const lab = new LogLab();
     await lab.open();
