@@ -9,6 +9,12 @@ import type { Proposal, Proposals } from './proposals.ts';
 const CROWD_MIN = 192;
 const CROWD_SHARE = 0.75;
 
+/**
+ * A turn takes requests up to this size, and at least one. Each byte is copied and checksummed for the disk and for every
+ * peer, while heartbeats wait.
+ */
+const TURN_BYTES: number = 1024 * 1024;
+
 export class Mailbox {
   /** Requests that came one after the other are one input. */
   #mail: (Input | Proposal[])[] = [];
@@ -33,7 +39,7 @@ export class Mailbox {
     return this.#mail.length > 0;
   }
 
-  /** Everything so far, or up to the middle of a crowd. `proposals` says what the core gets of requests. */
+  /** Everything so far, unless it is a crowd or too large. `proposals` says what the core gets of requests. */
   take(proposals: Pick<Proposals, 'submit'>, waitingRequests: number): Input[] {
     const mail = this.#mail;
     const crowd = Math.max(CROWD_MIN, CROWD_SHARE * waitingRequests);
@@ -43,12 +49,18 @@ export class Mailbox {
       return mail;
     }
     const inputs: Input[] = [];
+    let bytes = 0;
     for (const item of mail) {
       if (this.hasMail) {
         this.#mail.push(item);
       } else if (Array.isArray(item)) {
-        if (item.length >= crowd) {
-          this.#mail.push(item.splice(item.length >> 1));
+        const countMax = item.length >= crowd ? item.length >> 1 : item.length;
+        let count = 0;
+        for (; count < countMax && bytes < TURN_BYTES; count += 1) {
+          bytes += item[count]?.payload.byteLength ?? 0;
+        }
+        if (count < item.length) {
+          this.#mail.push(item.splice(count));
         }
         inputs.push({ type: 'propose', payloads: proposals.submit(item) });
       } else {
