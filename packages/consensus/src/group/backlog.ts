@@ -60,7 +60,7 @@ const LATE_ENTRIES_MAX = 4096;
 const FEW_CALLERS = 32;
 
 /** So many bytes keep a node busy, however few requests they are. */
-const QUEUE_BYTES_MIN: number = 16 * 1024 * 1024;
+const QUEUE_BYTES_MIN: number = 8 * 1024 * 1024;
 
 /** Unless a request leaves, nothing changes within this time. */
 const REFUSAL_MS = 10;
@@ -142,7 +142,7 @@ export class Backlog {
   /** To be called once for each that entered, with when it was answered, if it was. */
   leave(waiting: Waiting, answeredMs: number | null): void {
     if (answeredMs !== null) {
-      this.#pace.onAnswer(answeredMs, waiting, this.#count - 1);
+      this.#pace.onAnswer(answeredMs, waiting, this.#count > QUEUE_MIN || this.#standing !== null);
       this.#refusals.onChange(answeredMs, this.#count - 1);
       this.#lastTookMs = answeredMs - waiting.sinceMs;
     }

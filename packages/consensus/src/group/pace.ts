@@ -74,8 +74,8 @@ export class Pace {
     }
   }
 
-  /** `behind` others still wait. */
-  onAnswer(nowMs: number, { sinceMs, ahead }: Came, behind: number): void {
+  /** `isCrowded`: a queue waits behind it, or is being refused. */
+  onAnswer(nowMs: number, { sinceMs, ahead }: Came, isCrowded: boolean): void {
     const pauseMs = nowMs - this.#answeredMs;
     if (Math.min(pauseMs, nowMs - this.#busySinceMs) > this.#tooLongMs) {
       this.#movingSinceMs = nowMs;
@@ -96,7 +96,7 @@ export class Pace {
     if (sinceMs >= this.#movingSinceMs) {
       // It may have become longer. One that stood still with the machine does not say so; several do. The first of a
       // crowd says nothing: a longer queue would count as the usual, and allow a longer one still.
-      const isAlone = ahead === 0 && behind < QUEUE_MIN;
+      const isAlone = ahead === 0 && !isCrowded;
       this.#shortestMs = Math.min(waitedMs, isAlone ? 2 * this.#shortestMs + 1 : this.#shortestMs);
     }
     const isQueue = ahead >= QUEUE_MIN && waitedMs > 2 * this.#shortestMs + QUEUE_MS;

@@ -185,11 +185,36 @@ test('a queue that ends before its pace was counted does not make the next one e
 
 test('crowds that are answered together do not make a longer queue count as short', () => {
   const pace = new Pace(500);
-  pace.onAnswer(1, { sinceMs: 1, ahead: 0 }, 0);
+  pace.onAnswer(1, { sinceMs: 1, ahead: 0 }, false);
   for (let sinceMs = 1000; sinceMs < 3000; sinceMs += 200) {
     pace.onCall(sinceMs, 0);
-    pace.onAnswer(sinceMs + 190, { sinceMs, ahead: 0 }, 5000);
-    pace.onAnswer(sinceMs + 195, { sinceMs, ahead: 5000 }, 0);
+    pace.onAnswer(sinceMs + 190, { sinceMs, ahead: 0 }, true);
+    pace.onAnswer(sinceMs + 195, { sinceMs, ahead: 5000 }, false);
   }
   assert.equal(pace.shortQueueMs, 50);
+});
+
+test('slow answers to the few that get in beside a full log do not make a longer queue count as short', () => {
+  const kit = makeKit(2 ** 25);
+  const { time, backlog } = kit;
+  const large = new Uint8Array(2 ** 20);
+  const serveOne = (ms: number): void => {
+    const waiting = backlog.enter(large, TIMEOUT_MS);
+    time.spend(ms);
+    kit.unappliedBytes = 2 ** 25;
+    assert.throws(() => backlog.enter(large, TIMEOUT_MS), busy('maxUncommittedBytes'));
+    kit.unappliedBytes = 0;
+    backlog.leave(waiting, time.nowMs());
+  };
+  const enter = (length: number) => Array.from({ length }, () => backlog.enter(large, TIMEOUT_MS));
+  for (const waiting of enter(30)) {
+    time.spend(10);
+    backlog.leave(waiting, time.nowMs());
+  }
+  for (const ms of [150, 150, 150, 150, 150]) {
+    serveOne(ms);
+  }
+  // The node can answer one in 10 ms, and the last answers came 150 ms apart.
+  enter(15);
+  assert.throws(() => enter(2), busy('maxQueueDelayMs'));
 });
