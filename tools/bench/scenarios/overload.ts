@@ -46,11 +46,13 @@ const GOALS = {
 } satisfies Record<string, { unit: string; floor: Floor | null }>;
 
 async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
-  const peers = settings.hasPeers ? findPeers().filter(({ isForwarding }) => isForwarding) : [];
+  const peers = settings.hasPeers ? findPeers() : [];
   const cases: Case[] = [
     ...Object.entries(SETUPS).flatMap(([name, setup]) => bothWays({ name, open: withLearner(setup) })),
     { name: '1,024 x 1 MiB', open: withLearner({}), isFromLeader: true, isLarge: true },
-    ...peers.flatMap((peer) => bothWays({ ...peer, isPeer: true })),
+    ...peers.flatMap((peer) =>
+      bothWays({ ...peer, isPeer: true }).filter(({ isFromLeader }) => isFromLeader || peer.isForwarding),
+    ),
   ];
   const durationMs = 1000 * (settings.seconds ?? (settings.isQuick ? 2 : 60));
   for (const each of chosenCases(settings, cases)) {

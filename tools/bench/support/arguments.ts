@@ -13,7 +13,7 @@ export interface BenchArguments extends ScenarioSettings {
 export const HELP: string = `npm run bench -- [SCENARIO...] [options]
 
   SCENARIO        measure only these (also: --only NAME); default: all but overload, which takes an hour, and peers
-  --peers         beside etcd and, where Go is installed, hashicorp/raft; with overload, beside etcd
+  --peers         beside etcd and, where Go is installed, hashicorp/raft
   --case TEXT     only the cases of overload or peers with this in their name; may be given several times
   --seconds N     how long each load lasts
   --repeats N     measure each figure N times (default 5, with --quick 2)

@@ -78,6 +78,14 @@ func openLoop(operation func() error, l load) any {
 			callers.Go(func() { call(sent) })
 		}
 	}
-	callers.Wait()
-	return map[string]any{"done": len(ms), "refused": refused, "failed": failed, "seconds": msSince(start) / 1000, "p99Ms": percentile(ms, .99)}
+	// The time limit of hashicorp/raft covers only the wait for its queue. A call that outlasts it here counts as failed.
+	ended := make(chan struct{})
+	go func() { callers.Wait(); close(ended) }()
+	select {
+	case <-ended:
+	case <-time.After(callLimit + time.Second):
+	}
+	counting.Lock()
+	defer counting.Unlock()
+	return map[string]any{"done": len(ms), "refused": refused, "failed": failed + waiting, "seconds": msSince(start) / 1000, "p99Ms": percentile(ms, .99)}
 }
