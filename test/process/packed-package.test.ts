@@ -54,7 +54,8 @@ describe('the packed package', { timeout: DEADLINE_MS }, () => {
 
   test('is small', () => {
     const installed = join(folder, 'node_modules', LIBRARY);
-    const sizes = globSync('**/*.*', { cwd: installed }).map((path) => statSync(join(installed, path)).size);
+    const found = globSync('**', { cwd: installed }).map((path) => statSync(join(installed, path)));
+    const sizes = found.filter((each) => each.isFile()).map(({ size }) => size);
     assert.ok(sizes.reduce((sum, size) => sum + size) < 2e6);
   });
 

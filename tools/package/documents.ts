@@ -8,9 +8,10 @@ import { fileURLToPath } from 'node:url';
 import manifest from '../../packages/consensus/package.json' with { type: 'json' };
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
-/** About tools that only this repository has, and about other packages. */
+/** About sources and tools that only this repository has, and about other packages. */
 const OF_THE_REPOSITORY = [
-  ...['CHAOS.md', 'ETCD.md', 'FUZZING.md', 'HACKING.md', 'MUTANTS.md', 'SIMULATOR.md'],
+  ...['ARCHITECTURE.md', 'CHAOS.md', 'FUZZING.md', 'HACKING.md', 'MUTANTS.md', 'SIMULATOR.md'],
+  ...['ETCD.md', 'LINEARIZABILITY.md'],
   ...['pictures/chaos-run.png', 'pictures/dashboard-failover-dark.png', 'pictures/stale-read.png'],
 ];
 const DOCUMENTS = ['README.md', 'LICENSE', ...manifest.files.filter((name) => name !== 'dist')];
