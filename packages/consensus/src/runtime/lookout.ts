@@ -19,7 +19,7 @@ export interface LookoutParts {
 const WAITS_MAX = 65_536;
 
 /** A look that took long is followed by a pause of this many times its length. */
-const PAUSE_FACTOR = 20;
+const PAUSE_FACTOR = 50;
 
 export class Lookout {
   readonly #parts: LookoutParts;

@@ -60,7 +60,7 @@ test('many slow conditions take a small part of the time, and miss no last chang
   assert.deepEqual(
     [looks, seen],
     [
-      [0, 105],
+      [0, 255],
       [1, 11],
     ],
   );
