@@ -1,25 +1,32 @@
 /** Changes that arrive together go into the log as one entry: that costs more than most of them by themselves. */
 import type { Timers } from 'zlayer-consensus';
 import type { Request, Response, SingleRequest, SingleResponse } from '../core/requests.ts';
+import { SYSTEM_PORTS } from '../system/system-ports.ts';
 import { Batches } from './batches.ts';
 
 /** More in one entry would keep others waiting while they are applied. */
 const REQUESTS_MAX = 128;
 
+/** Callers who come one by one would get an entry each. With one under way, the disks would wait while it is answered. */
+const UNDER_WAY_MAX = 2;
+
 /** For whoever proposes on behalf of many, as a gateway does. */
 export class ChangeQueue {
   readonly #batches: Batches<SingleRequest, SingleResponse>;
 
-  constructor(propose: (request: Request) => Promise<Response>, timers: Pick<Timers, 'nextTurn'>) {
+  constructor(propose: (request: Request) => Promise<Response>, timers: Timers = SYSTEM_PORTS.timers) {
     const send = async (requests: readonly SingleRequest[]): Promise<readonly SingleResponse[]> => {
       const [first] = requests;
       const response = await propose(first === undefined || requests.length > 1 ? { type: 'batch', requests } : first);
       return response.type === 'batch' ? response.responses : [response];
     };
-    this.#batches = new Batches({ send, requestsMax: REQUESTS_MAX, timers });
+    this.#batches = new Batches({ send, requestsMax: REQUESTS_MAX, underWayMax: UNDER_WAY_MAX, timers });
   }
 
-  /** In the order of the calls, at the end of this turn at the latest: until then the request must stay as it is. */
+  /**
+   * Proposes in the order of the calls, at the end of this turn, or up to 50 ms later while two entries are under way.
+   * The request must not be changed any more.
+   */
   propose(request: SingleRequest): Promise<SingleResponse> {
     if (hasSmallAnswer(request)) {
       return this.#batches.add(request);

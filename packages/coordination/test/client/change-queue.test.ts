@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { PayloadTooLargeError } from 'zlayer-consensus';
 import { ChangeQueue } from '../../src/client/change-queue.ts';
 import type { Request, Response, SingleRequest, SingleResponse } from '../../src/core/requests.ts';
+import { HandTime } from '../support/hand-time.ts';
 
 const revoke = (lease: bigint): SingleRequest => ({ type: 'revoke', lease });
 /** Tells by its revision which request it answers. */
@@ -20,7 +22,26 @@ function queueWith(refuse: (count: number) => void = () => undefined) {
     refuse(requests.length);
     return request.type === 'batch' ? { type: 'batch', responses: requests.map(answerTo) } : answerTo(request);
   };
-  return { queue: new ChangeQueue(propose, { nextTurn: setImmediate }), counts };
+  return { queue: new ChangeQueue(propose, new HandTime()), counts };
+}
+
+/** A queue with two entries under way, which are answered when the test says so, and three requests behind them. */
+async function busyQueue() {
+  const time = new HandTime();
+  const counts: number[] = [];
+  const unanswered: PromiseWithResolvers<Response>[] = [];
+  const queue = new ChangeQueue((request) => {
+    const answer = Promise.withResolvers<Response>();
+    counts.push(request.type === 'batch' ? request.requests.length : 1);
+    unanswered.push(answer);
+    return answer.promise;
+  }, time);
+  for (const lease of [1n, 2n, 3n, 4n, 5n]) {
+    queue.propose(revoke(lease)).catch(() => undefined);
+    await nextTurn();
+  }
+  assert.deepEqual(counts, [1, 1]);
+  return { queue, time, counts, unanswered };
 }
 
 async function revisionsOf(queue: ChangeQueue, count: number): Promise<readonly unknown[]> {
@@ -46,6 +67,32 @@ describe('changes', () => {
     const requests = [remove, remove, reading, { ...remove, withPrevious: true }, remove];
     await Promise.all(requests.map((request) => queue.propose(request)));
     assert.deepEqual(counts, [2, 1, 1, 1]);
+  });
+
+  for (const outcome of ['is answered', 'fails']) {
+    test(`gather while two entries are under way, until one of them ${outcome}`, async () => {
+      const { counts, unanswered } = await busyQueue();
+      if (outcome === 'fails') {
+        unanswered[1]?.reject(new Error('refused'));
+      } else {
+        unanswered[1]?.resolve(answerTo(revoke(2n)));
+      }
+      await nextTurn();
+      await nextTurn();
+      assert.deepEqual(counts, [1, 1, 3]);
+    });
+  }
+
+  test('wait no longer than 50 ms for entries that get no answer', async () => {
+    const { time, counts } = await busyQueue();
+    time.advance(50);
+    assert.deepEqual(counts, [1, 1, 3]);
+  });
+
+  test('that gather are not overtaken by one that goes by itself', async () => {
+    const { queue, counts } = await busyQueue();
+    void queue.propose({ type: 'range', key: Buffer.from('a') });
+    assert.deepEqual(counts, [1, 1, 3, 1]);
   });
 
   test('that are too large together are sent one by one', async () => {

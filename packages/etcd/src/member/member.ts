@@ -57,7 +57,7 @@ export class Member {
     this.times = times;
     const session = this.node.session();
     const propose = (request: Request) => proposePatiently(session, request, times.requestMs);
-    this.#changes = new ChangeQueue(propose, { nextTurn: afterThisTurn });
+    this.#changes = new ChangeQueue(propose);
   }
 
   /** Changes the state once, although leaders are lost meanwhile. @throws StatusError when it is refused */
