@@ -91,7 +91,7 @@ export abstract class Keys {
       type: 'put',
       key: bytesOf('key', key),
       value: bytesOf('value', value),
-      lease: lease?.id ?? 0n,
+      ...(lease && { lease: lease.id }),
     } as const;
     const { revision } = await this.#change(request, options);
     return revision;
