@@ -1,6 +1,7 @@
 /** The clients of the comparison. */
 import type { ClientHttp2Session, IncomingHttpHeaders } from 'node:http2';
 import { connect } from 'node:http2';
+import { ConsensusClient } from 'zlayer-consensus/client';
 import { KeysClient } from 'zlayer-coordination';
 import { encodeMessage } from '../src/wire/schema.ts';
 
@@ -12,7 +13,7 @@ export interface Caller {
 }
 
 export const KEYS = 10_000;
-const VALUE = Buffer.alloc(256, 'x');
+export const VALUE: Buffer = Buffer.alloc(256, 'x');
 
 const keyOf = (number: number): string => `key ${number % KEYS}`;
 
@@ -46,6 +47,12 @@ export function keysCaller(endpoints: readonly string[]): Caller {
     get: (number) => keys.get(keyOf(number)),
     close: () => keys.close(),
   };
+}
+
+/** The client of the library, for members without keys. Each put is an entry. */
+export function bareCaller(endpoints: readonly string[]): Caller {
+  const client = new ConsensusClient({ endpoints, clusterName: 'etcd-cluster' });
+  return { put: () => client.propose(VALUE), get: () => client.query(null), close: () => client.close() };
 }
 
 function call(session: ClientHttp2Session, path: string, message: Buffer): Promise<void> {

@@ -3,19 +3,23 @@
  * both. This process is the client.
  */
 import { mkdirSync, mkdtempSync } from 'node:fs';
-import { decimal, integer, readArguments, several, text } from '../../../tools/shared/arguments.ts';
+import { fileURLToPath } from 'node:url';
+import { decimal, flag, integer, oneOf, readArguments, several, text } from '../../../tools/shared/arguments.ts';
 import { runCommand } from '../../../tools/shared/command.ts';
 import { percentile } from '../../../tools/shared/percentile.ts';
 import { tableLine } from '../../../tools/shared/table.ts';
 import type { Program } from '../test/support/cluster.ts';
 import { Cluster, OWN_PROGRAM } from '../test/support/cluster.ts';
 import type { Caller } from './callers.ts';
-import { grpcCaller, KEYS, keysCaller } from './callers.ts';
+import { bareCaller, grpcCaller, KEYS, keysCaller } from './callers.ts';
 
 const HELP = `Compares the speed of etcd with that of zlayer-etcd, over gRPC and through KeysClient, in turns.
 
   --etcd PROGRAM  may be given several times; ratios are to the first. Default: etcd
   --members N     of each cluster. Default: 3
+  --only put|get  Default: both
+  --floor         also members without keys: gRPC with empty handlers, and the library with an empty apply
+  --warm-up N     seconds that each contender gets before its puts, and before its gets. Default: 20
   --rounds N      Default: 5; the figures are medians
   --seconds N     of each load. Default: 2`;
 
@@ -24,9 +28,18 @@ const IN_FLIGHT = [1, 64, 256];
 const OPERATIONS = ['put', 'get'] as const;
 const WIDTHS = [22, 10, 7, 7, 12, 20];
 
+const EMPTY_PROGRAM: Program = [
+  process.execPath,
+  ...process.execArgv,
+  fileURLToPath(new URL('empty-member.ts', import.meta.url)),
+];
+
 interface Settings {
   readonly etcd: readonly string[];
   readonly members: number;
+  readonly only: Load['operation'] | null;
+  readonly floor: boolean;
+  readonly 'warm-up': number;
   readonly rounds: number;
   readonly seconds: number;
 }
@@ -59,6 +72,11 @@ async function run(settings: Settings): Promise<void> {
     const cluster = await start(OWN_PROGRAM);
     contenders.push({ name: 'zlayer-etcd', cluster, caller: grpcCaller(cluster.addresses) });
     contenders.push({ name: 'KeysClient', cluster, caller: keysCaller(cluster.peers) });
+    if (settings.floor) {
+      const empty = await start(EMPTY_PROGRAM);
+      contenders.push({ name: 'empty gRPC', cluster: empty, caller: grpcCaller(empty.addresses) });
+      contenders.push({ name: 'empty apply', cluster: empty, caller: bareCaller(empty.peers) });
+    }
     await compare(contenders, settings);
   } finally {
     await Promise.all(contenders.map(({ caller }) => caller.close()));
@@ -68,7 +86,8 @@ async function run(settings: Settings): Promise<void> {
   }
 }
 
-async function compare(contenders: readonly Contender[], { rounds, seconds }: Settings): Promise<void> {
+async function compare(contenders: readonly Contender[], settings: Settings): Promise<void> {
+  const { only, 'warm-up': warmUpSeconds, rounds, seconds } = settings;
   const inTurns = async (load: Load): Promise<readonly Figures[]> => {
     const all: Figures[] = [];
     for (const contender of contenders) {
@@ -77,9 +96,11 @@ async function compare(contenders: readonly Contender[], { rounds, seconds }: Se
     return all;
   };
   console.log(tableLine(['in flight', 'per second', 'p50 ms', 'p99 ms', 'members, us', 'ratio (range)'], WIDTHS));
-  for (const operation of OPERATIONS) {
-    // Not counted: code is compiled, and all keys are there afterwards.
-    await inTurns({ operation, inFlight: 16, isDone: (calls) => calls >= 2 * KEYS });
+  // All keys are there afterwards.
+  await inTurns({ operation: 'put', inFlight: 256, isDone: (calls) => calls >= KEYS });
+  for (const operation of only === null ? OPERATIONS : [only]) {
+    // V8 compiles what runs once for each batch only when there were many batches, so these are small.
+    await inTurns({ operation, inFlight: 4, isDone: (_, tookMs) => tookMs >= 1000 * warmUpSeconds });
     for (const inFlight of IN_FLIGHT.toReversed()) {
       const measured: (readonly Figures[])[] = [];
       while (measured.length < rounds) {
@@ -145,6 +166,9 @@ await runCommand({
     const options = {
       etcd: several(text('etcd'), ['etcd']),
       members: integer({ min: 1 }, 3),
+      only: oneOf(OPERATIONS, null),
+      floor: flag,
+      'warm-up': decimal({ min: 0 }, 20),
       rounds: integer({ min: 1 }, 5),
       seconds: decimal({ min: 0.1 }, 2),
     };
