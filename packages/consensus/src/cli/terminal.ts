@@ -4,7 +4,7 @@ import { createInterface } from 'node:readline/promises';
 export interface Terminal {
   /** Is somebody there to answer? */
   readonly isInteractive: boolean;
-  /** Does who reads errors see a line that is written over? */
+  /** Is the error output a terminal, on which a line can be overwritten? */
   readonly isErrorTty: boolean;
   out(text: string): void;
   error(text: string): void;

@@ -27,7 +27,7 @@ import type { LeaderHint } from './refusal-error.ts';
 
 /** What a group asks of the loops around it in the midst of a call. Everything else it tells them by effects. */
 export interface GroupHooks {
-  /** Who leads, and where that node is now. */
+  /** Names the leader, and where it is now. */
   readonly hint: () => LeaderHint;
   /** Throws for a request that must not be appended. */
   readonly check: (payload: Uint8Array) => void;

@@ -15,7 +15,7 @@ import {
   TransferError,
 } from '../errors.ts';
 
-/** Who is asked instead. */
+/** The node to ask instead. */
 export interface LeaderHint {
   readonly nodeId: NodeId;
   readonly leaderId: NodeId | null;

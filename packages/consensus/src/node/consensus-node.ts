@@ -231,12 +231,12 @@ export class ConsensusNode<Request, Response, View = unknown> {
     return this.#closing === null && isLiveLeader(this.#runtime);
   }
 
-  /** Who leads, as far as this node knows. */
+  /** The leader's id, as far as this node knows. */
   leaderId(): NodeId | null {
     return this.raft.currentLeader();
   }
 
-  /** Who leads and where it is; `null` when that is not known. */
+  /** The leader's id and address; `null` when that is not known. */
   leader(): LeaderInfo | null {
     return leaderInfo(this.#runtime);
   }

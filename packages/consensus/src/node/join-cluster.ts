@@ -6,7 +6,7 @@ import type { AddLearnerOptions } from '../raft/members.ts';
 import { news } from '../raft/retry.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 
-/** The cluster, as somebody sees it who is no member yet: a `ConsensusClient`. */
+/** The cluster, as a node sees it that is no member yet: a `ConsensusClient`. */
 export interface ClusterDoor {
   status(): Promise<{ readonly members: readonly { readonly id: NodeId; readonly contactAgeMs: number | null }[] }>;
   addLearner(nodeId: NodeId, address: string, options: AddLearnerOptions): Promise<void>;

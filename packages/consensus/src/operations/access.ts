@@ -1,4 +1,4 @@
-/** Who may look at a node, and who may change the cluster through it. */
+/** The rights to look at a node, and to change the cluster through it. */
 import type { IncomingMessage } from 'node:http';
 import { isIP } from 'node:net';
 import { UnauthenticatedError } from '../errors.ts';

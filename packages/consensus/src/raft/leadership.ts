@@ -1,4 +1,4 @@
-/** Who leads, as far as a node can tell. */
+/** The leader, as far as a node can tell. */
 import type { NodeId } from '../core/ids.ts';
 import { NotLeaderError } from '../errors.ts';
 import type { Runtime } from '../runtime/runtime.ts';

@@ -7,7 +7,7 @@ export type RaftDataMetrics = Pick<
   'lastLogIndex' | 'committed' | 'lastApplied' | 'snapshot' | 'purged' | 'millisSinceQuorumAck' | 'replication'
 >;
 
-/** Who the node is and whom it follows. */
+/** The node's identity, and its leader. */
 export type RaftServerMetrics = Pick<
   RaftMetrics,
   'id' | 'currentTerm' | 'votedFor' | 'state' | 'currentLeader' | 'membership'

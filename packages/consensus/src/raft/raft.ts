@@ -242,7 +242,7 @@ export class Raft<Request, Response> {
     return stored;
   }
 
-  /** Who leads, as far as this node knows; `null` when it knows nobody. */
+  /** The leader's id, as far as this node knows; `null` when it knows nobody. */
   currentLeader(): NodeId | null {
     const { stopped, status } = this.#runtime;
     return stopped === null ? status.leaderId : null;

@@ -1,8 +1,8 @@
 /**
  * The application's codec, as a node uses it: whatever it throws says what was not done.
  *
- * What can't be read is never appended: every node that applies it would stop, now and after each restart. So who
- * appends decodes first, and applies what that gave: decoding twice would take a tenth of the time of a small write.
+ * What can't be read is never appended: every node that applies it would stop, now and after each restart. So the
+ * leader decodes first, and applies that value: decoding twice would take a tenth of the time of a small write.
  */
 import type { ValueCodec } from '../../codec/msgpack-codec.ts';
 import { requestCodecOf } from '../../codec/msgpack-codec.ts';

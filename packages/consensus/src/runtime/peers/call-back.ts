@@ -22,7 +22,7 @@ export async function callBack(parts: CallBackParts, caller: Peer, signal: Abort
   );
 }
 
-/** Who answers, or why nobody does. */
+/** Returns the node that answers, or why nobody does. */
 async function answerAt(
   { network, timers, config }: CallBackParts,
   addr: string,

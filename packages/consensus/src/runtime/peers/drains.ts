@@ -125,7 +125,7 @@ export class Drains {
     return { type: 'drain', isSafe: this.#grant(from) };
   }
 
-  /** May this member be stopped? Then nobody else is told so who is needed without it. */
+  /** May this member be stopped? If so, no member that is needed in its absence may be. */
   #grant(nodeId: NodeId): boolean {
     const { clock, config } = this.#parts;
     const isGranted = this.granted.includes(nodeId) || this.#maySpare(nodeId);

@@ -18,7 +18,7 @@ export function secondCluster(own: LocalIdentity, found: Introduction, address: 
   );
 }
 
-/** A node that was removed while it did not run has nobody who tells it. `null` when it is a member there, too. */
+/** Nobody tells a node that was removed while it was down. `null` when it is a member there, too. */
 export function removal(own: LocalIdentity, found: Introduction, address: string): string | null {
   const { nodeId, instanceId, clusterId } = own;
   const isSame = clusterId !== null && found.clusterId === clusterId && found.members.size > 0;
