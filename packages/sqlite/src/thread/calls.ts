@@ -3,9 +3,9 @@ import type { MessagePort, Transferable, Worker } from 'node:worker_threads';
 import type { SentError } from './sent-error.ts';
 import { fromSentError, toSentError } from './sent-error.ts';
 
-/** By name. The signal is aborted when the caller gives up. Both sides are of one release, and agree on arguments. */
+/** By name. The signal stands for the caller's, if it has one. Both sides are of one release, and agree on arguments. */
 export interface Handlers {
-  readonly [name: string]: (signal: AbortSignal, ...args: never[]) => unknown;
+  readonly [name: string]: (signal: AbortSignal | undefined, ...args: never[]) => unknown;
 }
 
 export interface CallSettings {
@@ -18,7 +18,13 @@ export interface CallSettings {
 export type Call = (name: string, args: readonly unknown[], settings?: CallSettings) => Promise<unknown>;
 
 type Message =
-  | { readonly type: 'call'; readonly id: number; readonly name: string; readonly args: readonly never[] }
+  | {
+      readonly type: 'call';
+      readonly id: number;
+      readonly name: string;
+      readonly args: readonly never[];
+      readonly hasSignal: boolean;
+    }
   | { readonly type: 'abort'; readonly id: number }
   | { readonly type: 'result'; readonly id: number; readonly value: unknown }
   | { readonly type: 'error'; readonly id: number; readonly error: SentError };
@@ -32,7 +38,7 @@ export class Calls {
   readonly #port: MessagePort | Worker;
   readonly #handlers: Handlers;
   readonly #waiting = new Map<number, Waiting>();
-  readonly #running = new Map<number, AbortController>();
+  readonly #running = new Map<number, AbortController | null>();
   #lastId = 0;
   #endedBy: Error | null = null;
 
@@ -57,7 +63,7 @@ export class Calls {
     this.#waiting.set(id, { resolve, reject });
     signal?.addEventListener('abort', onAbort, { once: true });
     try {
-      this.#port.postMessage({ type: 'call', id, name, args }, transfer);
+      this.#port.postMessage({ type: 'call', id, name, args, hasSignal: signal !== undefined }, transfer);
       return await promise;
     } finally {
       this.#waiting.delete(id);
@@ -86,11 +92,11 @@ export class Calls {
     }
   }
 
-  async #handle({ id, name, args }: Extract<Message, { type: 'call' }>): Promise<void> {
-    const controller = new AbortController();
+  async #handle({ id, name, args, hasSignal }: Extract<Message, { type: 'call' }>): Promise<void> {
+    const controller = hasSignal ? new AbortController() : null;
     this.#running.set(id, controller);
     try {
-      const value = await this.#handlers[name]?.(controller.signal, ...args);
+      const value = await this.#handlers[name]?.(controller?.signal, ...args);
       this.#port.postMessage({ type: 'result', id, value });
     } catch (error) {
       this.#port.postMessage({ type: 'error', id, error: toSentError(error) });

@@ -38,8 +38,7 @@ async function startHere(options: NodeOptions, state: SqliteStateMachine): Promi
 
 function callHere(handlers: Handlers): Call {
   // A cast: as between threads, the callers know the arguments.
-  return async (name, args, { signal = new AbortController().signal } = {}) =>
-    handlers[name]?.(signal, ...(args as never[]));
+  return async (name, args, { signal } = {}) => handlers[name]?.(signal, ...(args as never[]));
 }
 
 async function startInThread({ logger, signal, ...options }: NodeOptions, state: SqliteStateMachine): Promise<Call> {
