@@ -28,6 +28,7 @@ export class OpenFiles {
   readonly #database: number;
   readonly #wal: number;
   readonly #index: number;
+  readonly #header = new Uint8Array(INDEX_HEADER_BYTES);
 
   /** SQLite must have opened the database in WAL mode before, and read from it. */
   constructor(path: string, fs: FileSystemCalls) {
@@ -41,16 +42,18 @@ export class OpenFiles {
     return this.#fs.fstatSync(this.#database).size;
   }
 
-  /** What lies beyond the end of the file is zero. */
-  readDatabase(offset: number, byteCount: number): Uint8Array {
-    return this.#read(this.#database, offset, byteCount).bytes;
+  /** Fills `bytes` and returns them. What lies beyond the end of the file is zero. */
+  readDatabase(offset: number, bytes: Uint8Array): Uint8Array {
+    return this.#readOrZero(this.#database, offset, bytes);
   }
 
-  /** Throws when the log is shorter. */
-  readWal(offset: number, byteCount: number): Uint8Array {
-    const { bytes, readCount } = this.#read(this.#wal, offset, byteCount);
-    if (readCount < byteCount) {
-      throw new RangeError(`the write-ahead log ends at byte ${offset + readCount}, before ${offset + byteCount}`);
+  /** Fills `bytes` and returns them. Throws when the log is shorter. */
+  readWal(offset: number, bytes: Uint8Array): Uint8Array {
+    const readCount = this.#read(this.#wal, offset, bytes);
+    if (readCount < bytes.byteLength) {
+      throw new RangeError(
+        `the write-ahead log ends at byte ${offset + readCount}, before ${offset + bytes.byteLength}`,
+      );
     }
     return bytes;
   }
@@ -67,12 +70,12 @@ export class OpenFiles {
 
   /** The newest commit, or null while the index is invalid. */
   readIndex(): WalEnd | null {
-    return decodeIndexHeader(this.#read(this.#index, 0, INDEX_HEADER_BYTES).bytes);
+    return decodeIndexHeader(this.#readOrZero(this.#index, 0, this.#header));
   }
 
   /** Frames that were copied into the database file; 0 after the index was rebuilt. */
   readBackfilled(): number {
-    return new DataView(this.#read(this.#index, BACKFILLED_AT, 4).bytes.buffer).getUint32(0, true);
+    return new DataView(this.#readOrZero(this.#index, BACKFILLED_AT, this.#header).buffer).getUint32(0, true);
   }
 
   /** Makes the next connection that reads rebuild the index from the log. */
@@ -93,8 +96,13 @@ export class OpenFiles {
     }
   }
 
-  #read(descriptor: number, offset: number, byteCount: number): { readonly bytes: Uint8Array; readCount: number } {
-    const bytes = new Uint8Array(byteCount);
+  #readOrZero(descriptor: number, offset: number, bytes: Uint8Array): Uint8Array {
+    return bytes.fill(0, this.#read(descriptor, offset, bytes));
+  }
+
+  /** Returns how many bytes were there. */
+  #read(descriptor: number, offset: number, bytes: Uint8Array): number {
+    const byteCount = bytes.byteLength;
     let readCount = 0;
     while (readCount < byteCount) {
       const count = this.#fs.readSync(descriptor, bytes, readCount, byteCount - readCount, offset + readCount);
@@ -103,6 +111,6 @@ export class OpenFiles {
       }
       readCount += count;
     }
-    return { bytes, readCount };
+    return readCount;
   }
 }

@@ -1,5 +1,6 @@
 /** Finds the newest copy of a page: in a frame of the log, or else in the database file. */
 import type { OpenFiles } from './open-files.ts';
+import type { ReusedBytes } from './reused-bytes.ts';
 import type { WalEnd } from './wal/index-header.ts';
 import type { Page, WalFrameHead } from './wal/wal-format.ts';
 import { decodeFrameHead, FRAME_HEADER_BYTES, frameOffset } from './wal/wal-format.ts';
@@ -14,6 +15,7 @@ export class PageReader {
   readonly #files: OpenFiles;
   readonly #pageBytes: number;
   readonly #frameOfPage = new Map<number, number>();
+  readonly #head = new Uint8Array(FRAME_HEADER_BYTES);
 
   constructor(files: OpenFiles, pageBytes: number) {
     this.#files = files;
@@ -41,6 +43,13 @@ export class PageReader {
     return { ...end, frameCount: 0, pageCount: this.#files.databaseBytes() / this.#pageBytes };
   }
 
+  /** Notes frames that were read. */
+  noteFrames(frames: readonly WalFrame[]): void {
+    for (const { number, head } of frames) {
+      this.#frameOfPage.set(head.pageNumber, number);
+    }
+  }
+
   /** Notes a commit that is in the log from `firstFrame` on, page by page. */
   noteCommit(firstFrame: number, pages: readonly Page[]): void {
     for (const [index, { number }] of pages.entries()) {
@@ -54,10 +63,10 @@ export class PageReader {
   }
 
   /** The frames after `afterFrame`, up to `lastFrame`. */
-  readFrames(afterFrame: number, lastFrame: number): readonly WalFrame[] {
+  readFrames(afterFrame: number, lastFrame: number, memory: ReusedBytes): readonly WalFrame[] {
     const frameBytes = FRAME_HEADER_BYTES + this.#pageBytes;
     const offset = frameOffset(afterFrame + 1, this.#pageBytes);
-    const bytes = this.#files.readWal(offset, (lastFrame - afterFrame) * frameBytes);
+    const bytes = this.#files.readWal(offset, memory.take((lastFrame - afterFrame) * frameBytes));
     return Array.from({ length: lastFrame - afterFrame }, (_, index) => {
       const at = index * frameBytes;
       return {
@@ -68,18 +77,22 @@ export class PageReader {
     });
   }
 
-  readPage(pageNumber: number): Page {
+  get pageBytes(): number {
+    return this.#pageBytes;
+  }
+
+  readPage(pageNumber: number, into: Uint8Array = new Uint8Array(this.#pageBytes)): Page {
     const frame = this.#frameOfPage.get(pageNumber);
     const bytes =
       frame === undefined
-        ? this.#files.readDatabase((pageNumber - 1) * this.#pageBytes, this.#pageBytes)
-        : this.#files.readWal(frameOffset(frame, this.#pageBytes) + FRAME_HEADER_BYTES, this.#pageBytes);
+        ? this.#files.readDatabase((pageNumber - 1) * this.#pageBytes, into)
+        : this.#files.readWal(frameOffset(frame, this.#pageBytes) + FRAME_HEADER_BYTES, into);
     return { number: pageNumber, bytes };
   }
 
   /** `count` pages from `first` on, one after the other. */
   readPages(first: number, count: number): Uint8Array {
-    const bytes = this.#files.readDatabase((first - 1) * this.#pageBytes, count * this.#pageBytes);
+    const bytes = this.#files.readDatabase((first - 1) * this.#pageBytes, new Uint8Array(count * this.#pageBytes));
     for (const number of this.#frameOfPage.keys()) {
       if (number >= first && number < first + count) {
         bytes.set(this.readPage(number).bytes, (number - first) * this.#pageBytes);
@@ -89,6 +102,6 @@ export class PageReader {
   }
 
   #readHead(frame: number): WalFrameHead {
-    return decodeFrameHead(this.#files.readWal(frameOffset(frame, this.#pageBytes), FRAME_HEADER_BYTES));
+    return decodeFrameHead(this.#files.readWal(frameOffset(frame, this.#pageBytes), this.#head));
   }
 }

@@ -1,5 +1,6 @@
 /** Reads from the log what one commit changed, and what was there before. */
-import type { PageReader } from './page-reader.ts';
+import type { PageReader, WalFrame } from './page-reader.ts';
+import { ReusedBytes } from './reused-bytes.ts';
 import type { WalEnd } from './wal/index-header.ts';
 import type { PageCommit } from './wal/wal-format.ts';
 
@@ -10,12 +11,22 @@ export interface Group {
   readonly replaced: PageCommit;
 }
 
+export interface ReadGroup extends Group {
+  /** As the log has them. */
+  readonly frames: readonly WalFrame[];
+}
+
 /**
  * The commit that follows `before` and ends the log, or null if there is more than one. `pages` must know the log up to
  * `before`, and the database file must hold nothing newer.
  */
-export function readGroup(pages: PageReader, before: WalEnd, end: WalEnd): Group | null {
-  const frames = pages.readFrames(before.frameCount, end.frameCount);
+export function readGroup(
+  pages: PageReader,
+  before: WalEnd,
+  end: WalEnd,
+  memory: ReusedBytes = new ReusedBytes(),
+): ReadGroup | null {
+  const frames = pages.readFrames(before.frameCount, end.frameCount, memory);
   const commitFrame = frames.find(({ head }) => head.pageCount > 0);
   if (commitFrame?.number !== end.frameCount) {
     return null;
@@ -27,8 +38,10 @@ export function readGroup(pages: PageReader, before: WalEnd, end: WalEnd): Group
   const known = [...written.keys()].filter((number) => number <= before.pageCount);
   // A commit needs a page, also if it only gives back those of the group.
   const replaced = known.length > 0 ? known : [1];
+  const pagesBefore = replaced.map((number) => pages.readPage(number, memory.take(pages.pageBytes)));
   return {
+    frames,
     written: { pages: pagesAfter.filter(({ number }) => number <= end.pageCount), pageCount: end.pageCount },
-    replaced: { pages: replaced.map((number) => pages.readPage(number)), pageCount: before.pageCount },
+    replaced: { pages: pagesBefore, pageCount: before.pageCount },
   };
 }

@@ -27,6 +27,7 @@ import { checkPlatform, currentPlatform } from './platform.ts';
 import type { Group } from './read-group.ts';
 import { readGroup } from './read-group.ts';
 import { ReadTransaction } from './read-transaction.ts';
+import { ReusedBytes } from './reused-bytes.ts';
 import { SchemaVersion } from './schema-version.ts';
 import type { Connection } from './sql/connection.ts';
 import type { WalEnd } from './wal/index-header.ts';
@@ -62,6 +63,7 @@ export class ReplicaFile {
   #end: WalEnd;
   #pending: Group | null = null;
   readonly #frozen: FrozenFiles;
+  readonly #frames = new ReusedBytes();
   /** While a transaction is open. */
   #schemaBefore: { readonly version: unknown } | null = null;
   #failure: ReplicaFileError | null = null;
@@ -146,8 +148,8 @@ export class ReplicaFile {
   }
 
   /** The newest version of a page, pending or not. */
-  readPage(pageNumber: number): Page {
-    return this.#pages.readPage(pageNumber);
+  readPage(pageNumber: number, into?: Uint8Array): Page {
+    return this.#pages.readPage(pageNumber, into);
   }
 
   /**
@@ -176,8 +178,11 @@ export class ReplicaFile {
     return this.#lock.database;
   }
 
-  /** Returns null if nothing was changed. When it throws, the transaction is still open unless the file is unusable. */
-  commit(): Group | null {
+  /**
+   * Returns null if nothing was changed. When it throws, the transaction is still open unless the file is unusable. The
+   * pages of the group are in `memory`, which must not be reused while it is pending.
+   */
+  commit(memory?: ReusedBytes): Group | null {
     this.assertUsable();
     if (this.#schemaBefore === null) {
       throw new RangeError('no transaction is open');
@@ -189,7 +194,7 @@ export class ReplicaFile {
     if (hasSameContent(this.#end, found)) {
       this.#goOn(found);
     } else {
-      this.#pending = this.#takeGroup(found);
+      this.#pending = this.#takeGroup(found, memory);
     }
     return this.#pending;
   }
@@ -322,7 +327,8 @@ export class ReplicaFile {
     this.#assertUntouched();
     this.#frozen.putAside(() => ({ written: commit, replaced: this.#readReplaced(commit) }));
     const { frameCount, salt, checksum } = this.#end.frameCount === 0 ? this.#beginLog() : this.#end;
-    const frames = encodeCommit(commit, salt, checksum);
+    this.#frames.reuse();
+    const frames = encodeCommit(commit, salt, checksum, this.#frames);
     this.#writeLog(frameOffset(frameCount + 1, this.#pageBytes), frames.bytes);
     this.#files.invalidateIndex();
     this.#lock.commit();
@@ -384,19 +390,19 @@ export class ReplicaFile {
   }
 
   /** The group that SQLite has just committed, which must be all that is new. */
-  #takeGroup(found: WalEnd): Group {
+  #takeGroup(found: WalEnd, memory?: ReusedBytes): Group {
     const isSame = isSameLog(this.#end, found);
     // SQLite begins the log anew by itself when all of it is in the file and nobody reads from it.
     if (!isSame) {
       this.#pages.forgetLog();
     }
     const before = { ...this.#end, frameCount: isSame ? this.#end.frameCount : 0 };
-    const group = readGroup(this.#pages, before, found);
+    const group = readGroup(this.#pages, before, found, memory);
     if (group === null) {
       throw this.#fail('FOREIGN_WRITE', CHANGED);
     }
     this.#frozen.putAside(() => group);
-    this.#pages.noteLog(before.frameCount, found.frameCount);
+    this.#pages.noteFrames(group.frames);
     this.#end = found;
     return group;
   }

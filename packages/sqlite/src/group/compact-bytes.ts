@@ -1,8 +1,13 @@
 /** Small numbers in few bytes: groups of 7 bits, the lowest first, each but the last with the top bit set (LEB128). */
 
 export class CompactWriter {
-  #bytes: Uint8Array<ArrayBuffer> = new Uint8Array(1024);
+  #bytes: Uint8Array;
   #length = 0;
+
+  /** `room`: is written into as long as it is enough. */
+  constructor(room: Uint8Array) {
+    this.#bytes = room;
+  }
 
   /** A whole number from 0 to 2^32 - 1. */
   number(value: number): void {
@@ -16,8 +21,9 @@ export class CompactWriter {
 
   u32(value: number): void {
     this.#reserve(4);
-    new DataView(this.#bytes.buffer).setUint32(this.#length, value, true);
-    this.#length += 4;
+    for (let shift = 0; shift < 32; shift += 8) {
+      this.#put(value >>> shift);
+    }
   }
 
   bytes(bytes: Uint8Array): void {
@@ -60,7 +66,7 @@ export class CompactReader {
     const at = this.#offset;
     let [value, factor, byte] = [0, 1, 0x80];
     for (; byte >= 0x80; factor *= 0x80) {
-      byte = this.bytes(1)[0] ?? 0;
+      byte = this.#byte();
       value += (byte % 0x80) * factor;
       if (value > max || factor > 2 ** 28) {
         throw new RangeError(`the number at byte ${at} is more than ${max}`);
@@ -70,19 +76,12 @@ export class CompactReader {
   }
 
   u32(): number {
-    const { buffer, byteOffset } = this.bytes(4);
-    return new DataView(buffer, byteOffset).getUint32(0, true);
+    return (this.#byte() | (this.#byte() << 8) | (this.#byte() << 16) | (this.#byte() << 24)) >>> 0;
   }
 
   /** A view of the next bytes. */
   bytes(byteCount: number): Uint8Array {
-    const end = this.#offset + byteCount;
-    if (end > this.#bytes.byteLength) {
-      throw new RangeError(`ends at byte ${this.#bytes.byteLength}, before ${end}`);
-    }
-    const bytes = this.#bytes.subarray(this.#offset, end);
-    this.#offset = end;
-    return bytes;
+    return this.#bytes.subarray(this.#pass(byteCount), this.#offset);
   }
 
   /** Throws unless all was read. */
@@ -91,5 +90,19 @@ export class CompactReader {
     if (rest > 0) {
       throw new RangeError(`${rest} bytes are left over`);
     }
+  }
+
+  #byte(): number {
+    return this.#bytes[this.#pass(1)] ?? 0;
+  }
+
+  /** Goes on behind the next bytes, and returns where they begin. */
+  #pass(byteCount: number): number {
+    const start = this.#offset;
+    if (start + byteCount > this.#bytes.byteLength) {
+      throw new RangeError(`ends at byte ${this.#bytes.byteLength}, before ${start + byteCount}`);
+    }
+    this.#offset += byteCount;
+    return start;
   }
 }

@@ -24,6 +24,7 @@ import { crc32 } from 'node:zlib';
 import { readUsedPages } from '../database-file.ts';
 import { ReplicaFileError } from '../errors.ts';
 import type { Group } from '../read-group.ts';
+import { ReusedBytes } from '../reused-bytes.ts';
 import type { Page, PageCommit } from '../wal/wal-format.ts';
 import { CompactReader, CompactWriter } from './compact-bytes.ts';
 import type { PageChange } from './page-changes.ts';
@@ -38,18 +39,22 @@ const PAGES_MAX = 4_294_967_294;
 export interface PageSource {
   readonly pageBytes: number;
   readonly pageCount: number;
-  /** The newest version of a page that the database has. */
-  readonly readPage: (pageNumber: number) => Page;
+  /** The newest version of a page that the database has, copied into `into` if that is given. */
+  readonly readPage: (pageNumber: number, into?: Uint8Array) => Page;
 }
 
 /** `usedPages`: of the database before it. Behind them may be others that SQLite does not know of. */
-export function encodeGroup({ written, replaced }: Group, usedPages: number = replaced.pageCount): Uint8Array {
+export function encodeGroup(
+  { written, replaced }: Group,
+  usedPages: number = replaced.pageCount,
+  memory: ReusedBytes = new ReusedBytes(),
+): Uint8Array {
   const known = replaced.pages.filter(({ number }) => number <= usedPages);
   const before = new Map(known.map(({ number, bytes }) => [number, bytes]));
   const pages = written.pages.toSorted((left, right) => left.number - right.number);
   const pageBytes = pages[0]?.bytes.byteLength ?? 0;
-  const nothing = new Uint8Array(pageBytes);
-  const writer = new CompactWriter();
+  const nothing = memory.take(pageBytes).fill(0);
+  const writer = new CompactWriter(memory.take(pages.length * pageBytes));
   for (const value of [FORMAT_VERSION, pageBytes, usedPages, written.pageCount, pages.length]) {
     writer.number(value);
   }
@@ -67,9 +72,13 @@ export function encodeGroup({ written, replaced }: Group, usedPages: number = re
  * The pages that a group leaves in a database that is as the origin's was before it. Throws `MALFORMED` when the bytes
  * are no group, and `DIVERGED` when the database is another one.
  */
-export function decodeGroup(bytes: Uint8Array, database: PageSource): PageCommit {
+export function decodeGroup(
+  bytes: Uint8Array,
+  database: PageSource,
+  memory: ReusedBytes = new ReusedBytes(),
+): PageCommit {
   try {
-    return readGroup(new CompactReader(bytes), database);
+    return readGroup(new CompactReader(bytes), database, memory);
   } catch (error) {
     if (!(error instanceof RangeError)) {
       throw error;
@@ -78,13 +87,13 @@ export function decodeGroup(bytes: Uint8Array, database: PageSource): PageCommit
   }
 }
 
-function readGroup(reader: CompactReader, database: PageSource): PageCommit {
+function readGroup(reader: CompactReader, database: PageSource, memory: ReusedBytes): PageCommit {
   const version = reader.number(PAGES_MAX);
   if (version !== FORMAT_VERSION) {
     throw new RangeError(`format version ${version} is not known`);
   }
   const [pageBytes, countBefore] = [reader.number(PAGE_BYTES_MAX), reader.number(PAGES_MAX)];
-  const usedPages = readUsedPages(database.readPage(1).bytes);
+  const usedPages = readUsedPages(database.readPage(1, memory.take(database.pageBytes)).bytes);
   if (pageBytes !== database.pageBytes || countBefore !== usedPages) {
     const [here, there] = [`${usedPages} pages of ${database.pageBytes}`, `${countBefore} of ${pageBytes}`];
     throw new ReplicaFileError('DIVERGED', `the database has ${here} bytes, the group was made for ${there}`);
@@ -96,7 +105,8 @@ function readGroup(reader: CompactReader, database: PageSource): PageCommit {
     if (number === previous) {
       throw new RangeError(`page ${number} is in it twice`);
     }
-    const before = number > usedPages ? new Uint8Array(pageBytes) : database.readPage(number).bytes;
+    const into = memory.take(pageBytes);
+    const before = number > usedPages ? into.fill(0) : database.readPage(number, into).bytes;
     pages.push(readPage(reader, number, before));
     previous = number;
   }

@@ -30,13 +30,12 @@ export function findChanges(before: Uint8Array, after: Uint8Array): readonly Pag
   return changes;
 }
 
-/** A copy of the page with the changes in place; throws when one reaches beyond its end. */
+/** Changes the page and returns it; throws when a change reaches beyond its end. */
 export function applyChanges(page: Uint8Array, changes: readonly PageChange[]): Uint8Array {
-  const changed = page.slice();
   for (const { start, bytes } of changes) {
-    changed.set(bytes, start);
+    page.set(bytes, start);
   }
-  return changed;
+  return page;
 }
 
 /** Leaves out equal bytes at both ends of a range that differs somewhere. */

@@ -13,6 +13,7 @@
  * ```
  */
 import { crc32 } from 'node:zlib';
+import type { ReusedBytes } from '../reused-bytes.ts';
 import type { Page, PageCommit } from '../wal/wal-format.ts';
 import type { PageSource } from './group-bytes.ts';
 import { decodeGroup } from './group-bytes.ts';
@@ -79,9 +80,9 @@ export function isWholeGroup(bytes: Uint8Array): boolean {
 }
 
 /** As `decodeGroup`, also for a group that came ahead. Null if not all of that is there, on this node as on all. */
-export function decodeAnyGroup(bytes: Uint8Array, database: PageSource): PageCommit | null {
+export function decodeAnyGroup(bytes: Uint8Array, database: PageSource, memory: ReusedBytes): PageCommit | null {
   if (bytes[0] !== PLACE) {
-    return decodeGroup(bytes, database);
+    return decodeGroup(bytes, database, memory);
   }
   const view = viewOf(bytes);
   const [first, byteCount] = [view.getUint32(1), view.getUint32(5)];
@@ -89,7 +90,7 @@ export function decodeAnyGroup(bytes: Uint8Array, database: PageSource): PageCom
     database.readPage(first + index),
   );
   const group = Buffer.concat(pages.map((page) => page.bytes)).subarray(0, byteCount);
-  return crc32(group) === view.getUint32(9) ? decodeGroup(group, database) : null;
+  return crc32(group) === view.getUint32(9) ? decodeGroup(group, database, memory) : null;
 }
 
 function firstFreePage(pageCount: number, count: number, pageBytes: number): number {

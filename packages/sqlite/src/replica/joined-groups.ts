@@ -3,7 +3,9 @@
  * groups change the same few pages: one by one, a node that is behind would hardly gain on those that write.
  */
 import type { PageSource } from '../group/group-bytes.ts';
+import { decodeAnyGroup } from '../group/stored-group.ts';
 import type { ReplicaFile } from '../replica-file.ts';
+import { ReusedBytes } from '../reused-bytes.ts';
 import type { Page, PageCommit } from '../wal/wal-format.ts';
 
 /** No more wait in memory. */
@@ -12,7 +14,8 @@ const PAGES_MAX = 1024;
 /** The file as it will be. */
 export class JoinedGroups implements PageSource {
   readonly #file: ReplicaFile;
-  #pages = new Map<number, Page>();
+  readonly #pages = new Map<number, Page>();
+  readonly #memory = new ReusedBytes();
   #pageCount: number | null = null;
 
   constructor(file: ReplicaFile) {
@@ -27,28 +30,49 @@ export class JoinedGroups implements PageSource {
     return this.#pageCount ?? this.#file.pageCount;
   }
 
-  readPage(pageNumber: number): Page {
-    return this.#pages.get(pageNumber) ?? this.#file.readPage(pageNumber);
+  get isEmpty(): boolean {
+    return this.#pageCount === null;
   }
 
-  add({ pages, pageCount }: PageCommit): void {
+  readPage(pageNumber: number, into: Uint8Array = new Uint8Array(this.pageBytes)): Page {
+    const page = this.#pages.get(pageNumber);
+    if (page === undefined) {
+      return this.#file.readPage(pageNumber, into);
+    }
+    into.set(page.bytes);
+    return { number: pageNumber, bytes: into };
+  }
+
+  /** Adds all of a group or nothing, and returns its pages, which are valid until the next call. As `decodeAnyGroup`. */
+  add(changes: Uint8Array): PageCommit | null {
+    if (this.#pages.size >= PAGES_MAX) {
+      this.append();
+    }
+    if (this.isEmpty) {
+      this.#memory.reuse();
+    }
+    const commit = decodeAnyGroup(changes, this, this.#memory);
+    if (commit === null) {
+      return null;
+    }
+    const { pages, pageCount } = commit;
     // A commit has no pages behind its end.
-    if (pageCount < this.pageCount || this.#pages.size >= PAGES_MAX) {
+    if (pageCount < this.pageCount) {
       this.append();
     }
     for (const page of pages) {
       this.#pages.set(page.number, page);
     }
     this.#pageCount = pageCount;
+    return commit;
   }
 
-  /** Gives the file what was added. */
+  /** Gives the file what was added. If that fails, it is still to be given. */
   append(): void {
     if (this.#pageCount !== null) {
-      const commit = { pages: [...this.#pages.values()], pageCount: this.#pageCount };
-      this.#pages = new Map();
+      this.#file.append({ pages: [...this.#pages.values()], pageCount: this.#pageCount });
+      this.#pages.clear();
       this.#pageCount = null;
-      this.#file.append(commit);
     }
   }
 }

@@ -15,9 +15,10 @@ import type { DatabaseSync } from 'node:sqlite';
 import { readUsedPages } from '../database-file.ts';
 import { ReplicaFileError } from '../errors.ts';
 import { encodeGroup } from '../group/group-bytes.ts';
-import { decodeAnyGroup, isWholeGroup, readPart, splitGroup } from '../group/stored-group.ts';
+import { isWholeGroup, readPart, splitGroup } from '../group/stored-group.ts';
 import type { Group } from '../read-group.ts';
 import type { ReplicaFile } from '../replica-file.ts';
+import { ReusedBytes } from '../reused-bytes.ts';
 import type { Connection } from '../sql/connection.ts';
 import type { PageCommit } from '../wal/wal-format.ts';
 import { JoinedGroups } from './joined-groups.ts';
@@ -73,6 +74,8 @@ export type Applied = 'kept' | 'applied' | 'undone' | 'refused' | 'known' | 'ahe
 export class Replica {
   readonly #file: ReplicaFile;
   readonly #joined: JoinedGroups;
+  /** Holds the pages of the pending group. */
+  readonly #memory = new ReusedBytes();
   #position: Position;
   #changedPages: readonly number[] = [];
   #enforcesForeignKeys = true;
@@ -113,6 +116,11 @@ export class Replica {
     return this.#isSure;
   }
 
+  /** Are there groups that count, and that the file gets only with `flush`? */
+  get isAheadOfFile(): boolean {
+    return !this.#joined.isEmpty;
+  }
+
   /** The numbers of the pages that the newest entry changed, unless it was refused or known. */
   get changedPages(): readonly number[] {
     return this.#changedPages;
@@ -135,6 +143,7 @@ export class Replica {
 
   /** As `execute` in steps. Until `commit` or `rollBack` the transaction is rolled back when another group is applied. */
   begin({ enforcesForeignKeys = true }: ExecuteOptions = {}): DatabaseSync {
+    this.flush();
     this.#enforceForeignKeys(enforcesForeignKeys);
     return this.#file.begin();
   }
@@ -142,13 +151,15 @@ export class Replica {
   /** Makes what was written a pending group, and returns its entry. When it throws, the transaction is to be rolled back. */
   commit(writer: DatabaseSync, appliedBefore: Uint8Array, turnMs: number = 0): Uint8Array {
     const id = movePosition(writer, { previousId: this.#position.groupId, appliedBefore, turnMs });
-    const entry = this.#propose(id, this.#file.commit());
+    this.#memory.reuse();
+    const entry = this.#propose(id, this.#file.commit(this.#memory));
     this.#enforceForeignKeys(true);
     return entry;
   }
 
   /** As `execute` without transactions, for a group that has pages which SQLite did not write. */
   executeWithPages(addPages: AddPages, appliedBefore: Uint8Array, turnMs: number): Executed {
+    this.flush();
     const next = { previousId: this.#position.groupId, appliedBefore, turnMs };
     const { result: groupId } = this.#file.write((writer) => movePosition(writer, next));
     try {
@@ -199,25 +210,31 @@ export class Replica {
 
   /**
    * To be called with each entry, in the order of the log. Whoever names the `next` one applies that at once, and does not
-   * look at the file before: it may get both together.
+   * look at the file before: it may get both together. With `mayWait`, which is for a group whose `turnMs` is 0, the file
+   * may get another node's group only with `flush`.
    */
-  apply(entry: Uint8Array, next: Uint8Array | null = null): Applied {
+  apply(entry: Uint8Array, next: Uint8Array | null = null, mayWait: boolean = false): Applied {
     try {
-      return this.#apply(entry, next);
+      return this.#apply(entry, mayWait || (next !== null && follows(next, entry)));
     } catch (error) {
-      this.#joined.append();
+      this.flush();
       throw error;
     }
   }
 
-  #apply(entry: Uint8Array, next: Uint8Array | null): Applied {
+  /** Gives the file all groups that count. */
+  flush(): void {
+    this.#joined.append();
+  }
+
+  #apply(entry: Uint8Array, mayWait: boolean): Applied {
     const ids = Buffer.from(entry.subarray(0, 2 * ID_BYTES)).toString('hex');
     const [before, id] = [ids.slice(0, 2 * ID_BYTES), ids.slice(2 * ID_BYTES)];
     if (id === this.#position.groupId) {
       this.#isSure = true;
       return 'known';
     }
-    const part = readPart(entry.subarray(2 * ID_BYTES), this.#file);
+    const part = readPart(entry.subarray(2 * ID_BYTES), this.#joined);
     if (before !== this.#position.groupId) {
       if (before === this.#position.previousId && isWholeGroup(entry.subarray(2 * ID_BYTES))) {
         this.#assertSure();
@@ -229,6 +246,7 @@ export class Replica {
     if (part !== null) {
       this.rollBack();
       this.setAside();
+      this.flush();
       this.#file.append(part);
       return 'ahead';
     }
@@ -242,10 +260,10 @@ export class Replica {
     }
     this.#pendingId = null;
     this.#isAside = false;
-    if (applied === 'applied' && next !== null && follows(next, entry)) {
+    if (applied === 'applied' && mayWait) {
       this.#position = { groupId: id, previousId: before, appliedBefore: null, turnMs: 0 };
     } else {
-      this.#joined.append();
+      this.flush();
       this.#position = readPosition(this.#file.connection);
     }
     return applied;
@@ -265,8 +283,10 @@ export class Replica {
     }
     this.#pendingId = id;
     this.#pendingPages = numbersOf(group.written);
-    const firstBefore = group.replaced.pages.find(({ number }) => number === 1) ?? this.#file.readPage(1);
-    const changes = encodeGroup(group, readUsedPages(firstBefore.bytes));
+    const firstBefore =
+      group.replaced.pages.find(({ number }) => number === 1) ??
+      this.#file.readPage(1, this.#memory.take(this.#file.pageBytes));
+    const changes = encodeGroup(group, readUsedPages(firstBefore.bytes), this.#memory);
     return Buffer.concat([Buffer.from(this.#position.groupId + id, 'hex'), changes]);
   }
 
@@ -279,11 +299,10 @@ export class Replica {
     }
     this.rollBack();
     this.setAside();
-    const commit = decodeAnyGroup(changes, this.#joined);
+    const commit = this.#joined.add(changes);
     if (commit === null) {
       return 'refused';
     }
-    this.#joined.add(commit);
     this.#changedPages = numbersOf(commit);
     if (isOwn) {
       return 'kept';

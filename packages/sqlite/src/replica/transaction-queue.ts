@@ -108,22 +108,24 @@ export class TransactionQueue {
     return this.#open !== null;
   }
 
-  /** To be called with each entry, in the order of the log. `next`: as for `Replica.apply`. */
-  apply(entry: Uint8Array, next: Uint8Array | null = null): Applied {
+  /** To be called with each entry, in the order of the log. `next` and `mayWait`: as for `Replica.apply`. */
+  apply(entry: Uint8Array, next: Uint8Array | null = null, mayWait: boolean = false): Applied {
     const replica = this.#replica;
     if (replica === null) {
       throw new TypeError('an entry is applied while the file is replaced');
     }
     const sent = decodeSent(entry);
     const { groupId } = replica.position;
-    const isOwn = sent.sender === this.#turns.ownName;
-    const applied = sent.group.byteLength === 0 ? 'refused' : replica.apply(sent.group, next && decodeSent(next).group);
-    if (sent.group.byteLength === 0) {
+    // A caller who is answered by this group must be able to read it, whatever becomes of the file.
+    const waits = mayWait && sent.wantsTurn && sent.isBrief === true && this.#errands.offered.length === 0;
+    const hasGroup = sent.group.byteLength > 0;
+    const applied = hasGroup ? replica.apply(sent.group, next && decodeSent(next).group, waits) : 'refused';
+    if (!hasGroup) {
       this.#errands.noteOffer(sent, groupId);
     }
     if (applied === 'refused') {
-      this.#turns.note(sent, sent.group.byteLength === 0 ? 'none' : 'lost');
-      this.#notice = isOwn ? null : this.#notice;
+      this.#turns.note(sent, hasGroup ? 'lost' : 'none');
+      this.#notice = sent.sender === this.#turns.ownName ? null : this.#notice;
       this.#schedule();
     }
     if (applied === 'refused' || applied === 'known' || applied === 'ahead') {
@@ -169,6 +171,11 @@ export class TransactionQueue {
     this.#replica?.undo();
     this.#forgetGroup();
     this.#fail(group, error);
+  }
+
+  /** A file that has failed is replaced when the next entry is applied, and nobody else may be writing. */
+  askForEntry(): void {
+    this.#tell(false);
   }
 
   /** Whether this entry has yet to come from the log. */
@@ -331,10 +338,7 @@ export class TransactionQueue {
 
   #takeNext(): readonly WaitingTransaction[] {
     const alone = this.#waiting.findIndex(({ isAlone }) => isAlone);
-    if (alone < 0) {
-      return this.#waiting.splice(0, this.#groupLimit);
-    }
-    return this.#waiting.splice(0, Math.min(this.#groupLimit, Math.max(alone, 1)));
+    return this.#waiting.splice(0, alone < 0 ? this.#groupLimit : Math.min(this.#groupLimit, Math.max(alone, 1)));
   }
 
   #execute(replica: Replica, own: readonly WaitingTransaction[]): void {
@@ -362,8 +366,7 @@ export class TransactionQueue {
       // The whole group was rolled back: by a deferred constraint, for instance, which SQLite checks at the end.
       this.#fail(group, error);
       if (error instanceof ReplicaFileError) {
-        // The file is replaced when the next entry is applied, and nobody else may be writing.
-        this.#tell(false);
+        this.askForEntry();
       }
     }
   }
@@ -379,7 +382,8 @@ export class TransactionQueue {
     this.#hasComeBack = false;
     this.#group = group;
     this.#outcomes = outcomes;
-    this.#entry = encodeSent({ sender: this.#turns.ownName, wantsTurn, errands, group: entry });
+    const isBrief = group[0]?.kind.turnMs === 0;
+    this.#entry = encodeSent({ sender: this.#turns.ownName, wantsTurn, isBrief, errands, group: entry });
     this.#log.append(this.#entry);
   }
 

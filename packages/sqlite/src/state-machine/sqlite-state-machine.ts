@@ -21,7 +21,6 @@ import { View } from '../database/view.ts';
 import { createDatabaseFile } from '../database-file.ts';
 import type { ReplicaFileError } from '../errors.ts';
 import { isDamage } from '../errors.ts';
-import type { FrozenFile } from '../frozen-file.ts';
 import { ENTRY_BYTES_MAX } from '../group/stored-group.ts';
 import { installCopy, writeCopy } from '../install-file.ts';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
@@ -32,13 +31,15 @@ import { decodeSent, encodeSent } from '../replica/sent-entry.ts';
 import { TransactionQueue } from '../replica/transaction-queue.ts';
 import { ReplicaFile } from '../replica-file.ts';
 import type { Connection } from '../sql/connection.ts';
-import { nowMs, pause } from '../system/pause.ts';
+import { pause } from '../system/pause.ts';
 import type { TableChange, WatchOptions } from '../watch/table-changes.ts';
 import { TableChanges } from '../watch/table-changes.ts';
 import { decodeAppliedState, encodeAppliedState, NOTHING_APPLIED } from './applied-state-bytes.ts';
 import { CheckpointPlan } from './checkpoint-plan.ts';
 import { appliedAfter, checkGroup, SNAPSHOT_CODEC_ID } from './group-entries.ts';
+import { LateFlush } from './late-flush.ts';
 import { NodeNote } from './node-note.ts';
+import { readChunks } from './read-chunks.ts';
 import { checkTime, settleInTime } from './settle-in-time.ts';
 
 /** Parts of a large group that are on their way at the same time. */
@@ -63,8 +64,9 @@ export type FileCondition = 'sound' | 'unsure' | 'disputed';
 
 export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, View> {
   readonly isDurable = true;
+  /** Unlike `read` it promises no freshness. */
+  readonly view: View = new View(() => this.connection);
   readonly #path: string;
-  readonly #view: View = new View(() => this.connection);
   readonly #queue: TransactionQueue;
   #codec: Codec<Uint8Array, Applied> | null = null;
   #file: ReplicaFile | null = null;
@@ -76,6 +78,13 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
   /** Why the file has to be replaced; nothing is written until then. */
   #damage: ReplicaFileError | null = null;
   readonly #checkpoints = new CheckpointPlan();
+  readonly #flush: LateFlush = new LateFlush({
+    flush: () => {
+      this.#replica?.flush();
+      this.#checkpoints.noteAppend(this.#openFile().logFrames);
+    },
+    onLoss: () => this.#queue.askForEntry(),
+  });
   /** Null until somebody wants to know. */
   #changes: TableChanges | null = null;
   /** Resolve when a snapshot that is being read has been closed. */
@@ -95,11 +104,13 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     if (this.#file === null && this.#nodeId !== null) {
       throw new StoppedError(this.#nodeId);
     }
+    this.#flush.tryNow();
     return this.#openFile().connection;
   }
 
   get condition(): FileCondition {
-    if (!this.#openFile().isUsable || this.#replica?.isSure !== true) {
+    this.#flush.tryNow();
+    if (!this.#openFile().isUsable || this.#replica?.isSure !== true || this.#flush.hasLoss) {
       return 'unsure';
     }
     return this.#damage === null ? 'sound' : 'disputed';
@@ -107,6 +118,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
 
   /** As many of these pages as the file has, right or wrong: a copy need not bring those that are right. */
   readPages(first: number, count: number): Uint8Array {
+    this.#flush.tryNow();
     const file = this.#openFile();
     const length = file.isUsable ? Math.min(count, file.pageCount - first + 1) : 0;
     return Buffer.concat(Array.from({ length }, (_, index) => file.readPage(first + index).bytes));
@@ -141,12 +153,14 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
 
   /** Tells which of these tables have changed, as soon as this node has applied it. */
   watch(tables: readonly string[], options: WatchOptions): AsyncGenerator<TableChange, void> {
+    this.#flush.now();
     this.#changes ??= new TableChanges(this.#openFile(), this.#applied.lastApplied.index);
     return this.#changes.watch(tables, options);
   }
 
   read<T>(query: (view: View) => T): T {
-    return query(this.#view);
+    this.#flush.now();
+    return query(this.view);
   }
 
   async open(codec: Codec<Uint8Array, Applied>, identity: StoreIdentity): Promise<AppliedState> {
@@ -178,6 +192,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
   apply(entries: readonly Entry[]): readonly (Applied | undefined)[] {
     const file = this.#openFile();
     try {
+      this.#flush.assertNoLoss();
       file.assertUsable();
       const groups = entries.map((entry) => this.#groupIn(entry));
       const responses = entries.map((entry, at) => {
@@ -189,6 +204,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
       this.#limitLog(file);
       return responses;
     } catch (error) {
+      this.#flush.tryNow();
       if (isDamage(error)) {
         this.#damage = error;
         this.#queue.detach();
@@ -206,7 +222,10 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     const file = this.#openFile();
     const { logFrames } = file;
     // For watchers the file is looked at after each group.
-    const applied = this.#queue.apply(group, this.#changes === null ? next : null);
+    const applied = this.#changes === null ? this.#queue.apply(group, next, true) : this.#queue.apply(group);
+    if (this.#replica?.isAheadOfFile) {
+      this.#flush.schedule();
+    }
     if (file.logFrames !== logFrames) {
       this.#checkpoints.noteAppend(file.logFrames);
     }
@@ -220,6 +239,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
 
   /** Puts all that was applied on the disk: a start goes on from here, and needs none of the log before. */
   persist(): void {
+    this.#flush.now();
     this.#openFile().sync();
     if (this.#replica !== null) {
       const { position, isSure } = this.#replica;
@@ -229,6 +249,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
 
   /** Of what the log has decided, while everything goes on. */
   async snapshot(): Promise<StateSnapshot> {
+    this.#flush.now();
     const frozen = this.#openFile().freeze();
     const applied = this.#applied;
     const { promise: closed, resolve } = Promise.withResolvers<void>();
@@ -265,10 +286,11 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     if (this.#file === null || this.#nodeId === null) {
       return;
     }
+    this.#flush.tryNow();
     this.#queue.close(new StoppedError(this.#nodeId));
     this.#changes?.end();
     try {
-      if (this.#file.isUsable && this.#damage === null) {
+      if (this.#file.isUsable && this.#damage === null && !this.#flush.hasLoss) {
         this.persist();
       }
     } finally {
@@ -286,6 +308,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
       installCopy(this.#path);
       this.#applied = applied;
       this.#damage = null;
+      this.#flush.forgetLoss();
       isSure = true;
     } finally {
       this.#file = ReplicaFile.open(this.#path);
@@ -365,19 +388,5 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
       }
       await pause(RETRY_MS);
     }
-  }
-}
-
-/** Leaves two thirds of the time to writes. */
-async function* readChunks(frozen: FrozenFile): AsyncIterable<Uint8Array> {
-  for (;;) {
-    const startMs = nowMs();
-    const chunk = frozen.readNext();
-    if (chunk === null) {
-      return;
-    }
-    const tookMs = nowMs() - startMs;
-    yield chunk;
-    await pause(2 * tookMs);
   }
 }

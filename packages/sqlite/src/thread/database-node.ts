@@ -34,13 +34,14 @@ export class DatabaseNode {
 
   /** Calls `query` when the state of this node is as fresh as wanted. It must be synchronous. */
   async read<T>(query: (view: View) => T, options: ReadOptions = {}): Promise<T> {
+    const isStale = options.consistency === 'stale' && options.maxAgeMs === undefined;
     if (Object.entries(options).every(([name, value]) => name === 'consistency' && value === 'linearizable')) {
       this.#nextRound ??= this.#askForRound();
       await this.#nextRound;
-    } else if (options.consistency !== 'stale' || options.maxAgeMs !== undefined) {
+    } else if (!isStale) {
       await this.#change('waitUntilFresh', [], options);
     }
-    const result = this.#state.read(query);
+    const result = isStale ? query(this.#state.view) : this.#state.read(query);
     if (!(result instanceof Promise)) {
       return result;
     }
@@ -78,7 +79,8 @@ export class DatabaseNode {
 
   /** For the database: appends a group of transactions to the log. */
   async propose(entry: Uint8Array): Promise<Applied> {
-    return (await this.#call('propose', [new Uint8Array(entry)])) as Applied;
+    const sent = new Uint8Array(entry);
+    return (await this.#call('propose', [sent], { transfer: [sent.buffer] })) as Applied;
   }
 
   /** For the database. */

@@ -18,6 +18,7 @@
  *
  * All integers are big-endian.
  */
+import { ReusedBytes } from '../reused-bytes.ts';
 
 export const WAL_HEADER_BYTES = 32;
 export const FRAME_HEADER_BYTES = 24;
@@ -88,15 +89,21 @@ export function encodeWalHeader(pageBytes: number, salt: WalSalt): EncodedWal {
 }
 
 /** The frames of one commit, which go on from `checksum`; at least one page, all of one size. */
-export function encodeCommit(commit: PageCommit, salt: WalSalt, checksum: WalChecksum): EncodedWal {
+export function encodeCommit(
+  commit: PageCommit,
+  salt: WalSalt,
+  checksum: WalChecksum,
+  memory: ReusedBytes = new ReusedBytes(),
+): EncodedWal {
   const [first] = commit.pages;
   if (first === undefined) {
     throw new RangeError('a commit in the log needs at least one page');
   }
   const pageBytes = first.bytes.byteLength;
   const frameBytes = FRAME_HEADER_BYTES + pageBytes;
-  const bytes = new Uint8Array(commit.pages.length * frameBytes);
-  const view = new DataView(bytes.buffer);
+  const bytes = memory.take(commit.pages.length * frameBytes);
+  const { buffer, byteOffset } = bytes;
+  const view = new DataView(buffer, byteOffset);
   let sum = checksum;
   for (const [index, page] of commit.pages.entries()) {
     const at = index * frameBytes;
@@ -106,8 +113,8 @@ export function encodeCommit(commit: PageCommit, salt: WalSalt, checksum: WalChe
     view.setUint32(at + 8, salt.salt1);
     view.setUint32(at + 12, salt.salt2);
     bytes.set(page.bytes, at + FRAME_HEADER_BYTES);
-    sum = addWords(new Uint32Array(bytes.buffer, at, FRAME_CHECKED_BYTES / 4), sum);
-    sum = addWords(new Uint32Array(bytes.buffer, at + FRAME_HEADER_BYTES, pageBytes / 4), sum);
+    sum = addWords(new Uint32Array(buffer, byteOffset + at, FRAME_CHECKED_BYTES / 4), sum);
+    sum = addWords(new Uint32Array(buffer, byteOffset + at + FRAME_HEADER_BYTES, pageBytes / 4), sum);
     view.setUint32(at + 16, sum.s0);
     view.setUint32(at + 20, sum.s1);
   }

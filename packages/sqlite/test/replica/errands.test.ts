@@ -51,6 +51,18 @@ describe('statements of a node that waits for its turn', () => {
     assert.deepEqual(valuesOf(third), [1, 2, 3]);
   });
 
+  test('are in the file of their node when they are answered, also by a node that goes on writing', async (t) => {
+    const { second, third, release } = await lineUp(t);
+    const { done } = third.send(insert(1));
+    // It runs alone, so that the group before it says that there is more.
+    second.startOpen(1);
+    await release();
+    while ((await Promise.race([done, setImmediate(null)])) === null) {
+      third.applyNext(true);
+    }
+    assert.deepEqual(valuesOf(third), [1]);
+  });
+
   test('have an unknown outcome when they are given up', async (t) => {
     const { second, third, release } = await lineUp(t);
     const { done, giveUp } = third.send(insert(1));

@@ -51,7 +51,7 @@ describe('groups that follow each other', () => {
     const file = ReplicaFile.open(behind);
     const replica = Replica.open(file);
     const catchUp = () => entries.map((entry, at) => replica.apply(entry, entries[at + 1]));
-    return { file, entries, catchUp, paths: { origin: path, behind } };
+    return { file, replica, entries, catchUp, paths: { origin: path, behind } };
   }
 
   function copyOf(t: TestContext, path: string): string {
@@ -82,6 +82,22 @@ describe('groups that follow each other', () => {
     );
     assert.deepEqual([readTexts(restarted), replica.isSure], [TEXTS, true]);
     restarted.close();
+    file.close();
+  });
+
+  test('that wait for the file get into it before the parts of a large one', (t) => {
+    const { file, replica, entries, paths } = fallBehind(t);
+    const origin = ReplicaFile.open(paths.origin);
+    const writer = Replica.open(origin);
+    const large = writer.split(writer.execute([insert('large')], NOTHING).entry);
+    for (const entry of [...entries, ...large]) {
+      if (replica.apply(entry, null, true) === 'ahead') {
+        assert.deepEqual(readTexts(file), TEXTS);
+      }
+    }
+    replica.flush();
+    assert.deepEqual(readTexts(file), [...TEXTS, 'large']);
+    origin.close();
     file.close();
   });
 

@@ -76,14 +76,14 @@ export class SharedLogNode {
     this.#log.push(...this.#log.splice(-2).reverse());
   }
 
-  /** Applies the next entry, if there is one. */
-  applyNext(): Applied | null {
+  /** Applies the next entry, if there is one. With `mayWait` the file need not get it at once. */
+  applyNext(mayWait: boolean = false): Applied | null {
     const entry = this.#log[this.#applied];
     if (entry === undefined) {
       return null;
     }
     this.#applied += 1;
-    return this.#queue.apply(entry);
+    return this.#queue.apply(entry, null, mayWait);
   }
 
   /** Starts again with what is in its file; transactions that wait are never answered. */

@@ -62,8 +62,9 @@ describe('turns', () => {
   });
 
   test('are told in an entry, of which too few bytes say nothing', () => {
-    const sent = { sender: '0123456789abcdef', wantsTurn: true, group: Buffer.from('group') };
+    const sent = { sender: '0123456789abcdef', wantsTurn: true, isBrief: true, group: Buffer.from('group') };
     assert.deepEqual(decodeSent(encodeSent(sent)), sent);
-    assert.deepEqual(decodeSent(new Uint8Array(3)), { sender: '000000', wantsTurn: false, group: new Uint8Array(0) });
+    const nothing = { sender: '000000', wantsTurn: false, isBrief: false, group: new Uint8Array(0) };
+    assert.deepEqual(decodeSent(new Uint8Array(3)), nothing);
   });
 });
