@@ -129,8 +129,10 @@ export class HttpConnection implements PeerConnection {
       for (const message of this.#takeWaiting()) {
         stream.send(message);
       }
-    } catch (error) {
-      this.#rest(toUnreachable(this.#line.peer.addr, error));
+    } catch (cause) {
+      const error = toUnreachable(this.#line.peer.addr, cause);
+      this.#stream?.close(error);
+      this.#rest(error);
     }
   }
 

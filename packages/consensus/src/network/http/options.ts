@@ -182,7 +182,7 @@ function resolve<Config extends SharedHttpSettings>(
   options: SharedHttpOptions,
   node: Partial<NetworkSettings>,
 ): Config {
-  checkOptionNames<object>(owner, options, defaults);
+  checkOptionNames<object>(owner, options, Object.fromEntries(Object.keys(defaults).map((name) => [name, true])));
   const fields = Object.entries(defaults).map(([field, value]) => [field, Reflect.get(options, field) ?? value]);
   const config = Object.fromEntries(fields);
   const invalid: ConfigProblem[] = Object.entries(CHECKS).flatMap(([field, check]) => {

@@ -132,7 +132,7 @@ export class ServerStream implements PeerStream {
       inbound.receive(from, message, this.#reply);
     } else if (type === 'request') {
       streams.report.requests += 1;
-      void this.#answer(id, decodePeerRequest(body));
+      this.#answer(id, decodePeerRequest(body)).catch((error: unknown) => this.refuse(error));
     } else if (type === 'error') {
       this.#abandon(id);
     } else if (type === 'hello') {
@@ -156,7 +156,7 @@ export class ServerStream implements PeerStream {
     this.#write('hello-ack', [encodeLocalIdentity(this.#options.inbound.identity())]);
   }
 
-  /** Never rejects: what the node throws is the answer, and any other failure ends the stream. */
+  /** What the node throws is the answer. Rejects for any other failure, which ends the stream. */
   async #answer(id: number, request: PeerRequest): Promise<void> {
     if (this.#answering.has(id) || id === NO_REQUEST) {
       this.refuse(new ProtocolError(`the request id ${id} is in use`));
@@ -172,14 +172,11 @@ export class ServerStream implements PeerStream {
       response = await inbound.request(from, request, { signal: abort.signal });
     } catch (error) {
       response = { type: 'failed', error: toRemoteFailure(error) };
+    } finally {
+      streams.unansweredRequests -= 1;
     }
-    streams.unansweredRequests -= 1;
-    try {
-      if (this.#answering.delete(id)) {
-        this.#write('response', this.#encode(request, response), id);
-      }
-    } catch (error) {
-      this.refuse(error);
+    if (this.#answering.delete(id)) {
+      this.#write('response', this.#encode(request, response), id);
     }
   }
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { resolveNetworkOptions } from '../../../src/network/http/options.ts';
+import { resolveNetworkOptions, resolveServiceOptions } from '../../../src/network/http/options.ts';
 import { raftService } from '../../../src/network/http/raft-service.ts';
 
 describe('timeouts and sizes of the HTTP network (BUG-16)', () => {
@@ -20,4 +20,11 @@ describe('timeouts and sizes of the HTTP network (BUG-16)', () => {
       resolveNetworkOptions({ maxFrameBytes: 1_001_000 }, settings);
     }
   });
+});
+
+test('the observer of a service may have no prototype, as the namespace of a module has none', () => {
+  const counted: string[] = [];
+  const observer = Object.assign(Object.create(null), { count: (name: string) => counted.push(name), record: () => 0 });
+  resolveServiceOptions({}, { inbound: null, observer }).observer.count('seen', 1);
+  assert.deepEqual(counted, ['seen']);
 });
