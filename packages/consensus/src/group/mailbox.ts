@@ -15,6 +15,12 @@ const CROWD_SHARE = 0.75;
  */
 const TURN_BYTES: number = 1024 * 1024;
 
+/**
+ * These are no calls, and pass the requests and reads that are left for later turns, as if those had come after them.
+ * Otherwise the leader would send no heartbeat, and hear no acknowledgement, until it had taken them all.
+ */
+const NEWS: ReadonlySet<Input['type']> = new Set(['tick', 'message', 'persisted', 'applied', 'replicated']);
+
 export class Mailbox {
   /** Requests that came one after the other are one input. */
   #mail: (Input | Proposal[])[] = [];
@@ -50,11 +56,10 @@ export class Mailbox {
     }
     const inputs: Input[] = [];
     let bytes = 0;
+    let mayPass = true;
     for (const item of mail) {
-      if (this.hasMail) {
-        this.#mail.push(item);
-      } else if (Array.isArray(item)) {
-        const countMax = item.length >= crowd ? item.length >> 1 : item.length;
+      if (!isInput(item)) {
+        const countMax = this.hasMail ? 0 : item.length >= crowd ? item.length >> 1 : item.length;
         let count = 0;
         for (; count < countMax && bytes < TURN_BYTES; count += 1) {
           bytes += item[count]?.payload.byteLength ?? 0;
@@ -62,9 +67,14 @@ export class Mailbox {
         if (count < item.length) {
           this.#mail.push(item.splice(count));
         }
-        inputs.push({ type: 'propose', payloads: proposals.submit(item) });
-      } else {
+        if (count > 0) {
+          inputs.push({ type: 'propose', payloads: proposals.submit(item) });
+        }
+      } else if (!this.hasMail || (mayPass && NEWS.has(item.type))) {
         inputs.push(item);
+      } else {
+        this.#mail.push(item);
+        mayPass &&= item.type === 'read';
       }
     }
     return inputs;

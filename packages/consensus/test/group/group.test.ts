@@ -90,6 +90,20 @@ test('rule 1 what comes in one turn is one batch, in its order; requests beside 
   assert.deepEqual([batches, kit.turns], [[['tick', 'propose', 'transfer', 'step-down', 'propose']], 1]);
 });
 
+test('news passes large requests and reads that are left for later turns, and no other call does', async () => {
+  const { time, group, batches } = await makeKit();
+  for (let count = 0; count < 3; count += 1) {
+    void group.proposals.add(new Uint8Array(2 ** 20), { timeoutMs: 1000 }, () => null);
+  }
+  group.post({ type: 'read', id: 9, policy: 'read-index' });
+  group.post(TICK);
+  group.onPersisted(1);
+  group.post({ type: 'step-down' });
+  group.post(TICK);
+  await time.runTurns();
+  assert.deepEqual(batches, [['propose', 'tick', 'persisted'], ['propose'], ['propose', 'read', 'step-down', 'tick']]);
+});
+
 test('news of the disk that nobody awaits waits for whatever comes next', async () => {
   const { time, group, batches } = await makeKit();
   group.onPersisted(1);
