@@ -16,6 +16,13 @@ export class ApplyLag {
   #perMs = Number.POSITIVE_INFINITY;
   #earlierPerMs = Number.POSITIVE_INFINITY;
   #entries = 0;
+  /** What was committed at some time, until it is applied, and how long that took for the mark before. */
+  #mark: { readonly index: LogIndex; readonly sinceMs: number; readonly earlierMs: number } | null = null;
+
+  /** For how long committed entries have lately waited here, whatever for; 0 once all are applied. */
+  ageMs(nowMs: number): number {
+    return this.#mark === null ? 0 : Math.max(this.#mark.earlierMs, nowMs - this.#mark.sinceMs);
+  }
 
   /** 0 while it keeps up, and when it has applied nothing since that time: then it waits for something else. */
   msIfSeenSince(timeMs: number): number {
@@ -24,6 +31,9 @@ export class ApplyLag {
 
   onApplied(nowMs: number, appliedIndex: LogIndex, committedIndex: LogIndex): void {
     this.#entries = committedIndex - appliedIndex;
+    if (appliedIndex >= (this.#mark?.index ?? 0)) {
+      this.#mark = { index: committedIndex, sinceMs: nowMs, earlierMs: nowMs - (this.#mark?.sinceMs ?? nowMs) };
+    }
     const isBehind = appliedIndex > this.#appliedIndex && appliedIndex < this.#committedIndex;
     if (nowMs - this.#sinceMs >= WINDOW_MS) {
       this.#earlierPerMs = this.#perMs;
@@ -38,5 +48,6 @@ export class ApplyLag {
     this.#sinceMs = Number.NEGATIVE_INFINITY;
     this.#committedIndex = 0;
     this.#entries = 0;
+    this.#mark = null;
   }
 }

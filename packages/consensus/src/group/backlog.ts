@@ -81,6 +81,7 @@ export class Backlog {
   #markIndex: LogIndex = 0;
   #markMs = 0;
   #lastRefusal: BusyError | null = null;
+  #leaderBusyMs = Number.NEGATIVE_INFINITY;
   #standing: { readonly error: BusyError; readonly untilMs: number; readonly isLeaders: boolean } | null = null;
 
   constructor(parts: BacklogParts) {
@@ -171,19 +172,30 @@ export class Backlog {
       const untilMs = nowMs + LEADER_SHARE * Math.min(error.retryAfterMs, config.maxQueueDelayMs);
       this.#refusals.onRefusal(nowMs, this.#count);
       this.#lastRefusal = error;
+      this.#leaderBusyMs = nowMs;
       this.#standing = { error, untilMs, isLeaders: true };
     }
   }
 
-  /** For one that has not left this node yet: why it goes no further, if an overload has kept it here for too long. */
+  /**
+   * For one that has not left this node yet: why it goes no further, if an overload has kept it here for too long. That is
+   * soon once the leader refuses, since there it would wait for as long as is allowed.
+   */
   overdue({ sinceMs }: Waiting, nowMs: number): BusyError | null {
-    const isOverdue = nowMs - sinceMs > this.#parts.config.maxQueueDelayMs && this.#refusals.areLasting(nowMs);
+    const share = (nowMs - sinceMs) / this.#parts.config.maxQueueDelayMs;
+    const isOverdue =
+      this.#leaderBusyMs >= sinceMs ? share > LEADER_SHARE : share > 1 && this.#refusals.areLasting(nowMs);
     return isOverdue ? this.#lastRefusal : null;
   }
 
   /** For how long one would wait that comes now. */
   #delayMs(nowMs: number, isLasting: boolean, caller: CallerPlace): number {
     const queueMs = isLasting ? this.#pace.msFor(this.#count) : this.#pace.expectedMs(nowMs, this.#count);
+    // Under an overload, a node that is this far behind may never catch up: not even a few are taken.
+    const behindMs = isLasting && caller === 'here' ? this.#lag.ageMs(nowMs) : 0;
+    if (behindMs > this.#parts.config.maxQueueDelayMs) {
+      return behindMs;
+    }
     if (this.#count < FEW_CALLERS) {
       return queueMs;
     }

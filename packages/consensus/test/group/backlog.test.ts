@@ -106,6 +106,37 @@ test('what has waited for too long is not sent on, but only under an overload th
   assert.equal(backlog.overdue(backlog.enter(SMALL, TIMEOUT_MS), time.nowMs()), null);
 });
 
+test('what waits here while the leader refuses is not sent on after a quarter of the time', () => {
+  const { time, backlog } = makeKit(1_000_000);
+  const [early] = Array.from({ length: 300 }, () => backlog.enter(SMALL, TIMEOUT_MS));
+  const refusal = new BusyError('maxQueueDelayMs', 'the leader is busy', 600);
+  backlog.onLeaderBusy(refusal);
+  time.spend(100);
+  const late = backlog.enter(SMALL, TIMEOUT_MS);
+  assert.ok(early !== undefined && backlog.overdue(early, time.nowMs()) === null);
+  time.spend(150);
+  assert.deepEqual([backlog.overdue(early, time.nowMs()), backlog.overdue(late, time.nowMs())], [refusal, null]);
+});
+
+test('under an overload, a node that stays behind takes no request that waits for its own state', () => {
+  const { time, backlog } = makeKit();
+  const enter = (caller: 'here' | 'passing'): void =>
+    backlog.leave(backlog.enter(SMALL, TIMEOUT_MS, time.nowMs(), caller), null);
+  backlog.onApplied(1, 100_000);
+  time.spend(600);
+  enter('here');
+  const held = backlog.enter(SMALL, TIMEOUT_MS);
+  for (let count = 0; count < 7; count += 1) {
+    time.spend(100);
+    assert.throws(() => backlog.enter(new Uint8Array(1000), TIMEOUT_MS), busy('maxUncommittedBytes'));
+  }
+  backlog.leave(held, null);
+  assert.throws(() => enter('here'), busy('maxQueueDelayMs', 1300));
+  enter('passing');
+  backlog.onApplied(100_000, 100_000);
+  enter('here');
+});
+
 test('an overload is not over because the queue was short for a moment', () => {
   const { time, backlog, first, others } = overload();
   for (const each of others) {
