@@ -84,9 +84,15 @@ export class Outbox {
   /** Hands out everything and starts anew. */
   take(): Effect[] {
     this.#closeWrite();
-    const effects = this.#writes.length === 0 ? this.#effects : [...this.#writes, ...this.#effects];
+    let effects = this.#effects;
+    if (this.#writes.length > 0) {
+      for (const effect of effects) {
+        this.#writes.push(effect);
+      }
+      effects = this.#writes;
+      this.#writes = [];
+    }
     this.#effects = [];
-    this.#writes = [];
     return effects;
   }
 
@@ -94,7 +100,7 @@ export class Outbox {
     if (!this.#dirty) {
       return;
     }
-    const [only = [], ...more] = this.#entries;
+    const only = this.#entries.length === 1 ? this.#entries[0] : undefined;
     this.#seq += 1;
     this.#durable.issue(this.#seq, this.#truncateFrom, this.#lastIndex);
     this.#writes.push({
@@ -102,7 +108,7 @@ export class Outbox {
       seq: this.#seq,
       hardState: this.#hardState,
       truncateFrom: this.#truncateFrom,
-      entries: more.length === 0 ? only : this.#entries.flat(),
+      entries: only ?? this.#entries.flat(),
       afterDurable: this.#afterDurable,
     });
     this.#dirty = false;

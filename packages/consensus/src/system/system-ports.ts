@@ -1,5 +1,7 @@
 /** The real clock, timers and randomness. The only place in the library that touches them. */
 import { randomUUID } from 'node:crypto';
+// The global of this name is a getter, and the clock is read a dozen times for one write.
+import { performance } from 'node:perf_hooks';
 import type { Clock, TimerHandle, Timers } from '../ports/clock.ts';
 import type { Random } from '../ports/random.ts';
 

@@ -40,16 +40,9 @@ export class DurableLog {
 
   /** All writes up to `seq` are done. */
   complete(seq: number): void {
-    let done = 0;
-    for (const write of this.#pending) {
-      if (write.seq > seq) {
-        break;
-      }
+    for (let write = this.#pending[0]; write !== undefined && write.seq <= seq; write = this.#pending[0]) {
       this.#diskLastIndex = write.lastIndex;
-      done += 1;
-    }
-    if (done > 0) {
-      this.#pending.splice(0, done);
+      this.#pending.shift();
     }
     if (seq > this.#completedSeq) {
       this.#completedSeq = seq;

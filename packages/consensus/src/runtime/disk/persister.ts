@@ -143,13 +143,19 @@ export class Persister {
       effects.length === 1 ? (effects[0]?.afterDurable ?? []) : effects.flatMap((effect) => effect.afterDurable);
     const batch: Batch = { seq: effects.at(-1)?.seq ?? 0, messages, startedMs: clock.nowMs(), isDone: false };
     this.#inFlight.push(batch);
-    this.#guard(this.#issue(effects).then(() => this.#onWritten(batch)));
+    this.#issue(effects).then(() => {
+      try {
+        this.#onWritten(batch);
+      } catch (error) {
+        this.#fail(error);
+      }
+    }, this.#fail);
   }
 
   /** The term first: no entry may be on disk in a term that the node could forget. */
   #issue(effects: readonly PersistEffect[]): Promise<unknown> {
     const { logStore } = this.#parts;
-    const [first] = effects;
+    const first = effects[0];
     if (effects.length === 1 && first?.hardState === null && first.truncateFrom === null && first.entries.length > 0) {
       return this.#append(first.entries);
     }
@@ -178,6 +184,10 @@ export class Persister {
   }
 
   #append(entries: readonly Entry[]): Promise<unknown> {
+    return entries.length === 1 ? this.#parts.logStore.append(entries) : this.#appendInPieces(entries);
+  }
+
+  #appendInPieces(entries: readonly Entry[]): Promise<unknown> {
     const { logStore, clock } = this.#parts;
     const starts = [0];
     let bytes = 0;
