@@ -71,8 +71,10 @@ describe(`beside etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian package
       talk.send(
         create({ startRevision: first, prevKv: true }),
         create({ startRevision: first, filters: [0] }),
-        create({ startRevision: first, filters: [1], watchId: 7 }),
+        // Shows nothing, so it comes before one that is waited for: etcd lets watches catch up every 100 ms, and the
+        // compaction below would end one that has missed its turn.
         create({ startRevision: first, filters: [0, 1] }),
+        create({ startRevision: first, filters: [1], watchId: 7 }),
         create({ watchId: 7 }),
         create({ rangeEnd: Buffer.from('a') }),
         create({ startRevision: first + 4n }),
