@@ -4,13 +4,13 @@ import { globSync, readFileSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-const BIN = fileURLToPath(new URL('../../node_modules/.bin/', import.meta.url));
+const MODULES = fileURLToPath(new URL('../../node_modules/', import.meta.url));
 
 rmSync('dist', { recursive: true, force: true });
-run('tsc', '-p', 'tsconfig.build.json');
+run('typescript-native/bin/tsc', '-p', 'tsconfig.build.json');
 removeHiddenDeclarations();
 // Users read what they install.
-run('biome', 'format', '--write', '--vcs-enabled=false', '--log-level=error', '--indent-style=tab', 'dist');
+run('.bin/biome', 'format', '--write', '--vcs-enabled=false', '--log-level=error', '--indent-style=tab', 'dist');
 
 /** Types that no entry point leads to can't be used: a third of them. */
 function removeHiddenDeclarations(): void {
@@ -33,5 +33,5 @@ function removeHiddenDeclarations(): void {
 }
 
 function run(command: string, ...args: string[]): void {
-  execFileSync(join(BIN, command), args, { stdio: ['ignore', 'ignore', 'inherit'] });
+  execFileSync(join(MODULES, command), args, { stdio: ['ignore', 'ignore', 'inherit'] });
 }
