@@ -51,7 +51,8 @@ async function* follow<Request>(
       const { requests, nextIndex } = await read(index);
       for (const { logId, timeMs, payload } of requests) {
         signal?.throwIfAborted();
-        yield { logId, timeMs, request: decode(payload) };
+        // A copy: the node goes on with its own.
+        yield { logId: { ...logId }, timeMs, request: decode(payload) };
       }
       index = nextIndex;
     }

@@ -35,6 +35,14 @@ describe('the changes of a node', () => {
     assert.deepEqual((await take(cluster.node(2).changes({ from: logId.index + 1 }), 1)).map(textOf), ['b 2']);
   });
 
+  test('have positions that belong to the reader', async (t) => {
+    const node = (await startCluster(t, { ids: [1] })).node(1);
+    const { logId } = await node.clientWrite({ key: 'a', value: 1 });
+    const [first] = await take(node.changes({ from: 1 }), 1);
+    Object.assign(first?.logId ?? {}, { index: logId.index + 1 });
+    assert.deepEqual((await take(node.changes({ from: 1 }), 1))[0]?.logId, logId);
+  });
+
   test('have a request once that a session had to send twice, also after a restart from a snapshot', async (t) => {
     const lose = (): void => cluster.isolate(1);
     const cluster = await startCluster(t, {
