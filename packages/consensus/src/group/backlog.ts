@@ -9,7 +9,8 @@ import type { ConsensusConfig } from '../config.ts';
 import type { LogIndex } from '../core/ids.ts';
 import { BusyError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
-import { ApplyLag } from './apply-lag.ts';
+import { ApplyPace } from './apply-pace.ts';
+import { Lag } from './lag.ts';
 import { Pace, QUEUE_MIN } from './pace.ts';
 import { Refusals } from './refusals.ts';
 
@@ -72,14 +73,14 @@ export class Backlog {
   readonly #parts: BacklogParts;
   readonly #pace: Pace;
   readonly #refusals: Refusals;
-  readonly #lag = new ApplyLag();
+  readonly #applyPace = new ApplyPace();
+  /** Of what is committed until it is applied, and of the log until it is settled. */
+  readonly #applyLag = new Lag();
+  readonly #logLag = new Lag();
   #count = 0;
   #ownCount = 0;
   #bytes = 0;
   #lastTookMs = 0;
-  /** The end of the log at some time. When that is settled, the next request takes a new one. */
-  #markIndex: LogIndex = 0;
-  #markMs = 0;
   #lastRefusal: BusyError | null = null;
   #leaderBusyMs = Number.NEGATIVE_INFINITY;
   #standing: { readonly error: BusyError; readonly untilMs: number; readonly isLeaders: boolean } | null = null;
@@ -157,9 +158,12 @@ export class Backlog {
 
   onApplied(appliedIndex: LogIndex, committedIndex: LogIndex): void {
     if (appliedIndex < committedIndex) {
-      this.#lag.onApplied(this.#parts.clock.nowMs(), appliedIndex, committedIndex);
+      const nowMs = this.#parts.clock.nowMs();
+      this.#applyPace.onApplied(nowMs, appliedIndex, committedIndex);
+      this.#applyLag.note(nowMs, appliedIndex, committedIndex);
     } else {
-      this.#lag.onCaughtUp();
+      this.#applyPace.onCaughtUp();
+      this.#applyLag.clear();
     }
   }
 
@@ -178,7 +182,7 @@ export class Backlog {
   }
 
   /**
-   * For one that has not left this node yet: why it goes no further, if an overload has kept it here for too long. That is
+   * For one that is neither in the log nor on its way there: why it goes no further, if an overload has kept it here for too long. That is
    * soon once the leader refuses, since there it would wait for as long as is allowed.
    */
   overdue({ sinceMs }: Waiting, nowMs: number): BusyError | null {
@@ -192,7 +196,7 @@ export class Backlog {
   #delayMs(nowMs: number, isLasting: boolean, caller: CallerPlace): number {
     const queueMs = isLasting ? this.#pace.msFor(this.#count) : this.#pace.expectedMs(nowMs, this.#count);
     // Under an overload, a node that is this far behind may never catch up: not even a few are taken.
-    const behindMs = isLasting && caller === 'here' ? this.#lag.ageMs(nowMs) : 0;
+    const behindMs = isLasting && caller === 'here' ? this.#applyLag.ageMs(nowMs) : 0;
     if (behindMs > this.#parts.config.maxQueueDelayMs) {
       return behindMs;
     }
@@ -201,8 +205,11 @@ export class Backlog {
     }
     // A node that lags answers many at once, which looks fast. Few go first, and show whether it still does.
     const isLate = isLasting && this.#lastTookMs > this.#parts.config.maxQueueDelayMs;
-    const lagMs = caller === 'here' ? this.#lag.msIfSeenSince(nowMs - this.#parts.config.maxQueueDelayMs) : 0;
-    return Math.max(queueMs, lagMs, isLate ? this.#lastTookMs : 0);
+    const applyMs =
+      caller === 'passing'
+        ? 0
+        : this.#applyPace.msUntil(this.#parts.log.lastIndex, nowMs - this.#parts.config.maxQueueDelayMs);
+    return Math.max(queueMs, applyMs, isLate ? this.#lastTookMs : 0);
   }
 
   #lackOfRoom(bytes: number): BusyError | null {
@@ -223,12 +230,9 @@ export class Backlog {
   #lateLog(nowMs: number): BusyError | null {
     const { config, log, settledIndex } = this.#parts;
     const settled = settledIndex();
-    if (settled >= this.#markIndex || log.lastIndex < this.#markIndex) {
-      this.#markIndex = log.lastIndex;
-      this.#markMs = nowMs;
-    }
+    this.#logLag.note(nowMs, settled, log.lastIndex);
     const entries = log.lastIndex - settled;
-    const isLate = nowMs - this.#markMs > config.maxQueueDelayMs;
+    const isLate = this.#logLag.ageMs(nowMs) > config.maxQueueDelayMs;
     if (entries < (isLate ? LATE_ENTRIES_MAX : UNSETTLED_ENTRIES_MAX)) {
       return null;
     }

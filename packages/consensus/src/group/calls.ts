@@ -141,23 +141,22 @@ export class Calls {
     return this.#lastId;
   }
 
-  /** The core gets the request of this call. Returns whether anybody still waits. */
-  handOver(id: number): boolean {
+  /**
+   * The core gets the request of this call, or the leader. Returns whether anybody still waits. What an overload has kept
+   * here for too long is refused instead, as CoDel does.
+   */
+  handOver(id: number, nowMs: number): boolean {
     const call = this.#calls.get(id);
     if (call === undefined) {
       return false;
     }
-    call.mayBeDone = true;
-    return true;
-  }
-
-  /** As `handOver`, to the leader. What an overload has kept here for too long is refused instead, as CoDel does. */
-  sendOff({ id, waiting }: Call, nowMs: number): boolean {
-    const refusal = waiting === null ? null : this.#parts.backlog.overdue(waiting, nowMs);
+    const refusal = call.waiting === null ? null : this.#parts.backlog.overdue(call.waiting, nowMs);
     if (refusal !== null) {
       this.reject(id, refusal);
+      return false;
     }
-    return this.handOver(id);
+    call.mayBeDone = true;
+    return true;
   }
 
   /** Brings a message of the core to where the question came from. Returns whether anybody waits for it. */

@@ -154,7 +154,7 @@ export class Group {
    * who wait, and hands the rest to `execute`, in the order of the core.
    */
   step(time: StepTime, execute: (effect: HostEffect) => void): void {
-    const inputs = this.#mailbox.take(this.proposals, this.calls.requestCount);
+    const inputs = this.#mailbox.take(this.proposals, this.calls.requestCount, time);
     if (this.#mailbox.hasMail) {
       this.#onMail();
     }

@@ -1,5 +1,5 @@
 /** All that happens to a group, in order, until its next turn. */
-import type { Input } from '../core/input.ts';
+import type { Input, StepTime } from '../core/input.ts';
 import type { Proposal, Proposals } from './proposals.ts';
 
 /**
@@ -46,7 +46,7 @@ export class Mailbox {
   }
 
   /** Everything so far, unless it is a crowd or too large. `proposals` says what the core gets of requests. */
-  take(proposals: Pick<Proposals, 'submit'>, waitingRequests: number): Input[] {
+  take(proposals: Pick<Proposals, 'submit'>, waitingRequests: number, { nowMs }: StepTime): Input[] {
     const mail = this.#mail;
     const crowd = Math.max(CROWD_MIN, CROWD_SHARE * waitingRequests);
     this.#mail = [];
@@ -68,7 +68,7 @@ export class Mailbox {
           this.#mail.push(item.splice(count));
         }
         if (count > 0) {
-          inputs.push({ type: 'propose', payloads: proposals.submit(item) });
+          inputs.push({ type: 'propose', payloads: proposals.submit(item, nowMs) });
         }
       } else if (!this.hasMail || (mayPass && NEWS.has(item.type))) {
         inputs.push(item);

@@ -178,12 +178,12 @@ export class Proposals {
     }
   }
 
-  /** What goes to the core of a batch: what was given up meanwhile is left out. */
-  submit(batch: readonly Proposal[]): Uint8Array[] {
+  /** What goes to the core of a batch: what was given up meanwhile, or is overdue, is left out. */
+  submit(batch: readonly Proposal[], nowMs: number): Uint8Array[] {
     const { calls } = this.#parts;
     const wanted: Proposal[] = [];
     for (const proposal of batch) {
-      if (calls.handOver(proposal.call.id)) {
+      if (calls.handOver(proposal.call.id, nowMs)) {
         wanted.push(proposal);
       }
     }

@@ -10,10 +10,10 @@ const TIMEOUT_MS = 10_000;
 
 function makeKit(maxUncommittedBytes = 1000) {
   const time = new FakeTime();
-  const kit = { time, unappliedBytes: 0 };
+  const kit = { time, unappliedBytes: 0, settledIndex: 0 };
   const config = { maxUncommittedBytes, maxQueueDelayMs: 500 };
   const log = { lastIndex: 0, logBytesBetween: () => kit.unappliedBytes };
-  const backlog = new Backlog({ clock: time, config, log, settledIndex: () => 0 });
+  const backlog = new Backlog({ clock: time, config, log, settledIndex: () => kit.settledIndex });
   return Object.assign(kit, { backlog, log });
 }
 
@@ -85,6 +85,31 @@ test('a crowd is refused before any answer is late when the node falls behind wh
   assert.doesNotThrow(() => backlog.enter(SMALL, TIMEOUT_MS, time.nowMs() + 501), 'as during an election');
   backlog.onApplied(700, 700);
   backlog.enter(SMALL, TIMEOUT_MS);
+});
+
+test('a leader that falls behind refuses for other nodes, too, and counts what is not committed yet', () => {
+  const { time, backlog, log } = makeKit(Number.MAX_SAFE_INTEGER);
+  for (let ms = 1; ms <= 60; ms += 1) {
+    time.spend(1);
+    backlog.onApplied(ms, 100 + ms);
+  }
+  const enter = () => backlog.enter(SMALL, TIMEOUT_MS, time.nowMs(), 'elsewhere');
+  Array.from({ length: 100 }, enter);
+  log.lastIndex = 660;
+  assert.throws(enter, busy('maxQueueDelayMs', 600));
+});
+
+test('a disk that stays behind gets no new allowance whenever its oldest entry is written', () => {
+  const kit = makeKit();
+  const { time, backlog, log } = kit;
+  const enter = (): void => backlog.leave(backlog.enter(SMALL, TIMEOUT_MS), null);
+  log.lastIndex = 5000;
+  enter();
+  time.spend(600);
+  [kit.settledIndex, log.lastIndex] = [5000, 15_000];
+  assert.throws(enter, busy('LATE_ENTRIES_MAX'));
+  kit.settledIndex = 11_000;
+  enter();
 });
 
 /** Refuses for 600 ms, while the first of a crowd waits. */

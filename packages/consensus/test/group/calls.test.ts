@@ -59,7 +59,7 @@ test('a call that stops waiting for what may be done has an unknown outcome', as
   const aborted = wait(CHANGE, { timeoutMs: 100, signal: abort.signal });
   const late = wait(CHANGE, { timeoutMs: 100 });
   const handedOver = wait(LOOK, { timeoutMs: 100 });
-  assert.equal(calls.handOver(ids[2] ?? 0), true);
+  assert.equal(calls.handOver(ids[2] ?? 0, 0), true);
   const reason = new Error('enough');
   abort.abort(reason);
   await assert.rejects(aborted, (error) => error instanceof IndeterminateError && error.cause === reason);
@@ -69,7 +69,7 @@ test('a call that stops waiting for what may be done has an unknown outcome', as
     assert.ok(outcome.status === 'rejected' && outcome.reason instanceof IndeterminateError);
     assert.equal(outcome.reason.leaderId, 2);
   }
-  assert.equal(calls.handOver(ids[2] ?? 0), false);
+  assert.equal(calls.handOver(ids[2] ?? 0, 100), false);
 });
 
 test('a signal that is aborted already rejects with its own reason, and nothing is started', async () => {

@@ -130,6 +130,18 @@ test('the queue is bounded in bytes; a full one refuses, and takes again after a
   assert.equal(next.result, null);
 });
 
+test('what an overload has kept from the log for too long is refused, and what came later is not', async () => {
+  const { time, waiting } = makeKit(1000);
+  const early = waiting.add(encodeText('early'), OPTIONS);
+  for (let count = 0; count < 7; count += 1) {
+    time.spend(100);
+    await assert.rejects(waiting.add(new Uint8Array(1000), OPTIONS), BusyError);
+  }
+  watch(waiting.add(encodeText('late'), OPTIONS));
+  assert.deepEqual(waiting.submit(time.nowMs()).map(decodeText), ['late']);
+  await assert.rejects(early, { code: 'BUSY', retry: 'safe' });
+});
+
 test('a single request larger than the queue still passes, alone', () => {
   const { waiting } = makeKit(1000);
   const call = watch(waiting.add(new Uint8Array(5000), OPTIONS));

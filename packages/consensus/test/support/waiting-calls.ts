@@ -47,8 +47,8 @@ export class WaitingRequests {
   }
 
   /** The turn comes: what the core gets. */
-  submit(): Uint8Array[] {
-    return this.proposals.submit(this.#queued.splice(0));
+  submit(nowMs: number = 0): Uint8Array[] {
+    return this.proposals.submit(this.#queued.splice(0), nowMs);
   }
 }
 

@@ -89,7 +89,7 @@ export class RequestBatches {
       return;
     }
     const nowMs = clock.nowMs();
-    const wanted = next.filter(({ call }) => calls.sendOff(call, nowMs));
+    const wanted = next.filter(({ call }) => calls.handOver(call.id, nowMs));
     let batch: Proposal[] = [];
     let bytes = 0;
     for (const proposal of wanted) {

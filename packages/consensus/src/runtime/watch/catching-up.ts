@@ -1,5 +1,6 @@
 /** Notices a follower whose state is old. By time, not by entries: under load, thousands are always on their way. */
 import type { Group } from '../../group/group.ts';
+import { Lag } from '../../group/lag.ts';
 import type { Health } from '../report/health.ts';
 import type { RuntimeParts } from '../runtime-parts.ts';
 
@@ -13,8 +14,9 @@ const START_LAG_MAX = 1000;
 
 export class CatchingUp {
   readonly #parts: CatchingUpParts;
-  /** What was known to be committed at some time, until it is applied. */
-  #goal = { index: 0, sinceMs: 0 };
+  readonly #lag = new Lag();
+  /** What was committed when this node first heard of its leader, if it lacked much of that. */
+  #startIndex = 0;
   #hasHeard = false;
 
   constructor(parts: CatchingUpParts) {
@@ -26,19 +28,17 @@ export class CatchingUp {
     const appliedIndex = group.applyQueue.applied.index;
     const { nodeId, role, committed, leaderCommitIndex } = group.status;
     const index = role === 'leader' ? 0 : Math.max(committed.index, leaderCommitIndex);
-    const lag = index - appliedIndex;
-    const isReached = appliedIndex >= Math.min(index, this.#goal.index);
-    const isLate = clock.nowMs() - this.#goal.sinceMs > config.electionTimeoutMaxMs;
-    const isFarAtStart = !this.#hasHeard && lag > START_LAG_MAX;
-    if (isFarAtStart || (isLate && !isReached)) {
-      const advice = 'wait; if it lasts, its disk, its network or apply is too slow for the writes';
-      health.state('CATCHING_UP', `node ${nodeId} is catching up with its leader: ${advice}`);
-    } else if (lag <= 0 || (isReached && !isLate)) {
-      health.withdraw('CATCHING_UP');
+    const nowMs = clock.nowMs();
+    if (!this.#hasHeard && index - appliedIndex > START_LAG_MAX) {
+      this.#startIndex = index;
     }
     this.#hasHeard ||= leaderCommitIndex > 0;
-    if (isReached || isFarAtStart) {
-      this.#goal = { index, sinceMs: clock.nowMs() };
+    this.#lag.note(nowMs, appliedIndex, index);
+    if (appliedIndex < Math.min(index, this.#startIndex) || this.#lag.ageMs(nowMs) > config.electionTimeoutMaxMs) {
+      const advice = 'wait; if it lasts, its disk, its network or apply is too slow for the writes';
+      health.state('CATCHING_UP', `node ${nodeId} is catching up with its leader: ${advice}`);
+    } else {
+      health.withdraw('CATCHING_UP');
     }
   }
 }

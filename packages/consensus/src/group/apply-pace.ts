@@ -1,5 +1,5 @@
 /**
- * How long this node needs for what is committed, while it does not keep up with that. It knows this sooner than answers
+ * How fast this node applies entries, while it does not keep up with what is committed. It knows this sooner than answers
  * tell it, and whoever proposed the entries.
  */
 import type { LogIndex } from '../core/ids.ts';
@@ -7,7 +7,7 @@ import type { LogIndex } from '../core/ids.ts';
 /** The faster of two windows counts: one may be taken up by a pause, or by a single costly request. */
 const WINDOW_MS = 25;
 
-export class ApplyLag {
+export class ApplyPace {
   /** The beginning of this window, and what was applied and committed then. */
   #sinceMs = Number.NEGATIVE_INFINITY;
   #appliedIndex: LogIndex = 0;
@@ -15,25 +15,22 @@ export class ApplyLag {
   /** Entries per ms in the last two windows; `Infinity` for one in which the node kept up. */
   #perMs = Number.POSITIVE_INFINITY;
   #earlierPerMs = Number.POSITIVE_INFINITY;
-  #entries = 0;
-  /** What was committed at some time, until it is applied, and how long that took for the mark before. */
-  #mark: { readonly index: LogIndex; readonly sinceMs: number; readonly earlierMs: number } | null = null;
+  /** What was applied and committed at the last call. */
+  #lastAppliedIndex: LogIndex = 0;
+  #lastCommittedIndex: LogIndex = 0;
 
-  /** For how long committed entries have lately waited here, whatever for; 0 once all are applied. */
-  ageMs(nowMs: number): number {
-    return this.#mark === null ? 0 : Math.max(this.#mark.earlierMs, nowMs - this.#mark.sinceMs);
-  }
-
-  /** 0 while it keeps up, and when it has applied nothing since that time: then it waits for something else. */
-  msIfSeenSince(timeMs: number): number {
-    return this.#sinceMs < timeMs ? 0 : this.#entries / Math.max(this.#perMs, this.#earlierPerMs);
+  /**
+   * How long until what is committed, and the log up to `lastIndex`, is applied. 0 while the node keeps up, and when it
+   * has applied nothing since `seenSinceMs`: then it waits for something else.
+   */
+  msUntil(lastIndex: LogIndex, seenSinceMs: number): number {
+    const entries = Math.max(lastIndex, this.#lastCommittedIndex) - this.#lastAppliedIndex;
+    return this.#sinceMs < seenSinceMs ? 0 : entries / Math.max(this.#perMs, this.#earlierPerMs);
   }
 
   onApplied(nowMs: number, appliedIndex: LogIndex, committedIndex: LogIndex): void {
-    this.#entries = committedIndex - appliedIndex;
-    if (appliedIndex >= (this.#mark?.index ?? 0)) {
-      this.#mark = { index: committedIndex, sinceMs: nowMs, earlierMs: nowMs - (this.#mark?.sinceMs ?? nowMs) };
-    }
+    this.#lastAppliedIndex = appliedIndex;
+    this.#lastCommittedIndex = committedIndex;
     const isBehind = appliedIndex > this.#appliedIndex && appliedIndex < this.#committedIndex;
     if (nowMs - this.#sinceMs >= WINDOW_MS) {
       this.#earlierPerMs = this.#perMs;
@@ -47,7 +44,5 @@ export class ApplyLag {
   onCaughtUp(): void {
     this.#sinceMs = Number.NEGATIVE_INFINITY;
     this.#committedIndex = 0;
-    this.#entries = 0;
-    this.#mark = null;
   }
 }
