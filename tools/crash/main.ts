@@ -14,6 +14,7 @@ const HELP = `npm run crash -- [options]
   --points N         how often a process is killed in each workload (default 500)
   --from-seed S      the first seed (default 1)
   --workload NAME    only this one of ${NAMES.join(', ')}
+  --power-cut        cut the power with each kill: on an ext4 whose disk loses what was not flushed (Linux, as root)
   --trace            print every point
 
 Exit code 1 when something was lost; the directory is kept then.`;
@@ -29,10 +30,11 @@ await runCommand({
       points: integer({ min: 1 }, 500),
       'from-seed': integer({ min: 0 }, 1),
       workload: oneOf(NAMES, null),
+      'power-cut': flag,
       trace: flag,
     });
     const chosen = CRASH_WORKLOADS.filter(({ name }) => workload === null || name === workload);
-    const options = { points, fromSeed: values['from-seed'], isTraced: trace };
+    const options = { points, fromSeed: values['from-seed'], isPowerCut: values['power-cut'], isTraced: trace };
     console.log(tableLine(HEADINGS, WIDTHS));
     let failures = 0;
     for (const each of chosen) {
@@ -45,7 +47,7 @@ await runCommand({
 
 async function isSafe(
   workload: CrashWorkload,
-  { isTraced, ...options }: { readonly points: number; readonly fromSeed: number; readonly isTraced: boolean },
+  { isTraced, ...options }: Omit<CrashRunOptions, 'workload'> & { readonly isTraced: boolean },
 ): Promise<boolean> {
   const startedMs = performance.now();
   const onPoint: CrashRunOptions['onPoint'] = (killPoint, { acknowledged, unacknowledged }) => {
@@ -58,6 +60,9 @@ async function isSafe(
     const seconds = ((performance.now() - startedMs) / 1000).toFixed(0);
     const counts = [totals.points, totals.acknowledged, totals.unacknowledged].map(String);
     console.log(tableLine([workload.name, ...counts, seconds], WIDTHS));
+    if (options.isPowerCut === true) {
+      console.log(`    ${String(totals.tornPoints).padStart(5)} of all lost sectors that the disk had been given`);
+    }
     for (const [name, count] of [...totals.pointsByName].sort()) {
       console.log(`    ${String(count).padStart(5)} ${name}`);
     }

@@ -105,6 +105,9 @@ async function overrun(cluster: HttpCluster, given: Case, durationMs: number): P
     node.ask('offer', { ...request, load: { ...(callers.includes(node) && excess), durationMs } }),
   );
   const [results, memoryNow] = await Promise.all([Promise.all(offers), memory(durationMs)]);
+  for (const { failed, failure } of results.filter((result) => result.failure !== undefined)) {
+    console.error(`${given.name}: ${failed} calls of a node failed, the first with ${failure}`);
+  }
   const sum = (value: (result: OfferResult) => number): number => results.reduce((all, each) => all + value(each), 0);
   return {
     capacity,

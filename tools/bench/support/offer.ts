@@ -17,6 +17,8 @@ export interface OfferResult {
   readonly refused: number;
   /** In any other way: their callers have waited in vain. */
   readonly failed: number;
+  /** What the first of those was told. */
+  readonly failure?: string | undefined;
   /** Until the last call had ended. */
   readonly seconds: number;
   /** Of those that were done. */
@@ -40,12 +42,14 @@ export async function offer(operation: () => Promise<unknown>, options: OfferOpt
   const latenciesUs = createHistogram();
   const counts = { done: 0, refused: 0, failed: 0 };
   let calls = 0;
+  let failure: string | undefined;
   const onDone = (sentMs: number) => (): void => {
     counts.done += 1;
     latenciesUs.record(Math.ceil(1000 * (performance.now() - sentMs)));
   };
   const onFailed = (error: unknown): number => {
     counts[error instanceof BusyError ? 'refused' : 'failed'] += 1;
+    failure ??= error instanceof BusyError ? undefined : String(error);
     return error instanceof BusyError ? (error.retryAfterMs ?? 1) : 1;
   };
   const delay = monitorEventLoopDelay({ resolution: 5 });
@@ -76,7 +80,7 @@ export async function offer(operation: () => Promise<unknown>, options: OfferOpt
   const p99Ms = latenciesUs.percentile(99) / 1000;
   const quantilesMs = Array.from({ length: 1000 }, (_, at) => latenciesUs.percentile((at + 1) / 10) / 1000);
   const loop = { loopDelayP99Ms: delay.percentile(99) / 1e6, loopDelayMaxMs: delay.max / 1e6 };
-  return { ...counts, ...loop, seconds, p99Ms, quantilesMs };
+  return { ...counts, ...loop, failure, seconds, p99Ms, quantilesMs };
 }
 
 /** Of the calls of all processes together; never less than it is. */

@@ -1,9 +1,10 @@
 /** Kills processes over one directory, one after the other, and looks at what each left. */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { inParallel } from '../../shared/in-parallel.ts';
+import { Volume } from '../power/volume.ts';
 import type { KillPoint, KillTargets } from './kill-point.ts';
 import { describeKillPoint, pickKillPoint } from './kill-point.ts';
 import type { Report } from './victim.ts';
@@ -42,6 +43,8 @@ export interface CrashWorkload {
 
 export interface CrashTotals extends Checked {
   readonly points: number;
+  /** At so many of them the disk lost sectors that it had been given. */
+  readonly tornPoints: number;
   /** By the report that the kill followed. */
   readonly pointsByName: ReadonlyMap<string, number>;
 }
@@ -53,22 +56,34 @@ export interface CrashRunOptions {
   readonly points: number;
   /** Kill within this part of what each process would do: less makes a quicker run. Default 1. */
   readonly reach?: number;
+  /** The power fails with each kill: see `Volume`. */
+  readonly isPowerCut?: boolean;
   readonly onPoint?: (killPoint: KillPoint, checked: Checked) => void;
 }
 
 /** So many processes follow each other over one directory. */
 const POINTS_PER_DIRECTORY = 5;
 
-/** Processes that run at a time. */
+/**
+ * Processes that run at a time. With power cuts it is one: a process inherits the file that LMDB has open for the other
+ * lane's check, and would keep that volume from being unmounted.
+ */
 const LANES = 2;
 
 /** @throws Error that tells the seed and keeps the directory */
 export async function runCrashPoints(options: CrashRunOptions): Promise<CrashTotals> {
-  const { workload, fromSeed, points, reach = 1, onPoint } = options;
+  const { workload, fromSeed, points, reach = 1, isPowerCut = false, onPoint } = options;
   const targets = within(workload.killTargets, reach);
-  const totals = { points: 0, acknowledged: 0, unacknowledged: 0, pointsByName: new Map<string, number>() };
-  const add = (killPoint: KillPoint, checked: Checked): void => {
+  const totals = {
+    points: 0,
+    tornPoints: 0,
+    acknowledged: 0,
+    unacknowledged: 0,
+    pointsByName: new Map<string, number>(),
+  };
+  const add = (killPoint: KillPoint, checked: Checked, isTorn: boolean): void => {
     totals.points += 1;
+    totals.tornPoints += isTorn ? 1 : 0;
     totals.acknowledged += checked.acknowledged;
     totals.unacknowledged += checked.unacknowledged;
     totals.pointsByName.set(killPoint.name, (totals.pointsByName.get(killPoint.name) ?? 0) + 1);
@@ -81,8 +96,8 @@ export async function runCrashPoints(options: CrashRunOptions): Promise<CrashTot
     count: Math.min(POINTS_PER_DIRECTORY, points - position * POINTS_PER_DIRECTORY),
   }));
   try {
-    await inParallel(directories, LANES, (directory) =>
-      runDirectory({ workload, targets, compileCache, ...directory }, add),
+    await inParallel(directories, isPowerCut ? 1 : LANES, (directory) =>
+      runDirectory({ workload, targets, compileCache, isPowerCut, ...directory }, add),
     );
   } finally {
     rmSync(compileCache, { recursive: true });
@@ -105,31 +120,50 @@ interface DirectoryRun {
   readonly seed: number;
   readonly count: number;
   readonly compileCache: string;
+  readonly isPowerCut: boolean;
 }
 
-async function runDirectory(
-  { workload, targets, seed, count, compileCache }: DirectoryRun,
-  onPoint: (killPoint: KillPoint, checked: Checked) => void,
+type OnPoint = (killPoint: KillPoint, checked: Checked, isTorn: boolean) => void;
+
+async function runDirectory(run: DirectoryRun, onPoint: OnPoint): Promise<void> {
+  const folder = mkdtempSync(join(tmpdir(), `zlayer-crash-${run.workload.name}-`));
+  const volume = run.isPowerCut ? new Volume(folder, run.seed) : null;
+  try {
+    await volume?.format();
+    await runPoints({ ...run, folder, volume }, onPoint);
+  } finally {
+    await volume?.close();
+  }
+  rmSync(folder, { recursive: true });
+}
+
+async function runPoints(
+  run: DirectoryRun & { readonly folder: string; readonly volume: Volume | null },
+  onPoint: OnPoint,
 ): Promise<void> {
-  const directory = mkdtempSync(join(tmpdir(), `zlayer-crash-${workload.name}-`));
+  const { workload, targets, seed, count, compileCache, folder, volume } = run;
+  const directory = volume === null ? folder : join(volume.directory, 'data');
   const random = new SeededRandom(seed);
   const checker = workload.createChecker();
   for (let point = 1; point <= count; point += 1) {
     const killPoint = pickKillPoint(random, targets);
-    const taskSeed = random.integer(1, 2 ** 31);
+    const task = { workload: workload.name, directory, seed: random.integer(1, 2 ** 31), killPoint };
     let reports: readonly Report[] = [];
     try {
-      reports = await runVictim({ workload: workload.name, directory, seed: taskSeed, killPoint }, compileCache);
-      onPoint(killPoint, await checker.check({ directory, seed: taskSeed, reports }));
+      reports = await runVictim(task, compileCache, () => volume?.cutPower());
+      const lostSectors = (await volume?.restart()) ?? 0;
+      onPoint(killPoint, await checker.check({ directory, seed: task.seed, reports }), lostSectors > 0);
     } catch (error) {
+      if (volume !== null) {
+        cpSync(volume.directory, join(folder, 'left'), { recursive: true });
+      }
       const last = reports.slice(-10).map(({ name, number }) => `${name} ${number}`);
       throw new Error(
         `${workload.name}, seed ${seed}, process ${point}, killed ${describeKillPoint(killPoint)}; the last reports were ` +
-          `${last.join(', ')}; see ${directory}; try again: ` +
-          `npm run crash -- --workload ${workload.name} --points ${POINTS_PER_DIRECTORY} --from-seed ${seed}`,
+          `${last.join(', ')}; see ${folder}; try again: npm run crash -- ${volume === null ? '' : '--power-cut '}` +
+          `--workload ${workload.name} --points ${POINTS_PER_DIRECTORY} --from-seed ${seed}`,
         { cause: error },
       );
     }
   }
-  rmSync(directory, { recursive: true });
 }

@@ -36,10 +36,15 @@ export function makeCompileCache(directory: string): void {
 }
 
 /**
- * Resolves with everything the process reported when it is dead: what it wrote before stays readable.
+ * Resolves with everything the process reported when it is dead: what it wrote before stays readable. `onKill` is called
+ * at once when this process has killed it, while its last writes may still be under way.
  * @throws Error when it ended in any other way, or hangs
  */
-export async function runVictim(task: VictimTask, compileCache: string): Promise<readonly Report[]> {
+export async function runVictim(
+  task: VictimTask,
+  compileCache: string,
+  onKill?: () => void,
+): Promise<readonly Report[]> {
   const [program = '', ...words] = WORKLOAD_COMMAND;
   const child = spawn(program, [...words, JSON.stringify(task)], {
     stdio: ['ignore', 'pipe', 'pipe'],
@@ -62,6 +67,7 @@ export async function runVictim(task: VictimTask, compileCache: string): Promise
       reports.push(report);
       if (shouldDie(report)) {
         child.kill('SIGKILL');
+        onKill?.();
       }
     }
   });

@@ -1,0 +1,53 @@
+/** A disk with a volatile write cache: of what was written since the last flush, a power cut leaves any sectors. */
+import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+
+const SECTOR_BYTES = 512;
+
+type Sectors = Map<number, Uint8Array>;
+
+/** Offsets and lengths are multiples of 512. */
+export class CachedDisk {
+  #flushed: Sectors = new Map();
+  readonly #cached: Sectors = new Map();
+  /** What the power cut left. Until `restart`, the disk goes on as if nothing had happened, so that it can be unmounted. */
+  #left: Sectors | null = null;
+
+  read(offset: number, length: number): Uint8Array {
+    const bytes = new Uint8Array(length);
+    for (let at = 0; at < length; at += SECTOR_BYTES) {
+      bytes.set(this.#cached.get(offset + at) ?? this.#flushed.get(offset + at) ?? [], at);
+    }
+    return bytes;
+  }
+
+  write(offset: number, bytes: Uint8Array): void {
+    const copy = new Uint8Array(bytes);
+    for (let at = 0; at < copy.byteLength; at += SECTOR_BYTES) {
+      this.#cached.set(offset + at, copy.subarray(at, at + SECTOR_BYTES));
+    }
+  }
+
+  flush(): void {
+    for (const [offset, sector] of this.#cached) {
+      this.#flushed.set(offset, sector);
+    }
+    this.#cached.clear();
+  }
+
+  /** Returns how many sectors were lost. The power can fail only once before `restart`. */
+  cutPower(random: SeededRandom): number {
+    if (this.#left !== null) {
+      return 0;
+    }
+    const keptPercent = random.pick([0, 50, 90]);
+    const kept = [...this.#cached].filter(() => random.integer(1, 100) <= keptPercent);
+    this.#left = new Map([...this.#flushed, ...kept]);
+    return this.#cached.size - kept.length;
+  }
+
+  restart(): void {
+    this.#flushed = this.#left ?? this.#flushed;
+    this.#cached.clear();
+    this.#left = null;
+  }
+}

@@ -1,0 +1,40 @@
+/** Keeps the disk of a `Volume`, in a process of its own: whoever uses the volume may wait for it synchronously. */
+import { execFile, spawn } from 'node:child_process';
+import { promisify } from 'node:util';
+import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import { answerCommands } from '../../shared/channel.ts';
+import { CachedDisk } from './cached-disk.ts';
+import { mountAsFile } from './fuse-file.ts';
+import type { DiskCommands } from './volume.ts';
+
+const [file = '', directory = '', seed = ''] = process.argv.slice(2);
+const disk = new CachedDisk();
+const random = new SeededRandom(Number(seed));
+const run = promisify(execFile);
+const mount = () => run('mount', ['-t', 'ext4', '-o', 'loop,noinit_itable', file, directory]);
+
+// A thread that waits for the kernel's next request would keep this process from exiting.
+process.once('disconnect', () => {
+  spawn('umount', ['--lazy', '--no-canonicalize', directory, file], { detached: true, stdio: 'ignore' });
+  process.kill(process.pid, 'SIGKILL');
+});
+
+answerCommands<DiskCommands>({
+  async format() {
+    await mountAsFile(disk, file);
+    await run('mkfs.ext4', ['-qF', '-b', '4096', '-E', 'nodiscard,lazy_itable_init,lazy_journal_init', file]);
+    await mount();
+    return null;
+  },
+  'cut-power': () => Promise.resolve(disk.cutPower(random)),
+  async restart() {
+    await run('umount', [directory]);
+    disk.restart();
+    await mount();
+    return null;
+  },
+  async close() {
+    await run('umount', [directory, file]);
+    return null;
+  },
+});

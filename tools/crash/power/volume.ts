@@ -1,0 +1,56 @@
+/** A real ext4 whose disk can lose power: ext4 on a loop device, on a FUSE file, on a `CachedDisk`. Needs root. */
+import type { ChildProcess } from 'node:child_process';
+import { fork } from 'node:child_process';
+import { mkdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { Asker } from '../../shared/channel.ts';
+import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
+
+export type DiskCommands = Readonly<Record<'format' | 'restart' | 'close', { given: null; answer: null }>> & {
+  readonly 'cut-power': { readonly given: null; readonly answer: number };
+};
+
+const TIMEOUT_MS = 60_000;
+
+export class Volume {
+  /** Where it is mounted. */
+  readonly directory: string;
+  readonly #child: ChildProcess;
+  readonly #asker: Asker<DiskCommands>;
+  #cut: Promise<number> | null = null;
+
+  /** `folder` is empty; `seed` chooses the sectors that are lost. */
+  constructor(folder: string, seed: number) {
+    this.directory = join(folder, 'mounted');
+    mkdirSync(this.directory);
+    const words = [join(folder, 'disk'), this.directory, String(seed)];
+    this.#child = fork(new URL('disk-process.ts', import.meta.url), words, { execArgv: [...SOURCE_FLAGS] });
+    this.#asker = new Asker(this.#child);
+  }
+
+  async format(): Promise<void> {
+    await this.#asker.ask('format', null, TIMEOUT_MS);
+  }
+
+  /** Whoever writes must have been killed: later writes and syncs succeed, and are lost. */
+  cutPower(): void {
+    this.#cut ??= this.#asker.ask('cut-power', null, TIMEOUT_MS);
+  }
+
+  /** Cuts the power, unless that was done, and mounts what is left. Resolves with how many sectors the disk lost. */
+  async restart(): Promise<number> {
+    this.cutPower();
+    const lostSectors = (await this.#cut) ?? 0;
+    this.#cut = null;
+    await this.#asker.ask('restart', null, TIMEOUT_MS);
+    return lostSectors;
+  }
+
+  async close(): Promise<void> {
+    // What is still in use is unmounted lazily, as the process ends.
+    await this.#asker.ask('close', null, TIMEOUT_MS).catch(() => undefined);
+    if (this.#child.connected) {
+      this.#child.disconnect();
+    }
+  }
+}
