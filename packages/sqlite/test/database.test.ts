@@ -4,6 +4,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { describe, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import type { Transaction } from '../src/database/transaction.ts';
+import { toObjects } from '../src/orm/session.ts';
 import type { SqlValue } from '../src/sql/sql.ts';
 import { sql } from '../src/sql/sql.ts';
 import { openAlone } from './support/databases.ts';
@@ -49,6 +50,26 @@ describe('a read', () => {
     assert.deepEqual({ ...database.get(ITEMS) }, { id: 1, text: 'a' });
     await database.run(sql`ALTER TABLE item ADD COLUMN count DEFAULT 5`);
     assert.deepEqual({ ...database.get(ITEMS) }, { id: 1, text: 'a', count: 5 });
+  });
+
+  test('has each value under its name at once when columns were dropped or added', async (t) => {
+    const database = await openAlone(t);
+    await database.run(sql`INSERT INTO item (text) VALUES ('a')`);
+    const update = sql`UPDATE item SET id = id RETURNING *`;
+    // Each way has a text of its own, or only the first would meet a statement that was prepared before the change.
+    const readAll = async (): Promise<unknown[]> =>
+      [
+        toObjects(database.execute(ITEMS)),
+        toObjects(await database.executeWrite(update)),
+        database.all(sql`SELECT item.* FROM item`),
+        await database.write(sql`UPDATE item SET id = 1 RETURNING *`),
+        [...database.iterate(ITEMS)],
+      ].map(([row]) => ({ ...row }));
+    await readAll();
+    await database.run(sql`ALTER TABLE item ADD COLUMN count DEFAULT 5`);
+    assert.deepEqual(await readAll(), new Array(5).fill({ id: 1, text: 'a', count: 5 }));
+    await database.run(sql`ALTER TABLE item DROP COLUMN text`);
+    assert.deepEqual(await readAll(), new Array(5).fill({ id: 1, count: 5 }));
   });
 
   test('of an integer beyond 2^53 fails, unless integers are read as bigint', async (t) => {

@@ -1,5 +1,6 @@
 /** A connection of SQLite as this package uses it: statements are checked, and prepared once for each text. */
 import type { DatabaseSync, StatementResultingChanges, StatementSync } from 'node:sqlite';
+import { allRows } from './all-rows.ts';
 import { checkStatement, skipGap } from './check-statement.ts';
 import { OpenRows } from './open-rows.ts';
 import type { Sql, SqlValue } from './sql.ts';
@@ -49,7 +50,7 @@ export class Connection {
   }
 
   all(query: Sql): unknown[] {
-    return this.#run(query, (statement) => statement.all(...query.values));
+    return this.#run(query, (statement) => allRows(statement, query));
   }
 
   run(query: Sql): StatementResultingChanges {
@@ -65,20 +66,20 @@ export class Connection {
   }
 
   execute(query: Sql): StatementResult {
-    const columns = this.#run(query, (statement) => statement.columns());
-    if (columns.length === 0) {
+    if (this.#run(query, (statement) => statement.columns()).length === 0) {
       return { columns: [], rows: [], changes: this.run(query) };
     }
-    const rows = this.#run(query, (statement) => {
+    return this.#run(query, (statement) => {
       statement.setReturnArrays(true);
       try {
         // A cast: the type does not tell what `setReturnArrays` does.
-        return statement.all(...query.values) as unknown as SqlValue[][];
+        const rows = allRows(statement, query) as SqlValue[][];
+        // Not before: SQLite notices another schema only when it runs the statement, and prepares it again.
+        return { columns: statement.columns().map(({ name, type }) => ({ name, type })), rows, changes: null };
       } finally {
         statement.setReturnArrays(false);
       }
     });
-    return { columns: columns.map(({ name, type }) => ({ name, type })), rows, changes: null };
   }
 
   /** With a statement of its own, because the same text may be read again before the last row. */
