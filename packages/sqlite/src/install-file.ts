@@ -7,16 +7,29 @@ import { SnapshotError } from 'zlayer-consensus';
 import { HEADER_BYTES, readDatabaseBytes } from './database-file.ts';
 import { ReplicaFileError } from './errors.ts';
 import { syncDirectoryOf } from './sync-directory.ts';
+import { drawId } from './system/random-id.ts';
 
 /** One sync of a gigabyte would hold up those of the replicated log, and so all writes. */
 const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
 
+/** Both steps, for a path to which other calls and processes may write at the same time: the last one to end stays. */
+export async function writeBackup(path: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+  const copy = `${copyOf(path)}-${drawId(8)}`;
+  await writeCopy(path, chunks, copy);
+  installCopy(path, copy);
+}
+
 /**
- * Writes the copy beside the node's file, which may be in use meanwhile.
+ * Writes the copy beside the node's file, which may be in use meanwhile. By default it has the same name each time, so
+ * that crashes leave no more than one.
  * @throws SnapshotError when it is not a whole database
  */
-export async function writeCopy(path: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
-  const file = await open(copyOf(path), 'w+');
+export async function writeCopy(
+  path: string,
+  chunks: AsyncIterable<Uint8Array>,
+  copy: string = copyOf(path),
+): Promise<void> {
+  const file = await open(copy, 'w+');
   try {
     let unsyncedBytes = 0;
     for await (const chunk of chunks) {
@@ -29,8 +42,10 @@ export async function writeCopy(path: string, chunks: AsyncIterable<Uint8Array>)
     }
     await checkSize(file);
     await file.sync();
+    // It may be the first to tell that the disk is full.
+    await file.close();
   } catch (error) {
-    await rm(copyOf(path));
+    await rm(copy, { force: true });
     throw error;
   } finally {
     await file.close();
@@ -42,12 +57,12 @@ export async function writeCopy(path: string, chunks: AsyncIterable<Uint8Array>)
  * process has it open: the log beside it would be taken for that of the copy. After a crash the file is either the old one
  * or the new one.
  */
-export function installCopy(path: string): void {
+export function installCopy(path: string, copy: string = copyOf(path)): void {
   try {
     endLog(path);
-    renameSync(copyOf(path), path);
+    renameSync(copy, path);
   } finally {
-    rmSync(copyOf(path), { force: true });
+    rmSync(copy, { force: true });
   }
   syncDirectoryOf(path);
 }
@@ -66,9 +81,10 @@ function copyOf(path: string): string {
   return `${path}-copy`;
 }
 
-/** SQLite removes log and index when the last connection closes, and only then. */
+/** SQLite removes log and index when the last connection closes, and only then. A journal it plays back and removes. */
 function endLog(path: string): void {
-  if (existsSync(path)) {
+  // Opening makes a log, for which another process that replaces the file just then would be refused.
+  if (existsSync(path) && (existsSync(`${path}-wal`) || existsSync(`${path}-journal`))) {
     const database = new DatabaseSync(path);
     try {
       database.prepare('SELECT count(*) FROM sqlite_schema').get();

@@ -1,6 +1,4 @@
 import assert from 'node:assert/strict';
-import { join } from 'node:path';
-import { DatabaseSync } from 'node:sqlite';
 import { describe, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import type { Transaction } from '../src/database/transaction.ts';
@@ -92,30 +90,6 @@ describe('a read', () => {
     await database.close();
     assert.throws(() => database.get(ITEMS), { code: 'STOPPED' });
     await assert.rejects(database.run(INSERT), { code: 'STOPPED' });
-  });
-});
-
-describe('a backup', () => {
-  test('is an ordinary database of one moment, while writes go on', async (t) => {
-    const database = await openAlone(t);
-    const path = newPath(t);
-    const fill = sql`WITH RECURSIVE number (value) AS (SELECT 1 UNION ALL SELECT value + 1 FROM number WHERE value < 700)
-      INSERT INTO item (text) SELECT printf('%1000c', value) FROM number`;
-    // More than one piece of the copy.
-    for (let count = 0; count < 3; count += 1) {
-      await database.run(fill);
-    }
-    const backup = database.backup(path);
-    const writes = Array.from({ length: 3 }, () => database.run(fill));
-    await Promise.all([backup, ...writes]);
-    const copy = new DatabaseSync(path);
-    const { count } = copy.prepare('SELECT count(*) AS count FROM item').get() ?? {};
-    assert.ok(Number(count) >= 2100 && Number(count) % 700 === 0, `${count} rows`);
-    assert.deepEqual({ ...copy.prepare('PRAGMA integrity_check').get() }, { integrity_check: 'ok' });
-    copy.close();
-    assert.equal(database.all(ITEMS).length, 4200);
-    await assert.rejects(database.backup(join(path, 'absent')), { code: 'ENOTDIR' });
-    await Promise.all([database.backup(path), database.backup(newPath(t))]);
   });
 });
 

@@ -1,7 +1,7 @@
 /** A replicated database, as an application uses it. */
 import type { DatabaseSync } from 'node:sqlite';
 import type { CallOptions, LogIndex, ReadOptions } from 'zlayer-consensus';
-import { installCopy, writeCopy } from '../install-file.ts';
+import { writeBackup } from '../install-file.ts';
 import type { StatementResult } from '../sql/connection.ts';
 import { Connection } from '../sql/connection.ts';
 import type { Sql } from '../sql/sql.ts';
@@ -135,17 +135,16 @@ export class Database extends View {
 
   /**
    * Copies the database into a file of its own, which is whole or not there, while reads and writes go on. It replaces
-   * what was at `path`.
+   * what was at `path`; of several that go there at the same time, the one that ends last stays.
    * @throws SnapshotError when the database is closed before all was copied, or the disk is full
    */
   async backup(path: string): Promise<void> {
     const snapshot = await this.#state.snapshot();
     try {
-      await writeCopy(path, snapshot.chunks());
+      await writeBackup(path, snapshot.chunks());
     } finally {
       await snapshot.close();
     }
-    installCopy(path);
   }
 
   /** Hands over the leadership if this node has it, and closes the database. Safe to call twice. */

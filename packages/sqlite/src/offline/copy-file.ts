@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { RESTORED_NAME } from '../import/import-database.ts';
-import { installCopy, writeCopy } from '../install-file.ts';
+import { writeBackup } from '../install-file.ts';
 import { FileView } from './file-view.ts';
 
 const CHUNK_PAGES = 256;
@@ -15,11 +15,10 @@ export async function backupFile(source: string, path: string): Promise<void> {
   }
   const file = new FileView(source);
   try {
-    await writeCopy(path, readChunks(file));
+    await writeBackup(path, readChunks(file));
   } finally {
     file.close();
   }
-  installCopy(path);
 }
 
 /** Puts a copy of any database where `openDatabase` finds it. The directory must be empty, or not there yet. */
