@@ -1,5 +1,5 @@
 /** Puts a copy of a node's file in the place of another one, or of none; or nothing at all. */
-import { existsSync, renameSync, rmSync } from 'node:fs';
+import { existsSync, renameSync, rmSync, statSync } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
 import { open, rm } from 'node:fs/promises';
 import { DatabaseSync } from 'node:sqlite';
@@ -11,6 +11,9 @@ import { drawId } from './system/random-id.ts';
 
 /** One sync of a gigabyte would hold up those of the replicated log, and so all writes. */
 const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
+/** Result codes of SQLite. */
+const SQLITE_CORRUPT = 11;
+const SQLITE_NOTADB = 26;
 
 /** Both steps, for a path to which other calls and processes may write at the same time: the last one to end stays. */
 export async function writeBackup(path: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
@@ -88,6 +91,16 @@ function endLog(path: string): void {
     const database = new DatabaseSync(path);
     try {
       database.prepare('SELECT count(*) FROM sqlite_schema').get();
+    } catch (error) {
+      // That may be why it is replaced. SQLite has opened the log all the same, unless that is empty.
+      const code = Number(Object(error).errcode) % 256;
+      if (code !== SQLITE_CORRUPT && code !== SQLITE_NOTADB) {
+        throw error;
+      }
+      if (code === SQLITE_NOTADB && statSync(`${path}-wal`, { throwIfNoEntry: false })?.size === 0) {
+        rmSync(`${path}-wal`, { force: true });
+        rmSync(`${path}-shm`, { force: true });
+      }
     } finally {
       database.close();
     }

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, readdirSync } from 'node:fs';
+import { mkdirSync, readdirSync, truncateSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, test } from 'node:test';
@@ -41,6 +41,22 @@ describe('a backup', () => {
     mkdirSync(directory);
     await assert.rejects(database.backup(directory), { code: 'EISDIR' });
     assert.deepEqual(readdirSync(dirname(path)).sort(), ['db', 'directory']);
+  });
+
+  test('replaces a file that is damaged or no database, with the log that it may have', async (t) => {
+    const database = await openAlone(t);
+    const path = newPath(t);
+    for (const damage of [() => writeFileSync(path, 'no database'.repeat(500)), () => truncateSync(path, 5000)]) {
+      for (const logs of [[], [''], ['no log'.repeat(100)]]) {
+        damage();
+        for (const log of logs) {
+          writeFileSync(`${path}-wal`, log);
+        }
+        await database.backup(path);
+        assert.deepEqual(readdirSync(dirname(path)), ['db']);
+        assert.equal(checkIntegrity(path), 'ok');
+      }
+    }
   });
 });
 

@@ -137,6 +137,7 @@ export class Database extends View {
    * Copies the database into a file of its own, which is whole or not there, while reads and writes go on. It replaces
    * what was at `path`; of several that go there at the same time, the one that ends last stays.
    * @throws SnapshotError when the database is closed before all was copied, or the disk is full
+   * @throws ReplicaFileError `LOCKED` when the database at `path` is open
    */
   async backup(path: string): Promise<void> {
     const snapshot = await this.#state.snapshot();
