@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import type { Transaction } from '../src/database/transaction.ts';
-import { toObjects } from '../src/orm/session.ts';
+import { checkOrmOptions, toObjects } from '../src/orm/session.ts';
 import type { SqlValue } from '../src/sql/sql.ts';
 import { sql } from '../src/sql/sql.ts';
 import { openAlone } from './support/databases.ts';
@@ -282,6 +282,13 @@ describe('a transaction with an id', () => {
     assert.equal(database.get(sql`SELECT count(*) AS count FROM zlayer_done`)?.['count'], 2);
   });
 
+  test('is done once if it is asynchronous, too', async (t) => {
+    const database = await openAlone(t);
+    const insert = (): Promise<unknown> =>
+      database.transactionAsync(async (transaction) => transaction.run(INSERT).lastInsertRowid, { id: 'a' });
+    assert.deepEqual([await insert(), await insert(), database.all(ITEMS).length], [1, 1, 1]);
+  });
+
   test('that failed was not done, and is tried again', async (t) => {
     const database = await openAlone(t);
     const id = 'order 7';
@@ -302,6 +309,29 @@ describe('a transaction with an id', () => {
     assert.equal(database.all(ITEMS).length, 1);
     await assert.rejects(database.run(INSERT, { id: '' }), TypeError);
   });
+});
+
+test('an option that does not exist is refused, and nothing is done', async (t) => {
+  const database = await openAlone(t);
+  const wrong: object = { requestId: 'a' };
+  const calls = [
+    () => database.run(INSERT, wrong),
+    () => database.write(INSERT, wrong),
+    () => database.executeWrite(INSERT, wrong),
+    () => database.transaction((transaction) => transaction.run(INSERT), wrong),
+    () => database.transactionAsync(async (transaction) => transaction.run(INSERT), wrong),
+    () => database.begin(wrong),
+    () => database.read(() => null, wrong),
+    () => database.read(() => null, { consistency: 'stale', ...wrong }),
+    async () => database.watch(['item'], wrong),
+    async () => database.prepare(ITEMS.text, wrong),
+    async () => checkOrmOptions('an ORM', wrong),
+  ];
+  for (const call of calls) {
+    await assert.rejects(call, { name: 'TypeError', message: /has no option 'requestId'; there are / }, `${call}`);
+  }
+  await assert.rejects(database.begin({ id: 'a' } as object), /has no option 'id'/);
+  assert.deepEqual(database.all(ITEMS), []);
 });
 
 function rowIdOf(changes: unknown): unknown {

@@ -43,7 +43,7 @@ describe('openDatabase', () => {
       databases.flatMap((database) => [
         database.transactionAsync(deposit, options),
         database.transactionAsync(deposit, options),
-        database.run(sql`UPDATE account SET balance = balance + 1`, options),
+        database.run(sql`UPDATE account SET balance = balance + 1`, { timeoutMs: options.timeoutMs }),
       ]),
     );
     const [first] = databases;

@@ -1,6 +1,8 @@
 /** A replicated database, as an application uses it. */
 import type { DatabaseSync } from 'node:sqlite';
 import type { CallOptions, LogIndex, ReadOptions } from 'zlayer-consensus';
+import type { OptionNames } from 'zlayer-consensus/internal';
+import { checkOptionNames } from 'zlayer-consensus/internal';
 import { writeBackup } from '../install-file.ts';
 import type { StatementResult } from '../sql/connection.ts';
 import { Connection } from '../sql/connection.ts';
@@ -10,7 +12,7 @@ import type { DatabaseNode } from '../thread/database-node.ts';
 import type { TableChange, WatchOptions } from '../watch/table-changes.ts';
 import type { AsyncTransactionOptions } from './async-transaction.ts';
 import { AsyncTransaction } from './async-transaction.ts';
-import { runOnce } from './run-once.ts';
+import { runOnce, runOnceAsync } from './run-once.ts';
 import type { Statement } from './statement.ts';
 import { runStatement } from './statement.ts';
 import type { Changes, Transaction } from './transaction.ts';
@@ -32,6 +34,16 @@ export interface DatabaseDefaults {
   /** Transactions with an `id` that the cluster remembers. */
   readonly rememberedMax: number;
 }
+
+const CALL_OPTIONS: OptionNames<CallOptions> = { signal: 'signal?', timeoutMs: true };
+const TRANSACTION_OPTIONS: OptionNames<TransactionOptions> = { ...CALL_OPTIONS, id: 'text?' };
+const BEGIN_OPTIONS: OptionNames<AsyncTransactionOptions> = {
+  ...CALL_OPTIONS,
+  limitMs: true,
+  enforcesForeignKeys: 'flag?',
+};
+const ASYNC_OPTIONS = { ...BEGIN_OPTIONS, ...TRANSACTION_OPTIONS };
+const WATCH_OPTIONS: OptionNames<WatchOptions> = { from: 'count?', signal: 'signal?' };
 
 /**
  * `get`, `all`, `iterate` and `prepare` read what this node has, at once: all that was written through it, and what
@@ -80,12 +92,13 @@ export class Database extends View {
    * @throws BusyError, TimeoutError, PayloadTooLargeError, StoppedError, the signal's reason: nothing was done
    * @throws IndeterminateError: it may be done or not, or still may be
    */
-  transaction<T>(run: (transaction: Transaction) => T, options: TransactionOptions = {}): Promise<T> {
+  async transaction<T>(run: (transaction: Transaction) => T, options: TransactionOptions = {}): Promise<T> {
+    checkOptionNames('a transaction', options, TRANSACTION_OPTIONS);
     const { signal, timeoutMs = this.#defaults.timeoutMs, id } = options;
     const { rememberedMax } = this.#defaults;
     const runCounted =
       id === undefined ? run : (transaction: Transaction) => runOnce(transaction, run, { id, rememberedMax });
-    return this.#state.transaction((writer) => runTransaction(Connection.of(writer), runCounted), {
+    return await this.#state.transaction((writer) => runTransaction(Connection.of(writer), runCounted), {
       signal,
       timeoutMs,
     });
@@ -98,14 +111,20 @@ export class Database extends View {
    */
   async transactionAsync<T>(
     run: (transaction: Transaction) => Promise<T>,
-    options: AsyncTransactionOptions = {},
+    options: AsyncTransactionOptions & TransactionOptions = {},
   ): Promise<T> {
-    return await (await this.begin(options)).complete(run);
+    checkOptionNames('transactionAsync', options, ASYNC_OPTIONS);
+    const { id, ...others } = options;
+    const { rememberedMax } = this.#defaults;
+    const runCounted =
+      id === undefined ? run : (transaction: Transaction) => runOnceAsync(transaction, run, { id, rememberedMax });
+    return await (await this.begin(others)).complete(runCounted);
   }
 
-  /** The same in steps, as tools want it. One that is not ended holds up all writes until its time is over. */
-  async begin({ limitMs = 5000, ...options }: AsyncTransactionOptions = {}): Promise<AsyncTransaction> {
-    const { signal, timeoutMs = this.#defaults.timeoutMs, enforcesForeignKeys = true } = options;
+  /** The same in steps, as tools want it, without `id`. One that is not ended holds up all writes until its time is over. */
+  async begin(options: AsyncTransactionOptions = {}): Promise<AsyncTransaction> {
+    checkOptionNames('begin', options, BEGIN_OPTIONS);
+    const { signal, limitMs = 5000, timeoutMs = this.#defaults.timeoutMs, enforcesForeignKeys = true } = options;
     const all = { signal, timeoutMs, enforcesForeignKeys };
     const open = await this.#state.openTransaction(limitMs, all);
     return new AsyncTransaction(open, Connection.of(open.writer), all);
@@ -130,6 +149,7 @@ export class Database extends View {
    * @throws TypeError for a table that is not there, or is a virtual one; the signal's reason
    */
   watch(tables: readonly string[], options: WatchOptions = {}): AsyncGenerator<TableChange, void> {
+    checkOptionNames('watch', options, WATCH_OPTIONS);
     return this.#state.watch(tables, options);
   }
 
@@ -158,12 +178,13 @@ export class Database extends View {
     return this.close();
   }
 
-  #send<T>(method: Statement['method'], query: Sql, options: TransactionOptions = {}): Promise<T> {
+  async #send<T>(method: Statement['method'], query: Sql, options: TransactionOptions = {}): Promise<T> {
+    checkOptionNames('a write', options, TRANSACTION_OPTIONS);
     const { signal, timeoutMs = this.#defaults.timeoutMs, id } = options;
     const remembering = id === undefined ? null : { id, rememberedMax: this.#defaults.rememberedMax };
     const statement = { method, query, remembering };
     // A cast: the caller knows what the method returns.
     const run = (writer: DatabaseSync): T => runStatement(Connection.of(writer), statement) as T;
-    return this.#state.transaction(run, { signal, timeoutMs, statement });
+    return await this.#state.transaction(run, { signal, timeoutMs, statement });
   }
 }

@@ -21,18 +21,30 @@ const CREATE = sql`CREATE TABLE IF NOT EXISTS zlayer_done
 export function runOnce<T>(
   transaction: Transaction,
   run: (transaction: Transaction) => T,
-  { id, rememberedMax }: Remembering,
+  remembering: Remembering,
 ): T {
-  if (typeof id !== 'string' || id === '') {
-    throw new TypeError('the id of a transaction must be a text');
-  }
+  const done = recall<T>(transaction, remembering);
+  return done === null ? remember(transaction, callSynchronously(run, transaction), remembering) : done.result;
+}
+
+/** The same within a transaction that stays open. */
+export async function runOnceAsync<T>(
+  transaction: Transaction,
+  run: (transaction: Transaction) => Promise<T>,
+  remembering: Remembering,
+): Promise<T> {
+  const done = recall<T>(transaction, remembering);
+  return done === null ? remember(transaction, await run(transaction), remembering) : done.result;
+}
+
+function recall<T>(transaction: Transaction, { id }: Remembering): { readonly result: T } | null {
   transaction.run(CREATE);
   const done = transaction.get<{ result: Uint8Array }>(sql`SELECT result FROM zlayer_done WHERE id = ${id}`);
   // A cast: the caller uses an id for one purpose only.
-  if (done !== undefined) {
-    return RESULTS.decodeResponse(done.result) as T;
-  }
-  const result = callSynchronously(run, transaction);
+  return done === undefined ? null : { result: RESULTS.decodeResponse(done.result) as T };
+}
+
+function remember<T>(transaction: Transaction, result: T, { id, rememberedMax }: Remembering): T {
   const bytes = RESULTS.encodeResponse(result);
   const { lastInsertRowid } = transaction.run(sql`INSERT INTO zlayer_done (id, result) VALUES (${id}, ${bytes})`);
   transaction.run(sql`DELETE FROM zlayer_done WHERE number <= ${Number(lastInsertRowid) - rememberedMax}`);

@@ -1,4 +1,6 @@
 /** Reads of one state of the database. All are synchronous, and throw SQLite's own errors, with the statement as `sql`. */
+import type { OptionNames } from 'zlayer-consensus/internal';
+import { checkOptionNames } from 'zlayer-consensus/internal';
 import type { Connection, StatementResult } from '../sql/connection.ts';
 import type { Sql, SqlValue } from '../sql/sql.ts';
 
@@ -10,6 +12,8 @@ export interface PrepareOptions {
   /** Read all integers as `bigint`? Otherwise one beyond 2^53 is an error. Default `false`. */
   readonly readBigInts?: boolean;
 }
+
+const PREPARE_OPTIONS: OptionNames<PrepareOptions> = { readBigInts: 'flag?' };
 
 /** A statement with a `?` for each value, to be run with others each time. */
 export interface Prepared<Values extends readonly SqlValue[], Found> {
@@ -51,8 +55,10 @@ export class View {
   /** `prepare<[id: number], Item>('SELECT * FROM item WHERE id = ?')` */
   prepare<Values extends readonly SqlValue[] = SqlValue[], Found = Row>(
     text: string,
-    { readBigInts: readsBigInts = false }: PrepareOptions = {},
+    options: PrepareOptions = {},
   ): Prepared<Values, Found> {
+    checkOptionNames('prepare', options, PREPARE_OPTIONS);
+    const { readBigInts: readsBigInts = false } = options;
     return {
       get: (...values) => this.get<Found>({ text, values, readsBigInts }),
       all: (...values) => this.all<Found>({ text, values, readsBigInts }),

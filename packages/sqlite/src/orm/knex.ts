@@ -9,7 +9,7 @@ import { createRequire } from 'node:module';
 import type { Knex } from 'knex';
 import type { Database } from '../database/database.ts';
 import type { OrmOptions } from './session.ts';
-import { Session, toObjects } from './session.ts';
+import { checkOrmOptions, Session, toObjects } from './session.ts';
 
 export type { OrmOptions } from './session.ts';
 
@@ -26,6 +26,7 @@ interface KnexQuery {
 
 /** To be spread into a configuration that has more, such as `migrations`. */
 export function knexConfig(database: Database, options: OrmOptions = {}): Knex.Config {
+  checkOrmOptions('knexConfig', options);
   class ReplicatedClient extends Dialect {
     _driver(): null {
       return null;

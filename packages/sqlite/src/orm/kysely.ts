@@ -19,7 +19,7 @@ import type {
 import { SqliteAdapter, SqliteDriver, SqliteIntrospector, SqliteQueryCompiler } from 'kysely';
 import type { Database } from '../database/database.ts';
 import type { OrmOptions } from './session.ts';
-import { Session, toObjects } from './session.ts';
+import { checkOrmOptions, Session, toObjects } from './session.ts';
 
 export type { OrmOptions } from './session.ts';
 
@@ -28,6 +28,7 @@ export class ReplicatedDialect implements Dialect {
   readonly #options: OrmOptions;
 
   constructor(database: Database, options: OrmOptions = {}) {
+    checkOrmOptions('ReplicatedDialect', options);
     this.#database = database;
     this.#options = options;
   }

@@ -20,7 +20,7 @@ import type { Database } from '../database/database.ts';
 import { toPrismaError } from './prisma-errors.ts';
 import { toResultSet, toSqlValue } from './prisma-values.ts';
 import type { OrmOptions } from './session.ts';
-import { Session } from './session.ts';
+import { checkOrmOptions, Session } from './session.ts';
 
 export type { OrmOptions } from './session.ts';
 
@@ -33,6 +33,7 @@ export class PrismaReplicated implements SqlDriverAdapterFactory {
   readonly #options: OrmOptions;
 
   constructor(database: Database, options: OrmOptions = {}) {
+    checkOrmOptions('PrismaReplicated', options);
     this.#database = database;
     this.#options = options;
   }

@@ -3,6 +3,8 @@
  * COMMIT among them.
  */
 import type { ReadConsistency } from 'zlayer-consensus';
+import type { OptionNames } from 'zlayer-consensus/internal';
+import { checkOptionNames } from 'zlayer-consensus/internal';
 import type { AsyncTransaction } from '../database/async-transaction.ts';
 import type { Database } from '../database/database.ts';
 import { leaveOutForeignKeys } from '../database/migrations.ts';
@@ -30,6 +32,13 @@ const FOREIGN_KEYS = /^\s*pragma\s+foreign_keys\s*(?:=\s*(\w+)\s*)?;?\s*$/i;
 const WRITE = /^\s*(?:insert|update|delete|replace|create|alter|drop|analyze|reindex)\b/i;
 
 const NOTHING: StatementResult = { columns: [], rows: [], changes: null };
+
+const ORM_OPTIONS: OptionNames<OrmOptions> = { consistency: true, limitMs: true };
+
+/** @throws TypeError for an option that does not exist */
+export function checkOrmOptions(owner: string, options: OrmOptions): void {
+  checkOptionNames(owner, options, ORM_OPTIONS);
+}
 
 export class Session {
   readonly #database: Database;

@@ -10,10 +10,19 @@ import type {
   ReadOptions,
   RemoveMemberOptions,
 } from 'zlayer-consensus';
+import type { OptionNames } from 'zlayer-consensus/internal';
+import { checkOptionNames } from 'zlayer-consensus/internal';
 import type { View } from '../database/view.ts';
 import type { Applied } from '../replica/replica.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { Call } from './calls.ts';
+
+const READ_OPTIONS: OptionNames<ReadOptions> = {
+  signal: 'signal?',
+  timeoutMs: true,
+  consistency: true,
+  maxAgeMs: true,
+};
 
 /**
  * Health, metrics and members, as `ConsensusNode` has them; but it runs in another thread, so that the application may block
@@ -34,6 +43,8 @@ export class DatabaseNode {
 
   /** Calls `query` when the state of this node is as fresh as wanted. It must be synchronous. */
   async read<T>(query: (view: View) => T, options: ReadOptions = {}): Promise<T> {
+    // The node would, but a stale read does not get there.
+    checkOptionNames('read', options, READ_OPTIONS);
     const isStale = options.consistency === 'stale' && options.maxAgeMs === undefined;
     if (Object.entries(options).every(([name, value]) => name === 'consistency' && value === 'linearizable')) {
       this.#nextRound ??= this.#askForRound();
