@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import type { Transaction } from '../src/database/transaction.ts';
-import { checkOrmOptions, toObjects } from '../src/orm/session.ts';
+import { checkOrmOptions, Session, toObjects } from '../src/orm/session.ts';
 import type { SqlValue } from '../src/sql/sql.ts';
 import { sql } from '../src/sql/sql.ts';
 import { openAlone } from './support/databases.ts';
@@ -115,6 +115,23 @@ describe('a statement', () => {
     assert.equal(database.get(sql`PRAGMA user_version;`)?.['user_version'], 0);
     await database.run(sql`CREATE TABLE template (text)`);
     assert.deepEqual(database.all(ITEMS), []);
+  });
+
+  test('has the values of the moment of its call, though it runs later', async (t) => {
+    const database = await openAlone(t);
+    const bytes = Buffer.alloc(1);
+    const values: SqlValue[] = [bytes];
+    const query = { ...sql`INSERT INTO item (text) VALUES (CAST(? AS TEXT))`, values };
+    const calls: Promise<unknown>[] = [];
+    for (const text of ['a', 'b']) {
+      bytes.fill(text);
+      calls.push(database.run(query));
+    }
+    const read = new Session(database, {}).execute('SELECT CAST(? AS TEXT)', values);
+    bytes.fill('c');
+    values[0] = 'd';
+    await Promise.all(calls);
+    assert.deepEqual([database.execute(sql`SELECT text FROM item`).rows, (await read).rows], [[['a'], ['b']], [['b']]]);
   });
 
   test('takes no value that a column can not hold', async (t) => {

@@ -7,6 +7,7 @@ import { writeBackup } from '../install-file.ts';
 import type { StatementResult } from '../sql/connection.ts';
 import { Connection } from '../sql/connection.ts';
 import type { Sql } from '../sql/sql.ts';
+import { copySql } from '../sql/sql.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { DatabaseNode } from '../thread/database-node.ts';
 import type { TableChange, WatchOptions } from '../watch/table-changes.ts';
@@ -67,7 +68,10 @@ export class Database extends View {
     return this.node.read(query, options);
   }
 
-  /** One statement as a transaction, which another node may run. Resolves and rejects as `transaction`. */
+  /**
+   * One statement as a transaction, which another node may run. Its values are copied at the call. Resolves and rejects
+   * as `transaction`.
+   */
   run(query: Sql, options?: TransactionOptions): Promise<Changes> {
     return this.#send('run', query, options);
   }
@@ -182,7 +186,7 @@ export class Database extends View {
     checkOptionNames('a write', options, TRANSACTION_OPTIONS);
     const { signal, timeoutMs = this.#defaults.timeoutMs, id } = options;
     const remembering = id === undefined ? null : { id, rememberedMax: this.#defaults.rememberedMax };
-    const statement = { method, query, remembering };
+    const statement = { method, query: copySql(query), remembering };
     // A cast: the caller knows what the method returns.
     const run = (writer: DatabaseSync): T => runStatement(Connection.of(writer), statement) as T;
     return await this.#state.transaction(run, { signal, timeoutMs, statement });

@@ -15,6 +15,7 @@ import type { Database } from '../database/database.ts';
 import { leaveOutForeignKeys } from '../database/migrations.ts';
 import type { StatementResult } from '../sql/connection.ts';
 import type { SqlValue } from '../sql/sql.ts';
+import { copySql } from '../sql/sql.ts';
 import type { OrmOptions } from './session.ts';
 import { Session } from './session.ts';
 
@@ -34,12 +35,15 @@ export function drizzle<Schema extends Record<string, unknown> = Record<string, 
     const session = new Session(database, config);
     return connect(
       async (text, values, method) => toRemote(await session.execute(text, values), method),
-      (batch) =>
-        database.transaction((transaction) =>
-          batch.map(({ sql: text, params: values, method }) =>
-            toRemote(transaction.execute({ text, values, readsBigInts: false }), method),
-          ),
-        ),
+      async (batch) => {
+        const copies = batch.map(({ sql: text, params: values, method }) => ({
+          query: copySql({ text, values, readsBigInts: false }),
+          method,
+        }));
+        return await database.transaction((transaction) =>
+          copies.map(({ query, method }) => toRemote(transaction.execute(query), method)),
+        );
+      },
       config,
     );
   };

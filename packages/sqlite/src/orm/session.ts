@@ -12,6 +12,7 @@ import type { Transaction } from '../database/transaction.ts';
 import type { StatementResult } from '../sql/connection.ts';
 import { isRefusedWrite } from '../sql/connection.ts';
 import type { Sql, SqlValue } from '../sql/sql.ts';
+import { copySql } from '../sql/sql.ts';
 
 export interface OrmOptions {
   /** Of reads outside of transactions, as `ConsensusNode.read` takes it. Default: 'linearizable'. */
@@ -109,17 +110,19 @@ export class Session {
     if (this.#transaction !== null) {
       return this.#transaction.execute(query);
     }
-    if (!WRITE.test(query.text)) {
-      const { consistency } = this.#options;
-      try {
-        return await this.#database.read((view) => view.execute(query), consistency && { consistency });
-      } catch (error) {
-        if (!isRefusedWrite(error)) {
-          throw error;
-        }
+    if (WRITE.test(query.text)) {
+      return await this.#database.executeWrite(query);
+    }
+    const { consistency } = this.#options;
+    const copy = copySql(query);
+    try {
+      return await this.#database.read((view) => view.execute(copy), consistency && { consistency });
+    } catch (error) {
+      if (!isRefusedWrite(error)) {
+        throw error;
       }
     }
-    return await this.#database.executeWrite(query);
+    return await this.#database.executeWrite(copy);
   }
 
   /** It holds for the next transactions of this session; within one it does nothing, as with SQLite. */

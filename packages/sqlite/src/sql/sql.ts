@@ -45,6 +45,16 @@ export function checkSql(query: Sql): void {
   }
 }
 
+/**
+ * For a statement that runs later: its caller may use the bytes for something else meanwhile.
+ * @throws TypeError as `checkSql`
+ */
+export function copySql(query: Sql): Sql {
+  checkSql(query);
+  const values = query.values.map((value) => (value instanceof Uint8Array ? new Uint8Array(value) : value));
+  return { text: query.text, values, readsBigInts: query.readsBigInts };
+}
+
 const ADVICE: ReadonlyMap<string, string> = new Map([
   ['boolean', 'write 1 or 0'],
   ['undefined', 'write null'],
