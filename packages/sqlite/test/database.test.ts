@@ -251,6 +251,15 @@ describe('an asynchronous transaction', () => {
     assert.equal(database.all(ITEMS).length, 1);
   });
 
+  test('takes no time that is not a number, nor more than others would wait', async (t) => {
+    const database = await openAlone(t);
+    // A cast: as it comes from `process.env`.
+    const text = '1000' as unknown as number;
+    await assert.rejects(database.begin({ limitMs: text }), { name: 'TypeError', message: /limitMs must be a number/ });
+    await assert.rejects(database.run(INSERT, { timeoutMs: text }), /timeoutMs must be a number/);
+    await assert.rejects(database.begin({ limitMs: 3_600_001 }), RangeError);
+  });
+
   test('that fails at its end, or never ends, holds up others no longer', async (t) => {
     const migrations = {
       '001': `CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT);

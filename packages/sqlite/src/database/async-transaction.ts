@@ -8,7 +8,7 @@ import { checkForeignKeys, connectionWithin, Transaction } from './transaction.t
 export interface AsyncTransactionOptions extends CallOptions {
   /**
    * How long it may stay open; then it is rolled back, and what is done with it throws a TimeoutError. Writes of all nodes
-   * wait as long, also when this node dies meanwhile. Default: 5000.
+   * wait as long, also when this node dies meanwhile. Default: 5000; at most an hour.
    */
   readonly limitMs?: number | undefined;
   /** With `false` they are checked at the end, so that a table can be made anew to which others refer. Default `true`. */

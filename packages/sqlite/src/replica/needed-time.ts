@@ -2,6 +2,8 @@
 
 /** What the entry of a group may take on its way through the log. */
 export const COMMIT_MS = 500;
+/** The longest that a transaction may stay open, and that nodes wait for one. */
+export const LIMIT_MAX_MS = 3_600_000;
 /** How fast a large group goes through the log at the least. */
 const LARGE_BYTES_PER_MS = 512;
 /** The most for which a node asks that lost again and again. */

@@ -12,6 +12,7 @@
  */
 import { nowMs } from '../system/pause.ts';
 import { drawId } from '../system/random-id.ts';
+import { COMMIT_MS, LIMIT_MAX_MS } from './needed-time.ts';
 import type { SentEntry } from './sent-entry.ts';
 
 /** What became of the group of an entry. */
@@ -34,8 +35,10 @@ export class Turns {
     this.#patienceMs = patienceMs;
   }
 
-  /** To be called with each entry. `grantedMs`: how long its node goes on alone, 0 for most. */
-  note({ sender, wantsTurn }: Omit<SentEntry, 'group'>, fate: Fate, grantedMs: number = 0): void {
+  /** To be called with each entry. `askedMs`: how long its node wants to go on alone, 0 for most. */
+  note({ sender, wantsTurn }: Omit<SentEntry, 'group'>, fate: Fate, askedMs: number = 0): void {
+    // Another node wrote it, into a column that holds anything.
+    const grantedMs = Number.isFinite(askedMs) ? Math.min(askedMs, LIMIT_MAX_MS + COMMIT_MS) : 0;
     const others = this.#waiting.filter((name) => name !== sender);
     const [first] = this.#waiting;
     if (fate === 'counts' && grantedMs > 0) {

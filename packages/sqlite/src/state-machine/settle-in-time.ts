@@ -7,12 +7,18 @@ import { after } from '../system/pause.ts';
 /** Timers of Node.js take no more. */
 const TIMEOUT_MAX_MS = 2 ** 31 - 1;
 
-/** @throws RangeError */
-export function checkTime(name: string, milliseconds: number): void {
-  if (milliseconds > 0 && milliseconds <= TIMEOUT_MAX_MS) {
+/** @throws TypeError, RangeError */
+export function checkTime(name: string, milliseconds: number, maxMs: number = TIMEOUT_MAX_MS): void {
+  // A text passes the comparisons, and is joined with what should be added to it.
+  if (typeof milliseconds !== 'number') {
+    throw new TypeError(
+      `${name} must be a number of milliseconds, not of type ${typeof milliseconds}: use Number(...)`,
+    );
+  }
+  if (milliseconds > 0 && milliseconds <= maxMs) {
     return;
   }
-  throw new RangeError(`${name} must be positive and at most ${TIMEOUT_MAX_MS}, not ${milliseconds}`);
+  throw new RangeError(`${name} must be positive and at most ${maxMs}, not ${milliseconds}`);
 }
 
 /** Gives up when the time is over or the signal is aborted. Without `timeoutMs` it may wait for ever. */

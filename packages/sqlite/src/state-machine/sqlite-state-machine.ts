@@ -23,6 +23,7 @@ import type { ReplicaFileError } from '../errors.ts';
 import { isDamage } from '../errors.ts';
 import { ENTRY_BYTES_MAX } from '../group/stored-group.ts';
 import { installCopy, writeCopy } from '../install-file.ts';
+import { LIMIT_MAX_MS } from '../replica/needed-time.ts';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
 import type { StartOptions } from '../replica/queue-options.ts';
 import type { AddPages, Applied, ExecuteOptions } from '../replica/replica.ts';
@@ -142,7 +143,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
 
   /** Resolves with a transaction that may stay open for `limitMs`, when all others of the cluster wait for it. */
   async openTransaction(limitMs: number, options: CallOptions & ExecuteOptions): Promise<OpenTransaction> {
-    checkTime('limitMs', limitMs);
+    checkTime('limitMs', limitMs, LIMIT_MAX_MS);
     return await settleInTime(() => this.#queue.startOpen(limitMs, options), options);
   }
 

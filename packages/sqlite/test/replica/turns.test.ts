@@ -49,6 +49,15 @@ describe('turns', () => {
     assert.deepEqual([two.mayWrite, two.nodes[1].isGranted], [[true, false], false]);
   });
 
+  test('last no longer than a transaction may, whatever a node asks for', () => {
+    const two = new Two();
+    two.note(1, true, 'counts', 2 ** 40);
+    assert.ok(two.nodes[0].restMs() <= 3_600_500);
+    // A cast: the column of the file holds anything.
+    two.note(1, false, 'counts', '1e9' as unknown as number);
+    assert.deepEqual(two.mayWrite, [true, true]);
+  });
+
   test('pass by one that has died, also if others write all the time', () => {
     const turns = new Turns(5);
     turns.note({ sender: 'dead', wantsTurn: true }, 'none');
