@@ -99,6 +99,10 @@ describe('a statement', () => {
     const refused = ['BEGIN', 'commit', ' /* a */ -- b\n;ROLLBACK', 'SAVEPOINT zlayer', "ATTACH 'a' AS a", 'VACUUM'];
     refused.push('PRAGMA journal_mode = delete', 'pragma main.foreign_keys=off', 'CREATE TEMP TABLE a (b)');
     refused.push('CREATE TABLE IF NOT EXISTS "temp".a (b)', 'CREATE TABLE temp.a (b)');
+    refused.push('CREATE /* a */ TEMP TABLE a (b)', 'CREATE TEMP-- a\nVIEW a AS SELECT 1', "CREATE TABLE'temp'.a (b)");
+    refused.push('CREATE VIRTUAL TABLE temp.a USING fts5 (b)', 'ANALYZE temp', 'PRAGMA temp.user_version = 1');
+    refused.push('CREATE TRIGGER temp/**/.a AFTER INSERT ON item BEGIN SELECT 1; END');
+    refused.push('SAVEPOINT /* a */ zlayer', 'RELEASE  zlayer', 'EXPLAIN PRAGMA foreign_keys = off');
     for (const text of refused) {
       const query = { ...INSERT, text };
       assert.throws(() => database.get(query), /can't be used in a replicated database/, text);
@@ -114,6 +118,9 @@ describe('a statement', () => {
     assert.throws(() => database.get(sql`SELECT 1; SELECT 2`), /more than one statement/);
     assert.equal(database.get(sql`PRAGMA user_version;`)?.['user_version'], 0);
     await database.run(sql`CREATE TABLE template (text)`);
+    await database.run(sql`CREATE TABLE temp AS SELECT ${1} AS temp`);
+    await database.transaction((transaction) => transaction.exec('ANALYZE; SAVEPOINT /* a */ a; RELEASE a'));
+    assert.equal(database.all(sql`EXPLAIN QUERY PLAN SELECT * FROM item`).length, 1);
     assert.deepEqual(database.all(ITEMS), []);
   });
 

@@ -1,7 +1,7 @@
 /** A connection of SQLite as this package uses it: statements are checked, and prepared once for each text. */
 import type { DatabaseSync, StatementResultingChanges, StatementSync } from 'node:sqlite';
 import { allRows } from './all-rows.ts';
-import { checkStatement, skipGap } from './check-statement.ts';
+import { checkNotTemporary, checkStatement, skipGap } from './check-statement.ts';
 import { OpenRows } from './open-rows.ts';
 import type { Sql, SqlValue } from './sql.ts';
 import { checkSql } from './sql.ts';
@@ -142,7 +142,11 @@ export class Connection {
   /** SQLite reads up to the end of the first statement, which `sourceSQL` is then. */
   #prepareFirst(text: string): StatementSync {
     checkStatement(text);
-    return withStatement(text, () => this.database.prepare(text));
+    return withStatement(text, () => {
+      const statement = this.database.prepare(text);
+      checkNotTemporary(this.database, statement.sourceSQL);
+      return statement;
+    });
   }
 }
 
