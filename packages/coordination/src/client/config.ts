@@ -19,6 +19,8 @@ export interface ConfigParts<T> {
   /** Of the whole state, as often as it is asked for; `null` when there will be no other. */
   readonly newestRevision: () => number | null;
   readonly read: () => KeyValue | undefined;
+  /** As it was at an older revision; `null` if that is not known any more. */
+  readonly readAt: (revision: number) => KeyValue | undefined | null;
   readonly parse: (text: string) => T;
 }
 
@@ -33,38 +35,57 @@ export class Config<T> {
   /** @internal Use `Coordination.config`. */
   constructor(parts: ConfigParts<T>) {
     this.#parts = parts;
-    this.#refresh();
+    this.refresh();
   }
 
   /** As this node knows it; `null` if there is no such key. What can't be parsed leaves the value before it. */
   get value(): T | null {
-    this.#refresh();
+    this.refresh();
     return this.#value;
   }
 
   /** What `parse` threw for the newest value; else `null`. */
   get error(): unknown {
-    this.#refresh();
+    this.refresh();
     return this.#error;
   }
 
-  #refresh(): void {
+  /** @internal To be called after changes: a good value must be seen before a compaction takes it. */
+  refresh(): void {
     const revision = this.#parts.newestRevision();
     if (revision === null || revision === this.#seenRevision) {
       return;
     }
+    const isFirst = this.#seenRevision === null;
     this.#seenRevision = revision;
     const newest = this.#parts.read();
     const { modRevision = 0 } = newest ?? {};
     if (modRevision === this.#modRevision) {
       return;
     }
+    const refusal = this.#take(newest);
+    this.#error = refusal === null ? null : refusal.error;
+    if (refusal !== null && !isFirst) {
+      this.#takeBefore(modRevision);
+    }
     this.#modRevision = modRevision;
-    this.#error = null;
+  }
+
+  /** Takes the newest good value of those that came since the last look, if there is one. */
+  #takeBefore(revision: number): void {
+    let older = this.#parts.readAt(revision - 1);
+    while (older !== null && older?.modRevision !== this.#modRevision && this.#take(older) !== null) {
+      older = this.#parts.readAt((older?.modRevision ?? 0) - 1);
+    }
+  }
+
+  /** Returns what `parse` threw, or `null`. */
+  #take(keyValue: KeyValue | undefined): { readonly error: unknown } | null {
     try {
-      this.#value = newest === undefined ? null : this.#parts.parse(String(itemOf(newest).value));
+      this.#value = keyValue === undefined ? null : this.#parts.parse(String(itemOf(keyValue).value));
+      return null;
     } catch (error) {
-      this.#error = error;
+      return { error };
     }
   }
 }

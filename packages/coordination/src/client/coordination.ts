@@ -11,6 +11,7 @@ import type { ConfigSchema } from './config.ts';
 import { Config, parserOf } from './config.ts';
 import { Keys } from './keys.ts';
 import { LockQueues } from './lock-queues.ts';
+import { nextChange } from './next-change.ts';
 import { leadersClock, serveClients } from './serve-clients.ts';
 
 export interface CoordinateOptions extends NodePorts {
@@ -90,15 +91,29 @@ export class Coordination extends Keys {
 
   /**
    * A value that is always current, for settings: `config.value` costs next to nothing and never waits. When the node has
-   * stopped, it is what was read last. Resolves when this node has all that was written before.
+   * stopped, it is what was read last. Resolves when this node has all that was written before. Make it once: it follows
+   * its key for as long as the node runs.
    */
   async config<T>(key: string, schema: ConfigSchema<T>, options?: CallOptions): Promise<Config<T>> {
     const parse = parserOf(schema);
     await this.node.ensureLinearizable(options);
-    return new Config({
-      newestRevision: () => this.#state.newestRevision,
-      read: () => this.#state.range({ type: 'range', key: Buffer.from(key) }).keyValues[0],
+    const state = this.#state;
+    const request = { type: 'range', key: Buffer.from(key) } as const;
+    const config = new Config({
+      newestRevision: () => state.newestRevision,
+      read: () => state.range(request).keyValues[0],
+      readAt: (revision) =>
+        revision < state.revisions.oldest ? null : state.range({ ...request, revision }).keyValues[0],
       parse,
     });
+    const follow = async (): Promise<never> => {
+      for (;;) {
+        await nextChange(state, { key: request.key }, {});
+        config.refresh();
+      }
+    };
+    // It ends with the node. A state that can't be read fails whoever reads the value, too.
+    follow().catch(() => undefined);
+    return config;
   }
 }

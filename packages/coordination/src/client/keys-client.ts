@@ -18,7 +18,6 @@ import type { ConfigSchema } from './config.ts';
 import { Config, parserOf } from './config.ts';
 import { Keys } from './keys.ts';
 import type { Contender } from './lock-queues.ts';
-import { nextChange } from './next-change.ts';
 import { pause, persist } from './persist.ts';
 import type { ClientCall, WatchedPiece } from './serve-clients.ts';
 
@@ -67,17 +66,35 @@ export class KeysClient extends Keys {
   async config<T>(key: string, schema: ConfigSchema<T>, options?: CallOptions): Promise<Config<T>> {
     const parse = parserOf(schema);
     const request = { type: 'range', key: Buffer.from(key) } as const;
-    let newest = await this.access.range(request, options);
+    let newest: Pick<RangeResponse, 'revision' | 'keyValues'> = await this.access.range(request, options);
+    const config = new Config({
+      newestRevision: () => newest.revision,
+      read: () => newest.keyValues[0],
+      // It is shown each change.
+      readAt: () => null,
+      parse,
+    });
     const { signal } = this.#closing;
     const follow = async (): Promise<void> => {
       while (!signal.aborted) {
-        await nextChange(this.access, { key: request.key, fromRevision: newest.revision + 1 }, { signal });
-        newest = await this.access.range(request, { signal });
+        try {
+          const changes = this.access.watch({ key: request.key, fromRevision: newest.revision + 1 }, { signal });
+          for await (const { revision, events } of changes) {
+            newest = { revision, keyValues: events.flatMap((event) => (event.type === 'put' ? [event.keyValue] : [])) };
+            config.refresh();
+          }
+        } catch (error) {
+          if (!(error instanceof CompactedError)) {
+            throw error;
+          }
+          newest = await this.access.range(request, { signal });
+          config.refresh();
+        }
       }
     };
     // It ends with the client, and then the value is what was read last.
     persist({ ...this.#ports, signal }, follow).catch(() => undefined);
-    return new Config({ newestRevision: () => newest.revision, read: () => newest.keyValues[0], parse });
+    return config;
   }
 
   /** Gives back what this process holds: signals are aborted, tasks have 10 seconds to end, and others take over at once. */

@@ -1,0 +1,27 @@
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { KeysClient } from '../../src/client/keys-client.ts';
+import { Cluster } from '../support/cluster.ts';
+
+describe('a setting that can not be parsed', () => {
+  test('leaves the last good one, though nobody has read that', async (t) => {
+    const cluster = await Cluster.start(t);
+    const [{ keys, node }] = await cluster.roles();
+    const client = new KeysClient({ endpoints: [node.address], network: cluster.hub.network('client') });
+    t.after(() => client.close());
+    const [onNode, onClient] = [await keys.config('limit', JSON.parse), await client.config('limit', JSON.parse)];
+    const put = (text: string) => ({ type: 'put', key: Buffer.from('limit'), value: Buffer.from(text) }) as const;
+    // In one entry, so that nobody can look in between.
+    await node.propose({ type: 'batch', requests: ['1', '2', '{', '['].map(put) });
+    assert.deepEqual([onNode.value, onNode.error instanceof SyntaxError], [2, true]);
+    // Each round takes a question to a node: the changes come with one of them.
+    while (onClient.error === null) {
+      await client.get('limit');
+    }
+    assert.equal(onClient.value, 2);
+    await keys.put('limit', '3');
+    await keys.put('limit', '{');
+    await node.propose({ type: 'compact', revision: await keys.put('other', '') });
+    assert.equal(onNode.value, 3);
+  });
+});
