@@ -30,6 +30,7 @@ import type { ChangeOptions, HeldLock, HeldLockOptions, LockOptions, LockParts }
 import { takeLock } from './lock.ts';
 import { look, nextChange } from './next-change.ts';
 import { persist } from './persist.ts';
+import { whileThere } from './while-there.ts';
 
 export interface PutOptions extends ChangeOptions {
   /** The key is deleted when it ends. */
@@ -174,10 +175,12 @@ export abstract class Keys {
 
   /**
    * Keeps a key as long as this process lives: others see in `list` and `follow` who is there. Resolves after the signal,
-   * when the key is gone.
+   * when the key is gone. A key that somebody deletes comes back after a second; one that somebody overwrites is left to
+   * them for as long as it is there.
    *
    * `task` is for what others must not take over before it has ended here: it runs while the key is there, and its signal
-   * is aborted before others can see the key vanish. It runs again when the key is back. When it returns, that is the end.
+   * is aborted before others can see the key vanish, unless they remove it themselves: then right after. It runs again when
+   * the key is back. When it returns, that is the end.
    */
   async register(
     key: string,
@@ -185,12 +188,14 @@ export abstract class Keys {
     options: LockOptions = {},
     task: (signal: AbortSignal) => void | Promise<void> = whenAborted,
   ): Promise<void> {
+    const put = { key: bytesOf('key', key), value: bytesOf('value', value) };
     const attempt = async (signal: AbortSignal): Promise<void> => {
-      const put = { key: bytesOf('key', key), value: bytesOf('value', value) };
       const lease = await this.#grant({ ...options, signal }, put);
       try {
-        // If the lease was lost, all begins again.
-        await within(lease, () => task(AbortSignal.any([lease.signal, signal])));
+        // If the lease or the key was lost, all begins again.
+        await within(lease, () =>
+          whileThere(this.access, put.key, (gone) => task(AbortSignal.any([lease.signal, gone, signal]))),
+        );
       } finally {
         await lease.end();
       }

@@ -361,11 +361,10 @@ describe('what goes on for ever', () => {
     const ended = second.keys.register('services/1', 'here', { ttlMs: 6000, signal: abort.signal });
     const { type, item } = await next();
     assert.equal(type, 'put');
-    // Somebody ends its lease: it notices at the next renewal, and is there again after a pause.
+    // Somebody ends its lease: it notices that its key is gone, and is there again after a pause.
     const paused = second.time.whenSet(1000);
     await leader.node.propose({ type: 'revoke', lease: item.lease });
     assert.equal((await next()).type, 'delete');
-    second.time.advance(2000);
     await paused;
     second.time.advance(1000);
     assert.equal((await next()).type, 'put');

@@ -28,3 +28,41 @@ test('a task that obeys its signal by throwing, as the calls of Node.js do, runs
     assert.equal(runs, 2);
   }
 });
+
+test('a key that is registered comes back when it is gone, and is left to another one who has it', async (t) => {
+  const cluster = await Cluster.start(t);
+  const [{ keys, time }] = await cluster.roles();
+  const [first, second] = [new AbortController(), new AbortController()];
+  const signals: AbortSignal[] = [];
+  const watched = keys.watch('key')[Symbol.asyncIterator]();
+  const next = async (): Promise<string> => String((await watched.next()).value.events[0].item?.value ?? 'gone');
+  const comesBackAfter = async (remove: () => Promise<unknown>): Promise<void> => {
+    const paused = time.whenSet(1000);
+    await remove();
+    assert.equal(await next(), 'gone');
+    // One more round, in which it has seen the same.
+    await keys.put('other', '');
+    assert.ok(signals.at(-1)?.aborted);
+    await paused;
+    time.advance(1000);
+    assert.equal(await next(), 'first');
+    await keys.put('other', '');
+  };
+  const ended = keys.register('key', 'first', { ttlMs: 60_000, signal: first.signal }, async (signal) => {
+    signals.push(signal);
+    await once(signal, 'abort');
+  });
+  assert.equal(await next(), 'first');
+  await comesBackAfter(() => keys.delete('key'));
+  const other = keys.register('key', 'second', { ttlMs: 60_000, signal: second.signal });
+  assert.equal(await next(), 'second');
+  await keys.put('other', '');
+  assert.equal(signals.at(-1)?.aborted, false);
+  await comesBackAfter(() => {
+    second.abort();
+    return other;
+  });
+  first.abort();
+  await ended;
+  assert.deepEqual([await next(), signals.length], ['gone', 3]);
+});
