@@ -160,8 +160,11 @@ export abstract class Keys {
 
   /**
    * Runs a task on one of the nodes that ask for it, as the holder of the lock `name`, and on the next one when it returns
-   * or its node is gone. After an error that may pass, as when its lock was lost, this node is in the queue again.
-   * Resolves when the task has returned here, or has ended after the signal.
+   * or its node is gone. Resolves when the task has returned here, or has ended after the signal.
+   *
+   * This node is in the queue again a second after its lock was lost, or after the task threw what may pass: `LEASE_ENDED`,
+   * or a `ConsensusError` whose `retry` is not `'never'`, such as `TIMEOUT` or `INDETERMINATE` during an election.
+   * @throws whatever else the task throws while it has the lock; `STOPPED` and `FATAL`
    */
   async leaderTask(
     name: string,
@@ -180,7 +183,7 @@ export abstract class Keys {
    *
    * `task` is for what others must not take over before it has ended here: it runs while the key is there, and its signal
    * is aborted before others can see the key vanish, unless they remove it themselves: then right after. It runs again when
-   * the key is back. When it returns, that is the end.
+   * the key is back. When it returns, that is the end; what it throws counts as in `leaderTask`.
    */
   async register(
     key: string,

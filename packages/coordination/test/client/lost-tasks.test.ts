@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
+import { IndeterminateError, TimeoutError } from 'zlayer-consensus';
 import { Cluster } from '../support/cluster.ts';
 
 const SHORT = { ttlMs: 3000 };
@@ -65,4 +66,21 @@ test('a key that is registered comes back when it is gone, and is left to anothe
   first.abort();
   await ended;
   assert.deepEqual([await next(), signals.length], ['gone', 3]);
+});
+
+test('a task runs again after an error of the cluster that may pass, and any other one ends it', async (t) => {
+  const cluster = await Cluster.start(t);
+  const [{ keys, time }] = await cluster.roles();
+  const [own, long] = [new Error('its own'), { ttlMs: 60_000 }];
+  for (const run of [
+    (task: () => void) => keys.leaderTask('lock', long, task),
+    (task: () => void) => keys.register('key', '', long, task),
+  ]) {
+    const errors = [new IndeterminateError('the leader was lost'), new TimeoutError('a put', 1), own];
+    const ended = run(() => {
+      void time.whenSet(1000).then(() => time.advance(1000));
+      throw errors.shift();
+    });
+    await assert.rejects(ended, own);
+  }
 });
