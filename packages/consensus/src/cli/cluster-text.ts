@@ -30,9 +30,15 @@ export function membersText({ members, leader }: ClusterStatus): string {
   return indented(headedTable(['node', 'role', 'address', 'entries behind', 'answers'], rows));
 }
 
-function contactText({ contactAgeMs, isReachable }: MemberStatus): string {
+function contactText({ contactAgeMs, isReachable, isDiverged, isDrained }: MemberStatus): string {
   if (contactAgeMs === null) {
     return '? (the leader knows)';
   }
-  return isReachable === true ? 'yes' : `NOT for ${(contactAgeMs / 1000).toFixed(1)} s`;
+  if (isReachable !== true) {
+    return `NOT for ${(contactAgeMs / 1000).toFixed(1)} s`;
+  }
+  if (isDiverged) {
+    return 'yes, but it has LOST entries: replace it';
+  }
+  return isDrained ? 'yes, and it is drained: restart it' : 'yes';
 }

@@ -78,12 +78,14 @@ export interface PeerStatus {
   /** When it was last heard, in monotonic ms. */
   readonly contactMs: number;
   readonly isMember: boolean;
+  /** It has lost entries that it had confirmed, and gets no more. */
+  readonly isDiverged: boolean;
 }
 
 export function peersOf(leader: Leader | null): ReadonlyMap<NodeId, PeerStatus> {
   const peers = new Map<NodeId, PeerStatus>();
-  for (const [peer, { matchIndex, state, contactMs, removedAt }] of leader?.progress ?? []) {
-    peers.set(peer, { matchIndex, state, contactMs, isMember: removedAt === null });
+  for (const [peer, { matchIndex, state, contactMs, removedAt, isDiverged }] of leader?.progress ?? []) {
+    peers.set(peer, { matchIndex, state, contactMs, isMember: removedAt === null, isDiverged });
   }
   return peers;
 }

@@ -23,6 +23,10 @@ export interface MemberStatus {
   /** How long ago it was last heard, ms. */
   readonly contactAgeMs: number | null;
   readonly isReachable: boolean | null;
+  /** It has lost entries that it had confirmed, and gets no more. */
+  readonly isDiverged: boolean;
+  /** It was told that it may be stopped, and counts as stopped until it has restarted. */
+  readonly isDrained: boolean;
   /** Would writes go on at once if it were stopped now? */
   readonly canStop: boolean | null;
 }
@@ -100,7 +104,8 @@ function membersOf(metrics: RaftMetrics, config: ConsensusConfig): MemberStatus[
     };
     const unknown = { lag: null, contactAgeMs: null, isReachable: null };
     const role = roleOf(membership, id);
-    return { id, address: addr, role, ...(own ?? peer ?? unknown), canStop: canStop(metrics, config, id) };
+    const marks = { isDiverged: known?.isDiverged === true, isDrained: metrics.draining.includes(id) };
+    return { id, address: addr, role, ...(own ?? peer ?? unknown), ...marks, canStop: canStop(metrics, config, id) };
   });
 }
 

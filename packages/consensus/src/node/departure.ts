@@ -36,7 +36,7 @@ async function handOver(runtime: Runtime, budget: CallBudget): Promise<void> {
   if (runtime.status.isTransferring) {
     await transferred(runtime, budget);
   } else if (hasSuccessor(runtime)) {
-    await runtime.group.changes.transfer(null, budget.rest);
+    await runtime.group.changes.transfer(runtime.loops.peers.drains.preferredSuccessor(), budget.rest);
   } else {
     await new Wait(runtime, budget.rest).metrics(({ pendingProposals }) => pendingProposals === 0, 'proposals');
   }

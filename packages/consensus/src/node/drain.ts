@@ -28,8 +28,11 @@ export async function drain(runtime: Runtime, budget: CallBudget): Promise<void>
       }
     }
   } catch (error) {
-    drains.cancel();
-    throw error;
+    // The yes may have come at the last moment.
+    if (!drains.isSafe) {
+      drains.cancel();
+      throw error;
+    }
   }
 }
 

@@ -20,7 +20,11 @@ interface Action {
   readonly fields: readonly (keyof ActionRequest)[];
   /** As in "asked to ...". */
   readonly words: (request: ActionRequest) => string;
-  readonly run: (node: ConsensusNode<unknown, unknown>, request: ActionRequest) => Promise<unknown>;
+  readonly run: (
+    node: ConsensusNode<unknown, unknown>,
+    request: ActionRequest,
+    signal: AbortSignal,
+  ) => Promise<unknown>;
 }
 
 export const ACTIONS: ReadonlyMap<string, Action> = new Map<string, Action>([
@@ -30,9 +34,9 @@ export const ACTIONS: ReadonlyMap<string, Action> = new Map<string, Action>([
       fields: ['id', 'address', 'isLearner', 'timeoutMs'],
       words: ({ id, address, isLearner }) =>
         `add node ${id} at ${address} as ${isLearner === true ? 'learner' : 'voter'}`,
-      run: async (node, { id, address = '', isLearner, timeoutMs }) => {
+      run: async (node, { id, address = '', isLearner, timeoutMs }, signal) => {
         const add = isLearner === true ? 'addLearner' : 'addVoter';
-        await node[add](requireId(id), address, { timeoutMs });
+        await node[add](requireId(id), address, { timeoutMs, signal });
       },
     },
   ],
@@ -41,8 +45,8 @@ export const ACTIONS: ReadonlyMap<string, Action> = new Map<string, Action>([
     {
       fields: ['id', 'force', 'timeoutMs'],
       words: ({ id, force }) => `remove node ${id}${force === true ? ', whatever becomes of the majority' : ''}`,
-      run: async (node, { id, force = false, timeoutMs }) =>
-        await node.removeMember(requireId(id), { force, timeoutMs }),
+      run: async (node, { id, force = false, timeoutMs }, signal) =>
+        await node.removeMember(requireId(id), { force, timeoutMs, signal }),
     },
   ],
   [
@@ -50,8 +54,8 @@ export const ACTIONS: ReadonlyMap<string, Action> = new Map<string, Action>([
     {
       fields: ['id', 'timeoutMs'],
       words: ({ id }) => `hand over the leadership${id === undefined ? '' : ` to node ${id}`}`,
-      run: async (node, { id, timeoutMs }) =>
-        await node.transferLeadership(id === undefined ? null : requireId(id), { timeoutMs }),
+      run: async (node, { id, timeoutMs }, signal) =>
+        await node.transferLeadership(id === undefined ? null : requireId(id), { timeoutMs, signal }),
     },
   ],
   [
@@ -59,7 +63,7 @@ export const ACTIONS: ReadonlyMap<string, Action> = new Map<string, Action>([
     {
       fields: ['timeoutMs'],
       words: () => 'get ready to be stopped',
-      run: async (node, { timeoutMs }) => await node.drain({ timeoutMs }),
+      run: async (node, { timeoutMs }, signal) => await node.drain({ timeoutMs, signal }),
     },
   ],
   [
@@ -76,7 +80,7 @@ export const ACTIONS: ReadonlyMap<string, Action> = new Map<string, Action>([
 const BODY_BYTES_MAX = 4096;
 
 /**
- * Does what the body of a request says.
+ * Does what the body of a request says, unless whoever asked hangs up before it is done.
  * @throws ProtocolError for a body that makes no sense, and whatever the call of the node throws
  */
 export async function act(node: ConsensusNode<unknown, unknown>, name: string, from: IncomingMessage): Promise<void> {
@@ -88,7 +92,14 @@ export async function act(node: ConsensusNode<unknown, unknown>, name: string, f
   const remote = from.socket.remoteAddress ?? 'unknown';
   const message = `${remote} asked this node to ${action.words(request)}`;
   node.raft.runtime.host.events.emit({ type: 'action-requested', action: name, message });
-  await action.run(node, request);
+  const gone = new AbortController();
+  const giveUp = (): void => gone.abort();
+  from.socket.once('close', giveUp);
+  try {
+    await action.run(node, request, gone.signal);
+  } finally {
+    from.socket.off('close', giveUp);
+  }
 }
 
 const TYPES: { readonly [Field in keyof ActionRequest]-?: string } = {

@@ -64,7 +64,8 @@ export class Trigger {
   }
 
   /**
-   * Hands leadership to `to`, or to the voter that is furthest. Resolves when it leads.
+   * Hands leadership to `to`, or to the voter that is furthest, if possible one that is not being drained. Resolves when it
+   * leads.
    * @throws NotLeaderError, TransferError, BusyError: this node goes on as before
    * @throws IndeterminateError when the deadline passes before the outcome is known
    */
@@ -73,7 +74,10 @@ export class Trigger {
       checkNodeId(to);
     }
     this.#runtime.assertRunning();
-    const { group, host } = this.#runtime;
-    await group.changes.transfer(to, pendingOptions(options, host.config.proposeTimeoutMs));
+    const { group, host, loops } = this.#runtime;
+    await group.changes.transfer(
+      to ?? loops.peers.drains.preferredSuccessor(),
+      pendingOptions(options, host.config.proposeTimeoutMs),
+    );
   }
 }

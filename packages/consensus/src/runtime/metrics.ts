@@ -13,6 +13,8 @@ export interface ReplicationStatus {
   /** Milliseconds since the peer was last heard. */
   readonly contactAgeMs: number;
   readonly isReachable: boolean;
+  /** It has lost entries that it had confirmed, and gets no more: replace it. */
+  readonly isDiverged: boolean;
 }
 
 /** openraft's `RaftMetrics`, with what its users miss. */

@@ -52,11 +52,17 @@ function readReplication(core: CoreView, lines: Peers, nowMs: number): ReadonlyM
     return null;
   }
   const peers = new Map<NodeId, ReplicationStatus>();
-  for (const [peer, { matchIndex, state, contactMs, isMember }] of core.peers()) {
+  for (const [peer, { matchIndex, state, contactMs, isMember, isDiverged }] of core.peers()) {
     if (!isMember) {
       continue;
     }
-    peers.set(peer, { matchIndex, state, contactAgeMs: nowMs - contactMs, isReachable: !lines.isUnreachable(peer) });
+    peers.set(peer, {
+      matchIndex,
+      state,
+      contactAgeMs: nowMs - contactMs,
+      isReachable: !lines.isUnreachable(peer),
+      isDiverged,
+    });
   }
   return frozen(peers);
 }

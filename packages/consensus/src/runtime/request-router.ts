@@ -22,7 +22,7 @@ export async function routeRequest(
     case 'disk-room':
       return disk.room.onTold(from, request);
     case 'drain':
-      return peers.drains.onAsked(from);
+      return peers.drains.onAsked(from, request);
     default:
       return await peers.forwarder.answer(from, request, signal);
   }

@@ -108,6 +108,7 @@ describe('the command line on a running cluster', () => {
     const refused = await cluster.tryRun(`can-stop --id ${follower}`, follower);
     assert.deepEqual([refused.code, refused.output.includes('must go on')], [1, true]);
     assert.match(seen, new RegExp(`^ +${dead} .* NOT for [\\d.]+ s$`, 'm'));
+    await drainAndHangUp(cluster, follower);
 
     assert.equal(await cluster.run(`remove --id ${dead}`, follower), `node ${dead} is no member any more\n`);
     const joining = cluster.add(4);
@@ -131,6 +132,7 @@ describe('the command line on a running cluster', () => {
     const other = (next % 3) + 1;
     assert.equal(await cluster.run('drain', other), 'the node may be stopped\n');
     assert.equal(cluster.node(other).health().ready, false);
+    assert.match(await cluster.run('status', next), new RegExp(`^ +${other} .* it is drained: restart it$`, 'm'));
     await cluster.node(next).propose('x');
     await cluster.run('snapshot', next);
     await cluster
@@ -215,3 +217,20 @@ test('a caller without a token is told the cure, whether the node has one or not
     assert.match(terminal.errors(), cure);
   }
 });
+
+/** Resolves when the node, which the others need, goes on as before: long before the time of the drain is over. */
+async function drainAndHangUp(cluster: RunningCluster, id: number): Promise<void> {
+  const node = cluster.node(id);
+  const isDraining = (): boolean => node.health().reasons.some(({ code }) => code === 'DRAINING');
+  const interrupt = new AbortController();
+  const asked = fetch(`http://${cluster.addresses[id - 1]}/raft/actions/drain`, {
+    method: 'POST',
+    headers: { authorization: 'Bearer secret' },
+    body: '{ "timeoutMs": 600000 }',
+    signal: interrupt.signal,
+  });
+  await node.wait().metrics(isDraining, 'the drain');
+  interrupt.abort();
+  await assert.rejects(asked, { name: 'AbortError' });
+  await node.wait().metrics(() => !isDraining(), 'the end of the drain');
+}

@@ -5,6 +5,7 @@ import type { NodeId } from '../../src/core/ids.ts';
 import { MembershipError, TimeoutError } from '../../src/errors.ts';
 import { drain } from '../../src/node/drain.ts';
 import { CallBudget } from '../../src/raft/call-options.ts';
+import { Raft } from '../../src/raft/raft.ts';
 import { startCluster } from '../support/cluster.ts';
 import { drive, FakeCluster, watch } from '../support/fake-node.ts';
 
@@ -73,6 +74,66 @@ test('a node that the others need goes on as before when its time is over', asyn
     assert.deepEqual(runtime.host.health.read(), { ready: true, reasons: [] });
   }
   await drive(time, leader.propose('a'));
+  await cluster.close();
+});
+
+/** Node 1 leads, and this one may be stopped. */
+async function withDrained(id: NodeId): Promise<FakeCluster> {
+  const cluster = await new FakeCluster().form();
+  const drained = watch(startDrain(cluster, id));
+  await cluster.time.until(() => drained.status() === 'fulfilled');
+  return cluster;
+}
+
+function startDrain({ time, nodes }: FakeCluster, id: NodeId): Promise<void> {
+  const runtime = nodes.get(id)?.runtime ?? assert.fail(`there is no node ${id}`);
+  return drain(runtime, new CallBudget(time, { timeoutMs: 600_000 }, 0));
+}
+
+const transfer = (cluster: FakeCluster, to: NodeId | null): Promise<void> =>
+  drive(cluster.time, new Raft(cluster.leader.runtime).trigger().transferLeadership(to));
+
+test('a node that is being drained leads when no other one can', async () => {
+  const cluster = await new FakeCluster().form();
+  await cluster.node(3).shutdown();
+  await drive(cluster.time, cluster.leader.propose('unknown to node 3'));
+  await cluster.time.advance(5000);
+  const drained = watch(startDrain(cluster, 2));
+  await cluster.node(1).shutdown();
+  await cluster.restart(3);
+  await drive(cluster.time, (await cluster.elected([2])).propose('a'));
+  assert.equal(drained.result, null);
+  await cluster.restart(1);
+  await cluster.time.until(() => drained.result !== null);
+  assert.deepEqual([drained.status(), cluster.node(2).isLeader], ['fulfilled', false]);
+  await cluster.close();
+});
+
+test('leadership is not handed to a node that may be stopped', async () => {
+  const cluster = await withDrained(2);
+  await transfer(cluster, null);
+  assert.equal(cluster.leader, cluster.node(3));
+  await cluster.close();
+});
+
+test('a node that may be stopped, and is made to lead, counts as stopped and hands back', async () => {
+  const cluster = await withDrained(2);
+  await transfer(cluster, 2);
+  const other = watch(startDrain(cluster, 3));
+  assert.deepEqual(cluster.leader.runtime.metrics().draining, [2]);
+  await cluster.time.advance(20_000);
+  assert.deepEqual([cluster.leader.options.nodeId, other.result], [1, null]);
+  await cluster.close();
+});
+
+test('what one leader has granted holds under the next, whoever asks that one first', async () => {
+  const cluster = await withDrained(3);
+  await transfer(cluster, 2);
+  const other = watch(startDrain(cluster, 1));
+  await cluster.time.advance(500);
+  assert.deepEqual(cluster.leader.runtime.metrics().draining, [3]);
+  await cluster.time.advance(20_000);
+  assert.equal(other.result, null);
   await cluster.close();
 });
 

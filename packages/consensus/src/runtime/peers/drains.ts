@@ -11,7 +11,7 @@ import type { RaftMetrics } from '../metrics.ts';
 import type { Health } from '../report/health.ts';
 import type { RuntimeParts } from '../runtime-parts.ts';
 import type { Switches } from '../switches.ts';
-import { canStop } from './spare-voters.ts';
+import { canStop, takesPart } from './spare-voters.ts';
 
 export interface DrainsParts extends Pick<RuntimeParts, 'nodeId' | 'config' | 'clock' | 'timers'> {
   readonly group: Group;
@@ -36,17 +36,20 @@ export class Drains {
   /** Since when this node leads in its term. */
   #office = { term: 0, sinceMs: 0 };
   #isDraining = false;
-  /** What the leader said last, and when it was asked. */
-  #answer: { readonly leaderId: NodeId; readonly askedMs: number; isSafe: boolean } | null = null;
+  /** A leader has said that this node may be stopped. That can't be taken back: whoever stops it has been told. */
+  #isGranted = false;
+  #asked: { readonly leaderId: NodeId; readonly atMs: number } | null = null;
 
   constructor(parts: DrainsParts) {
     this.#parts = parts;
   }
 
-  /** Members that may be stopped at any moment, as far as this node, as leader, has said so. */
+  /** Members that may be stopped at any moment, as far as this node knows as leader. It may be one of them. */
   get granted(): readonly NodeId[] {
-    const nowMs = this.#parts.clock.nowMs();
-    return [...this.#asking].filter(([, { isGranted, untilMs }]) => isGranted && untilMs > nowMs).map(([id]) => id);
+    const { nodeId, clock, group } = this.#parts;
+    const nowMs = clock.nowMs();
+    const others = [...this.#asking].filter(([, { isGranted, untilMs }]) => isGranted && untilMs > nowMs);
+    return [...others.map(([id]) => id), ...(this.#isGranted && group.core.isLeader ? [nodeId] : [])];
   }
 
   /**
@@ -54,23 +57,17 @@ export class Drains {
    * without this node, or all of them wait for their own stop: one of these must be stopped and started before.
    */
   successor(): NodeId | null {
-    const { nodeId, clock, metrics } = this.#parts;
-    if (!this.#maySpare(nodeId)) {
-      return null;
-    }
-    const { replication, membership } = metrics();
-    const matchOf = (id: NodeId): number => replication?.get(id)?.matchIndex ?? 0;
-    const stays = (id: NodeId): boolean => id !== nodeId && (this.#asking.get(id)?.untilMs ?? 0) <= clock.nowMs();
-    return (
-      voterIds(membership.membership)
-        .filter(stays)
-        .sort((a, b) => matchOf(b) - matchOf(a))[0] ?? null
-    );
+    return this.#maySpare(this.#parts.nodeId) ? this.#furthestThatStays() : null;
   }
 
-  /** The leader that this node knows said that it may be stopped. */
+  /** For a leader that hands over in any case; `null` leaves the choice to the core, which knows of no drains. */
+  preferredSuccessor(): NodeId | null {
+    return [...this.#asking.keys()].every((id) => this.#stays(id)) ? null : this.#furthestThatStays();
+  }
+
+  /** A leader said that this node may be stopped. */
   get isSafe(): boolean {
-    return this.#answer?.isSafe === true && this.#answer.leaderId === this.#parts.group.status.leaderId;
+    return this.#isGranted;
   }
 
   /** From now on this node is not ready. */
@@ -79,17 +76,17 @@ export class Drains {
     health.state('DRAINING', `node ${nodeId} gets ready to be stopped: restart its process once it may be`);
   }
 
-  /** This node, which does not lead, asks whether it may stop, and won't lead. */
+  /** This node, which does not lead, asks whether it may stop, and leads only if no other one does. */
   begin(): void {
     this.#isDraining = true;
     this.#parts.switches.forbidLeading('DRAINING');
     this.look();
   }
 
-  /** It goes on as before. */
+  /** It goes on as before. Only until it may be stopped. */
   cancel(): void {
     this.#isDraining = false;
-    this.#answer = null;
+    this.#asked = null;
     this.#parts.switches.allowLeading('DRAINING');
     this.#parts.health.withdraw('DRAINING');
   }
@@ -97,42 +94,72 @@ export class Drains {
   /** To be called again and again. */
   look(): void {
     this.#noteOffice();
-    const { nodeId, group, clock, config, connection } = this.#parts;
-    const { leaderId } = group.status;
-    if (!this.#isDraining || leaderId === null || leaderId === nodeId) {
+    if (!this.#isDraining) {
       return;
     }
+    const { nodeId, group, clock, config, switches } = this.#parts;
+    const { leaderId, electionResetMs } = group.status;
     const nowMs = clock.nowMs();
-    const before = this.#answer?.leaderId === leaderId ? this.#answer : null;
-    const pauseMs = before?.isSafe === true ? config.electionTimeoutMinMs / 2 : config.heartbeatIntervalMs;
+    if (leaderId === nodeId) {
+      this.#handBack();
+    } else if (nowMs - electionResetMs > 2 * config.electionTimeoutMaxMs) {
+      // Nobody leads. Its log may be the only one that a majority can vote for.
+      switches.allowLeading('DRAINING');
+    } else if (leaderId !== null) {
+      switches.forbidLeading('DRAINING');
+      this.#askIfDue(leaderId, nowMs);
+    }
+  }
+
+  /** Another member asks this node, as leader. If it may be stopped, no member that is needed in its absence may be. */
+  onAsked(from: NodeId, { isGranted: wasGranted }: { readonly isGranted: boolean }): PeerResponse {
+    const { clock, config } = this.#parts;
+    this.#noteOffice();
+    const isGranted = wasGranted || this.granted.includes(from) || this.#maySpare(from);
+    // One that is stopped is silent for long enough before this ends.
+    const untilMs = clock.nowMs() + config.electionTimeoutMinMs + config.electionTimeoutMaxMs;
+    this.#asking.set(from, { isGranted, untilMs });
+    return { type: 'drain', isSafe: isGranted };
+  }
+
+  /** It leads after all. Until it may be stopped, the call of `drain` hands over. */
+  #handBack(): void {
+    const { group, config } = this.#parts;
+    const successor = this.#isGranted && !group.status.isTransferring ? this.successor() : null;
+    if (successor !== null) {
+      // The next look sees what came of it.
+      group.changes.transfer(successor, { timeoutMs: config.electionTimeoutMaxMs }).catch(() => undefined);
+    }
+  }
+
+  #askIfDue(leaderId: NodeId, nowMs: number): void {
+    const { group, config, connection } = this.#parts;
+    const pauseMs = this.#isGranted ? config.electionTimeoutMinMs / 2 : config.heartbeatIntervalMs;
     const line = connection(leaderId);
-    if (line === null || (before !== null && nowMs - before.askedMs < pauseMs)) {
+    if (line === null || (this.#asked?.leaderId === leaderId && nowMs - this.#asked.atMs < pauseMs)) {
       return;
     }
-    const answer = { leaderId, askedMs: nowMs, isSafe: before?.isSafe === true };
-    this.#answer = answer;
+    this.#asked = { leaderId, atMs: nowMs };
     // What does not arrive is asked again soon.
     this.#ask(line).then(
       (isSafe) => {
-        answer.isSafe = isSafe;
+        this.#isGranted ||= isSafe && this.#isDraining && group.status.leaderId === leaderId;
       },
       () => undefined,
     );
   }
 
-  /** Another member asks this node, as leader. */
-  onAsked(from: NodeId): PeerResponse {
-    return { type: 'drain', isSafe: this.#grant(from) };
+  #stays(id: NodeId): boolean {
+    return (this.#asking.get(id)?.untilMs ?? 0) <= this.#parts.clock.nowMs();
   }
 
-  /** May this member be stopped? If so, no member that is needed in its absence may be. */
-  #grant(nodeId: NodeId): boolean {
-    const { clock, config } = this.#parts;
-    const isGranted = this.granted.includes(nodeId) || this.#maySpare(nodeId);
-    // One that is stopped is silent for long enough before this ends.
-    const untilMs = clock.nowMs() + config.electionTimeoutMinMs + config.electionTimeoutMaxMs;
-    this.#asking.set(nodeId, { isGranted, untilMs });
-    return isGranted;
+  #furthestThatStays(): NodeId | null {
+    const { nodeId, config, metrics } = this.#parts;
+    const picture = metrics();
+    const matchOf = (id: NodeId): number => picture.replication?.get(id)?.matchIndex ?? 0;
+    const voters = voterIds(picture.membership.membership);
+    const able = voters.filter((id) => id !== nodeId && this.#stays(id) && takesPart(picture, config, id));
+    return able.sort((a, b) => matchOf(b) - matchOf(a))[0] ?? null;
   }
 
   /** Not by a leader that is new: those that asked the one before it have to ask it first. */
@@ -157,7 +184,7 @@ export class Drains {
     const timeoutMs = config.rpcTimeoutMs;
     const { signal, release } = deadlineSignal(timers, { timeoutMs, signal: stopSignal });
     try {
-      const response = await line.request({ type: 'drain', timeoutMs }, { signal });
+      const response = await line.request({ type: 'drain', isGranted: this.#isGranted, timeoutMs }, { signal });
       return response.type === 'drain' && response.isSafe;
     } finally {
       release();

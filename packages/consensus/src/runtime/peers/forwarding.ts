@@ -44,6 +44,13 @@ interface Asking extends DeadlineSignal {
   replaced: IndeterminateError | null;
 }
 
+/** The leader's address, and when calls to it failed first and last, with no answer in between. */
+interface Unreached {
+  readonly addr: string;
+  readonly firstMs: number;
+  readonly lastMs: number;
+}
+
 export interface ForwarderParts {
   readonly clock: Clock;
   readonly timers: Timers;
@@ -70,10 +77,16 @@ export class Forwarder {
   /** The leader at the last look, and since when there is none. */
   #leaderId: NodeId | null = null;
   #leaderlessSinceMs: number | null = null;
+  #unreached: Unreached | null = null;
 
   constructor(parts: ForwarderParts) {
     this.#parts = parts;
     this.#batches = new RequestBatches({ ...parts, ask: (makeRequest, options) => this.#ask(makeRequest, options) });
+  }
+
+  /** `null` unless calls to the present leader fail to get there. */
+  get unreached(): Unreached | null {
+    return this.#unreached;
   }
 
   /** Has the leader put a request into the log, whose response this node will have by itself: see `Proposals.forward`. */
@@ -150,6 +163,7 @@ export class Forwarder {
     this.#batches.look();
     const isSettled = leaderId !== null && leaderId === this.#leaderId;
     this.#leaderId = leaderId;
+    this.#unreached = isSettled ? this.#unreached : null;
     for (const asking of isSettled ? this.#underWay : []) {
       if (asking.leaderId !== null && asking.leaderId !== leaderId) {
         asking.replaced = new IndeterminateError(`node ${asking.leaderId} does not answer, and leads no more`);
@@ -263,8 +277,13 @@ export class Forwarder {
       }
       asking.leaderId = leaderId;
       const answer = await connection.request(asked, { signal }).catch((error: unknown) => {
+        if (ConsensusError.is(error) && error.code === 'UNREACHABLE' && leaderId === this.#leaderId) {
+          const nowMs = this.#parts.clock.nowMs();
+          this.#unreached = { addr: leaderNode.addr, firstMs: this.#unreached?.firstMs ?? nowMs, lastMs: nowMs };
+        }
         throw ConsensusError.is(error) && error.code === 'INDETERMINATE' ? this.#lost(type, leaderId, error) : error;
       });
+      this.#unreached = null;
       if (answer.type !== 'failed') {
         return answer;
       }

@@ -11,7 +11,7 @@ type Limits = Pick<ConsensusConfig, 'electionTimeoutMinMs' | 'maxInSnapshotLogTo
  * doesn't lead: it does not know who answers.
  */
 export function spareVoters(picture: Picture, limits: Limits): number | null {
-  return spareAmong(picture, (id) => answers(picture, limits, id));
+  return spareAmong(picture, (id) => takesPart(picture, limits, id));
 }
 
 /**
@@ -23,12 +23,14 @@ export function canStop(picture: Picture, limits: Limits, nodeId: NodeId): boole
   const isLevel = (id: NodeId): boolean =>
     id === ownId || lastLogIndex - (replication?.get(id)?.matchIndex ?? 0) <= limits.maxInSnapshotLogToKeep;
   const stays = (id: NodeId): boolean => id !== nodeId && !draining.includes(id);
-  const spare = spareAmong(picture, (id) => stays(id) && answers(picture, limits, id) && isLevel(id));
+  const spare = spareAmong(picture, (id) => stays(id) && takesPart(picture, limits, id) && isLevel(id));
   return spare === null ? null : spare >= 0;
 }
 
-function answers({ id: ownId, replication }: Picture, { electionTimeoutMinMs }: Limits, id: NodeId): boolean {
-  return id === ownId || (replication?.get(id)?.contactAgeMs ?? Number.POSITIVE_INFINITY) < electionTimeoutMinMs;
+/** Does it answer, and take entries? One that has lost some that it had confirmed gets no more. */
+export function takesPart({ id: ownId, replication }: Picture, { electionTimeoutMinMs }: Limits, id: NodeId): boolean {
+  const peer = replication?.get(id);
+  return id === ownId || (peer !== undefined && peer.contactAgeMs < electionTimeoutMinMs && !peer.isDiverged);
 }
 
 /** How many of those that count are more than a majority needs, in each set of voters that decides. */

@@ -7,6 +7,7 @@ export const HEALTH_CODES = [
   'NO_CLUSTER',
   'NOT_MEMBER',
   'NO_LEADER',
+  'LEADER_UNREACHABLE',
   'DRAINING',
   'CATCHING_UP',
   'LOG_STALLED',

@@ -3,7 +3,7 @@
  * it itself, and answers then, waits. When that lasts, the voter that is furthest takes over.
  */
 import type { ConsensusConfig } from '../../config.ts';
-import type { LogIndex } from '../../core/ids.ts';
+import type { LogIndex, NodeId } from '../../core/ids.ts';
 import type { Group } from '../../group/group.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Events } from '../report/events.ts';
@@ -13,6 +13,8 @@ export interface SlowLeaderParts {
   readonly config: Pick<ConsensusConfig, 'electionTimeoutMaxMs'>;
   readonly group: Group;
   readonly events: Pick<Events, 'emit'>;
+  /** `null` for the voter that is furthest. */
+  readonly successor: () => NodeId | null;
 }
 
 /** It is slow for so many election timeouts before it hands over: a change of leader costs more than a busy moment. */
@@ -47,6 +49,6 @@ export class SlowLeader {
     this.#sinceMs = null;
     events.emit({ type: 'slow', what: 'leader', ms: slowMs });
     // Where nobody can take over, it leads on, and tries again after as long a time.
-    group.changes.transfer(null, { timeoutMs: config.electionTimeoutMaxMs }).catch(() => undefined);
+    group.changes.transfer(this.#parts.successor(), { timeoutMs: config.electionTimeoutMaxMs }).catch(() => undefined);
   }
 }

@@ -7,6 +7,7 @@ import type { PeerLoop } from '../peers/peer-loop.ts';
 import { VersionSwitch } from '../peers/version-switch.ts';
 import { EventLog } from '../report/event-log.ts';
 import { CatchingUp } from './catching-up.ts';
+import { LeaderLine } from './leader-line.ts';
 import { SlowApply } from './slow-apply.ts';
 import { SlowDisk } from './slow-disk.ts';
 import { SlowLeader } from './slow-leader.ts';
@@ -19,12 +20,13 @@ export function watchLoop(host: Host, peers: PeerLoop, disk: DiskLoop): Watchdog
   const looks = [
     new EventLog({ ...host, electionMs: 2 * config.electionTimeoutMaxMs }),
     new StalledLog({ ...host, lossOf: (peer) => peers.lines.lossOf(peer) }),
-    new SlowLeader(host),
+    new SlowLeader({ ...host, successor: () => peers.drains.preferredSuccessor() }),
     new SlowApply({ ...host, connection: peers.connection }),
     new CatchingUp(host),
     new SlowDisk({ ...host, oldestWriteMs }),
     new VersionSwitch(host),
     peers.forwarder,
+    new LeaderLine({ ...host, forwarder: peers.forwarder }),
     peers.moved,
     disk.room,
     peers.drains,
