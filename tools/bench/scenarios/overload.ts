@@ -22,6 +22,8 @@ interface Case {
   readonly isFromLeader: boolean;
   /** Instead, 1,024 callers send 1 MiB each, again and again. */
   readonly isLarge?: boolean;
+  /** The leader is slow, and hands over once. */
+  readonly isHandedOver?: boolean;
   /** Another system: it has no goals, and nothing is known of its inside. */
   readonly isPeer?: boolean;
 }
@@ -45,10 +47,14 @@ const GOALS = {
   'memory in use': { unit: 'x', floor: { atMost: 1.3 } },
 } satisfies Record<string, { unit: string; floor: Floor | null }>;
 
+const ONE_CHANGE = { unit: '', floor: { atMost: 1 } };
+
 async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
   const peers = settings.hasPeers ? findPeers() : [];
   const cases: Case[] = [
-    ...Object.entries(SETUPS).flatMap(([name, setup]) => bothWays({ name, open: withLearner(setup) })),
+    ...Object.entries(SETUPS).flatMap(([name, setup]) =>
+      bothWays({ name, open: withLearner(setup), isHandedOver: setup.slowDiskOf === 1 }),
+    ),
     { name: '1,024 x 1 MiB', open: withLearner({}), isFromLeader: true, isLarge: true },
     ...peers.flatMap((peer) =>
       bothWays({ ...peer, isPeer: true }).filter(({ isFromLeader }) => isFromLeader || peer.isForwarding),
@@ -57,7 +63,8 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
   const durationMs = 1000 * (settings.seconds ?? (settings.isQuick ? 2 : 60));
   for (const each of chosenCases(settings, cases)) {
     const runs = await repeat(settings.repeats, () => onCluster(each.open, (on) => overrun(on, each, durationMs)));
-    for (const [what, { unit, floor }] of Object.entries(GOALS)) {
+    const goals = each.isHandedOver === true ? { ...GOALS, 'changes of leader': ONE_CHANGE } : GOALS;
+    for (const [what, { unit, floor }] of Object.entries(goals)) {
       const values = runs.flatMap((run) => run[what] ?? []);
       if (values.length > 0) {
         yield plainFigure(`${each.name}: ${what}`, unit, values, each.isPeer === true ? null : floor);
@@ -88,14 +95,15 @@ async function overrun(cluster: HttpCluster, given: Case, durationMs: number): P
   const request = isLarge ? { bytes: 1024 * 1024, keys: 8 } : { bytes: 256, keys: HOT_KEYS };
   const capacityMs = Math.min(durationMs, 3000);
   const inFlight = isLarge ? 32 : Math.floor(1024 / callers.length);
-  const saturate = () => capacityOf(callers, { ...request, inFlight, durationMs: capacityMs, isPeer });
+  const saturate = (ms = capacityMs) => capacityOf(callers, { ...request, inFlight, durationMs: ms, isPeer });
   const memory = async (ms: number): Promise<number> => (isPeer ? 0 : await memoryDuring(cluster, ms));
   const term = async (): Promise<number> => Math.max(...(await cluster.statuses()).map((status) => status.term));
 
   // Until the code is compiled a node does less than it can, and twice that would be no overload.
   await saturate();
   const [, memoryBefore] = await Promise.all([saturate(), memory(capacityMs)]);
-  const capacity = await saturate();
+  // For a second or two, queues hide a slow disk.
+  const capacity = await saturate(2 * capacityMs);
   // The flood meets a cluster that has little to do.
   await capacityOf(callers, { ...request, inFlight: 1, durationMs: 500, isPeer });
   const termBefore = await term();
