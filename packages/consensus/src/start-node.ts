@@ -129,7 +129,8 @@ const ELSEWHERE: OptionNames<CommonNodeOptions & StateElsewhere<unknown, unknown
  * form a cluster the first time, and rejoin it after restarts. A node that is not a member waits until it is added with
  * `addVoter`.
  *
- * Resolves when the node accepts reads and writes.
+ * Resolves when the node accepts reads and writes. If it stops for good (`FATAL`), `process.exitCode` becomes 1 unless
+ * it is set; the process is not ended.
  *
  * ```ts
  * const node = await startNode({
@@ -168,6 +169,8 @@ export async function startNode<State, Request, Response>(
     second?.closeWith(node);
     await serve(node, options);
     await takePlace(node, options);
+    node.raft.shutdownSignal.addEventListener('abort', () => noteFailure(node), { once: true });
+    noteFailure(node);
     if (options.stopOnSignals === true) {
       const stopListening = stopOnSignals(() => node.shutdown());
       node.raft.shutdownSignal.addEventListener('abort', stopListening, { once: true });
@@ -177,6 +180,13 @@ export async function startNode<State, Request, Response>(
     second?.close();
     await started?.shutdown();
     throw error;
+  }
+}
+
+/** Often nothing else keeps the process alive, and its manager would take the end for a wanted one. */
+function noteFailure(node: ConsensusNode<unknown, unknown>): void {
+  if (node.metrics().stopped?.code === 'FATAL') {
+    process.exitCode ??= 1;
   }
 }
 

@@ -70,6 +70,24 @@ describe('startNode', () => {
     await alone.wait().voterIds([1, 2]);
   });
 
+  test('a process whose node stopped for good does not end as if all was well', async (t) => {
+    t.after(() => {
+      process.exitCode = undefined;
+    });
+    const [address = ''] = await freeAddresses(1);
+    const start = () => {
+      const apply = (): never => assert.fail('a bug');
+      const stateMachine = new MemStateMachine({ initialState: () => ({}), apply, isThrowFatal: true });
+      return startNode({ id: 1, address, peers: [address], logger: silent, stateMachine });
+    };
+    await (await start()).shutdown();
+    assert.equal(process.exitCode, undefined);
+    const node = await start();
+    await assert.rejects(node.propose(1));
+    await node.shutdown();
+    assert.equal(process.exitCode, 1);
+  });
+
   test('takes a state machine instead of a state in memory', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'zlayer-start-'));
     const [address = ''] = await freeAddresses(1);
