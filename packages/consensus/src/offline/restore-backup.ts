@@ -1,23 +1,22 @@
 /** Makes the data directory of a new cluster's first node out of a backup. */
 
-import { readdir, rmdir } from 'node:fs/promises';
-import { dirname, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import type { Entry } from '../core/entry.ts';
 import { blankEntry, membershipEntry } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
-import { IdentityError, StorageError } from '../errors.ts';
+import { IdentityError } from '../errors.ts';
 import type { LogStore, StoreIdentity } from '../ports/log-store.ts';
 import type { OptionNames } from '../ports/option-names.ts';
 import { checkOptionNames } from '../ports/option-names.ts';
 import type { SnapshotStore } from '../ports/snapshot-store.ts';
-import { storageFailure } from '../ports/storage-failure.ts';
 import { openDurableStorage } from '../storage/durable/open-durable-storage.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import { systemClock, systemRandom } from '../system/system-ports.ts';
 import type { BackupHeader } from './backup-format.ts';
 import type { BackupPart } from './backup-reader.ts';
 import { BackupReader } from './backup-reader.ts';
+import { checkEmpty, fillDirectory } from './fill-directory.ts';
 import { checkNode, membershipOf, newClusterId, nextLogId, ownLogId } from './new-owner.ts';
 import type { OfflineOptions } from './work.ts';
 import { WORK_OPTIONS, Work } from './work.ts';
@@ -71,7 +70,7 @@ export interface RestoreReport {
  * are taken out, and a last entry makes the node the only voter. The cluster id is new, so that nodes of the old cluster
  * and of this one refuse each other. Further nodes join as new ones.
  *
- * The directory appears at once, when all of it is on the disk.
+ * No node starts on the directory until all of it is on the disk.
  * @throws CorruptionError when the backup is damaged
  * @throws RangeError when the backup does not reach to `toIndex`, or begins behind it
  * @throws StorageError when something can't be read or written, or the directory is not empty
@@ -95,7 +94,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRep
     if (options.isDryRun === true) {
       await restore.into(null);
     } else {
-      await buildAside(directory, (aside) => restore.intoDirectory(aside));
+      await fillDirectory(directory, (aside) => restore.intoDirectory(aside));
     }
     return { file: resolve(options.file), directory, ...restore.report };
   } finally {
@@ -255,47 +254,5 @@ async function* piecesFrom(
     if (part.value.type === 'piece') {
       yield part.value.bytes;
     }
-  }
-}
-
-/** Builds under another name, which nobody else uses, and puts that in place. */
-async function buildAside(directory: string, build: (aside: string) => Promise<void>): Promise<void> {
-  const aside = `${directory}.${systemRandom.uniqueId()}.restoring`;
-  try {
-    await systemFileSystem.makeDirectory(dirname(directory));
-    await build(aside);
-    await systemFileSystem.syncDirectory(aside);
-    await putInPlace(aside, directory);
-  } catch (error) {
-    await systemFileSystem.remove(aside).catch(() => undefined);
-    // What the caller threw, to end it, stays as it is.
-    throw error instanceof Error && 'syscall' in error ? storageFailure('restore the backup', directory, error) : error;
-  }
-}
-
-/** The directory in the way is an empty one; not all systems replace such. */
-async function putInPlace(aside: string, directory: string): Promise<void> {
-  await rmdir(directory).catch((error: unknown) => {
-    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') {
-      throw error;
-    }
-  });
-  await systemFileSystem.rename(aside, directory);
-  await systemFileSystem.syncDirectory(dirname(directory));
-}
-
-/** @throws StorageError */
-async function checkEmpty(directory: string): Promise<void> {
-  let names: readonly string[];
-  try {
-    names = await readdir(directory);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') {
-      return;
-    }
-    throw storageFailure('look into it', directory, error);
-  }
-  if (names.length > 0) {
-    throw new StorageError(`${directory} is not empty: name one that is, or one that is not there yet`);
   }
 }

@@ -14,7 +14,7 @@ export const restoreCommand: Command = {
   usage: ['[options] BACKUP --to DIRECTORY --node-id ID --address HOST:PORT'],
   about: [
     'The new node has the state of the backup and is the only voter of a new cluster. Its cluster id is new: nodes of the old cluster and this one refuse each other. Start it, then add the other nodes as new ones, with empty directories.',
-    'The directory must be empty or not there; it appears when all of it is on the disk.',
+    'The directory must be empty or not there. Run this as the user of the node.',
   ],
   options: [
     { name: 'to', value: 'DIRECTORY', text: 'the data directory to make' },

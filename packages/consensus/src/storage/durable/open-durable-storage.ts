@@ -1,14 +1,17 @@
 /** Everything a node keeps on the disk, in one directory. */
 
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
+import { StorageError } from '../../errors.ts';
 import type { NodeStorage } from '../../ports/node-storage.ts';
 import { checkOptionNames } from '../../ports/option-names.ts';
 import { storageFailure } from '../../ports/storage-failure.ts';
 import type { DirectoryLock } from '../../system/directory-lock.ts';
 import { lockDirectory } from '../../system/directory-lock.ts';
+import { systemFileSystem } from '../../system/system-file-system.ts';
 import { FileLogStore } from '../log-files/file-log-store.ts';
 import { FileSnapshotStore } from '../snapshot-files/file-snapshot-store.ts';
 import { readMovedMembers } from './moved-members-file.ts';
+import { isHalfRestored } from './unfinished-restore.ts';
 
 /** Where the data is, and how much of the past is kept. */
 export interface DurableStorageOptions {
@@ -53,6 +56,9 @@ export async function openDurableStorage(options: DurableStorageOptions): Promis
   const lock = await lockDirectory(directory);
   let knownAddresses: readonly string[];
   try {
+    if (isHalfRestored(await systemFileSystem.list(resolve(directory)))) {
+      throw new StorageError(`a restore into ${directory} did not finish: restore again, or empty the directory`);
+    }
     knownAddresses = [...(await readMovedMembers(directory)).values()];
   } catch (error) {
     await lock.release();

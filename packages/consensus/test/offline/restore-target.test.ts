@@ -1,0 +1,80 @@
+/** The directory that a backup is restored into. */
+import assert from 'node:assert/strict';
+import { cpSync } from 'node:fs';
+import { lstat, mkdir, readdir, stat, symlink, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { TestContext } from 'node:test';
+import { test } from 'node:test';
+import { backupStorage } from '../../src/offline/backup-storage.ts';
+import { fillDirectory } from '../../src/offline/fill-directory.ts';
+import { restoreBackup } from '../../src/offline/restore-backup.ts';
+import { verifyStorage } from '../../src/offline/verify-storage.ts';
+import { openDurableStorage } from '../../src/storage/durable/open-durable-storage.ts';
+import { systemFileSystem } from '../../src/system/system-file-system.ts';
+import { addressOf, compact, Ground } from './durable-cluster.ts';
+
+async function prepare(t: TestContext) {
+  const ground = await Ground.prepare(t);
+  const running = await ground.single(5);
+  await compact(running.node);
+  await ground.stop(running);
+  const file = ground.at('backup');
+  await backupStorage({ directory: ground.directory(1), file });
+  const restore = (directory: string, signal?: AbortSignal) =>
+    restoreBackup({ file, directory, nodeId: 1, address: addressOf(1), signal });
+  return { ground, restore };
+}
+
+test('a directory that is there stays the same one, as a mount point and the target of a link must', async (t) => {
+  const { ground, restore } = await prepare(t);
+  const [volume, link] = [ground.at('volume'), ground.at('link')];
+  await mkdir(join(volume, 'lost+found'), { recursive: true, mode: 0o700 });
+  await symlink(volume, link);
+  const before = await stat(volume);
+  await assert.rejects(restore(link, AbortSignal.abort(new Error('enough'))), /enough/);
+  assert.deepEqual(await readdir(volume), ['lost+found']);
+  await restore(link);
+  const after = await stat(volume);
+  assert.deepEqual([after.ino, after.mode, (await lstat(link)).isSymbolicLink()], [before.ino, before.mode, true]);
+  assert.deepEqual((await readdir(volume)).sort(), ['log', 'lost+found', 'snapshots']);
+  assert.deepEqual((await verifyStorage({ directory: link })).findings, []);
+});
+
+test('what a killed restore leaves is complete, or no node starts on it and it can be restored into', async (t) => {
+  const { ground, restore } = await prepare(t);
+  const directory = ground.at('target');
+  const left: string[] = [];
+  const copy = (from: string, to: string): void =>
+    cpSync(from, to, { recursive: true, filter: (path) => !path.includes('/lock.') });
+  const kill = (): void => {
+    const place = ground.at(`left-${left.length}`);
+    copy(directory, place);
+    left.push(place);
+  };
+  const rename = async (from: string, to: string): Promise<void> => {
+    kill();
+    await systemFileSystem.rename(from, to);
+    kill();
+  };
+  await fillDirectory(directory, async (aside) => copy(ground.directory(1), aside), { ...systemFileSystem, rename });
+  const [early = '', , late = '', complete = ''] = left;
+  for (const place of [early, late]) {
+    await assert.rejects(openDurableStorage({ directory: place }), /restore .* did not finish: restore again/);
+    await restore(place);
+  }
+  await assert.rejects(restore(complete), /not empty/);
+  for (const place of [early, late, complete]) {
+    assert.deepEqual((await verifyStorage({ directory: place })).findings, []);
+    await (await openDurableStorage({ directory: place })).close();
+  }
+});
+
+test('snapshots that no restore left are not removed, and a directory in use is not touched', async (t) => {
+  const { ground, restore } = await prepare(t);
+  await mkdir(ground.at('other/snapshots'), { recursive: true });
+  await writeFile(ground.at('other/snapshots/kept'), '');
+  await assert.rejects(restore(ground.at('other')), /not empty/);
+  const storage = await openDurableStorage({ directory: ground.at('used') });
+  t.after(() => storage.close());
+  await assert.rejects(restore(storage.directory), /in use/);
+});
