@@ -15,8 +15,8 @@ export function backupName(wallMs: number): string {
 }
 
 /** When the newest of these files was made, ms since 1970; `null` if none is a backup. */
-export function newestMs(names: readonly string[]): number | null {
-  const times = names.map(timeOf).filter((time) => time !== null);
+export function newestMs(names: readonly string[], nowMs: number): number | null {
+  const times = names.map((name) => timeOf(name, nowMs)).filter((time) => time !== null);
   return times.length === 0 ? null : Math.max(...times);
 }
 
@@ -26,11 +26,13 @@ export function outdated(
   { keepCount = 7, keepMs = 0 }: KeepRules,
   nowMs: number,
 ): readonly string[] {
-  const backups = names.filter((name) => timeOf(name) !== null).sort();
-  return backups.slice(0, -keepCount).filter((name) => nowMs - (timeOf(name) ?? nowMs) >= keepMs);
+  const backups = names.filter((name) => timeOf(name, nowMs) !== null).sort();
+  return backups.slice(0, -keepCount).filter((name) => nowMs - (timeOf(name, nowMs) ?? nowMs) >= keepMs);
 }
 
-function timeOf(name: string): number | null {
+/** A date ahead of the clock tells no age, whichever of the two is wrong: such a file neither counts nor goes. */
+function timeOf(name: string, nowMs: number): number | null {
   const [, year, month, day, hour, minute, second] = NAME.exec(name) ?? [];
-  return year === undefined ? null : Date.parse(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`);
+  const timeMs = Date.parse(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`);
+  return year !== undefined && timeMs <= nowMs ? timeMs : null;
 }

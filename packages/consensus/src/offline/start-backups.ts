@@ -66,8 +66,9 @@ async function repeat(node: BackedUpNode, options: BackupsOptions, signal: Abort
     let pauseMs = Math.min(everyMs, PAUSE_MAX_MS);
     try {
       await systemFileSystem.makeDirectory(folder);
-      const madeMs = newestMs(await systemFileSystem.list(folder)) ?? Number.NEGATIVE_INFINITY;
-      const dueMs = madeMs + everyMs - systemClock.wallMs();
+      const names = await systemFileSystem.list(folder);
+      const nowMs = systemClock.wallMs();
+      const dueMs = (newestMs(names, nowMs) ?? Number.NEGATIVE_INFINITY) + everyMs - nowMs;
       if (dueMs <= 0 || hasFailed) {
         await backUp(node, options, signal);
         hasFailed = false;

@@ -16,11 +16,17 @@ const NOW_MS = Date.UTC(2026, 2, 1, 3, 30);
 test('backups stay by number or by age, and files of other names are left alone', () => {
   const names = [1, 2, 3, 10].map((days) => backupName(NOW_MS - days * DAY_MS)).concat('backup-of-mine', 'notes');
   assert.equal(names[0], 'backup-20260228T033000Z');
-  assert.equal(newestMs(names), NOW_MS - DAY_MS);
-  assert.equal(newestMs(['notes']), null);
+  assert.equal(newestMs(names, NOW_MS), NOW_MS - DAY_MS);
+  assert.equal(newestMs(['notes'], NOW_MS), null);
   assert.deepEqual(outdated(names, {}, NOW_MS), []);
   assert.deepEqual(outdated(names, { keepCount: 2 }, NOW_MS), [names[3], names[2]]);
   assert.deepEqual(outdated(names, { keepCount: 1, keepMs: 3 * DAY_MS + 1 }, NOW_MS), [names[3]]);
+});
+
+test('files that are dated ahead of the clock neither push out a new backup nor put off the next', () => {
+  const names = [-1, 0, 400, 401].map((days) => backupName(NOW_MS + days * DAY_MS));
+  assert.deepEqual(outdated(names, { keepCount: 1 }, NOW_MS), [names[0]]);
+  assert.equal(newestMs(names, NOW_MS), NOW_MS);
 });
 
 test('a running node is backed up with its newest writes, and the oldest backup goes', async (t) => {
