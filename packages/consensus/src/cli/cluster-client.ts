@@ -4,8 +4,9 @@
  */
 import { readFile } from 'node:fs/promises';
 import type { ErrorCode } from '../index.ts';
-import { ConsensusError, ERROR_CODES } from '../index.ts';
+import { ConsensusError, ERROR_CODES, IndeterminateError } from '../index.ts';
 import type { ClusterStatus, StatusUpdate } from '../operations/index.ts';
+import { backgroundTimers, systemTimers } from '../system/system-ports.ts';
 import type { Arguments, OptionSpec } from './arguments.ts';
 import { UsageError } from './arguments.ts';
 import type { Certificates, NodeRequest } from './ask-node.ts';
@@ -20,10 +21,13 @@ export const CLUSTER_OPTIONS: readonly OptionSpec[] = Object.freeze([
   { name: 'key', value: 'FILE', text: 'its key' },
 ]);
 
-type Asked = Partial<Pick<NodeRequest, 'method' | 'body' | 'silenceMs'>>;
+type Asked = Partial<Pick<NodeRequest, 'method' | 'body' | 'silenceMs' | 'signal'>>;
 
 /** A process that stands still takes connections, and answers none. */
 export const SILENCE_MS = 10_000;
+
+/** Beyond the time that a node was given, for its own answer, which says more. */
+const MARGIN_MS = 2000;
 
 /** What a node answered instead of doing it. */
 interface Failure {
@@ -74,11 +78,37 @@ export class ClusterClient {
     );
   }
 
-  /** Has the node do it, or the leader through it if only that one can. */
-  async act(name: string, request: object): Promise<void> {
-    // An action takes as long as the node allows. One that stands still must not do it when it wakes, hours later.
-    await this.#ask(this.#url, 'status');
-    await this.#ask(this.#url, `actions/${name}`, { method: 'POST', silenceMs: 0, body: JSON.stringify(request) });
+  /**
+   * Has the node do it, or the leader through it if only that one can.
+   * @throws IndeterminateError when the node was asked, and its answer does not come
+   */
+  async act(name: string, request: object, timeoutMs?: number): Promise<void> {
+    const limitMs = (timeoutMs ?? Number.POSITIVE_INFINITY) + MARGIN_MS;
+    // A node that stands still must not do it when it wakes, hours later.
+    await this.#ask(this.#url, 'status', { silenceMs: Math.min(limitMs, SILENCE_MS) });
+    const ending = new AbortController();
+    const signal = AbortSignal.any([ending.signal, ...(this.#signal ? [this.#signal] : [])]);
+    const giveUp = (reason: string): void => ending.abort(new Error(reason));
+    const deadline = systemTimers.setTimer(limitMs, () => giveUp(`no answer within ${limitMs} ms`));
+    // Only the node knows how long an action may take by default: it is waited for as long as it answers.
+    const lookLater = (): { cancel(): void } =>
+      backgroundTimers.setTimer(SILENCE_MS, () => {
+        this.#ask(this.#url, 'status', { signal }).then(
+          () => {
+            look = lookLater();
+          },
+          () => giveUp('it answers no more'),
+        );
+      });
+    let look = lookLater();
+    try {
+      const body = JSON.stringify({ ...request, timeoutMs });
+      await this.#ask(this.#url, `actions/${name}`, { method: 'POST', silenceMs: 0, body, signal });
+    } finally {
+      deadline.cancel();
+      look.cancel();
+      ending.abort();
+    }
   }
 
   /** Until the node stops. */
@@ -105,12 +135,16 @@ export class ClusterClient {
   async #fetch(url: URL, path: string, options: Asked): Promise<Response> {
     const response = await askNode(new URL(`/raft/${path}`, url), {
       silenceMs: SILENCE_MS,
+      signal: this.#signal,
       ...options,
       headers: this.#headers,
       certificates: this.#certificates,
-      signal: this.#signal,
     }).catch((error: unknown) => {
-      const cause = error instanceof Error ? error.message : String(error);
+      const reason: unknown = options.signal?.reason ?? error;
+      const cause = reason instanceof Error ? reason.message : String(reason);
+      if (options.method === 'POST') {
+        throw new IndeterminateError(`${url.host} was asked (${cause}), and may still do it: look with status`);
+      }
       throw new ConsensusError('UNREACHABLE', `${url.host} can't be asked (${cause}): name a node that runs`);
     });
     if (response.ok) {

@@ -202,6 +202,31 @@ test('a node that stands still does not keep the command line waiting for ever',
   assert.match(terminal.errors(), /no answer within 20 ms.*name a node that runs/);
 });
 
+test('when a node stands still after it was asked to act, the outcome is unknown', { timeout: 20_000 }, async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const cases = [
+    [['drain', '--timeout-ms', '500'], 2500, /outcome is unknown: .*no answer within 2500 ms.*status/],
+    [['snapshot'], 10_000, /outcome is unknown: .*it answers no more/],
+  ] as const;
+  for (const [words, passedMs, message] of cases) {
+    let isAsked = false;
+    const server = createServer((request, response) => {
+      if (request.method === 'POST') {
+        isAsked = true;
+        t.mock.timers.tick(passedMs);
+      } else if (isAsked) {
+        response.destroy();
+      } else {
+        response.end('{}');
+      }
+    });
+    t.after(() => closeServer(server));
+    const terminal = fakeTerminal({});
+    assert.equal(await runCli([...words, '--url', await listen(server)], { terminal, signal: t.signal }), 1);
+    assert.match(terminal.errors(), message);
+  }
+});
+
 test('a caller without a token is told the cure, whether the node has one or not', async (t) => {
   const cases = [
     [{ authToken: 'secret' }, /give --token-file, or --cert and --key/],

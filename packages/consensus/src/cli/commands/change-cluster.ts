@@ -15,7 +15,7 @@ const TIMEOUT: OptionSpec = {
 async function change({ args, work, print }: Call, action: string, request: object, done: string): Promise<number> {
   const timeoutMs = args.integer('timeout-ms', 1);
   const client = await ClusterClient.open(args, work.signal);
-  await client.act(action, { ...request, ...(timeoutMs !== undefined && { timeoutMs }) });
+  await client.act(action, request, timeoutMs);
   print({ done }, () => done);
   return EXIT_CODES.ok;
 }
