@@ -24,6 +24,7 @@ export { entryFailure } from './ports/failed-request.ts';
 export { envelopeTo, MESSAGE_OVERHEAD_BYTES } from './ports/network.ts';
 export type { OptionNames } from './ports/option-names.ts';
 export { checkOptionNames } from './ports/option-names.ts';
+export { DAMAGE_CURE } from './ports/storage-failure.ts';
 export { checkKeptFor, storeName } from './ports/store-identity.ts';
 export { batchesFrom } from './storage/log-files/log-batch.ts';
 export { LogView } from './storage/log-files/log-view.ts';

@@ -3,6 +3,7 @@ import type { FileHandle } from 'node:fs/promises';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CorruptionError } from 'zlayer-consensus';
+import { DAMAGE_CURE } from 'zlayer-consensus/internal';
 import type { PageRoots } from './lmdb-pages.ts';
 import { findPageProblem, isRootOf, NO_PAGE } from './lmdb-pages.ts';
 
@@ -136,7 +137,5 @@ function rootAt(bytes: Buffer, offset: number): bigint | null {
 }
 
 function damaged(path: string, problem: string): CorruptionError {
-  return new CorruptionError(
-    `${path} is damaged: ${problem}; restore this node from a backup, or remove it from the cluster and add it as new`,
-  );
+  return new CorruptionError(`${path} is damaged: ${problem}; ${DAMAGE_CURE}`);
 }

@@ -1,5 +1,6 @@
 /** What LMDB and the system below it say, as errors that name the cause and the cure. */
 import { ConsensusError, CorruptionError, StorageError } from 'zlayer-consensus';
+import { DAMAGE_CURE } from 'zlayer-consensus/internal';
 
 /** LMDB's own codes; those of the system are positive. */
 const LMDB_CORRUPTED = new Map<unknown, string>([
@@ -8,8 +9,6 @@ const LMDB_CORRUPTED = new Map<unknown, string>([
   [-30793, 'the file is no LMDB database (MDB_INVALID)'],
   [-30794, 'the file is of another LMDB format (MDB_VERSION_MISMATCH)'],
 ]);
-
-const RESTORE = 'restore this node from a backup, or remove it from the cluster and add it as new';
 
 /** By the number that LMDB passes on, and by the name that Node.js uses. */
 const CURES = new Map<unknown, string>([
@@ -41,7 +40,7 @@ export function lmdbError(action: string, place: string, error: unknown): Consen
   const { code } = error as { readonly code?: unknown };
   const damage = LMDB_CORRUPTED.get(code);
   if (damage !== undefined) {
-    return new CorruptionError(`${place}: ${damage}; ${RESTORE}`, error);
+    return new CorruptionError(`${place}: ${damage}; ${DAMAGE_CURE}`, error);
   }
   const cure = CURES.get(code);
   return new StorageError(`${place}: can't ${action}${cure === undefined ? '' : `: ${cure}`}`, error);

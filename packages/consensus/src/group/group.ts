@@ -13,6 +13,7 @@ import { CorruptionError } from '../errors.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { Random } from '../ports/random.ts';
+import { DAMAGE_CURE } from '../ports/storage-failure.ts';
 import type { ApplyQueueParts } from './apply-queue.ts';
 import { ApplyQueue } from './apply-queue.ts';
 import { Backlog } from './backlog.ts';
@@ -221,9 +222,6 @@ function startCore(options: CoreOptions, initial: InitialState, time: StepTime):
     return new RaftCore(options, initial, time);
   } catch (error) {
     const problem = error instanceof Error ? error.message : String(error);
-    throw new CorruptionError(
-      `log, state and snapshot do not fit together: ${problem}; restore this node from a backup, or remove it from the cluster and add it as new`,
-      error,
-    );
+    throw new CorruptionError(`log, state and snapshot do not fit together: ${problem}; ${DAMAGE_CURE}`, error);
   }
 }

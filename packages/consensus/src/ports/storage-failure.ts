@@ -1,6 +1,10 @@
 /** Turns system errors below a store into errors that name the cause and the cure. */
 import { ConsensusError, StorageError } from '../errors.ts';
 
+/** A backup that is restored beside a cluster that lives makes a second one. */
+export const DAMAGE_CURE =
+  'remove this node from the cluster and add it as new; restore a backup only if the whole cluster is lost';
+
 const CURES = new Map<unknown, string>([
   ['EPERM', 'give the process the right to write there (EPERM)'],
   ['EACCES', 'give the process the right to write there (EACCES)'],

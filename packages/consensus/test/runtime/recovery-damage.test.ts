@@ -118,7 +118,7 @@ for (const [where, bit] of places) {
         assert.ok(error instanceof CorruptionError);
         assert.match(error.message, /^the log starts at index 22, .* holds entries only up to 0, /);
         assert.match(error.message, new RegExp(`; snapshots that are damaged: ${newestPath}.damaged \\(.*${problem}`));
-        assert.match(error.message, /: restore the missing data, or remove this node and add it as new$/);
+        assert.match(error.message, /: put the missing data back, or remove this node .* only if the whole cluster/);
         return true;
       });
     }

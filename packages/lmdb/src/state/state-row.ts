@@ -6,7 +6,7 @@
  * ```
  */
 import { CorruptionError } from 'zlayer-consensus';
-import { crcIn, hex } from 'zlayer-consensus/internal';
+import { crcIn, DAMAGE_CURE, hex } from 'zlayer-consensus/internal';
 import type { RowChange } from './sorted-changes.ts';
 import type { RowKey } from './state-key.ts';
 import { putKey, ROW_KEY_BYTES_MAX } from './state-key.ts';
@@ -64,7 +64,5 @@ export function openRow(key: RowKey, stored: Buffer, place: string): Uint8Array 
 }
 
 function damaged(place: string, key: RowKey, problem: string): CorruptionError {
-  return new CorruptionError(
-    `row ${JSON.stringify(key)} in ${place} is damaged: ${problem}; restore this node from a backup, or remove it from the cluster and add it as new`,
-  );
+  return new CorruptionError(`row ${JSON.stringify(key)} in ${place} is damaged: ${problem}; ${DAMAGE_CURE}`);
 }

@@ -90,7 +90,7 @@ for (const [what, { damage, problem }] of Object.entries(DAMAGES)) {
       assert.equal(error.code, 'CORRUPTION', error.message);
       assert.ok(error.message.includes(path), error.message);
       assert.match(error.message, problem);
-      assert.match(error.message, /restore this node from a backup, or remove it from the cluster and add it as new/);
+      assert.match(error.message, /add it as new; restore a backup only if the whole cluster is lost/);
       return true;
     });
     assert.equal(Buffer.compare(readFileSync(path), damaged), 0, 'the file was changed');

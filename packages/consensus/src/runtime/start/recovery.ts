@@ -10,6 +10,7 @@ import type { LogStore, LogStoreState } from '../../ports/log-store.ts';
 import { Slices } from '../../ports/slices.ts';
 import type { SnapshotStore, StoredSnapshot } from '../../ports/snapshot-store.ts';
 import type { AppliedState } from '../../ports/state-machine.ts';
+import { DAMAGE_CURE } from '../../ports/storage-failure.ts';
 import { restored } from '../disk/patience.ts';
 import type { FoundSnapshot } from '../snapshots/snapshots.ts';
 import type { OnTheWayParts } from '../snapshots/snapshots-on-the-way.ts';
@@ -195,7 +196,7 @@ function missingEntries(
   const why = damaged.length === 0 ? '' : `; snapshots that are damaged: ${damaged.join(', ')}`;
   return new CorruptionError(
     `the log starts at index ${purged.index + 1}, but the state machine holds entries only up to ${lastApplied.index}, ` +
-      `and no snapshot covers those in between${why}: restore the missing data, or remove this node and add it as new`,
+      `and no snapshot covers those in between${why}: put the missing data back, or ${DAMAGE_CURE}`,
     damage ?? undefined,
   );
 }

@@ -5,6 +5,7 @@ import type { Entry } from '../../core/entry.ts';
 import type { LogIndex } from '../../core/ids.ts';
 import { CorruptionError } from '../../errors.ts';
 import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
+import { DAMAGE_CURE } from '../../ports/storage-failure.ts';
 import { FrameCursor } from './frame-cursor.ts';
 import type { LogPlaces, Place } from './log-places.ts';
 import { segmentName } from './segment-names.ts';
@@ -16,8 +17,6 @@ const OPEN_FILES_MAX = 8;
 const CHUNK_BYTES: number = 128 * 1024;
 
 const CHUNK_BYTES_MAX: number = 8 * CHUNK_BYTES;
-
-export const DAMAGE_CURE = 'restore this node from a backup, or remove it from the cluster and add it as new';
 
 interface Range {
   readonly fromIndex: LogIndex;

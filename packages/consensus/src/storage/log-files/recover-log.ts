@@ -4,6 +4,7 @@ import { crcOf } from '../../codec/crc.ts';
 import { CorruptionError } from '../../errors.ts';
 import type { FileSystem } from '../../ports/file-system.ts';
 import type { StoreIdentity } from '../../ports/log-store.ts';
+import { DAMAGE_CURE } from '../../ports/storage-failure.ts';
 import { storeName } from '../../ports/store-identity.ts';
 import { FrameCursor } from './frame-cursor.ts';
 import type { FoundBatch } from './log-batch.ts';
@@ -11,7 +12,6 @@ import { BATCH_HEAD_BYTES, batchAt, batchesFrom, findBatch } from './log-batch.t
 import { decodeChange } from './log-change.ts';
 import { LogImage } from './log-image.ts';
 import type { LogPlaces } from './log-places.ts';
-import { DAMAGE_CURE } from './log-reader.ts';
 import type { FoundHeader } from './segment-header.ts';
 import { readSegmentHeader, SEGMENT_HEADER_BYTES } from './segment-header.ts';
 import { SPARE_NAME, segmentName, segmentNumbers } from './segment-names.ts';
