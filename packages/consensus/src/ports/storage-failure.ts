@@ -10,9 +10,9 @@ const CURES = new Map<unknown, string>([
   ['EACCES', 'give the process the right to write there (EACCES)'],
   ['EIO', 'the disk failed (EIO): replace it'],
   ['EFBIG', 'the file may not grow any more (EFBIG): raise the limit on the size of files'],
-  ['ENOSPC', 'the disk is full (ENOSPC): make room, then start the node again'],
+  ['ENOSPC', 'the disk is full (ENOSPC): make room, then try again'],
   ['EROFS', 'the file system is read-only (EROFS): mount it for writing'],
-  ['EDQUOT', 'the quota is used up (EDQUOT): raise it, then start the node again'],
+  ['EDQUOT', 'the quota is used up (EDQUOT): raise it, then try again'],
   ['EMFILE', 'the process has too many files open (EMFILE): raise its limit'],
   ['ENOTDIR', 'there is a file where the directory should be (ENOTDIR)'],
 ]);
