@@ -141,10 +141,11 @@ export function isOurs({ headers }: HttpAnswer): boolean {
 }
 
 /** Returns the error that an answer stands for. */
-export function errorOf(answer: HttpAnswer, { addr, expected }: Attempt): ConsensusError {
+export function errorOf(answer: HttpAnswer, { addr, expected, config }: Attempt): ConsensusError {
   const { status } = answer;
   if (status === 401) {
-    return new UnauthenticatedError(`${addr} refused the credential (401): ${TRUST_CURE}`);
+    const cure = config.authToken === undefined ? TRUST_CURE : 'the tokens differ; give both sides the same authToken';
+    return new UnauthenticatedError(`${addr} refused the credential (401): ${cure}`);
   }
   const failure = isOurs(answer) ? parseFailure(answer.body) : null;
   if (failure !== null) {

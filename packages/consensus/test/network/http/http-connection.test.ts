@@ -131,7 +131,9 @@ describe('a connection that failed', () => {
     const options = { authToken: () => authToken, refusedRetryMs: 30_000 };
     const { time, connection, events } = await connectTo(t, served.addr, options);
     connection.send(heartbeat(1));
-    assert.ok((await events.unreachable.first()) instanceof UnauthenticatedError);
+    const refusal = await events.unreachable.first();
+    assert.ok(refusal instanceof UnauthenticatedError);
+    assert.match(refusal.message, /the tokens differ/);
     authToken = 'new';
     time.advance(29_999);
     connection.send(heartbeat(2));
