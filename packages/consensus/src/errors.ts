@@ -84,10 +84,10 @@ export class NotLeaderError extends ConsensusError {
   readonly leaderId: NodeId | null;
   readonly leaderNode: LeaderNode | null;
 
-  constructor(nodeId: NodeId, leaderId: NodeId | null, leaderNode: LeaderNode | null) {
+  constructor(nodeId: NodeId, leaderId: NodeId | null, leaderNode: LeaderNode | null, whyNone?: string) {
     const hint =
       leaderId === null
-        ? 'no leader is known; retry after an election'
+        ? (whyNone ?? 'no leader is known; retry after an election')
         : `the leader is node ${leaderId}${leaderNode === null ? '' : ` at ${leaderNode.addr}`}`;
     super('NOT_LEADER', `node ${nodeId} is not the leader: ${hint}`);
     this.nodeId = nodeId;

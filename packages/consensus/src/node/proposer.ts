@@ -7,7 +7,7 @@ import type { ProposalOptions } from '../group/proposals.ts';
 import type { OptionNames } from '../ports/option-names.ts';
 import type { CallOptions } from '../raft/call-options.ts';
 import { CALL_OPTIONS, CallBudget } from '../raft/call-options.ts';
-import { isCoreLeader } from '../raft/leadership.ts';
+import { explained, isCoreLeader } from '../raft/leadership.ts';
 import { retry } from '../raft/retry.ts';
 import type { PayloadAnswer } from '../runtime/apply/response-carrier.ts';
 import type { Runtime } from '../runtime/runtime.ts';
@@ -65,7 +65,8 @@ export class Proposer {
   ): Promise<T> {
     const { clock, config } = this.#runtime.host;
     const pending = new CallBudget(clock, options, config.proposeTimeoutMs, PROPOSE_OPTIONS);
-    const onFailure = (error: unknown): T | Promise<T> => recover(error, payload, options, pending.deadlineMs);
+    const onFailure = (error: unknown): T | Promise<T> =>
+      recover(explained(this.#runtime, error), payload, options, pending.deadlineMs);
     if (options.forward === false) {
       return this.#here(payload, pending, answer).catch(onFailure);
     }

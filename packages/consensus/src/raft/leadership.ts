@@ -37,5 +37,24 @@ export function isCoreLeader(runtime: Runtime): boolean {
 /** @internal */
 export function notLeaderError(runtime: Runtime): NotLeaderError {
   const { nodeId, leaderId, leaderNode } = runtime.leaderHint();
-  return new NotLeaderError(nodeId, leaderId === nodeId ? null : leaderId, leaderId === nodeId ? null : leaderNode);
+  const error = new NotLeaderError(
+    nodeId,
+    leaderId === nodeId ? null : leaderId,
+    leaderId === nodeId ? null : leaderNode,
+  );
+  return explained(runtime, error);
+}
+
+/** No election helps a node that is no member: it is not told who wins. Other errors stay as they are. @internal */
+export function explained<Failure>(runtime: Runtime, error: Failure): Failure | NotLeaderError {
+  const { nodeId } = runtime.host;
+  if (!(error instanceof NotLeaderError) || error.leaderId !== null) {
+    return error;
+  }
+  const { nodes } = runtime.status.membership.membership;
+  if (nodes.size === 0 || nodes.has(nodeId)) {
+    return error;
+  }
+  const members = [...nodes].map(([id, { addr }]) => `node ${id} at ${addr}`).join(', ');
+  return new NotLeaderError(nodeId, null, null, `it is no member (removed, or not yet added); ask ${members}`);
 }

@@ -2,6 +2,7 @@
 import type { NodeId } from '../core/ids.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 import type { CallBudget } from './call-options.ts';
+import { explained } from './leadership.ts';
 
 export interface RetryOptions {
   readonly runtime: Runtime;
@@ -40,7 +41,7 @@ export async function retry<T>(options: RetryOptions, attempt: (nowMs: number) =
       const isDue = (): boolean => clock.nowMs() >= dueMs && isLed();
       const again = { signal: budget.signal, ms: budget.leftMs, hasNews: () => hasNews() || isDue() };
       if (!(await news(runtime, again))) {
-        throw error;
+        throw explained(runtime, error);
       }
     }
   }
