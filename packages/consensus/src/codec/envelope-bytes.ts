@@ -154,9 +154,7 @@ export function encodePeerRequest(request: PeerRequest): Uint8Array[] {
   }
   if (request.type === 'disk-room') {
     writer.boolean(request.hasRoom);
-  } else if (request.type === 'drain') {
-    writer.boolean(request.isGranted);
-  } else if (request.type !== 'read-index') {
+  } else if (request.type !== 'read-index' && request.type !== 'drain') {
     writeStateChecksum(writer, request.checksum);
   }
   return [seal(writer)];
@@ -187,7 +185,7 @@ export function decodePeerRequest(bytes: Uint8Array): PeerRequest {
       case REQUEST_TYPES['disk-room']:
         return { type: 'disk-room', hasRoom: reader.boolean(), timeoutMs };
       case REQUEST_TYPES.drain:
-        return { type: 'drain', isGranted: reader.boolean(), timeoutMs };
+        return { type: 'drain', timeoutMs };
       case REQUEST_TYPES.snapshot: {
         const header = readSnapshotHeader(reader);
         return { type: 'snapshot', piece: { header, offsetBytes: reader.counter(), bytes: reader.bytes() }, timeoutMs };

@@ -102,8 +102,8 @@ export type PeerRequest =
   | { readonly type: 'want-state'; readonly checksum: StateChecksum; readonly timeoutMs: number }
   /** Reports whether the sender has disk space; repeated while it has none. */
   | { readonly type: 'disk-room'; readonly hasRoom: boolean; readonly timeoutMs: number }
-  /** May the sender stop? Repeated until it does; `isGranted` once a leader has said yes. */
-  | { readonly type: 'drain'; readonly isGranted: boolean; readonly timeoutMs: number }
+  /** May the sender stop? Repeated until it does. */
+  | { readonly type: 'drain'; readonly timeoutMs: number }
   /** From a leader whose log does not reach back far enough for the receiver. */
   | { readonly type: 'snapshot'; readonly piece: SnapshotPiece; readonly timeoutMs: number }
   /** From whoever uses the cluster: a client, which is no member, or a member that does not lead. */

@@ -27,7 +27,7 @@ export interface ExecuteOptions {
 }
 
 /** ROLLBACK TO is left to SQLite. */
-const COMMAND = /^\s*(begin|commit|end|rollback)\b(?!.*\bto\b)/i;
+const COMMAND = /^\s*(begin|commit|end|rollback)\b(?!.*\bto\b)/is;
 const FOREIGN_KEYS = /^\s*pragma\s+foreign_keys\s*(?:=\s*(\w+)\s*)?;?\s*$/i;
 /** Others are tried as reads first. */
 const WRITE = /^\s*(?:insert|update|delete|replace|create|alter|drop|analyze|reindex)\b/i;

@@ -68,6 +68,7 @@ describe('Kysely', () => {
     const part = await transaction.savepoint('part').execute();
     await part.deleteFrom('item').execute();
     await part.rollbackToSavepoint('part').execute();
+    await sql`ROLLBACK\nTO part`.execute(part);
     await transaction.commit().execute();
     const failing = db.transaction().execute(async (failed) => {
       await failed.deleteFrom('item').execute();

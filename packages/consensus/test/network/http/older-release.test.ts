@@ -31,10 +31,7 @@ test('a node of the release before is not asked what it would take for damage', 
   });
   await network.open(new RecordingHandler(1));
   const connection = network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, new RecordingEvents());
-  const asked = connection.request(
-    { type: 'drain', isGranted: false, timeoutMs: 1000 },
-    { signal: new AbortController().signal },
-  );
+  const asked = connection.request({ type: 'drain', timeoutMs: 1000 }, { signal: new AbortController().signal });
   await assert.rejects(asked, { code: 'PEER_REFUSED', reason: 'version', message: /an older release without this/ });
   assert.deepEqual(received, []);
 });
