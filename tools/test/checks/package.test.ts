@@ -62,7 +62,7 @@ describe('package.json', () => {
 
   test('pins TypeScript and every other development tool to one version', () => {
     for (const [name, version] of Object.entries(manifest.devDependencies)) {
-      assert.match(version, /^\d+\.\d+\.\d+$/, name);
+      assert.match(version, /^(npm:\w+@)?\d+\.\d+\.\d+$/, name);
     }
     assert.match(manifest.devDependencies.typescript, /^6\.0\./);
   });
