@@ -35,6 +35,7 @@ const REQUEST_TYPES = {
   call: 7,
   drain: 8,
   place: 9,
+  drained: 10,
 } as const;
 const RESPONSE_TYPES = {
   proposed: 1,
@@ -50,7 +51,7 @@ const RESPONSE_TYPES = {
 } as const;
 
 /** The protocol version that introduced each later request. */
-const REQUESTS_SINCE: Partial<Record<PeerRequest['type'], number>> = { call: 2, drain: 2, place: 3 };
+const REQUESTS_SINCE: Partial<Record<PeerRequest['type'], number>> = { call: 2, drain: 2, place: 3, drained: 4 };
 
 /** The oldest protocol version that knows this request; older nodes would see it as damage. */
 export function protocolOf({ type }: PeerRequest): number {
@@ -154,7 +155,7 @@ export function encodePeerRequest(request: PeerRequest): Uint8Array[] {
   }
   if (request.type === 'disk-room') {
     writer.boolean(request.hasRoom);
-  } else if (request.type !== 'read-index' && request.type !== 'drain') {
+  } else if ('checksum' in request) {
     writeStateChecksum(writer, request.checksum);
   }
   return [seal(writer)];
@@ -186,6 +187,8 @@ export function decodePeerRequest(bytes: Uint8Array): PeerRequest {
         return { type: 'disk-room', hasRoom: reader.boolean(), timeoutMs };
       case REQUEST_TYPES.drain:
         return { type: 'drain', timeoutMs };
+      case REQUEST_TYPES.drained:
+        return { type: 'drained', timeoutMs };
       case REQUEST_TYPES.snapshot: {
         const header = readSnapshotHeader(reader);
         return { type: 'snapshot', piece: { header, offsetBytes: reader.counter(), bytes: reader.bytes() }, timeoutMs };

@@ -104,6 +104,8 @@ export type PeerRequest =
   | { readonly type: 'disk-room'; readonly hasRoom: boolean; readonly timeoutMs: number }
   /** May the sender stop? Repeated until it does. */
   | { readonly type: 'drain'; readonly timeoutMs: number }
+  /** In place of `drain`, once a leader has said yes: no later one may count on the sender. */
+  | { readonly type: 'drained'; readonly timeoutMs: number }
   /** From a leader whose log does not reach back far enough for the receiver. */
   | { readonly type: 'snapshot'; readonly piece: SnapshotPiece; readonly timeoutMs: number }
   /** From whoever uses the cluster: a client, which is no member, or a member that does not lead. */
@@ -246,8 +248,9 @@ export const PROTOCOL_MIN = 1;
  *
  * 2: the requests `call` and `drain`; `versions` of an introduction
  * 3: the request `place`
+ * 4: the request `drained`
  */
-export const PROTOCOL_MAX = 3;
+export const PROTOCOL_MAX = 4;
 
 /** The envelope that `own` sends to a peer first. */
 export function envelopeTo(peer: Peer, own: LocalIdentity): Envelope {

@@ -22,7 +22,8 @@ export async function routeRequest(
     case 'disk-room':
       return disk.room.onTold(from, request);
     case 'drain':
-      return peers.drains.onAsked(from, request);
+    case 'drained':
+      return peers.drains.onAsked(from, request.type === 'drained');
     default:
       return await peers.forwarder.answer(from, request, signal);
   }

@@ -192,6 +192,7 @@ export const peerRequests: fc.Arbitrary<PeerRequest> = fc.oneof(
   record({ type: type('want-state'), checksum: stateChecksums, timeoutMs: durations }),
   record({ type: type('disk-room'), hasRoom: fc.boolean(), timeoutMs: durations }),
   record({ type: type('drain'), timeoutMs: durations }),
+  record({ type: type('drained'), timeoutMs: durations }),
   record({
     type: type('snapshot'),
     piece: record({ header: snapshotHeaders, offsetBytes: counters, bytes: payloads }),

@@ -132,6 +132,7 @@ const others: Readonly<Record<string, readonly unknown[]>> = {
     { type: 'call', call: { type: 'query', consistency: 'stale' }, payload: Uint8Array.of(9), timeoutMs: 5000 },
     { type: 'drain', timeoutMs: 5000 },
     { type: 'place', payloads: [Uint8Array.of(1, 2), Uint8Array.of(3)], timeoutMs: 5000 },
+    { type: 'drained', timeoutMs: 5000 },
   ],
   'peer response': [
     { type: 'proposed', logId: lastLogId, response: Uint8Array.of(4) },

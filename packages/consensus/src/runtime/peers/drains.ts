@@ -112,7 +112,7 @@ export class Drains {
   }
 
   /** Another member asks this node, as leader. If it may be stopped, no member that is needed in its absence may be. */
-  onAsked(from: NodeId, { isGranted: wasGranted }: { readonly isGranted: boolean }): PeerResponse {
+  onAsked(from: NodeId, wasGranted: boolean): PeerResponse {
     const { clock, config } = this.#parts;
     this.#noteOffice();
     const isGranted = wasGranted || this.granted.includes(from) || this.#maySpare(from);
@@ -184,7 +184,9 @@ export class Drains {
     const timeoutMs = config.rpcTimeoutMs;
     const { signal, release } = deadlineSignal(timers, { timeoutMs, signal: stopSignal });
     try {
-      const response = await line.request({ type: 'drain', isGranted: this.#isGranted, timeoutMs }, { signal });
+      const ask = (type: 'drain' | 'drained'): Promise<PeerResponse> => line.request({ type, timeoutMs }, { signal });
+      // A leader of an earlier release knows only the question.
+      const response = await (this.#isGranted ? ask('drained').catch(() => ask('drain')) : ask('drain'));
       return response.type === 'drain' && response.isSafe;
     } finally {
       release();
