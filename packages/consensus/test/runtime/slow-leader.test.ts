@@ -36,6 +36,17 @@ test('a leader whose disk stays behind those of the others hands over, and a hea
   await cluster.close();
 });
 
+test('a leader whose disk catches up now and then, while requests are refused, hands over too', async () => {
+  const cluster = await new FakeCluster().form();
+  const { electionTimeoutMaxMs } = cluster.leader.runtime.host.config;
+  slowDown(cluster.leader, cluster, 120);
+  for (let round = 0; round < 6 && cluster.leader.id === 1; round += 1) {
+    await load(cluster, 6 * electionTimeoutMaxMs);
+  }
+  assert.notEqual(cluster.leader.id, 1);
+  await cluster.close();
+});
+
 test('a leader whose disk is as slow as all others leads on', async () => {
   const cluster = await new FakeCluster().form();
   for (const node of cluster.nodes.values()) {

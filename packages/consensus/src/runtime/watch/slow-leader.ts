@@ -5,12 +5,10 @@
 import type { ConsensusConfig } from '../../config.ts';
 import type { LogIndex, NodeId } from '../../core/ids.ts';
 import type { Group } from '../../group/group.ts';
-import type { Clock } from '../../ports/clock.ts';
 import type { Events } from '../report/events.ts';
 
 export interface SlowLeaderParts {
-  readonly clock: Clock;
-  readonly config: Pick<ConsensusConfig, 'electionTimeoutMaxMs'>;
+  readonly config: Pick<ConsensusConfig, 'heartbeatIntervalMs' | 'electionTimeoutMaxMs'>;
   readonly group: Group;
   readonly events: Pick<Events, 'emit'>;
   /** `null` for the voter that is furthest. */
@@ -24,7 +22,8 @@ export class SlowLeader {
   readonly #parts: SlowLeaderParts;
   /** What was committed at the last look. */
   #committedIndex: LogIndex = 0;
-  #sinceMs: number | null = null;
+  /** How long it has been behind, less half the time it was not: it catches up for moments, when it refuses requests. */
+  #slowMs = 0;
 
   constructor(parts: SlowLeaderParts) {
     this.#parts = parts;
@@ -32,23 +31,19 @@ export class SlowLeader {
 
   /** To be called every heartbeat interval. */
   look(): void {
-    const { clock, config, group, events } = this.#parts;
+    const { config, group, events } = this.#parts;
     const { role, durableIndex, committed } = group.status;
-    const isBehind = role === 'leader' && durableIndex < this.#committedIndex;
+    const isBehind = durableIndex < this.#committedIndex;
     this.#committedIndex = committed.index;
-    if (!isBehind) {
-      this.#sinceMs = null;
+    const { heartbeatIntervalMs: stepMs, electionTimeoutMaxMs } = config;
+    this.#slowMs = role === 'leader' ? Math.max(0, this.#slowMs + (isBehind ? stepMs : -stepMs / 2)) : 0;
+    const slowMs = this.#slowMs;
+    if (slowMs < PATIENCE * electionTimeoutMaxMs) {
       return;
     }
-    const nowMs = clock.nowMs();
-    this.#sinceMs ??= nowMs;
-    const slowMs = nowMs - this.#sinceMs;
-    if (slowMs < PATIENCE * config.electionTimeoutMaxMs) {
-      return;
-    }
-    this.#sinceMs = null;
+    this.#slowMs = 0;
     events.emit({ type: 'slow', what: 'leader', ms: slowMs });
     // Where nobody can take over, it leads on, and tries again after as long a time.
-    group.changes.transfer(this.#parts.successor(), { timeoutMs: config.electionTimeoutMaxMs }).catch(() => undefined);
+    group.changes.transfer(this.#parts.successor(), { timeoutMs: electionTimeoutMaxMs }).catch(() => undefined);
   }
 }
