@@ -81,6 +81,28 @@ test('entries from the store keep their order among themselves and before cached
   assert.deepEqual(ranges(connection.take()), ['16-20']);
 });
 
+test('an append without entries is not lost behind a read, wherever it stands in the log', async () => {
+  const kit = await makeKit();
+  for (const [fromIndex, toIndex] of [
+    [1, 6],
+    [6, 6],
+    [21, 21],
+  ] as const) {
+    kit.replicator.replicate(replicate(fromIndex, toIndex));
+  }
+  await settle();
+  assert.deepEqual([kit.connection.take().length, kit.lost], [3, []]);
+});
+
+test('what was cached when its append began to wait is not read, though the cache lets go of it', async () => {
+  const { replicator, connection, store, cache } = await makeKit();
+  replicator.replicate(replicate(6, 11));
+  replicator.replicate(replicate(11, 21));
+  cache.reset(20);
+  await settle();
+  assert.deepEqual([ranges(connection.take()), store.gate.count('read')], [['6-10', '11-20'], 1]);
+});
+
 test('small messages do not wait for entries from the store', async () => {
   const { replicator, connection, store } = await makeKit();
   store.gate.hold('read');

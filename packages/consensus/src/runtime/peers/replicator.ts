@@ -51,14 +51,14 @@ export class Replicator {
   }
 
   replicate(effect: ReplicateEffect): void {
-    if (this.#reading === null) {
-      const entries = this.#parts.cache.slice(effect.fromIndex, effect.toIndex);
-      if (entries !== null) {
-        this.#sendAppend(effect, entries);
-        return;
-      }
+    const { fromIndex, toIndex } = effect;
+    // Taken now, even if they must wait: the cache lets go of what the core counts as sent.
+    const cached = fromIndex === toIndex ? [] : this.#parts.cache.slice(fromIndex, toIndex);
+    if (this.#reading === null && cached !== null) {
+      this.#sendAppend(effect, cached);
+      return;
     }
-    const reading = (this.#reading ?? Promise.resolve()).then(() => this.#readAndSend(effect));
+    const reading = (this.#reading ?? Promise.resolve()).then(() => this.#readAndSend(effect, cached));
     this.#reading = reading;
     reading.then(
       () => {
@@ -74,19 +74,18 @@ export class Replicator {
     this.connection.close();
   }
 
-  async #readAndSend(effect: ReplicateEffect): Promise<void> {
-    const { cache, logStore, config, isCurrent, onLost } = this.#parts;
+  async #readAndSend(effect: ReplicateEffect, cached: readonly Entry[] | null): Promise<void> {
+    const { logStore, config, isCurrent, onLost } = this.#parts;
     if (!isCurrent(effect)) {
       return;
     }
     const { fromIndex, toIndex } = effect;
-    const entries =
-      cache.slice(fromIndex, toIndex) ?? (await logStore.read(fromIndex, toIndex, config.maxPayloadBytes));
+    const entries = cached ?? (await logStore.read(fromIndex, toIndex, config.maxPayloadBytes));
     if (!isCurrent(effect)) {
       return;
     }
     // Purged or truncated meanwhile: the core finds the position anew.
-    if (entries[0]?.logId.index !== fromIndex) {
+    if (cached === null && entries[0]?.logId.index !== fromIndex) {
       onLost(this.peer);
     } else {
       this.#sendAppend(effect, entries);
