@@ -13,7 +13,8 @@ import { Applier } from '../../src/runtime/apply/applier.ts';
 import { LogCache } from '../../src/runtime/disk/log-cache.ts';
 import { SnapshotBuilder } from '../../src/runtime/snapshots/snapshot-builder.ts';
 import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
-import { systemClock, systemTimers } from '../../src/system/system-ports.ts';
+import { systemTimers } from '../../src/system/system-ports.ts';
+import { FakeTime } from '../support/fake-time.ts';
 
 const ENTRIES = [1, 2, 3].map((index) => blankEntry(logId(1, index), 0));
 
@@ -39,11 +40,13 @@ function applierOf(machine: StateMachine<unknown, unknown>, log: { durableIndex:
   const cache = new LogCache(0, 1_000_000);
   cache.append(ENTRIES);
   const onFailure = (error: unknown): void => assert.fail(String(error));
+  // On a real clock, a busy machine ends the slice before all is applied.
+  const time = new FakeTime();
   const parts = {
     logStore: new MemLogStore(),
     cache,
-    clock: systemClock,
-    timers: systemTimers,
+    clock: time,
+    timers: time,
     keep: (_id: LogId, response: unknown) => response,
     taker: () => ({ nextIndex: Number.POSITIVE_INFINITY, taking: null }),
     onFailure,
