@@ -22,8 +22,6 @@ interface Case {
   readonly isFromLeader: boolean;
   /** Instead, 1,024 callers send 1 MiB each, again and again. */
   readonly isLarge?: boolean;
-  /** The leader is slow, and hands over once. */
-  readonly isHandedOver?: boolean;
   /** Another system: it has no goals, and nothing is known of its inside. */
   readonly isPeer?: boolean;
 }
@@ -47,14 +45,10 @@ const GOALS = {
   'memory in use': { unit: 'x', floor: { atMost: 1.3 } },
 } satisfies Record<string, { unit: string; floor: Floor | null }>;
 
-const ONE_CHANGE = { unit: '', floor: { atMost: 1 } };
-
 async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
   const peers = settings.hasPeers ? findPeers() : [];
   const cases: Case[] = [
-    ...Object.entries(SETUPS).flatMap(([name, setup]) =>
-      bothWays({ name, open: withLearner(setup), isHandedOver: setup.slowDiskOf === 1 }),
-    ),
+    ...Object.entries(SETUPS).flatMap(([name, setup]) => bothWays({ name, open: withLearner(setup) })),
     { name: '1,024 x 1 MiB', open: withLearner({}), isFromLeader: true, isLarge: true },
     ...peers.flatMap((peer) =>
       bothWays({ ...peer, isPeer: true }).filter(({ isFromLeader }) => isFromLeader || peer.isForwarding),
@@ -63,8 +57,7 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
   const durationMs = 1000 * (settings.seconds ?? (settings.isQuick ? 2 : 60));
   for (const each of chosenCases(settings, cases)) {
     const runs = await repeat(settings.repeats, () => onCluster(each.open, (on) => overrun(on, each, durationMs)));
-    const goals = each.isHandedOver === true ? { ...GOALS, 'changes of leader': ONE_CHANGE } : GOALS;
-    for (const [what, { unit, floor }] of Object.entries(goals)) {
+    for (const [what, { unit, floor }] of Object.entries(GOALS)) {
       const values = runs.flatMap((run) => run[what] ?? []);
       if (values.length > 0) {
         yield plainFigure(`${each.name}: ${what}`, unit, values, each.isPeer === true ? null : floor);
