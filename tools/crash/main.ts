@@ -1,5 +1,5 @@
 /** `npm run crash`: kills processes that write to real files, at seeded moments, and checks what each of them left. */
-import { flag, integer, oneOf, readArguments } from '../shared/arguments.ts';
+import { decimal, flag, integer, oneOf, readArguments } from '../shared/arguments.ts';
 import { runCommand } from '../shared/command.ts';
 import { tableLine } from '../shared/table.ts';
 import { CRASH_WORKLOADS } from './crash-workloads.ts';
@@ -14,6 +14,7 @@ const HELP = `npm run crash -- [options]
   --points N         how often a process is killed in each workload (default 500)
   --from-seed S      the first seed (default 1)
   --workload NAME    only this one of ${NAMES.join(', ')}
+  --reach X          kill within this part of each process's work, 0.01 to 1: less is quicker (default 1)
   --power-cut        cut the power with each kill: on an ext4 whose disk loses what was not flushed (Linux, as root)
   --trace            print every point
 
@@ -26,15 +27,16 @@ await runCommand({
   name: 'npm run crash',
   help: HELP,
   async run(given) {
-    const { points, workload, trace, ...values } = readArguments(given, {
+    const { points, workload, reach, trace, ...values } = readArguments(given, {
       points: integer({ min: 1 }, 500),
       'from-seed': integer({ min: 0 }, 1),
       workload: oneOf(NAMES, null),
+      reach: decimal({ min: 0.01, max: 1 }, 1),
       'power-cut': flag,
       trace: flag,
     });
     const chosen = CRASH_WORKLOADS.filter(({ name }) => workload === null || name === workload);
-    const options = { points, fromSeed: values['from-seed'], isPowerCut: values['power-cut'], isTraced: trace };
+    const options = { points, reach, fromSeed: values['from-seed'], isPowerCut: values['power-cut'], isTraced: trace };
     console.log(tableLine(HEADINGS, WIDTHS));
     let failures = 0;
     for (const each of chosen) {

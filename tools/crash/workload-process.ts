@@ -1,28 +1,39 @@
-/** The process that is killed: `node workload.ts '<task as JSON>'`. */
-import { runLogWorkload } from './log/log-workload.ts';
-import { runInstallWorkload } from './nodes/install-workload.ts';
-import { runNodeWorkload } from './nodes/node-workload.ts';
-import { runSnapshotWorkload } from './snapshots/snapshot-workload.ts';
+/** The process that is killed: `node workload-process.ts '<task as JSON>'`. */
 import { Reporter } from './support/reporter.ts';
 import type { VictimTask } from './support/victim.ts';
 
-const WORKLOADS: Readonly<Record<string, (task: VictimTask, reporter: Reporter) => Promise<void>>> = {
-  log: runLogWorkload,
-  snapshots: runSnapshotWorkload,
-  'node-memory': (task, reporter) => runNodeWorkload(task, reporter, 'memory'),
-  'node-disk': (task, reporter) => runNodeWorkload(task, reporter, 'disk'),
-  'install-memory': (task, reporter) => runInstallWorkload(task, reporter, 'memory'),
-  'install-disk': (task, reporter) => runInstallWorkload(task, reporter, 'disk'),
+type Workload = (task: VictimTask, reporter: Reporter) => Promise<void>;
+
+/** Only the one that runs is loaded: loading all takes longer than most of these processes live. */
+const WORKLOADS: Readonly<Record<string, () => Promise<Workload>>> = {
+  log: async () => (await import('./log/log-workload.ts')).runLogWorkload,
+  snapshots: async () => (await import('./snapshots/snapshot-workload.ts')).runSnapshotWorkload,
+  'node-memory': () => nodeWorkload('memory'),
+  'node-disk': () => nodeWorkload('disk'),
+  'install-memory': () => installWorkload('memory'),
+  'install-disk': () => installWorkload('disk'),
 };
+
+async function nodeWorkload(state: 'memory' | 'disk'): Promise<Workload> {
+  const { runNodeWorkload } = await import('./nodes/node-workload.ts');
+  return (task, reporter) => runNodeWorkload(task, reporter, state);
+}
+
+async function installWorkload(state: 'memory' | 'disk'): Promise<Workload> {
+  const { runInstallWorkload } = await import('./nodes/install-workload.ts');
+  return (task, reporter) => runInstallWorkload(task, reporter, state);
+}
 
 // A cast: only `runVictim` and `makeCompileCache` start this program.
 const task = JSON.parse(process.argv[2] ?? '') as VictimTask | null;
-if (task !== null) {
-  const run = WORKLOADS[task.workload];
-  if (run === undefined) {
+if (task === null) {
+  await Promise.all(Object.values(WORKLOADS).map((load) => load()));
+} else {
+  const load = WORKLOADS[task.workload];
+  if (load === undefined) {
     throw new RangeError(`there is no workload '${task.workload}'`);
   }
   // The process ends when it is killed, not when it has nothing to do.
   setInterval(() => undefined, 2 ** 30);
-  await run(task, new Reporter(task.killPoint));
+  await (await load())(task, new Reporter(task.killPoint));
 }

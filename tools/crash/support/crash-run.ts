@@ -73,7 +73,6 @@ const LANES = 2;
 /** @throws Error that tells the seed and keeps the directory */
 export async function runCrashPoints(options: CrashRunOptions): Promise<CrashTotals> {
   const { workload, fromSeed, points, reach = 1, isPowerCut = false, onPoint } = options;
-  const targets = within(workload.killTargets, reach);
   const totals = {
     points: 0,
     tornPoints: 0,
@@ -97,7 +96,7 @@ export async function runCrashPoints(options: CrashRunOptions): Promise<CrashTot
   }));
   try {
     await inParallel(directories, isPowerCut ? 1 : LANES, (directory) =>
-      runDirectory({ workload, targets, compileCache, isPowerCut, ...directory }, add),
+      runDirectory({ workload, reach, compileCache, isPowerCut, ...directory }, add),
     );
   } finally {
     rmSync(compileCache, { recursive: true });
@@ -116,7 +115,7 @@ function within(targets: KillTargets, reach: number): KillTargets {
 
 interface DirectoryRun {
   readonly workload: CrashWorkload;
-  readonly targets: KillTargets;
+  readonly reach: number;
   readonly seed: number;
   readonly count: number;
   readonly compileCache: string;
@@ -141,7 +140,8 @@ async function runPoints(
   run: DirectoryRun & { readonly folder: string; readonly volume: Volume | null },
   onPoint: OnPoint,
 ): Promise<void> {
-  const { workload, targets, seed, count, compileCache, folder, volume } = run;
+  const { workload, reach, seed, count, compileCache, folder, volume } = run;
+  const targets = within(workload.killTargets, reach);
   const directory = volume === null ? folder : join(volume.directory, 'data');
   const random = new SeededRandom(seed);
   const checker = workload.createChecker();
@@ -161,7 +161,7 @@ async function runPoints(
       throw new Error(
         `${workload.name}, seed ${seed}, process ${point}, killed ${describeKillPoint(killPoint)}; the last reports were ` +
           `${last.join(', ')}; see ${folder}; try again: npm run crash -- ${volume === null ? '' : '--power-cut '}` +
-          `--workload ${workload.name} --points ${POINTS_PER_DIRECTORY} --from-seed ${seed}`,
+          `--workload ${workload.name} --points ${POINTS_PER_DIRECTORY} --reach ${reach} --from-seed ${seed}`,
         { cause: error },
       );
     }
