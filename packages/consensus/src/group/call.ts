@@ -36,6 +36,8 @@ export class Call implements Caller {
   readonly reject: Caller['reject'];
   /** As in `Awaited`; a request becomes that when the core gets it. */
   mayBeDone: boolean;
+  /** Until it is answered, or has ended otherwise. */
+  isWaiting = true;
   /** Where it stands in the log, once it does. */
   logId: LogId | null = null;
   /** What kept it waiting. At its deadline, that says more than a `TimeoutError`. */

@@ -266,6 +266,7 @@ export class Calls {
     if (call === undefined) {
       return undefined;
     }
+    call.isWaiting = false;
     if (call.awaited.countedAs !== undefined) {
       this.#counts[call.awaited.countedAs] -= 1;
     }

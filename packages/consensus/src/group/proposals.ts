@@ -95,7 +95,7 @@ export class Proposals {
   /** They waited for a leader, and this node has become it. */
   adopt(forwarded: readonly Proposal[]): void {
     const { calls, check, post } = this.#parts;
-    for (const proposal of forwarded.filter(({ call }) => calls.isWaiting(call.id))) {
+    for (const proposal of forwarded.filter(({ call }) => call.isWaiting)) {
       try {
         check(proposal.payload);
         post(proposal);
@@ -275,7 +275,7 @@ export class Proposals {
 
   #answer({ call, answer }: Proposal, applied: LogId, response: unknown, nowMs?: number): void {
     const { calls } = this.#parts;
-    if (!calls.isWaiting(call.id)) {
+    if (!call.isWaiting) {
       return;
     }
     if (call.logId?.term !== applied.term) {

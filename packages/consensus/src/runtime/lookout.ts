@@ -18,13 +18,14 @@ export interface LookoutParts {
 /** More callers are refused. */
 const WAITS_MAX = 65_536;
 
-/** A look that took long is followed by a pause of this many times its length. */
+/** Looks that take long are followed by a pause of this many times their length. One alone may have met a stall. */
 const PAUSE_FACTOR = 50;
 
 export class Lookout {
   readonly #parts: LookoutParts;
   readonly #looks = new Set<Look>();
   #nextMs = Number.NEGATIVE_INFINITY;
+  #lastTookMs = Number.POSITIVE_INFINITY;
   #timer: TimerHandle | null = null;
   #changes = 0;
 
@@ -117,6 +118,8 @@ export class Lookout {
     };
     callAll([...this.#looks].map((look) => () => look(metrics)));
     const endedMs = clock.nowMs();
-    this.#nextMs = endedMs + PAUSE_FACTOR * (endedMs - startedMs);
+    const tookMs = endedMs - startedMs;
+    this.#nextMs = endedMs + PAUSE_FACTOR * Math.min(tookMs, this.#lastTookMs);
+    this.#lastTookMs = tookMs;
   }
 }

@@ -90,3 +90,19 @@ test('a look that throws after a pause stops the node', async () => {
   await time.advance(100);
   assert.equal(kit.failures.length, 1);
 });
+
+test('one look during which the process stood still does not hold back the next change', async () => {
+  const { time, lookout } = makeKit();
+  const costsMs = [1, 200, 1];
+  const looks: number[] = [];
+  lookout.add(() => {
+    looks.push(time.nowMs());
+    time.spend(costsMs.shift() ?? 0);
+  });
+  lookout.onChange();
+  await time.advance(99);
+  lookout.onChange();
+  lookout.onChange();
+  await time.advance(20_000);
+  assert.deepEqual(looks, [0, 100, 350]);
+});

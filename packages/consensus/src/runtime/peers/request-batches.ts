@@ -49,7 +49,7 @@ export class RequestBatches {
 
   /** Every heartbeat interval: lets go of those whose callers have given up, and tries the same leader again. */
   look(): void {
-    this.#waiting = this.#waiting.filter(({ call }) => this.#parts.calls.isWaiting(call.id));
+    this.#waiting = this.#waiting.filter(({ call }) => call.isWaiting);
     this.#obstacle = null;
     this.wake();
   }
