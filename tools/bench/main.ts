@@ -66,6 +66,6 @@ async function runOne(
 
 await runCommand({
   name: 'npm run bench',
-  help: `${HELP}\n\n${SCENARIOS.map(({ name, title }) => `  ${name.padEnd(16)}${title}`).join('\n')}`,
+  help: `${HELP}\n\n${SCENARIOS.map(({ name, title }) => `  ${name.padEnd(18)}${title}`).join('\n')}`,
   run: (given) => runAll(parseArguments(given)),
 });

@@ -15,7 +15,7 @@ export const LOG_FILES_MUTANTS: readonly Mutant[] = [
         replace: 'segment.file.write(this.#offset, bytes.slice()).catch(() => undefined);',
       },
     ],
-    pinned: [2],
+    pinned: [14],
   },
   {
     name: 'log-segment-without-vote',

@@ -52,7 +52,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
       },
     ],
     options,
-    pinned: [2],
+    pinned: [26],
   },
   {
     name: 'session-gap-accepted',
@@ -66,7 +66,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
       },
     ],
     options,
-    pinned: [2],
+    pinned: [7],
   },
   {
     name: 'session-answers-given-up-early',
