@@ -40,6 +40,49 @@ describe('lost messages', () => {
     assert.deepEqual(rounds, [[], [{ prev: 1, toIndex: 5 }]], 'after two rounds without them');
   });
 
+  test('appends that wait for a thin line are not taken for lost because heartbeats pass them', () => {
+    const node = new SoloCore({ voters: [1, 2] }, { checkQuorum: false });
+    node.becomeSettledLeader();
+    node.propose('a');
+    node.propose('b');
+    for (const round of [1, 2, 3]) {
+      node.tickAt(round * HEARTBEAT_MS);
+    }
+    // The first one has taken all this time, and the heartbeats come right behind it.
+    node.acknowledge(2, 2);
+    assert.deepEqual(appendsTo(node.beat(2, 2), 2), []);
+    const rounds = [4, 5].map((round) => {
+      node.tickAt(round * HEARTBEAT_MS);
+      return appendsTo(node.beat(2, 2), 2);
+    });
+    assert.deepEqual(rounds, [[], [{ prev: 2, toIndex: 4 }]], 'it is lost if later ones pass it, too');
+  });
+
+  test('a probe that has arrived is not sent again while the peer writes it', () => {
+    const node = new SoloCore({ voters: [1, 2] });
+    node.becomeSettledLeader();
+    node.step({ type: 'peer-unreachable', peer: 2 });
+    node.propose('a', 'b');
+    const rounds = [1, 3].map((verifiedIndex, at) => {
+      node.tickAt((at + 1) * HEARTBEAT_MS);
+      return appendsTo(node.beat(2, verifiedIndex), 2);
+    });
+    assert.deepEqual(rounds, [[{ prev: 1, toIndex: 4 }], [{ prev: 3, toIndex: 4 }]]);
+  });
+
+  test('when only a part of an append has arrived, the peer is asked before the rest is sent again', () => {
+    const node = new SoloCore({ voters: [1, 2] });
+    node.becomeSettledLeader();
+    node.propose('a', 'b');
+    node.tickAt(HEARTBEAT_MS);
+    node.tickAt(2 * HEARTBEAT_MS);
+    assert.deepEqual(appendsTo(node.beat(2, 2), 2), [{ prev: 2, toIndex: 3 }]);
+    node.acknowledge(2, 2);
+    node.tickAt(3 * HEARTBEAT_MS);
+    node.tickAt(4 * HEARTBEAT_MS);
+    assert.deepEqual(appendsTo(node.beat(2, 2), 2), [{ prev: 2, toIndex: 4 }]);
+  });
+
   test('an append is not sent again when it arrived, but asked about when its answer is lost', () => {
     const node = new SoloCore({ voters: [1, 2] });
     node.becomeSettledLeader();

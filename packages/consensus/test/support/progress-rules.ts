@@ -18,6 +18,7 @@ export function brokenProgressRules({ role, log, commitIndex }: Readonly<CoreSta
     unsizedFrom: peer.unsizedFrom === null || (peer.state !== 'snapshot' && peer.unsizedFrom > peer.matchIndex),
     ackedRound: peer.ackedRound <= rounds.current,
     matchRound: peer.matchRound <= rounds.current,
+    acceptedRound: peer.acceptedRound <= rounds.current,
     probeRound: peer.probeRound <= rounds.current,
     sentCommitIndex: peer.sentCommitIndex <= commitIndex,
   });

@@ -1,6 +1,6 @@
 /** The heartbeat exchange: overtakes appends, and waits for no disk once the term is durable. */
 import type { Core } from '../context.ts';
-import type { NodeId } from '../ids.ts';
+import type { LogIndex, NodeId } from '../ids.ts';
 import { noteContact } from '../leader/contact.ts';
 import type { Leader } from '../leader/leader.ts';
 import type { Progress } from '../leader/progress.ts';
@@ -39,19 +39,38 @@ export function handleHeartbeatResponse(core: Core, leader: Leader, from: NodeId
   if (progress === undefined || progress.epoch !== response.epoch) {
     return;
   }
+  if (response.round > progress.ackedRound) {
+    const tookMs = core.time.nowMs - leader.rounds.sentMs(response.round);
+    progress.roundTripMs = Math.min(tookMs, core.options.electionTimeoutMinMs);
+  }
   noteContact(core, leader, progress, response);
   noteClock(core, leader, progress, response);
   if (progress.state === 'probe') {
     // A heartbeat overtakes appends: only one sent after the probe shows that the probe must have been lost.
     if (response.round > progress.probeRound && core.time.nowMs >= progress.retryMs) {
-      progress.isPaused = false;
+      resumeProbe(core, leader, progress, response.verifiedIndex);
     }
   } else if (progress.state === 'replicate') {
     recoverLost(core, leader, progress, response);
   }
 }
 
-/** If an append is unanswered two rounds later, it or its answer was lost. */
+/** A probe that has arrived may still be on its way to the peer's disk: only the answer is asked for again. */
+function resumeProbe(core: Core, leader: Leader, progress: Progress, verifiedIndex: LogIndex): void {
+  if (verifiedIndex < progress.nextIndex || core.state.log.termAt(verifiedIndex) === null) {
+    progress.isPaused = false;
+    return;
+  }
+  progress.becomeProbe(verifiedIndex + 1);
+  progress.isPaused = true;
+  progress.probeRound = leader.rounds.current;
+  askAgain(core, leader, progress, verifiedIndex);
+}
+
+/**
+ * If an append is unanswered two rounds later, it or its answer was lost. Those rounds count from when the one before it
+ * was answered: on a thin line it has waited until then, and heartbeats have passed it.
+ */
 function recoverLost(
   core: Core,
   leader: Leader,
@@ -64,8 +83,8 @@ function recoverLost(
     if (round > progress.matchRound && verifiedIndex < progress.matchIndex) {
       progress.becomeProbe(verifiedIndex + 1);
     }
-  } else if (round > oldest.round + 1) {
-    if (verifiedIndex < oldest.lastIndex) {
+  } else if (round > Math.max(oldest.round, progress.acceptedRound) + 1) {
+    if (verifiedIndex <= progress.matchIndex) {
       progress.becomeProbe(verifiedIndex + 1);
     } else {
       askAgain(core, leader, progress, verifiedIndex);

@@ -57,10 +57,20 @@ export function advanceReads(core: Core, leader: Leader): void {
     return;
   }
   const round = startReadRound(core, leader);
-  reads.bind(round, readIndexOf(core, leader), core.time.nowMs + core.options.heartbeatIntervalMs);
+  reads.bind(round, readIndexOf(core, leader), core.time.nowMs + patienceMs(core, leader));
   if (confirmedRound(core, leader) >= round) {
     advanceReads(core, leader);
   }
+}
+
+/** Divergence: openraft waits only a heartbeat interval, so that no read succeeds where a round trip takes longer. */
+function patienceMs({ options }: Core, leader: Leader): number {
+  // The slowest peer counts, since the faster ones may have just failed.
+  let longestMs = 0;
+  for (const { roundTripMs } of leader.progress.values()) {
+    longestMs = Math.max(longestMs, roundTripMs);
+  }
+  return options.heartbeatIntervalMs + longestMs;
 }
 
 /** Divergence: a round for reads goes to no more peers than make a quorum, as long as these answer at once. */
@@ -86,7 +96,7 @@ function witnessesOf({ state }: Core, leader: Leader, round: number): NodeId[] {
   return witnesses;
 }
 
-/** Asks everybody when the witnesses are late. Gives up on a round that a quorum did not answer within a heartbeat interval. */
+/** Asks everybody when the witnesses are late. Gives up on a round that a quorum did not answer in time. */
 export function expireReads(core: Core, leader: Leader): void {
   const { reads } = leader;
   if (core.time.nowMs >= reads.askAllMs) {

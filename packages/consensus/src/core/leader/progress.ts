@@ -44,6 +44,8 @@ export class Progress {
   matchIndex: LogIndex = 0;
   /** The heartbeat round when `matchIndex` last changed: later refusals are not stale. At most the current one. */
   matchRound = 0;
+  /** The heartbeat round when the peer last accepted an append, also one it had before. At most the current one. */
+  acceptedRound = 0;
   /** The first entry of the next append. After `matchIndex`, and at most one past the end of the leader's log. */
   nextIndex: LogIndex;
   /** Only in `probe`: nothing is sent until the peer answers, because a probe is under way or sending failed. */
@@ -65,6 +67,8 @@ export class Progress {
   isLost = false;
   /** The latest heartbeat round that it answered. Never decreases; at most the current one. */
   ackedRound = 0;
+  /** How long its latest answer to a heartbeat took; at most `electionTimeoutMinMs`. */
+  roundTripMs = 0;
   /** The offset of its wall clock from this leader's monotonic clock; `null` while unknown. */
   clockAheadMs: number | null = null;
   /** The peer will not vote or campaign until then: its promise, less clock drift. Never decreases. */
@@ -122,6 +126,7 @@ export class Progress {
 
   /** The peer holds everything up to `index`. Returns whether that is news. */
   acknowledge(index: LogIndex, round: number): boolean {
+    this.acceptedRound = round;
     this.inflights.freeTo(index);
     // An earlier or duplicate answer does not tell where the unsized append ended. Sending more after it would double
     // the data in flight each time.

@@ -9,7 +9,7 @@
  *   resolves          <─── response, id ───
  *   the caller left   ──── error, id ─────>   aborts what the node does for it
  *   a long silence    ──── hello ─────────>
- *                     <─── hello-ack ──────   a sign of life
+ *                     <─── hello-ack ──────   a sign of life; also while a frame is slow to arrive
  *   the stream ends   <─── error ──────────   says why it refuses the stream
  * ```
  */

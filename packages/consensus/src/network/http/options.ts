@@ -59,7 +59,7 @@ export interface RaftServiceSettings extends SharedHttpSettings {
   readonly maxStreams: number;
   /** How many of them may be of one peer; beyond it the oldest is closed. Default 2: one may be lost without a word. */
   readonly maxStreamsPerPeer: number;
-  /** How long a peer may take, in ms, to finish a frame that it began, or to read an answer. Default 30 000. */
+  /** How long, in ms, a peer may stall within a frame (under 4 KiB/s), or take to read an answer. Default 30 000. */
   readonly frameTimeoutMs: number;
 }
 

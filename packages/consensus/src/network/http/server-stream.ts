@@ -27,6 +27,12 @@ import { maxFrameBytesOf, NO_REQUEST } from './wire.ts';
 /** How long the reason of a refusal may take to reach the peer. */
 const LINGER_MS = 1000;
 
+/** While a frame is arriving, its sender hears of that so often: what it asks meanwhile waits behind the frame. */
+const ARRIVING_INTERVAL_MS = 100;
+
+/** A second in which so much of a frame arrives does not count against its time limit: the line is thin, not stuck. */
+const PROGRESS_BYTES = 4096;
+
 /** Answers above this size wait for the socket, and need room. */
 const LARGE_ANSWER_BYTES = 64 * 1024;
 
@@ -53,6 +59,9 @@ export class ServerStream implements PeerStream {
   /** For how long no frame was taken although the peer has something to finish. */
   #stuckMs = 0;
   #hasTakenFrame = false;
+  #bytesSinceLook = 0;
+  /** Since when the peer waits to hear that its frame is arriving; `null` between frames. */
+  #arrivingSinceMs: number | null = null;
 
   constructor(options: ServerStreamOptions) {
     const { request, socket, streams } = options;
@@ -68,7 +77,9 @@ export class ServerStream implements PeerStream {
       onError: (error) => this.refuse(error),
     });
     socket.on('data', (chunk: Uint8Array) => {
+      this.#bytesSinceLook += chunk.byteLength;
       this.#intake.add(chunk);
+      this.#tellOfArrival();
       this.#limitKept();
     });
     // What broke the stream matters to nobody here: the peer opens another.
@@ -91,8 +102,10 @@ export class ServerStream implements PeerStream {
     }
     const { keptBytes, isHeldUp } = this.#intake;
     const isStuck = !this.#hasTakenFrame && (keptBytes > 0 || isHeldUp);
+    const lostMs = this.#bytesSinceLook < PROGRESS_BYTES ? LOOK_INTERVAL_MS : 0;
     this.#hasTakenFrame = false;
-    this.#stuckMs = isStuck ? this.#stuckMs + LOOK_INTERVAL_MS : 0;
+    this.#bytesSinceLook = 0;
+    this.#stuckMs = isStuck ? this.#stuckMs + lostMs : 0;
     if (this.#stuckMs >= frameTimeoutMs) {
       const what = isHeldUp ? 'answers were not read' : 'a frame was not finished';
       this.refuse(new ConsensusError('UNREACHABLE', `${what} within ${frameTimeoutMs} ms (frameTimeoutMs)`));
@@ -149,6 +162,19 @@ export class ServerStream implements PeerStream {
     }
     this.#options.inbound.admit(envelope);
     this.#greet();
+  }
+
+  #tellOfArrival(): void {
+    if (this.#intake.keptBytes === 0) {
+      this.#arrivingSinceMs = null;
+      return;
+    }
+    const nowMs = this.#options.streams.config.clock.nowMs();
+    this.#arrivingSinceMs ??= nowMs;
+    if (nowMs - this.#arrivingSinceMs >= ARRIVING_INTERVAL_MS) {
+      this.#arrivingSinceMs = nowMs;
+      this.#greet();
+    }
   }
 
   /** Says who answers. */

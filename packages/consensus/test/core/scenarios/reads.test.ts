@@ -168,6 +168,20 @@ test('L-14 without answers a read fails after one heartbeat interval', () => {
   assert.deepEqual(refusal, { code: 'quorum-not-enough', voters: [1, 2, 3], confirmed: [1] });
 });
 
+test('a read waits for as much longer as peers are known to take for their answers', () => {
+  const node = new SoloCore({ voters: [1, 2, 3] });
+  node.becomeSettledLeader();
+  const roundTripMs = 1.5 * HEARTBEAT_MS;
+  node.tickAt(HEARTBEAT_MS);
+  node.nowMs += roundTripMs;
+  node.beat(2);
+  read(node, 1);
+  const waited = node.tickAt(node.nowMs + roundTripMs);
+  assert.equal(outcomeOf([...waited, ...node.beat(2)], 1).type, 'read-granted');
+  read(node, 2);
+  assert.equal(outcomeOf(node.tickAt(node.nowMs + roundTripMs + HEARTBEAT_MS), 2).type, 'read-refused');
+});
+
 test('L-15 a lease read needs no message while the lease lasts', () => {
   const node = new SoloCore({ voters: [1, 2, 3] }, { leaseReads: true });
   node.becomeSettledLeader();

@@ -75,6 +75,24 @@ test('a frame that was begun has to be finished in time', async (t) => {
   await started.handler.messages.reach(8);
 });
 
+test('a large frame on a thin line may take longer, and its sender hears meanwhile that it is arriving', async (t) => {
+  const time = new ManualTime();
+  const started = await start(t, { frameTimeoutMs: 3000, clock: time, timers: time });
+  const socket = await openStream(started.addr, 1);
+  const frame = frameOf(append(1, 1, 100 * KIB));
+  const reader = new FrameReader({ maxFrameBytes: MIB });
+  socket.write(Buffer.concat([FRAME, frame.subarray(0, 10 * KIB)]));
+  await started.handler.messages.reach(1);
+  for (let second = 1; second <= 8; second += 1) {
+    time.advance(1000);
+    socket.write(frame.subarray(second * 10 * KIB, (second + 1) * 10 * KIB));
+    const [bytes] = await once(socket, 'data', { signal: t.signal });
+    assert.equal(reader.push(Uint8Array.from(bytes)).at(-1)?.type, 'hello-ack');
+  }
+  socket.write(frame.subarray(90 * KIB));
+  await started.handler.messages.reach(2);
+});
+
 test('answers have to be read in time', async (t) => {
   const time = new ManualTime();
   const started = await start(t, { frameTimeoutMs: 3000, clock: time, timers: time });
