@@ -62,7 +62,7 @@ export class Asker {
     const { clock, timers } = this.#parts;
     const deadlineMs = clock.nowMs() + options.timeoutMs;
     const { signal, release } = deadlineSignal(timers, options);
-    const attempt: Attempt = { signal, isSent: false, isFinal: false, asked: new Set(), compacted: null };
+    const attempt = newAttempt(signal, options.signal);
     let failure: unknown = null;
     try {
       for (;;) {
@@ -141,7 +141,12 @@ export class Asker {
     } catch (error) {
       const code = ConsensusError.is(error) ? error.code : null;
       attempt.isSent &&= code === null || code === 'INDETERMINATE';
-      if (!signal.aborted && code !== 'BUSY' && code !== 'PAYLOAD_TOO_LARGE') {
+      if (signal.aborted) {
+        // A caller that changes its mind says nothing about a node that took the call. The line stays: others use it.
+        if (!(attempt.isSent && attempt.callerSignal?.aborted === true)) {
+          this.#nodes.passOver(address);
+        }
+      } else if (code !== 'BUSY' && code !== 'PAYLOAD_TOO_LARGE') {
         this.#lines.drop(address, line);
         this.#nodes.onFailure(address, { isUnreachable: true, leader: null });
       }
@@ -167,6 +172,8 @@ export class Asker {
       // Only a NotLeaderError has one.
       const leader = (failure as Partial<NotLeaderError>).leaderNode?.addr ?? null;
       this.#nodes.onFailure(address, { isUnreachable: false, leader });
+    } else if (failure.code === 'TIMEOUT') {
+      this.#nodes.passOver(address);
     }
     throw failure;
   }
@@ -175,6 +182,7 @@ export class Asker {
 interface Attempt {
   /** Covers the whole call. */
   readonly signal: AbortSignal;
+  readonly callerSignal: AbortSignal | undefined;
   /** Might a node have received it without our getting the answer? */
   isSent: boolean;
   /** Would every other node say the same? */
@@ -182,6 +190,10 @@ interface Attempt {
   readonly asked: Set<string>;
   /** One node has purged the entry; others may still have it. */
   compacted: CompactedError | null;
+}
+
+function newAttempt(signal: AbortSignal, callerSignal: AbortSignal | undefined): Attempt {
+  return { signal, callerSignal, isSent: false, isFinal: false, asked: new Set(), compacted: null };
 }
 
 function mayGoOn({ call, isRead }: Question, error: unknown): boolean {

@@ -67,8 +67,14 @@ export class Nodes {
     if (isUnreachable) {
       this.#unreachableUntilMs.set(address, nowMs + UNREACHABLE_MS);
     }
-    this.#addresses = [...this.#addresses.filter((other) => other !== address), address];
+    this.passOver(address);
     this.#preferred = leader !== null && leader !== address && this.#canBeReached(leader) ? leader : null;
+  }
+
+  /** Others are asked first. It may only be slow: if it leads, the first that answers names it, and it is asked again. */
+  passOver(address: string): void {
+    this.#addresses = [...this.#addresses.filter((other) => other !== address), address];
+    this.#preferred = this.#preferred === address ? null : this.#preferred;
   }
 
   #canBeReached(address: string): boolean {
