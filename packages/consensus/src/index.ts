@@ -54,7 +54,7 @@ export {
 export type { AppliedRequest, ChangesOptions } from './node/applied-requests.ts';
 export type { AutopilotOptions } from './node/autopilot/autopilot.ts';
 export { startAutopilot } from './node/autopilot/autopilot.ts';
-export type { AskFunction } from './node/cluster-calls.ts';
+export type { AnswerCallsOptions, AskFunction } from './node/cluster-calls.ts';
 export type { BootstrapOptions, QueryFunction } from './node/consensus-node.ts';
 export { ConsensusNode } from './node/consensus-node.ts';
 export type { NodePorts } from './node/consensus-node-builder.ts';

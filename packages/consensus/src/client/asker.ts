@@ -12,7 +12,7 @@ import { Lines } from './lines.ts';
 import { Nodes } from './nodes.ts';
 import type { ClientParts } from './options.ts';
 
-type Answered = Extract<PeerResponse, { type: 'answered' }>;
+export type Answered = Extract<PeerResponse, { type: 'answered' }>;
 
 export interface Question {
   readonly call: ClusterCall;
@@ -21,6 +21,8 @@ export interface Question {
   readonly isRead: boolean;
   /** If set, only this node may answer. */
   readonly address?: string | undefined;
+  /** For reads: such an answer is taken only if no other node has a better one. */
+  readonly isLastResort?: (answer: Answered) => boolean;
 }
 
 /** Nothing was done, and another node, or the same a moment later, may do it. */
@@ -60,9 +62,8 @@ export class Asker {
   async ask(question: Question, options: PendingOptions): Promise<Answered> {
     options.signal?.throwIfAborted();
     const { clock, timers } = this.#parts;
-    const deadlineMs = clock.nowMs() + options.timeoutMs;
     const { signal, release } = deadlineSignal(timers, options);
-    const attempt = newAttempt(signal, options.signal);
+    const attempt = newAttempt(signal, options.signal, clock.nowMs() + options.timeoutMs);
     let failure: unknown = null;
     try {
       for (;;) {
@@ -71,9 +72,11 @@ export class Asker {
             await this.pause(signal);
           }
           const address = question.address ?? (await this.#whom(signal));
-          const answer = await this.#askOne(address, question, attempt, Math.max(1, deadlineMs - clock.nowMs()));
+          const answer = await this.#askOne(address, question, attempt);
           this.#lastFailure = null;
-          return answer;
+          return question.isLastResort?.(answer) === true
+            ? ((await this.#askRest(question, attempt)) ?? answer)
+            : answer;
         } catch (error) {
           if (signal.aborted) {
             throw gaveUp(question, options, attempt.isSent, error === signal.reason ? failure : error);
@@ -126,9 +129,25 @@ export class Asker {
     return this.#nodes.next().address;
   }
 
-  async #askOne(address: string, question: Question, attempt: Attempt, timeoutMs: number): Promise<Answered> {
+  /** Asks each node once that was not asked yet, until one has more than a last resort or the time is over. */
+  async #askRest(question: Question, attempt: Attempt): Promise<Answered | null> {
+    for (const address of this.#nodes.addresses.filter((other) => !attempt.asked.has(other))) {
+      if (attempt.signal.aborted || this.#isClosed) {
+        break;
+      }
+      const answer = await this.#askOne(address, question, attempt).catch(() => null);
+      if (answer !== null && question.isLastResort?.(answer) !== true) {
+        return answer;
+      }
+    }
+    attempt.callerSignal?.throwIfAborted();
+    return null;
+  }
+
+  async #askOne(address: string, question: Question, attempt: Attempt): Promise<Answered> {
     const { call, payload, isRead } = question;
     const { signal } = attempt;
+    const timeoutMs = Math.max(1, attempt.deadlineMs - this.#parts.clock.nowMs());
     attempt.asked.add(address);
     // A cast: the compiler can't see that an interface is JSON.
     const request: PeerRequest = { type: 'call', call: call as unknown as JsonValue, payload, timeoutMs };
@@ -183,6 +202,7 @@ interface Attempt {
   /** Covers the whole call. */
   readonly signal: AbortSignal;
   readonly callerSignal: AbortSignal | undefined;
+  readonly deadlineMs: number;
   /** Might a node have received it without our getting the answer? */
   isSent: boolean;
   /** Would every other node say the same? */
@@ -192,8 +212,8 @@ interface Attempt {
   compacted: CompactedError | null;
 }
 
-function newAttempt(signal: AbortSignal, callerSignal: AbortSignal | undefined): Attempt {
-  return { signal, callerSignal, isSent: false, isFinal: false, asked: new Set(), compacted: null };
+function newAttempt(signal: AbortSignal, callerSignal: AbortSignal | undefined, deadlineMs: number): Attempt {
+  return { signal, callerSignal, deadlineMs, isSent: false, isFinal: false, asked: new Set(), compacted: null };
 }
 
 function mayGoOn({ call, isRead }: Question, error: unknown): boolean {

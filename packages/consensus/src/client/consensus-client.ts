@@ -17,6 +17,7 @@ import type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from '.
 import type { ChangeMembershipOptions } from '../raft/raft-calls.ts';
 import type { SessionAnswer, SessionOptions } from '../session/session.ts';
 import { DEFAULT_SESSION_TTL_MS, SESSION_OPTIONS, Session } from '../session/session.ts';
+import type { Answered } from './asker.ts';
 import { Asker, closedError } from './asker.ts';
 import { askNow, askPiece } from './changes.ts';
 import type { ClientOptions, ClientParts } from './options.ts';
@@ -153,11 +154,10 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
   async status(options: CallOptions = NO_OPTIONS): Promise<ClusterStatus> {
     this.#assertOpen();
     const pending = pendingOptions(options, this.#parts.timeoutMs);
-    const question = { call: { type: 'status' }, payload: NOTHING, isRead: true } as const;
+    const isLastResort = (answer: Answered): boolean => statusIn(answer).leader === null;
+    const question = { call: { type: 'status' }, payload: NOTHING, isRead: true, isLastResort } as const;
     const first = await this.#asker.ask(question, pending);
-    const { payload } = first.leader === null ? first : await this.#asker.ask(question, pending);
-    // A cast: nodes of this release send this shape.
-    return JSON.parse(Buffer.from(payload).toString()) as ClusterStatus;
+    return statusIn(first.leader === null ? first : await this.#asker.ask(question, pending));
   }
 
   /** As `ConsensusNode.addLearner`. */
@@ -217,4 +217,9 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
       throw closedError();
     }
   }
+}
+
+function statusIn({ payload }: Answered): ClusterStatus {
+  // A cast: nodes of this release send this shape.
+  return JSON.parse(Buffer.from(payload).toString()) as ClusterStatus;
 }

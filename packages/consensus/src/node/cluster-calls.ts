@@ -9,7 +9,10 @@ import type { PendingOptions } from '../group/calls.ts';
 import type { ChangeCall } from '../ports/change-call.ts';
 import { thrownOf } from '../ports/failed-request.ts';
 import type { PeerRequest, PeerResponse } from '../ports/network.ts';
+import type { OptionNames } from '../ports/option-names.ts';
+import { checkOptionNames } from '../ports/option-names.ts';
 import type { TraceCarrier } from '../ports/tracing.ts';
+import { checkFunction } from '../raft/arguments.ts';
 import type { CallBudget } from '../raft/call-options.ts';
 import { isCoreLeader, leaderInfo } from '../raft/leadership.ts';
 import type { Raft } from '../raft/raft.ts';
@@ -19,6 +22,7 @@ import { deadlineSignal } from '../runtime/deadline-signal.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 import type { ClusterChanges } from './cluster-changes.ts';
 import { clusterStatus } from './cluster-status.ts';
+import { LedCalls } from './led-calls.ts';
 import type { ReadOptions } from './reader.ts';
 
 /** What is asked, as it crosses the network. A request or a question comes with it as bytes. */
@@ -53,18 +57,39 @@ export type AskFunction<Question> = (
   options: { readonly signal: AbortSignal; readonly timeoutMs: number },
 ) => unknown;
 
+/** The options of `answerCalls`. */
+export interface AnswerCallsOptions {
+  /**
+   * For answers that wait for the cluster: while this node has no leader, their `signal` is aborted with a
+   * `NotLeaderError`. When that is thrown, a client asks another node. Default `false`.
+   */
+  readonly needsLeader?: boolean | undefined;
+}
+
+const ANSWER_CALLS_OPTIONS: OptionNames<AnswerCallsOptions> = { needsLeader: 'flag?' };
+
 /** @internal */
 export class ClusterCalls {
   /** What the application of this node does for clients. */
-  onAsk: AskFunction<unknown> = () => {
+  #onAsk: AskFunction<unknown> = () => {
     throw new ProtocolError('the application of this node answers no calls: see answerCalls');
   };
   readonly #parts: ClusterCallsParts;
   readonly #runtime: Runtime;
+  readonly #led: LedCalls;
 
   constructor(parts: ClusterCallsParts) {
     this.#parts = parts;
     this.#runtime = parts.node.raft.runtime;
+    this.#led = new LedCalls(parts.node.raft);
+  }
+
+  answerAsksBy(answer: AskFunction<unknown>, options: AnswerCallsOptions = {}): void {
+    checkFunction('what answers calls', answer);
+    checkOptionNames('answerCalls', options, ANSWER_CALLS_OPTIONS);
+    const whileLed: AskFunction<unknown> = (question, { signal, timeoutMs }) =>
+      this.#led.run(signal, (led) => answer(question, { signal: led, timeoutMs }));
+    this.#onAsk = options.needsLeader === true ? whileLed : answer;
   }
 
   /** Has the application of whoever leads answer, and asks again until the deadline when a leader is lost. */
@@ -98,11 +123,13 @@ export class ClusterCalls {
         return this.#told(
           await this.#answerWith(payload, options, (question) => {
             const { consistency, maxAgeMs } = asked;
-            return this.#parts.node.query(question, { consistency, maxAgeMs, ...options });
+            return this.#led.run(signal, (led) =>
+              this.#parts.node.query(question, { consistency, maxAgeMs, ...options, signal: led }),
+            );
           }),
         );
       case 'ask':
-        return this.#told(await this.#answerWith(payload, options, (question) => this.onAsk(question, options)));
+        return this.#told(await this.#answerWith(payload, options, (question) => this.#onAsk(question, options)));
       case 'status':
         return this.#told(Buffer.from(JSON.stringify(clusterStatus(this.#parts.node.raft))));
       case 'changes':
@@ -169,7 +196,9 @@ export class ClusterCalls {
       throw new ProtocolError(`no entry has the index ${JSON.stringify(from)}`);
     }
     try {
-      const { requests, nextIndex } = await this.#parts.log.read(from, { signal, timeoutMs: timeoutMs / 2 });
+      const { requests, nextIndex } = await this.#led.run(signal, (led) =>
+        this.#parts.log.read(from, { signal: led, timeoutMs: timeoutMs / 2 }),
+      );
       return this.#told(encodeEntries(requests), { term, index: nextIndex - 1 });
     } catch (error) {
       if (ConsensusError.is(error) && error.code === 'TIMEOUT') {

@@ -27,7 +27,7 @@ import type { Session, SessionOptions } from '../session/session.ts';
 import type { AppliedRequest, ChangesOptions } from './applied-requests.ts';
 import { appliedRequests } from './applied-requests.ts';
 import { bootstrap } from './bootstrap.ts';
-import type { AskFunction } from './cluster-calls.ts';
+import type { AnswerCallsOptions, AskFunction } from './cluster-calls.ts';
 import { ClusterCalls } from './cluster-calls.ts';
 import { ClusterChanges } from './cluster-changes.ts';
 import { depart } from './departure.ts';
@@ -197,10 +197,9 @@ export class ConsensusNode<Request, Response, View = unknown> {
   }
 
   /** What the application does for `ask` of clients and nodes, on whichever node is asked. The same on all nodes. */
-  answerCalls<Question>(answer: AskFunction<Question>): void {
-    checkFunction('what answers calls', answer);
+  answerCalls<Question>(answer: AskFunction<Question>, options?: AnswerCallsOptions): void {
     // What clients ask is for the application to know.
-    this.#calls.onAsk = answer as AskFunction<unknown>;
+    this.#calls.answerAsksBy(answer as AskFunction<unknown>, options);
   }
 
   /** Has the leader's application answer, without an entry: see `answerCalls`. It must do no harm to be asked twice. */

@@ -60,3 +60,82 @@ describe('after a call that a silent node left unanswered, the next goes elsewhe
     assert.deepEqual([await run(client.query('who')), await run(client.query('who'))], [2, 1]);
   });
 });
+
+describe('a client leaves a node that is cut off from the others', () => {
+  const cutOff = (cluster: Cluster, id: number): void => {
+    for (const other of cluster.ids.filter((member) => member !== id)) {
+      cluster.cut(id, other);
+    }
+  };
+
+  for (const options of [{}, { consistency: 'lease' }, { consistency: 'stale', maxAgeMs: 0 }] as const) {
+    test(`within one query with ${JSON.stringify(options)}`, async (t) => {
+      const { cluster, client, run } = await start(t);
+      assert.equal(await run(client.query('who')), 1);
+      cutOff(cluster, 1);
+      await run(cluster.leader([2, 3]));
+      assert.notEqual(await run(client.query('who', { ...options, timeoutMs: 2000 })), 1);
+    });
+  }
+
+  test('within a query that the node took while it still led', async (t) => {
+    const { cluster, client, run } = await start(t);
+    assert.equal(await run(client.query('who')), 1);
+    cutOff(cluster, 1);
+    assert.notEqual(await run(client.query('who')), 1);
+  });
+
+  for (const [who, id] of [['the leader', 1] as const, ['a learner, which never campaigns', 4] as const]) {
+    test(`for changes that it waits for, if that is ${who}`, async (t) => {
+      const { cluster, client, time, run } = await start(t, [id]);
+      const next = client.changes({ from: cluster.node(id).metrics().lastApplied.index + 1 }).next();
+      await time.runTurns();
+      cutOff(cluster, id);
+      const leader = await run(cluster.leader(cluster.ids.filter((other) => other !== id)));
+      await run(leader.propose({ key: 'a', value: 1 }));
+      const waited = watch(next);
+      // Less than the ten seconds after which a node says that there is nothing new.
+      await time.until(() => waited.result !== null, 5000);
+      assert.deepEqual((await next).value?.request, { key: 'a', value: 1 });
+    });
+  }
+
+  test('for the status, which comes from the new leader', async (t) => {
+    const { cluster, client, time, run } = await start(t);
+    assert.equal((await run(client.status())).nodeId, 1);
+    cutOff(cluster, 1);
+    const leader = await run(cluster.leader([2, 3]));
+    await time.until(() => cluster.node(1).leaderId() === null);
+    assert.equal((await run(client.status())).nodeId, leader.nodeId);
+  });
+
+  test('for a call whose handler needs a leader, and for no other', async (t) => {
+    const { cluster, client, time, run } = await start(t);
+    const answer = async (id: number, signal: AbortSignal): Promise<number> => {
+      await new Promise<void>((resolve) => time.setTimer(1000, resolve));
+      signal.throwIfAborted();
+      return id;
+    };
+    cutOff(cluster, 1);
+    await run(cluster.leader([2, 3]));
+    cluster.node(1).answerCalls((_, { signal }) => answer(1, signal));
+    assert.equal(await run(client.ask(null)), 1);
+    for (const id of cluster.ids) {
+      cluster.node(id).answerCalls((_, { signal }) => answer(id, signal), { needsLeader: true });
+    }
+    assert.notEqual(await run(client.ask(null)), 1);
+  });
+
+  test('but takes from it what it has, where nobody has a leader', async (t) => {
+    const { cluster, client, time, run } = await start(t);
+    await run(client.propose({ key: 'a', value: 1 }));
+    cluster.hang(2);
+    cluster.isolate(3);
+    await time.until(() => cluster.node(1).leaderId() === null);
+    cluster.isolate(4);
+    assert.equal(await run(client.query('who', { consistency: 'stale' })), 1);
+    assert.equal((await run(client.changes({ from: 1 }).next())).value?.request.key, 'a');
+    const { nodeId, leader } = await run(client.status({ timeoutMs: 500 }));
+    assert.deepEqual([nodeId, leader], [1, null]);
+  });
+});

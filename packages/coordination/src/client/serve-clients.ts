@@ -1,5 +1,5 @@
 /** What a node does for clients: reads, and what one waits for, so that nobody has to ask again and again. */
-import type { ConsensusNode } from 'zlayer-consensus';
+import type { AskFunction, ConsensusNode } from 'zlayer-consensus';
 import type { RangeRequest, Request, Response, TransactionRequest } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import type { LeaseClock } from '../lease/lease-clock.ts';
@@ -50,7 +50,7 @@ export function serveClients(served: ServedNode): void {
   node.answerQueries((_view, request: RangeRequest | TransactionRequest) =>
     request?.type === 'transaction' ? state.readTransaction(request) : state.range(request),
   );
-  node.answerCalls(async (call: ClientCall, { signal, timeoutMs }) => {
+  const answer: AskFunction<ClientCall> = async (call, { signal, timeoutMs }) => {
     if (call.type === 'renew') {
       // Once only: two nodes may take each other for the leader.
       const renewer = call.isHandedOn === true ? leaseClock : leadersClock(served);
@@ -67,7 +67,13 @@ export function serveClients(served: ServedNode): void {
     const until = AbortSignal.any([signal, end.signal]);
     try {
       if (call.type === 'watch') {
-        return await watchOn(served, call.request, isLate);
+        signal.addEventListener('abort', () => resolve(null), { signal: end.signal });
+        const piece = await watchOn(served, call.request, isLate);
+        if (piece.revisions.length === 0) {
+          // "Nothing happened" would keep the client at a node that is cut off.
+          signal.throwIfAborted();
+        }
+        return piece;
       }
       // This node may not have the key yet that the client has written.
       await node.ensureLinearizable({ signal, timeoutMs });
@@ -84,7 +90,8 @@ export function serveClients(served: ServedNode): void {
       timer.cancel();
       end.abort();
     }
-  });
+  };
+  node.answerCalls(answer, { needsLeader: true });
 }
 
 async function watchOn(

@@ -105,6 +105,21 @@ describe('the keys from outside', () => {
     await assert.rejects(client.watch('n/', { fromRevision: 1 })[Symbol.asyncIterator]().next(), CompactedError);
   });
 
+  test('are watched at another node when theirs is cut off from its peers', { timeout: 60_000 }, async (t) => {
+    const cluster = await Cluster.start(t);
+    const [leader, ...others] = await cluster.roles();
+    const client = clientOf(t, cluster);
+    const fromRevision = 1 + (await client.put('n', 'before'));
+    const { mock } = t.mock.method(client.client, 'ask');
+    const next = client.watch('n/', { fromRevision })[Symbol.asyncIterator]().next();
+    for (const { node } of others) {
+      cluster.hub.cut(leader.node.address, node.address);
+    }
+    await (await cluster.leader(others)).keys.put('n/1', 'after');
+    assert.equal((await next).value?.revision, fromRevision);
+    assert.equal(mock.callCount(), 1, 'the call was sent on, and did not run out of time');
+  });
+
   test('have locks that nodes and clients take in turn, with tokens that grow', async (t) => {
     const cluster = await Cluster.start(t);
     const { members } = cluster;
