@@ -48,6 +48,7 @@ export interface HttpAnswer {
 }
 
 const STATUS_REASONS: Readonly<Record<number, string>> = {
+  401: 'something that is no node asks for a credential there (401): check the address, and any proxy before the node',
   404: 'no Raft endpoint is there (404): is raftService mounted, with this prefix?',
   405: 'no Raft endpoint is there (405): is raftService mounted, with this prefix?',
   503: 'the node, or what stands before it, is out of service (503)',
@@ -140,10 +141,15 @@ export function isOurs({ headers }: HttpAnswer): boolean {
   return headers[HEADERS.protocol] !== undefined;
 }
 
+/** Any web server may answer 401. That of a node has none of our headers, but its body names the code. */
+export function isCredentialRefused({ status, body }: HttpAnswer): boolean {
+  return status === 401 && parseFailure(body)?.code === 'UNAUTHENTICATED';
+}
+
 /** Returns the error that an answer stands for. */
 export function errorOf(answer: HttpAnswer, { addr, expected, config }: Attempt): ConsensusError {
   const { status } = answer;
-  if (status === 401) {
+  if (isCredentialRefused(answer)) {
     const cure = config.authToken === undefined ? TRUST_CURE : 'the tokens differ; give both sides the same authToken';
     return new UnauthenticatedError(`${addr} refused the credential (401): ${cure}`);
   }

@@ -9,7 +9,7 @@ import type { Envelope, LocalIdentity, Peer, PeerEvents } from '../../ports/netw
 import { envelopeTo } from '../../ports/network.ts';
 import { greet } from './handshake.ts';
 import type { Attempt, Upgraded } from './http-client.ts';
-import { call, errorOf, isOurs } from './http-client.ts';
+import { call, errorOf, isCredentialRefused, isOurs } from './http-client.ts';
 import type { HttpNetworkConfig } from './options.ts';
 import type { PeerStreams } from './peer-streams.ts';
 import { ServerStream } from './server-stream.ts';
@@ -83,7 +83,7 @@ export async function upgrade(attempt: Attempt, envelope: Envelope | null): Prom
     return answer;
   }
   const failure = errorOf(answer, attempt);
-  const isRefused = answer.status === 401 || (isOurs(answer) && answer.status !== NO_STREAM);
+  const isRefused = isCredentialRefused(answer) || (isOurs(answer) && answer.status !== NO_STREAM);
   const reason = isOurs(answer) ? failure.message : `HTTP ${answer.status}`;
   throw isRefused ? failure : new UnreachableError(attempt.addr, explain(reason), failure);
 }

@@ -8,7 +8,9 @@ import { RecordingHandler } from '../../../../testing/src/conformance/network-ha
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
 import { ConfigError, ConsensusError, PeerRefusedError, UnreachableError } from '../../../src/errors.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
+import { upgrade } from '../../../src/network/http/open-stream.ts';
 import type { RaftServiceOptions } from '../../../src/network/http/options.ts';
+import { resolveNetworkOptions } from '../../../src/network/http/options.ts';
 import { raftService } from '../../../src/network/http/raft-service.ts';
 import type { InboundHandler } from '../../../src/ports/network.ts';
 import type { Served } from './http-world.ts';
@@ -151,6 +153,31 @@ describe('admission of peers', () => {
       );
       assert.doesNotMatch(body.toString(), /cluster-a|instance-2|version/);
     }
+  });
+
+  test('a 401 of something that is no node is no refusal: a node may be there again soon', async (t) => {
+    const network = new HttpNetwork({ authToken: 'secret' });
+    t.after(async () => await network.close());
+    await network.open(new RecordingHandler(1));
+    for (const body of ['', '<html>no</html>', '{"code":"LOGIN","message":"log in"}']) {
+      const other = createServer((_request, response) => response.writeHead(401).end(body));
+      const addr = await listen(other);
+      t.after(async () => await closeServer(other));
+      const expected = { code: 'UNREACHABLE', retry: 'safe', message: /no node.*\(401\)/ };
+      await assert.rejects(network.handshake(addr, { signal: neverAborted() }), expected);
+    }
+  });
+
+  test('a 401 of a proxy to an upgrade is no refusal either', async (t) => {
+    const proxy = createServer((_request, response) => response.writeHead(401).end());
+    const addr = await listen(proxy);
+    t.after(async () => await closeServer(proxy));
+    const config = resolveNetworkOptions({});
+    const attempt = { config, addr, expected: { clusterName: 'test', nodeId: null }, signal: neverAborted() };
+    await assert.rejects(upgrade(attempt, null), {
+      code: 'UNREACHABLE',
+      message: /no stream to it opens \(HTTP 401\)/,
+    });
   });
 
   test('tokens rotate without a stop: both are accepted in between, and a function is asked each time', async (t) => {
