@@ -42,6 +42,7 @@ const REFUSED: readonly (readonly [string, PeerRefusal, Partial<Envelope>])[] = 
   ['a message for another node', 'node', { to: 7 }],
   ['a message for another store under this id', 'instance', { toInstanceId: 'store-0' }],
   ['another cluster', 'cluster', { clusterId: 'other' }],
+  ['another cluster that has a node with this id', 'cluster', { clusterId: 'other', toInstanceId: 'store-0' }],
   ['a sender without a cluster', 'cluster', { clusterId: null }],
   ['the cluster whose data this one has taken over', 'superseded', { clusterId: 'store-2/old' }],
   ['one before that', 'superseded', { clusterId: 'store-2/oldest' }],
@@ -67,6 +68,13 @@ for (const [what, reason, parts] of REFUSED) {
     );
   });
 }
+
+test('whoever reaches a stranger with the id of a member is told to check the address', () => {
+  const envelope = { ...ENVELOPE, clusterId: 'other', toInstanceId: 'store-0' };
+  for (const clusterId of [CLUSTER, null]) {
+    assert.throws(() => checkEnvelope(envelope, { ...LOCAL, clusterId }, MEMBERSHIP), /address of node 1 leads/);
+  }
+});
 
 const ADMITTED: readonly (readonly [string, Partial<Envelope>, Partial<LocalIdentity>])[] = [
   ['who fits', {}, {}],

@@ -25,13 +25,20 @@ export function checkEnvelope(envelope: Envelope, local: LocalIdentity, membersh
       `this is node ${nodeId}, not node ${envelope.to}: correct the address of node ${envelope.to}`,
     );
   }
-  if (envelope.toInstanceId !== instanceId) {
-    throw new PeerRefusedError('instance', wrongInstance(nodeId, envelope.toInstanceId, instanceId));
-  }
+  // Before the store: that of a stranger differs too, and says nothing about the member that was meant.
   if (clusterId !== null && envelope.clusterId !== null && envelope.clusterId !== clusterId) {
     throw new PeerRefusedError(
       'cluster',
-      `node ${nodeId} belongs to cluster ${clusterId}, not to ${envelope.clusterId}`,
+      `node ${nodeId} belongs to cluster ${clusterId}, not to ${envelope.clusterId}: if the address of node ${nodeId} leads ` +
+        `to another cluster's node, correct that; if the member itself has these data, give it its own back, or remove it ` +
+        'from the cluster and add it as new with an empty store',
+    );
+  }
+  if (envelope.toInstanceId !== instanceId) {
+    const otherCause = `If it has its data, the address of node ${nodeId} leads to another process: correct only that`;
+    throw new PeerRefusedError(
+      'instance',
+      `${wrongInstance(nodeId, envelope.toInstanceId, instanceId)}. ${otherCause}`,
     );
   }
   if (clusterId !== null && envelope.clusterId === null) {
