@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { ConsensusClient } from '../../src/client/index.ts';
+import { TimeoutError } from '../../src/errors.ts';
 import type { KvRequest, KvResponse } from '../support/cluster.ts';
 import { addressOf, Cluster } from '../support/cluster.ts';
 import { watch } from '../support/fake-node.ts';
@@ -59,6 +60,13 @@ describe('after a call that a silent node left unanswered, the next goes elsewhe
     await assert.rejects(run(client.ask(null, { timeoutMs: 100 })), { code: 'TIMEOUT' });
     assert.deepEqual([await run(client.query('who')), await run(client.query('who'))], [2, 1]);
   });
+});
+
+test('after a node said that its time was over, the next call goes elsewhere', async (t) => {
+  const { cluster, client, run } = await start(t);
+  cluster.node(1).answerCalls(() => Promise.reject(new TimeoutError('waiting', 100)));
+  await assert.rejects(run(client.ask(null)), { code: 'TIMEOUT' });
+  assert.equal(await run(client.query('who')), 2);
 });
 
 describe('a client leaves a node that is cut off from the others', () => {
