@@ -155,6 +155,7 @@ export class Group {
    * who wait, and hands the rest to `execute`, in the order of the core.
    */
   step(time: StepTime, execute: (effect: HostEffect) => void): void {
+    this.reads.onTurn();
     const inputs = this.#mailbox.take(this.proposals, this.calls.requestCount, time);
     if (this.#mailbox.hasMail) {
       this.#onMail();

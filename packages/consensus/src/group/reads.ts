@@ -7,6 +7,7 @@ import type { Awaited } from './call.ts';
 import type { Calls, PendingOptions } from './calls.ts';
 import { IndexQueue } from './index-queue.ts';
 import { refusalError } from './refusal-error.ts';
+import { SerialMap } from './serial-map.ts';
 
 /** A position from which on reading is linearizable. */
 export interface ReadPosition {
@@ -31,6 +32,10 @@ export class Reads {
   readonly #parts: ReadsParts;
   /** The calls that wait for an index to be applied. */
   readonly #waiting: IndexQueue;
+  /** The calls behind each question to the core, by the id of the first. */
+  readonly #asked = new SerialMap<number[]>();
+  /** Those behind a question for a read index that the core has not seen yet. */
+  #gathered: number[] | null = null;
 
   constructor(parts: ReadsParts) {
     this.#parts = parts;
@@ -39,8 +44,12 @@ export class Reads {
 
   /** Asks this node, as leader, for a read position. */
   position(policy: ReadPolicy, options: PendingOptions): Promise<ReadPosition> {
-    const { calls, post } = this.#parts;
-    return calls.wait(POSITION, options, ({ id }) => post({ type: 'read', id, policy }));
+    return this.#parts.calls.wait(POSITION, options, ({ id }) => this.#ask(id, policy));
+  }
+
+  /** To be called before the core is stepped: a read that comes later must not rely on a round that began before it. */
+  onTurn(): void {
+    this.#gathered = null;
   }
 
   /**
@@ -83,11 +92,28 @@ export class Reads {
   }
 
   onGranted({ id, readLogId, leaseUntilMs }: Extract<Effect, { type: 'read-granted' }>): void {
-    this.#parts.calls.resolve(id, { readLogId, leaseUntilMs });
+    const position = { readLogId, leaseUntilMs };
+    for (const each of this.#asked.take(id) ?? []) {
+      this.#parts.calls.resolve(each, position);
+    }
   }
 
   onRefused({ id, refusal }: Extract<Effect, { type: 'read-refused' }>): void {
-    this.#parts.calls.reject(id, refusalError(refusal, this.#parts.nodeId));
+    const error = refusalError(refusal, this.#parts.nodeId);
+    for (const each of this.#asked.take(id) ?? []) {
+      this.#parts.calls.reject(each, error);
+    }
+  }
+
+  #ask(id: number, policy: ReadPolicy): void {
+    if (policy === 'read-index' && this.#gathered !== null) {
+      this.#gathered.push(id);
+      return;
+    }
+    const ids = [id];
+    this.#gathered = policy === 'read-index' ? ids : this.#gathered;
+    this.#asked.set(id, ids);
+    this.#parts.post({ type: 'read', id, policy });
   }
 
   #wait(awaited: Awaited, index: LogIndex, options: PendingOptions): Promise<void> {

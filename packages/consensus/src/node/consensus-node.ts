@@ -157,10 +157,14 @@ export class ConsensusNode<Request, Response, View = unknown> {
    * synchronous: it sees one moment of the state. Plain data that it returns comes as a copy; instances of classes
    * don't, so return nothing of the state that is one.
    */
-  async read<T>(query: (view: View) => T, options: ReadOptions = NO_OPTIONS): Promise<T> {
-    this.#assertMember();
-    // What the state machine of this node shows is a View.
-    return await this.#reader.read(query as (view: unknown) => T, options);
+  read<T>(query: (view: View) => T, options: ReadOptions = NO_OPTIONS): Promise<T> {
+    try {
+      this.#assertMember();
+      // What the state machine of this node shows is a View.
+      return this.#reader.read(query as (view: unknown) => T, options);
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   /**

@@ -1,6 +1,7 @@
 /** Reads of the state machine, each as fresh as its caller asks for. */
 import type { LogId, LogIndex } from '../core/ids.ts';
 import { ConsensusError, describeValue } from '../errors.ts';
+import type { ReadPosition } from '../group/reads.ts';
 import type { OptionNames } from '../ports/option-names.ts';
 import { checkOptionNames } from '../ports/option-names.ts';
 import { checkFunction, checkIndex, checkLogId } from '../raft/arguments.ts';
@@ -71,7 +72,21 @@ export class Reader {
     } else if (consistency === 'leader') {
       await this.#waitForOwnTerm(budget);
     } else if (consistency === 'linearizable' || this.#isTooOld(options.maxAgeMs)) {
-      await this.confirm(budget);
+      // Mostly a leader is asked, and confirmed at once. To be ready for a retry would cost as much as the read.
+      let position: ReadPosition | null = null;
+      try {
+        position = isCoreLeader(this.#runtime) ? await reads.position('read-index', budget) : null;
+      } catch (error) {
+        if (!mayRetry(error)) {
+          throw error;
+        }
+      }
+      if (position === null) {
+        await this.confirm(budget);
+      } else if (!reads.hasApplied(position.readLogId.index)) {
+        await reads.whenReadable(position.readLogId.index, budget);
+      }
+      this.#freshAsOfMs = Math.max(this.#freshAsOfMs, budget.startedMs);
     } else {
       const index = typeof consistency === 'object' ? indexOf(consistency.atLeast) : 0;
       await reads.whenReadable(index, budget);

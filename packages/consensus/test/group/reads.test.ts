@@ -46,12 +46,30 @@ test('each read gets the position that was granted to it', async () => {
   assert.deepEqual(await second, { readLogId: logId(2, 8), leaseUntilMs: 400 });
 });
 
+test('the reads of a turn are one question, even if the first gives up, and later ones are another', async () => {
+  const { reads, posted, lastId } = makeKit();
+  const abort = new AbortController();
+  const first = reads.position('read-index', { ...OPTIONS, signal: abort.signal });
+  const second = reads.position('read-index', OPTIONS);
+  const askedId = lastId();
+  reads.onTurn();
+  const later = watch(reads.position('read-index', OPTIONS));
+  assert.equal(posted.length, 2);
+  abort.abort();
+  await assert.rejects(first, { name: 'AbortError' });
+  reads.onGranted({ type: 'read-granted', id: askedId, readLogId: logId(2, 7), leaseUntilMs: null });
+  assert.deepEqual((await second).readLogId, logId(2, 7));
+  await settle();
+  assert.equal(later.status(), 'pending');
+});
+
 test('a refusal is a typed error', async () => {
   const { reads, lastId } = makeKit();
   const first = reads.position('read-index', OPTIONS);
   const refusal = { code: 'quorum-not-enough', voters: [1, 2, 3], confirmed: [1] } as const;
   reads.onRefused({ type: 'read-refused', id: lastId(), refusal });
   await assert.rejects(first, QuorumNotEnoughError);
+  reads.onTurn();
   const second = reads.position('read-index', OPTIONS);
   const notLeader = { code: 'not-leader', leaderId: null, leaderNode: null } as const;
   reads.onRefused({ type: 'read-refused', id: lastId(), refusal: notLeader });
