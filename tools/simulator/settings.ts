@@ -85,7 +85,7 @@ export function drawSettings(random: SeededRandom, nodes: number | null): SimSet
 }
 
 /** With a window of a few entries each of them waits for a sync: a new member must catch up in time all the same. */
-function syncLimitMs({ maxPayloadEntries = 300, maxInflightAppends = 64 }: Partial<ConsensusConfig>): number {
+function syncLimitMs({ maxPayloadEntries = 300, maxInflightAppends = 32 }: Partial<ConsensusConfig>): number {
   return maxPayloadEntries * maxInflightAppends <= 4 ? 10 : Number.POSITIVE_INFINITY;
 }
 

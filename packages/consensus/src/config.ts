@@ -30,7 +30,7 @@ export interface ConsensusConfig {
   readonly maxPayloadEntries: number;
   /** Maximum bytes per append; a larger entry is sent alone. Default 1 MiB. */
   readonly maxPayloadBytes: number;
-  /** Maximum unanswered appends per peer. Default 64. */
+  /** Maximum unanswered appends per peer. Default 32. */
   readonly maxInflightAppends: number;
   /** Maximum unanswered bytes per peer. Default 16 MiB, which allows 160 MB/s at a round trip of 100 ms. */
   readonly maxInflightBytes: number;
@@ -84,7 +84,7 @@ export const DEFAULT_CONFIG: ConsensusConfig = Object.freeze({
   maxInSnapshotLogToKeep: 1000,
   maxPayloadEntries: 300,
   maxPayloadBytes: 1024 * 1024,
-  maxInflightAppends: 64,
+  maxInflightAppends: 32,
   maxInflightBytes: 16 * 1024 * 1024,
   maxUncommittedBytes: 32 * 1024 * 1024,
   maxQueueDelayMs: 500,
