@@ -59,6 +59,9 @@ const JOINED_BYTES_MAX = 1024;
 /** Memory for an announced frame is reserved in steps of this size, which covers most frames. */
 const PIECE_BYTES = 2 * 1024 * 1024;
 
+/** Of a longer frame, chunks of this size are kept as they come. A copy would leave as much garbage as there is frame. */
+const KEPT_CHUNK_BYTES_MIN = 32 * 1024;
+
 const NO_BYTES: Uint8Array = new Uint8Array();
 
 const typesByNumber: ReadonlyMap<number, FrameType> = new Map(
@@ -113,8 +116,9 @@ export class FrameReader {
   readonly #maxFrameBytes: number;
   /** The header of an incomplete frame. */
   readonly #header: Buffer = Buffer.alloc(FRAME_HEADER_BYTES);
-  /** What is here of its body; all but the last piece have `PIECE_BYTES`. */
-  #pieces: Buffer[] = [];
+  /** What is here of its body, and how much of the last piece is still empty. */
+  #pieces: Uint8Array[] = [];
+  #roomBytes = 0;
   #keptBytes = 0;
   /** What came last, and how much of it was read. */
   #chunk = NO_BYTES;
@@ -174,7 +178,9 @@ export class FrameReader {
         this.#offset += size;
         return toFrame(chunk, at, viewOf(chunk, at + FRAME_HEADER_BYTES, at + size));
       }
-      this.#offset += this.#keep(chunk.subarray(at));
+      const taken = this.#keep(chunk.subarray(at));
+      this.#offset += taken;
+      this.#keptBytes += taken;
       if (this.#keptBytes >= FRAME_HEADER_BYTES && this.#keptBytes === this.#frameBytes(this.#header, 0)) {
         return this.#takeKept();
       }
@@ -185,20 +191,26 @@ export class FrameReader {
 
   /** Adds bytes to the frame that is not whole, as many as fit into one piece; returns their number. */
   #keep(bytes: Uint8Array): number {
-    let piece = this.#header;
-    let at = this.#keptBytes;
-    if (at >= FRAME_HEADER_BYTES) {
-      const leftBytes = this.#frameBytes(this.#header, 0) - at;
-      at = (at - FRAME_HEADER_BYTES) % PIECE_BYTES;
-      if (at === 0) {
-        this.#pieces.push(Buffer.allocUnsafeSlow(Math.min(leftBytes, PIECE_BYTES)));
-      }
-      piece = this.#pieces.at(-1) ?? this.#header;
+    if (this.#keptBytes < FRAME_HEADER_BYTES) {
+      const part = bytes.subarray(0, FRAME_HEADER_BYTES - this.#keptBytes);
+      this.#header.set(part, this.#keptBytes);
+      return part.byteLength;
     }
-    const taken = Math.min(bytes.byteLength, piece.byteLength - at);
-    piece.set(bytes.subarray(0, taken), at);
-    this.#keptBytes += taken;
-    return taken;
+    if (this.#roomBytes === 0) {
+      const leftBytes = this.#frameBytes(this.#header, 0) - this.#keptBytes;
+      const isLarge = bytes.byteLength >= Math.max(KEPT_CHUNK_BYTES_MIN, bytes.buffer.byteLength / 2);
+      if (isLarge && leftBytes > Math.max(PIECE_BYTES, bytes.byteLength)) {
+        this.#pieces.push(bytes);
+        return bytes.byteLength;
+      }
+      this.#roomBytes = Math.min(leftBytes, PIECE_BYTES);
+      this.#pieces.push(Buffer.allocUnsafeSlow(this.#roomBytes));
+    }
+    const piece = this.#pieces.at(-1) ?? NO_BYTES;
+    const part = bytes.subarray(0, this.#roomBytes);
+    piece.set(part, piece.byteLength - this.#roomBytes);
+    this.#roomBytes -= part.byteLength;
+    return part.byteLength;
   }
 
   #takeKept(): Frame {

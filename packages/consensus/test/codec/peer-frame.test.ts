@@ -174,3 +174,22 @@ describe('frames', () => {
     assert.equal(new Set(numbers).size, numbers.length);
   });
 });
+
+test('a long frame is whole whatever the sizes of its chunks, and large ones are not copied while it waits', (t) => {
+  const body = Uint8Array.from({ length: 7 * 1024 * 1024 }, (_, at) => at % 251);
+  const bytes = Buffer.concat(encodeFrame({ type: 'message', id: 0, body: [body] }));
+  const allocated = t.mock.method(Buffer, 'allocUnsafeSlow');
+  const allocatedBytes = [[65_536], [65_536, 65_536, 100, 40_000]].map((sizes) => {
+    allocated.mock.resetCalls();
+    const reader = new FrameReader({ maxFrameBytes: bytes.length });
+    const bodies: Uint8Array[] = [];
+    for (let at = 0, count = 0; at < bytes.length; count += 1) {
+      const chunk = new Uint8Array(bytes.subarray(at, at + (sizes[count % sizes.length] ?? 1)));
+      bodies.push(...reader.push(chunk).map((frame) => frame.body));
+      at += chunk.length;
+    }
+    assert.deepEqual(bodies, [body]);
+    return allocated.mock.calls.reduce((sum, { arguments: [size] }) => sum + size, 0);
+  });
+  assert.ok((allocatedBytes[0] ?? body.length) <= 2 * 1024 * 1024, `${allocatedBytes[0]} bytes were reserved`);
+});
