@@ -6,11 +6,14 @@ import { fileURLToPath } from 'node:url';
 
 const MODULES = fileURLToPath(new URL('../../node_modules/', import.meta.url));
 
+/** The same code and comments in fewer bytes. */
+const SHORT_STYLE = ['--indent-style=tab', '--semicolons=as-needed'];
+
 rmSync('dist', { recursive: true, force: true });
 run('typescript-native/bin/tsc', '-p', 'tsconfig.build.json');
 removeHiddenDeclarations();
 // Users read what they install.
-run('.bin/biome', 'format', '--write', '--vcs-enabled=false', '--log-level=error', '--indent-style=tab', 'dist');
+run('.bin/biome', 'format', '--write', '--vcs-enabled=false', '--log-level=error', ...SHORT_STYLE, 'dist');
 
 /** Types that no entry point leads to can't be used: a third of them. */
 function removeHiddenDeclarations(): void {
