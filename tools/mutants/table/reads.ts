@@ -76,7 +76,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [6],
+    pinned: [8],
   },
   {
     name: 'vote-beside-live-leader',
@@ -163,7 +163,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [36],
+    pinned: [1],
   },
   {
     name: 'read-index-without-own-commit',

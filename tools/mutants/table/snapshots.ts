@@ -20,7 +20,8 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
         replace: 'if (last.index <= state.snapshot.index || state.installing !== null) {',
       },
     ],
-    pinned: [57],
+    options: { nodes: 3, durationMs: 8000, faults: ['delay', 'duplicate', 'reorder', 'snapshot', 'loss', 'flap'] },
+    pinned: [5],
   },
   {
     name: 'membership-of-snapshot-ignored',
@@ -62,7 +63,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
           '    await this.#disk.save({ state, applied });\n',
       },
     ],
-    pinned: [40, 24, 2],
+    pinned: [7],
   },
   {
     name: 'result-by-grouping',
