@@ -27,6 +27,8 @@ interface WaitingWrite {
   readonly write: LogWrite;
   /** Empty for a barrier. */
   readonly frame: Uint8Array;
+  /** Was handed in after it, and must not reach the disk before it. */
+  carried: LogChange | null;
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
 }
@@ -52,7 +54,7 @@ export class LogWriter {
   /** Writes take effect, and promises resolve, in the order of the calls. After one failed all later ones do. */
   write(write: LogWrite): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ write, frame: frameOf(write), resolve, reject });
+      this.#waiting.push({ write, frame: frameOf(write), carried: null, resolve, reject });
       if (!this.#isRunning) {
         this.#isRunning = true;
         // Calls of the same turn share a batch. That turn's messages leave first: peers must write too, and assembling
@@ -64,13 +66,18 @@ export class LogWriter {
     });
   }
 
-  /** Lets a change go with the next write. A later one takes its place. */
+  /** Lets a change go with the last write that waits, or else with the next one. A later one takes its place. */
   carry(change: LogChange): void {
-    this.#carried = change;
+    const last = this.#waiting.at(-1);
+    if (last === undefined) {
+      this.#carried = change;
+    } else {
+      last.carried = change;
+    }
   }
 
   get isCarrying(): boolean {
-    return this.#carried !== null;
+    return this.#carried !== null || this.#waiting.some(({ carried }) => carried !== null);
   }
 
   /** Writes an end mark after all pending writes, which proves that everything before it was complete. */
@@ -133,7 +140,7 @@ export class LogWriter {
   }
 
   async #writeBatch(batch: readonly WaitingWrite[]): Promise<void> {
-    const carried = this.#carried;
+    const carried = batch.findLast((each) => each.carried !== null)?.carried ?? this.#carried;
     const carriedFrame = carried === null ? NOTHING : encodeChange(carried);
     this.#carried = null;
     const frames = [carriedFrame, ...batch.map(({ frame }) => frame)].filter(({ byteLength }) => byteLength > 0);

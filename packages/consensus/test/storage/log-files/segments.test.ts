@@ -38,6 +38,18 @@ describe('a log in files', () => {
     assert.deepEqual((await lab.killAndOpen()).committed, logId(1, 3));
   });
 
+  test('does not let the committed position pass entries that wait for a later batch', async () => {
+    const lab = new LogLab();
+    await lab.open();
+    const first = lab.store.append([sampleEntry(1, 1, 700_000)]);
+    const rest = [lab.store.append([sampleEntry(1, 2, 700_000)]), lab.store.saveCommitted(logId(1, 2))];
+    await first;
+    lab.isSyncFailing = true;
+    await Promise.allSettled(rest);
+    const { committed, lastLogId } = await lab.killAndOpen();
+    assert.ok(committed.index <= lastLogId.index, `${committed.index} is committed, of ${lastLogId.index}`);
+  });
+
   test('uses the segments of what was purged again, so that it takes no more room than before', async () => {
     const lab = new LogLab();
     await lab.open();
