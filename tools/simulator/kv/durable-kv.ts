@@ -11,6 +11,7 @@ import { FailedRequest } from '../../../packages/consensus/src/ports/failed-requ
 import type {
   AppliedState,
   ApplyResult,
+  ContentChecksum,
   KeepResponse,
   StateMachine,
   StateRecord,
@@ -117,6 +118,14 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
     }
     const { lastLogId: lastApplied, lastTimeMs, membership } = meta;
     await this.#replace(new Map(JSON.parse(text) as [string, KvValue][]), { lastApplied, lastTimeMs, membership });
+  }
+
+  async checksumOf(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum> {
+    let crc = 0;
+    for await (const chunk of chunks) {
+      crc = crcOf([chunk], crc);
+    }
+    return { method: codecId, value: hex(crc) };
   }
 
   async close(): Promise<void> {

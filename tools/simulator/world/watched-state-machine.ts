@@ -8,6 +8,7 @@ import type { StoreIdentity } from '../../../packages/consensus/src/ports/log-st
 import type {
   AppliedState,
   ApplyResult,
+  ContentChecksum,
   KeepResponse,
   StateMachine,
   StateRecord,
@@ -117,6 +118,10 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
     return responses.finally(() => {
       this.#isApplying = false;
     });
+  }
+
+  async checksumOf(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum | null> {
+    return (await this.#inner.checksumOf?.(codecId, chunks)) ?? null;
   }
 
   async snapshot(): Promise<StateSnapshot> {

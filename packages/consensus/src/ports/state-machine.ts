@@ -137,6 +137,8 @@ export interface StateMachine<Request, Response, View = unknown> {
    * @throws SnapshotError when it could not be restored
    */
   verify?(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void>;
+  /** The `checksum` that the snapshot with these bytes had. By it a restarted leader learns that its state is right. */
+  checksumOf?(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum | null>;
   /** Ends everything: calls after it fail. Safe to call twice. */
   close(): Promise<void>;
 }

@@ -1,9 +1,10 @@
 /** A state machine whose state is the list of what was applied, and whose calls fail or wait when a test says so. */
+import { text as textOf } from 'node:stream/consumers';
 import type { Entry } from '../../src/core/entry.ts';
 import { NO_LOG_ID } from '../../src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import type { SnapshotMeta } from '../../src/core/message.ts';
-import type { AppliedState, StateMachine, StateSnapshot } from '../../src/ports/state-machine.ts';
+import type { AppliedState, ContentChecksum, StateMachine, StateSnapshot } from '../../src/ports/state-machine.ts';
 import { Gate } from './fake-gate.ts';
 
 export type StateMachineCall = 'open' | 'apply' | 'snapshot' | 'chunk' | 'restore' | 'close';
@@ -85,6 +86,10 @@ export class FakeStateMachine implements StateMachine<unknown, unknown> {
     }
     this.state = JSON.parse(decodeText(Buffer.concat(parts))) as string[];
     this.#applied = { lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership };
+  }
+
+  async checksumOf(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum> {
+    return { method: codecId, value: await textOf(chunks) };
   }
 
   async close(): Promise<void> {

@@ -1,5 +1,13 @@
 /** The state as a state machine of zlayer-consensus, wherever its tables are. */
-import type { AppliedState, Codec, SnapshotMeta, StateMachine, StateSnapshot, StoreIdentity } from 'zlayer-consensus';
+import type {
+  AppliedState,
+  Codec,
+  ContentChecksum,
+  SnapshotMeta,
+  StateMachine,
+  StateSnapshot,
+  StoreIdentity,
+} from 'zlayer-consensus';
 import { StorageError } from 'zlayer-consensus';
 import type { OnApplied } from '../core/apply-request.ts';
 import { applyRequests } from '../core/apply-request.ts';
@@ -40,6 +48,7 @@ export type Apply = (tables: Tables, request: Request) => Response;
 export interface TablesMachine extends StateMachine<Request, Response> {
   readonly snapshotFormats: readonly string[];
   readonly verify: NonNullable<StateMachine<Request, Response>['verify']>;
+  readonly checksumOf: NonNullable<StateMachine<Request, Response>['checksumOf']>;
   /** The tables can be used until `read` returns. */
   readTables<T>(read: (tables: ReadTables) => T): T;
 }
@@ -182,6 +191,10 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
 
   verify(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     return this.#machine.verify(meta, codecId, chunks);
+  }
+
+  checksumOf(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum | null> {
+    return this.#machine.checksumOf(codecId, chunks);
   }
 
   close(): Promise<void> {

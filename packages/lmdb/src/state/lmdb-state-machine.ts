@@ -5,6 +5,7 @@ import type {
   ApplyResult,
   Codec,
   ConsensusError,
+  ContentChecksum,
   Entry,
   KeepResponse,
   LogId,
@@ -30,6 +31,7 @@ import { RECORDS } from './state-key.ts';
 import { fillsWrite, StateStore } from './state-store.ts';
 import type { StateReadTransaction } from './state-transaction.ts';
 import { runRead } from './state-transaction.ts';
+import { checksumOfRows } from './state-view.ts';
 
 /** A call of `apply`; there is a response for each entry that is applied already. */
 interface ApplyCall<Response> {
@@ -192,6 +194,10 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   async verify(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     checkFormat(codecId);
     await restoreState(NOWHERE, { meta, chunks, check: () => void this.#checkOpen('verify') });
+  }
+
+  checksumOf(_codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum> {
+    return checksumOfRows(chunks);
   }
 
   /** Writes what is applied, then releases files and lock. Views that are open can't be read any more. */

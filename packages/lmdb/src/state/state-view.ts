@@ -4,7 +4,14 @@ import type { AppliedState, ContentChecksum, StateSnapshot } from 'zlayer-consen
 import { SnapshotError } from 'zlayer-consensus';
 import { backgroundTimers, crcOf, hex } from 'zlayer-consensus/internal';
 import type { Row } from './merged-rows.ts';
-import { encodeFrame, FRAME_BYTES, frameBytesOf, LMDB_STATE_CODEC_ID, rowBytesOf } from './snapshot-format.ts';
+import {
+  decodeFrames,
+  encodeFrame,
+  FRAME_BYTES,
+  frameBytesOf,
+  LMDB_STATE_CODEC_ID,
+  rowBytesOf,
+} from './snapshot-format.ts';
 import type { StateEnvironment } from './state-environment.ts';
 import type { RowRange } from './state-key.ts';
 import { ALL_ROWS } from './state-key.ts';
@@ -108,6 +115,15 @@ export class StateView implements StateSnapshot {
     }
     return this.#pinned;
   }
+}
+
+/** What `StateView.checksum` was for these bytes. */
+export async function checksumOfRows(chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum> {
+  let crc = 0;
+  for await (const frame of decodeFrames(chunks)) {
+    crc = frame.type === 'rows' ? crcOf([rowBytesOf(encodeFrame(frame))], crc) : crc;
+  }
+  return { method: LMDB_STATE_CODEC_ID, value: hex(crc) };
 }
 
 function* chunksOf(bytes: Uint8Array): Generator<Uint8Array, void> {

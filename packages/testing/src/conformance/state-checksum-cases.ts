@@ -27,6 +27,18 @@ export const stateChecksumChecks: Checks<StateMachineWorld<unknown, unknown>> = 
     assert.equal(await checksumOf(restored.machine), later, 'a restored state goes on differently');
   },
 
+  'the bytes of a snapshot give its checksum again, where the machine offers that': async (world) => {
+    const { subject } = world;
+    await subject.apply(world.history());
+    const one = await checksumOf(subject.machine);
+    const { codecId, bytes } = await takeSnapshot(subject.machine);
+    await subject.apply(world.requests(3, 61, 100));
+    const again = await subject.machine.checksumOf?.(codecId, inOnePiece(bytes));
+    if (again !== undefined) {
+      assert.equal(again && `${again.method} ${again.value}`, one);
+    }
+  },
+
   'states that differ in one request have different checksums': async (world) => {
     await world.subject.apply(world.requests(1, 1, 20));
     const other = await world.anotherWith(world.requests(1, 1, 19));

@@ -23,6 +23,17 @@ export function formatWithSessions(codecId: string): string {
   return `${FORMAT}${codecId}`;
 }
 
+/** `sessionsCrc`: `null` for a snapshot without them. */
+export function checksumWithSessions(
+  state: ContentChecksum | null,
+  sessionsCrc: number | null,
+): ContentChecksum | null {
+  if (state === null || sessionsCrc === null) {
+    return state;
+  }
+  return { method: formatWithSessions(state.method), value: `${state.value} ${hex(sessionsCrc)}` };
+}
+
 /** What there is besides the state. */
 export interface KeptSessions {
   readonly sessions: readonly SessionState[];
@@ -68,8 +79,7 @@ export class SnapshotWithSessions implements StateSnapshot {
   }
 
   checksum(): ContentChecksum | null {
-    const inner = this.#inner.checksum?.() ?? null;
-    return inner && { method: formatWithSessions(inner.method), value: `${inner.value} ${hex(this.#sessionsCrc)}` };
+    return checksumWithSessions(this.#inner.checksum?.() ?? null, this.#sessionsCrc);
   }
 
   close(): Promise<void> {
@@ -93,6 +103,8 @@ function put(block: ByteWriter, [name, bytes]: StateRecord): void {
 
 export interface OpenedSnapshot {
   readonly records: readonly StateRecord[];
+  /** Of the blocks; `null` when the format has none. */
+  readonly sessionsCrc: number | null;
   /** Of the state. */
   readonly format: string;
   readonly rest: AsyncIterable<Uint8Array>;
@@ -101,25 +113,28 @@ export interface OpenedSnapshot {
 /** @throws SnapshotError when the bytes are damaged or cut short */
 export async function openSnapshot(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<OpenedSnapshot> {
   if (!codecId.startsWith(FORMAT)) {
-    return { records: [], format: codecId, rest: chunks };
+    return { records: [], sessionsCrc: null, format: codecId, rest: chunks };
   }
   const bytes = new ChunkReader(chunks);
   try {
-    return { records: await readRecords(bytes), format: codecId.slice(FORMAT.length), rest: bytes.rest() };
+    return { ...(await readRecords(bytes)), format: codecId.slice(FORMAT.length), rest: bytes.rest() };
   } catch (error) {
     await bytes.close();
     throw error;
   }
 }
 
-async function readRecords(bytes: ChunkReader): Promise<readonly StateRecord[]> {
+async function readRecords(bytes: ChunkReader): Promise<Pick<OpenedSnapshot, 'records' | 'sessionsCrc'>> {
   const records: StateRecord[] = [];
+  let sessionsCrc = 0;
   for (;;) {
     const length = Buffer.from(await bytes.take(LENGTH_BYTES)).readUInt32LE();
     if (length === 0) {
-      return records;
+      return { records, sessionsCrc };
     }
-    const block = openSealed('client sessions', await bytes.take(length), damaged);
+    const sealed = await bytes.take(length);
+    sessionsCrc = crcOf([sealed], sessionsCrc);
+    const block = openSealed('client sessions', sealed, damaged);
     while (block.remaining > 0) {
       records.push([block.string(), block.bytes()]);
     }

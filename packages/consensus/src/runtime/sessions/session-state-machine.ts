@@ -27,6 +27,7 @@ import { FailedRequest } from '../../ports/failed-request.ts';
 import type { StoreIdentity } from '../../ports/log-store.ts';
 import type {
   AppliedState,
+  ContentChecksum,
   KeepResponse,
   RequestVersions,
   StateMachine,
@@ -39,7 +40,7 @@ import { Refusal } from '../apply/response-carrier.ts';
 import type { SkippedEntries } from '../apply/skipped-entries.ts';
 import { answerOf, resultOf } from './session-answers.ts';
 import { changedRecords, sessionsIn } from './session-records.ts';
-import { formatWithSessions, openSnapshot, SnapshotWithSessions } from './session-snapshot.ts';
+import { checksumWithSessions, formatWithSessions, openSnapshot, SnapshotWithSessions } from './session-snapshot.ts';
 import type { SessionState } from './session-table.ts';
 import { isOver, SESSIONS_MAX, SessionTable } from './session-table.ts';
 
@@ -150,6 +151,14 @@ export class SessionStateMachine implements AnyStateMachine {
     sessionsIn(this.#codec, records);
     await this.#inner.restore(meta, format, rest);
     this.#load(records);
+  }
+
+  async checksumOf(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum | null> {
+    if (this.#inner.checksumOf === undefined) {
+      return null;
+    }
+    const { sessionsCrc, format, rest } = await openSnapshot(codecId, chunks);
+    return checksumWithSessions(await this.#inner.checksumOf(format, rest), sessionsCrc);
   }
 
   async close(): Promise<void> {

@@ -17,11 +17,12 @@ import type { Events } from '../report/events.ts';
 import type { Health } from '../report/health.ts';
 import type { RuntimeParts } from '../runtime-parts.ts';
 import type { SnapshotSender } from './snapshot-sender.ts';
-import { canAgreeWithout, findMajority } from './state-majority.ts';
+import { canAgreeWithout, findMajority, wasNeeded } from './state-majority.ts';
 
 export type StateRequest = Extract<PeerRequest, { type: 'compare-state' | 'want-state' }>;
 
-export interface StateCheckParts extends Pick<RuntimeParts, 'nodeId' | 'timers' | 'config'> {
+export interface StateCheckParts
+  extends Pick<RuntimeParts, 'nodeId' | 'timers' | 'config' | 'snapshotStore' | 'stateMachine'> {
   readonly group: Group;
   readonly events: Events;
   readonly health: Health;
@@ -42,6 +43,8 @@ export class StateCheck {
   #wrongSince: StateChecksum | null = null;
   /** The last difference that was told, and of how many nodes. */
   #told: { readonly index: LogIndex; readonly nodes: number } = { index: 0, nodes: 0 };
+  /** The last snapshot that was read for its checksum. */
+  #recalledId: string | null = null;
   #timer: TimerHandle | null = null;
 
   constructor(parts: StateCheckParts) {
@@ -78,8 +81,11 @@ export class StateCheck {
     }
     if (request.type === 'want-state') {
       this.#wanting.set(from, term);
-      if (this.#mayGiveState(request.checksum)) {
+      if (this.#mayGiveState(from, request.checksum)) {
         sender().sendState(from, term);
+      } else {
+        // It asks again, and if the snapshot can't be read the next comparison tells.
+        this.#recall(request.checksum).catch(() => undefined);
       }
       return { type: 'state-compared', majority: null };
     }
@@ -168,10 +174,10 @@ export class StateCheck {
   }
 
   /**
-   * Has this node been part of the majority there, or after it? A restart forgets that, and the next comparison shows it
-   * again. Where no majority is left for one, a state that may be right is better than one that is known to be wrong.
+   * Has this node been part of the majority there, or after it? A restart forgets that, but it may have been needed
+   * for one. Where no majority is left for the next comparison, a state that may be right is better than a wrong one.
    */
-  #mayGiveState({ at, method, value }: StateChecksum): boolean {
+  #mayGiveState(wrong: NodeId, { at, method, value }: StateChecksum): boolean {
     if (this.#isWrong) {
       return false;
     }
@@ -183,7 +189,30 @@ export class StateCheck {
     if (own !== undefined && isSameLogId(own.at, at) && own.method === method) {
       return own.value === value;
     }
-    return !canAgreeWithout((id) => this.#wanting.get(id) === term, membership.membership);
+    const isWanting = (id: NodeId): boolean => this.#wanting.get(id) === term;
+    return wasNeeded({ nodeId, wrong, at }, membership) || !canAgreeWithout(isWanting, membership.membership);
+  }
+
+  /** The stored snapshot may still show that this node was right. It never shows the opposite: another may have built it. */
+  async #recall({ at, method, value }: StateChecksum): Promise<void> {
+    const { snapshotStore, stateMachine } = this.#parts;
+    const reader = await snapshotStore.latest();
+    try {
+      if (reader === null || !isSameLogId(reader.snapshot.meta.lastLogId, at)) {
+        return;
+      }
+      const { meta, codecId } = reader.snapshot;
+      if (meta.id === this.#recalledId) {
+        return;
+      }
+      this.#recalledId = meta.id;
+      const own = await stateMachine.checksumOf?.(codecId, reader.chunks(0));
+      if (own?.method === method && own.value === value && compareLogIds(at, this.#agreedAt) > 0) {
+        this.#agreedAt = at;
+      }
+    } finally {
+      await reader?.close();
+    }
   }
 
   #majorityAt(at: LogId): StateChecksum | null {

@@ -1,7 +1,7 @@
 /** Whose state is right, if anybody can tell. */
 import type { LogId, NodeId } from '../../core/ids.ts';
 import { isSameLogId } from '../../core/ids.ts';
-import type { Membership } from '../../core/membership/membership.ts';
+import type { Membership, StoredMembership } from '../../core/membership/membership.ts';
 import { isQuorum } from '../../core/quorum/joint.ts';
 import type { StateChecksum } from '../../ports/network.ts';
 
@@ -38,6 +38,14 @@ export function findMajority(
 export function canAgreeWithout(isWrong: (id: NodeId) => boolean, { configs, nodes }: Membership): boolean {
   const others = [...nodes.keys()].filter((id) => !isWrong(id));
   return areEnough(others, configs);
+}
+
+/** Must this node have been in the majority that `wrong` stood against after entry `at`? With three voters it must. */
+export function wasNeeded(
+  { nodeId, wrong, at }: { readonly nodeId: NodeId; readonly wrong: NodeId; readonly at: LogId },
+  { logId, membership }: StoredMembership,
+): boolean {
+  return logId.index <= at.index && !canAgreeWithout((id) => id === nodeId || id === wrong, membership);
 }
 
 function areEnough(agreeing: readonly NodeId[], configs: Membership['configs']): boolean {

@@ -19,6 +19,7 @@ import { Slices } from '../../ports/slices.ts';
 import type {
   AppliedState,
   ApplyResult,
+  ContentChecksum,
   KeepResponse,
   RequestVersions,
   StateMachine,
@@ -27,10 +28,10 @@ import type {
 import { FIRST_VERSION } from '../../ports/state-machine.ts';
 import { systemClock, systemTimers } from '../../system/system-ports.ts';
 import { HeldApplies } from './held-applies.ts';
-import { MemStateSnapshot } from './mem-state-snapshot.ts';
+import { contentChecksum, MemStateSnapshot } from './mem-state-snapshot.ts';
 import type { StateBuilder } from './restore-state.ts';
 import { restoreState, verifyState } from './restore-state.ts';
-import { decodeSnapshot } from './snapshot-frames.ts';
+import { crcOfPieces, decodeSnapshot } from './snapshot-frames.ts';
 import { kindOfState, MEM_STATE_CODEC_ID } from './state-format.ts';
 import type { StateViews } from './state-views.ts';
 import { customStateViews, plainStateViews } from './state-views.ts';
@@ -253,6 +254,11 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
   async verify(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     checkFormat(codecId);
     await verifyState(this.#builder.kind, meta, decodeSnapshot(chunks, this.#slices(), { isTrial: true }));
+  }
+
+  async checksumOf(_codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum | null> {
+    const crc = await crcOfPieces(chunks);
+    return this.#builder.kind === 'custom' ? null : contentChecksum(crc, this.#options.mutableLevels ?? null);
   }
 
   async close(): Promise<void> {

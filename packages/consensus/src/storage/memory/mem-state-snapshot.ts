@@ -28,6 +28,11 @@ export interface MemStateSnapshotOptions {
   readonly failedEntries: number;
 }
 
+/** How a state is written depends on what is copied of it: only machines with the same `mutableLevels` are compared. */
+export function contentChecksum(crc: number, mutableLevels: number | null): ContentChecksum {
+  return { method: `${MEM_STATE_CODEC_ID} levels ${mutableLevels ?? 'all'}`, value: hex(crc) };
+}
+
 /** Encodes a view while it is read; what it reads must not change before `release` was called. */
 export class MemStateSnapshot implements StateSnapshot {
   readonly applied: AppliedState;
@@ -69,15 +74,9 @@ export class MemStateSnapshot implements StateSnapshot {
     }
   }
 
-  /**
-   * `null` for what an application's own `snapshot` yields, which may tell the same state in another way. How a state is
-   * written depends on what is copied of it, so that only machines with the same `mutableLevels` are compared.
-   */
+  /** `null` for what an application's own `snapshot` yields, which may tell the same state in another way. */
   checksum(): ContentChecksum | null {
-    if (this.#contentCrc === null) {
-      return null;
-    }
-    return { method: `${this.codecId} levels ${this.#options.mutableLevels ?? 'all'}`, value: hex(this.#contentCrc) };
+    return this.#contentCrc === null ? null : contentChecksum(this.#contentCrc, this.#options.mutableLevels);
   }
 
   async close(): Promise<void> {

@@ -85,6 +85,19 @@ export async function* decodeSnapshot(
   }
 }
 
+/** What `PieceQueue.crc` was for these bytes. */
+export async function crcOfPieces(chunks: AsyncIterable<Uint8Array>): Promise<number> {
+  const pieces = new PieceFinder();
+  let crc = 0;
+  for await (const chunk of chunks) {
+    pieces.push(chunk);
+    for (let piece = pieces.take(); piece !== null; piece = pieces.take()) {
+      crc = crcOf([piece], crc);
+    }
+  }
+  return crc;
+}
+
 function* decodePiece(reader: StateReader, piece: Uint8Array): Generator<unknown, void> {
   const values = reader.readPiece(piece);
   for (;;) {

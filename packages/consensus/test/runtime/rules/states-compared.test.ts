@@ -74,19 +74,38 @@ test('reads that must be right wait until a wrong state was replaced', async () 
   await cluster.close();
 });
 
-/** Node 2 knows that it is wrong, and node 1, which alone may lead, has forgotten that it was right. */
-async function wrongBesideRestartedLeader(voters: readonly NodeId[]): Promise<FakeCluster> {
-  const cluster = await formed([1, 2, 3]);
+interface Restart {
+  readonly ids: readonly NodeId[];
+  /** Those that vote in the end. */
+  readonly voters?: readonly NodeId[];
+  /** Is the leader's snapshot still the one that was compared? */
+  readonly hasSnapshot: boolean;
+  /** Does that snapshot have another checksum than the majority's? */
+  readonly isWrong?: boolean;
+}
+
+/** Node 2 knows that it is wrong, and node 1, which alone may lead, has forgotten how the comparison ended. */
+async function wrongBesideRestartedLeader({ ids, voters, hasSnapshot, isWrong }: Restart): Promise<FakeCluster> {
+  const cluster = await formed(ids);
   const { time, leader } = cluster;
   for (const { runtime } of cluster.followers) {
     runtime.host.switches.set('elect', false);
   }
   cluster.node(2).stateMachine.state[0] = 'bit flip';
+  if (isWrong === true) {
+    leader.stateMachine.checksumOf = async (method) => ({ method, value: 'another flip' });
+  }
   leader.snapshotStore.gate.hold('latest');
   await writeMany(cluster, 'a');
   await foundWrong(cluster, cluster.node(2));
-  const change = { type: 'replace-all-voters', ids: voters } as const;
-  await drive(time, leader.runtime.group.changes.changeMembership(change, {}, { timeoutMs: 5000 }));
+  if (voters !== undefined) {
+    const change = { type: 'replace-all-voters', ids: voters } as const;
+    await drive(time, leader.runtime.group.changes.changeMembership(change, {}, { timeoutMs: 5000 }));
+  }
+  if (!hasSnapshot) {
+    await drive(time, leader.propose('later'));
+    await drive(time, leader.runtime.loops.snapshots.builder.build());
+  }
   await leader.shutdown();
   leader.snapshotStore.gate.release();
   await cluster.restart(1);
@@ -94,20 +113,44 @@ async function wrongBesideRestartedLeader(voters: readonly NodeId[]): Promise<Fa
   return cluster;
 }
 
-test('one of two voters gets the state of a leader that was restarted: no comparison could vouch for it', async () => {
-  const cluster = await wrongBesideRestartedLeader([1, 2]);
-  await cluster.time.until(() => codes(cluster.node(2)).length === 0);
-  assert.deepEqual(cluster.node(2).stateMachine.state, cluster.leader.stateMachine.state);
-  await cluster.close();
-});
+const THREE = [1, 2, 3];
+const FIVE = [1, 2, 3, 4, 5];
 
-test('one of three gets it only after the next comparison, which shows that the leader is right', async () => {
-  const cluster = await wrongBesideRestartedLeader([1, 2, 3]);
-  await cluster.time.advance(5000);
+for (const [why, restart] of Object.entries({
+  'whose snapshot shows that it was right (simulator seed 262789904)': { ids: FIVE, voters: THREE, hasSnapshot: true },
+  'without which there was no majority': { ids: THREE, hasSnapshot: false },
+  'for which no comparison could vouch, with two voters': { ids: THREE, voters: [1, 2], hasSnapshot: false },
+})) {
+  test(`a wrong state is replaced at once by that of a restarted leader ${why}`, async () => {
+    const cluster = await wrongBesideRestartedLeader(restart);
+    await cluster.time.until(() => codes(cluster.node(2)).length === 0);
+    await cluster.time.until(
+      () => cluster.node(2).stateMachine.state.join() === cluster.leader.stateMachine.state.join(),
+    );
+    await cluster.close();
+  });
+}
+
+for (const [why, restart] of Object.entries({
+  'has a newer snapshot, and five voters': { ids: FIVE, hasSnapshot: false },
+  'has a newer snapshot, and other voters than then': { ids: FIVE, voters: THREE, hasSnapshot: false },
+})) {
+  test(`a wrong state waits for the next comparison if the restarted leader ${why}`, async () => {
+    const cluster = await wrongBesideRestartedLeader(restart);
+    await cluster.time.advance(5000);
+    assert.deepEqual(codes(cluster.node(2)), ['STATE_DIVERGED']);
+    await writeMany(cluster, 'b');
+    await cluster.time.until(() => codes(cluster.node(2)).length === 0);
+    assert.equal(cluster.node(2).stateMachine.state[0], 'a');
+    await cluster.close();
+  });
+}
+
+test('a restarted leader whose snapshot is not that of the majority gives its state to nobody', async () => {
+  const cluster = await wrongBesideRestartedLeader({ ids: FIVE, hasSnapshot: true, isWrong: true });
+  await cluster.time.advance(10_000);
   assert.deepEqual(codes(cluster.node(2)), ['STATE_DIVERGED']);
-  await writeMany(cluster, 'b');
-  await cluster.time.until(() => codes(cluster.node(2)).length === 0);
-  await converged(cluster);
+  assert.equal(cluster.node(2).stateMachine.state[0], 'bit flip');
   await cluster.close();
 });
 

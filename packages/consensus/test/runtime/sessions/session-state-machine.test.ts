@@ -1,5 +1,6 @@
 /** What a state machine is given of requests in client sessions, and what their callers are told (thesis §6.3). */
 import assert from 'node:assert/strict';
+import { buffer } from 'node:stream/consumers';
 import { describe, test } from 'node:test';
 import { msgpackCodec } from '../../../src/codec/msgpack-codec.ts';
 import { encodeForSession, encodeRegistration, putSessionHead } from '../../../src/codec/session-bytes.ts';
@@ -198,8 +199,8 @@ describe('a snapshot', () => {
   test('has the same checksum on all nodes, and another one when the sessions differ', async () => {
     const checksumOf = async ({ machine }: Applied): Promise<unknown> => {
       const snapshot = await machine.snapshot();
-      for await (const _chunk of snapshot.chunks()) {
-      }
+      const bytes = await buffer(snapshot.chunks());
+      assert.deepEqual(await machine.checksumOf(snapshot.codecId, inPiecesOf(bytes)), snapshot.checksum?.());
       return snapshot.checksum?.();
     };
     const entries = [registration(1), sent(2, { session: 1, number: 2 }), sent(3, { session: 1, number: 1 })];
