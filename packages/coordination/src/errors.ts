@@ -1,4 +1,5 @@
 /** Why a request is refused; match on `code`, messages may change. Whatever is refused has changed nothing. */
+import { CorruptionError } from 'zlayer-consensus';
 
 /**
  * - `EMPTY_KEY`: a key needs at least one byte.
@@ -53,4 +54,9 @@ export class CompactedError extends CoordinationError {
     super('COMPACTED', `revision ${revision} is no longer kept, the oldest is ${compactRevision}`);
     this.compactRevision = compactRevision;
   }
+}
+
+/** No refusal: it is this node's state that is wrong, and in an apply the node stops. */
+export function damagedKeys(problem: string): Error {
+  return new CorruptionError(`the keys of this node are damaged: ${problem}; remove its data and add it anew`);
 }

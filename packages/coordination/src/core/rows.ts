@@ -4,17 +4,31 @@ import type { KeyRange, KeyValue } from './requests.ts';
 /** A key with each byte as a character. */
 export type KeyText = string;
 
-/** What a key holds. Most have no lease, for which there is a plain 0: a bigint takes as long to read as all others. */
-export type Row = readonly [
-  value: Uint8Array,
-  createRevision: number,
-  modRevision: number,
-  version: number,
-  lease: bigint | 0,
-];
+/** Most keys have no lease, for which there is a plain 0: a bigint takes as long to read as all other fields. */
+type Facts = readonly [createRevision: number, modRevision: number, version: number, lease: bigint | 0];
 
-export function leaseOf([, , , , lease]: Row): bigint {
-  return lease === 0 ? 0n : lease;
+/** What a key holds. */
+export type Row = readonly [value: Uint8Array, ...Facts];
+
+/** The same without the value, which lies with the change that is at this place within `modRevision`. */
+export type Head = readonly [place: number, ...Facts];
+
+/** What a revision did to a key: it deleted it if `value` is `null`, and created it if the head before is `NO_HEAD`. */
+export type Change = readonly [key: KeyText, value: Uint8Array | null, lease: bigint | 0, ...before: Head];
+
+export const NO_HEAD: Head = [0, 0, 0, 0, 0];
+
+export function leaseOf(row: Row | Head): bigint {
+  return row[4] === 0 ? 0n : row[4];
+}
+
+export function headBefore([, , , place, createRevision, modRevision, version, lease]: Change): Head | undefined {
+  return version === 0 ? undefined : [place, createRevision, modRevision, version, lease];
+}
+
+/** `revision`: that of the change. */
+export function rowAfter([, value, lease, , createRevision, , version]: Change, revision: number): Row | undefined {
+  return value === null ? undefined : [value, version === 0 ? revision : createRevision, revision, version + 1, lease];
 }
 
 /** Keys in `[from, to)`; `null` for no end. */

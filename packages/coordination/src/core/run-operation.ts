@@ -11,8 +11,8 @@ import type {
   TransactionRequest,
   TransactionResponse,
 } from './requests.ts';
-import type { Row } from './rows.ts';
-import { keyText, keyValueOf, leaseOf, spanOf } from './rows.ts';
+import type { Head } from './rows.ts';
+import { keyText, keyValueOf, leaseOf, NO_HEAD, spanOf } from './rows.ts';
 import { runRange } from './run-range.ts';
 import type { StateReader } from './state.ts';
 import type { StateWriter } from './state-writer.ts';
@@ -26,7 +26,9 @@ export function runPut(state: StateWriter, request: PutRequest): PutResponse {
 export function runDelete(state: StateWriter, request: DeleteRequest): DeleteResponse {
   const span = spanOf(request);
   const previous =
-    request.withPrevious === true ? Array.from(state.range(span), ([key, row]) => keyValueOf(key, row)) : [];
+    request.withPrevious === true
+      ? Array.from(state.range(span), ([key, head]) => keyValueOf(key, state.rowOf(head)))
+      : [];
   const deleted = state.deleteRange(span);
   return { type: 'delete', revision: state.revision, deleted, previous };
 }
@@ -106,26 +108,24 @@ function put(state: StateWriter, { key, value, lease = 0n, withPrevious = false 
   return {
     type: 'put',
     revision: state.revision,
-    previous: withPrevious && previous !== undefined ? keyValueOf(text, previous) : null,
+    previous: withPrevious && previous !== undefined ? keyValueOf(text, state.rowOf(previous)) : null,
   };
 }
 
-const NOTHING: Row = [new Uint8Array(0), 0, 0, 0, 0];
-
 function holds(state: StateReader, comparison: Comparison): boolean {
   let isEmpty = true;
-  for (const [, row] of state.range(spanOf(comparison))) {
-    if (!holdsFor(row, comparison)) {
+  for (const [, head] of state.range(spanOf(comparison))) {
+    if (!holdsFor(state, head, comparison)) {
       return false;
     }
     isEmpty = false;
   }
   // Nothing is no value, not even an empty one.
-  return !isEmpty || (comparison.field !== 'value' && holdsFor(NOTHING, comparison));
+  return !isEmpty || (comparison.field !== 'value' && holdsFor(state, NO_HEAD, comparison));
 }
 
-function holdsFor(row: Row, comparison: Comparison): boolean {
-  const order = compare(row, comparison);
+function holdsFor(state: StateReader, head: Head, comparison: Comparison): boolean {
+  const order = compare(state, head, comparison);
   switch (comparison.is) {
     case '=':
       return order === 0;
@@ -138,13 +138,13 @@ function holdsFor(row: Row, comparison: Comparison): boolean {
   }
 }
 
-function compare(row: Row, comparison: Comparison): number {
-  const [value, createRevision, modRevision, version] = row;
+function compare(state: StateReader, head: Head, comparison: Comparison): number {
+  const [, createRevision, modRevision, version] = head;
   switch (comparison.field) {
     case 'value':
-      return Buffer.compare(value, comparison.operand);
+      return Buffer.compare(state.rowOf(head)[0], comparison.operand);
     case 'lease': {
-      const lease = leaseOf(row);
+      const lease = leaseOf(head);
       return lease === comparison.operand ? 0 : lease < comparison.operand ? -1 : 1;
     }
     case 'createRevision':

@@ -1,11 +1,12 @@
 /** Answers a range request. */
 import { Foremost } from './foremost.ts';
 import type { KeyValue, RangeRequest, RangeResponse, SortField } from './requests.ts';
-import type { KeyText, Row } from './rows.ts';
+import type { Head, KeyText, Row } from './rows.ts';
 import { keyValueOf, spanOf } from './rows.ts';
 import type { StateReader } from './state.ts';
 
-type Found = readonly [KeyText, Row];
+/** Values are read of what is shown, and of all only to sort by them. */
+type Found = readonly [key: KeyText, head: Head, row?: Row];
 
 const EMPTY = new Uint8Array(0);
 
@@ -22,7 +23,7 @@ export function runRange(state: StateReader, request: RangeRequest): RangeRespon
   for (const each of state.range(spanOf(request), atRevision === 0 ? state.revision : atRevision)) {
     count += 1;
     if (!isCountOnly && isWanted(each[1], request)) {
-      found.add(each);
+      found.add(request.sortBy === 'value' ? [...each, state.rowOf(each[1])] : each);
     }
     // Without an order of its own, one more than the limit is enough to know whether there are more.
     if (order === null && !isCounted && limit > 0 && found.count > limit) {
@@ -33,19 +34,19 @@ export function runRange(state: StateReader, request: RangeRequest): RangeRespon
   return {
     type: 'range',
     revision: state.revision,
-    keyValues: shown.map((each) => keyValueFor(request, each)),
+    keyValues: shown.map((each) => keyValueFor(state, request, each)),
     count: isCounted ? count : null,
     hasMore: shown.length < found.count,
   };
 }
 
-function keyValueFor({ isKeysOnly = false }: RangeRequest, [key, row]: Found): KeyValue {
-  const [, ...rest] = row;
-  return keyValueOf(key, isKeysOnly ? [EMPTY, ...rest] : row);
+function keyValueFor(state: StateReader, { isKeysOnly = false }: RangeRequest, [key, head, row]: Found): KeyValue {
+  const [, ...facts] = head;
+  return keyValueOf(key, isKeysOnly ? [EMPTY, ...facts] : (row ?? state.rowOf(head)));
 }
 
 /** As in etcd, a bound of 0 is none. */
-function isWanted([, createRevision, modRevision]: Row, request: RangeRequest): boolean {
+function isWanted([, createRevision, modRevision]: Head, request: RangeRequest): boolean {
   return (
     isBetween(modRevision, request.minModRevision, request.maxModRevision) &&
     isBetween(createRevision, request.minCreateRevision, request.maxCreateRevision)
@@ -60,7 +61,7 @@ const asFound = (): number => 0;
 
 const orders: Readonly<Record<SortField, (left: Found, right: Found) => number>> = {
   key: ([left], [right]) => (left < right ? -1 : 1),
-  value: ([, [left]], [, [right]]) => Buffer.compare(left, right),
+  value: ([, , left], [, , right]) => Buffer.compare(left?.[0] ?? EMPTY, right?.[0] ?? EMPTY),
   createRevision: ([, [, left]], [, [, right]]) => left - right,
   modRevision: ([, [, , left]], [, [, , right]]) => left - right,
   version: ([, [, , , left]], [, [, , , right]]) => left - right,

@@ -1,8 +1,8 @@
 /** Changes the state. */
 import { CoordinationError } from '../errors.ts';
-import type { KeyText, Row, Span } from './rows.ts';
-import { leaseOf } from './rows.ts';
-import type { ChangeKey, Counters, LeaseRow, PastKey, ReplacedKey } from './state.ts';
+import type { Change, Head, KeyText, Span } from './rows.ts';
+import { headBefore, leaseOf, NO_HEAD } from './rows.ts';
+import type { ChangeKey, Counters, LeaseRow, PastKey } from './state.ts';
 import { LAYOUT, leaseText, StateReader } from './state.ts';
 import type { Table, Tables } from './tables.ts';
 
@@ -12,14 +12,11 @@ const SWEPT_PER_REQUEST = 4;
 /** A read of the past goes back through no more versions of a key than these. */
 const INDEXED_VERSIONS = 8;
 
-const NO_VALUE = new Uint8Array(0);
-
 export class StateWriter extends StateReader {
   readonly #stored: Counters;
-  readonly #keys: Table<KeyText, Row>;
-  readonly #past: Table<PastKey, 0>;
-  readonly #replaced: Table<ReplacedKey, Row>;
-  readonly #changes: Table<ChangeKey, KeyText>;
+  readonly #keys: Table<KeyText, Head>;
+  readonly #past: Table<PastKey, number>;
+  readonly #changes: Table<ChangeKey, Change>;
   readonly #leases: Table<string, LeaseRow>;
   readonly #leased: Table<readonly [lease: string, key: KeyText], 0>;
   readonly #counters: Table<string, Counters>;
@@ -30,7 +27,6 @@ export class StateWriter extends StateReader {
     this.#stored = this.counters;
     this.#keys = tables.table('keys');
     this.#past = tables.table('past');
-    this.#replaced = tables.table('replaced');
     this.#changes = tables.table('changes');
     this.#leases = tables.table('leases');
     this.#leased = tables.table('leased');
@@ -43,15 +39,14 @@ export class StateWriter extends StateReader {
   }
 
   /** `null` keeps the value or the lease that is there. Returns what was there before. */
-  put(key: KeyText, value: Uint8Array | null, lease: bigint | null): Row | undefined {
-    const before = this.#replace(key);
-    const [oldValue, createRevision, , version] = before ?? [NO_VALUE, this.revision, 0, 0];
-    const oldLease = before === undefined ? 0n : leaseOf(before);
+  put(key: KeyText, value: Uint8Array | null, lease: bigint | null): Head | undefined {
+    const before = this.#keys.get(key);
+    const old = before ?? NO_HEAD;
+    const oldLease = leaseOf(old);
     const newLease = lease ?? oldLease;
-    this.#keys.put(key, [value ?? oldValue, createRevision, this.revision, version + 1, newLease || 0]);
-    if (version > 0 && version % INDEXED_VERSIONS === 0) {
-      this.#past.put([key, this.revision], 0);
-    }
+    const place = this.#note([key, value ?? this.rowOf(old)[0], newLease || 0, ...old]);
+    const { revision } = this;
+    this.#keys.put(key, [place, before?.[1] ?? revision, revision, old[3] + 1, newLease || 0]);
     if (oldLease === newLease) {
       return before;
     }
@@ -115,28 +110,27 @@ export class StateWriter extends StateReader {
   }
 
   #delete(key: KeyText): void {
-    const before = this.#replace(key);
-    const lease = before === undefined ? 0n : leaseOf(before);
+    const before = this.#keys.get(key) ?? NO_HEAD;
+    this.#note([key, null, 0, ...before]);
     this.#keys.remove(key);
-    this.#past.put([key, this.revision], 0);
-    if (lease !== 0n) {
-      this.#leased.remove([leaseText(lease), key]);
+    if (before[4] !== 0) {
+      this.#leased.remove([leaseText(before[4]), key]);
     }
   }
 
-  /** Keeps what the key holds as its past. */
-  #replace(key: KeyText): Row | undefined {
-    const row = this.#keys.get(key);
-    const [revision, ...rest] = this.counters;
-    if (this.#changeCount === 0) {
-      this.counters = [revision + 1, ...rest];
+  /** Returns its place within the revision. */
+  #note(change: Change): number {
+    const place = this.#changeCount;
+    if (place === 0) {
+      const [revision, compactRevision, sweptRevision, period] = this.counters;
+      this.counters = [revision + 1, compactRevision, sweptRevision, period];
     }
-    if (row !== undefined) {
-      this.#replaced.put([this.revision, key], row);
+    this.#changes.put([this.revision, place], change);
+    if (isIndexed(change)) {
+      this.#past.put([change[0], this.revision], place);
     }
-    this.#changes.put([this.revision, this.#changeCount], key);
     this.#changeCount += 1;
-    return row;
+    return place;
   }
 
   /** Removes more revisions than a request adds, so that it gets to an end. */
@@ -147,12 +141,30 @@ export class StateWriter extends StateReader {
       return;
     }
     for (let swept = sweptRevision; swept < until; swept += 1) {
-      for (const [place, key] of this.keysChangedBy(swept).entries()) {
-        this.#changes.remove([swept, place]);
-        this.#replaced.remove([swept, key]);
-        this.#past.remove([key, swept]);
+      for (const [place, change] of this.changesBy(swept).entries()) {
+        this.#sweepChange(change, [swept, place]);
       }
     }
     this.counters = [revision, compactRevision, until, period];
   }
+
+  /** A put stays for its value, until the change that replaced it is swept. */
+  #sweepChange(change: Change, at: ChangeKey): void {
+    const [key, value] = change;
+    const before = headBefore(change);
+    if (before !== undefined) {
+      this.#changes.remove([before[2], before[0]]);
+    }
+    if (value === null) {
+      this.#changes.remove(at);
+    }
+    if (isIndexed(change)) {
+      this.#past.remove([key, at[0]]);
+    }
+  }
+}
+
+/** Does it have a row in `past`? */
+function isIndexed([, value, , , , , version]: Change): boolean {
+  return value === null || (version > 0 && version % INDEXED_VERSIONS === 0);
 }

@@ -3,21 +3,22 @@
  *
  * | table | key | value |
  * |---|---|---|
- * | `keys` | key | what it holds now |
- * | `replaced` | revision, key | what the key held until that revision changed it |
- * | `past` | key, revision | 0: that revision deleted the key, or replaced one of every `INDEXED_VERSIONS` versions |
- * | `changes` | revision, place within it | the key that was changed |
+ * | `changes` | revision, place within it | see `Change`: the only table with values |
+ * | `keys` | key | its `Head`: what it holds now, and with which change the value lies |
+ * | `past` | key, revision | the place of a change that deleted the key, or replaced one of every `INDEXED_VERSIONS` |
  * | `leases` | id | see `LeaseRow` |
  * | `leased` | id of a lease, key | 0: the key ends with the lease |
  * | `counters` | `LAYOUT` | see `Counters` |
  *
- * A key is changed at most once by a revision, and each row names the revision that replaced the one before it. To find
- * what a key held at revision 5, begin with the first revision after that in `past`, or else in `keys`, and go back from
- * there. All versions by key would be simpler, but each put would then write a page of its own to the disk.
+ * So a value is written once, at the end of a table, and keys are counted and compared without reading theirs.
+ *
+ * A key is changed at most once by a revision, and each change has the head that it replaced. To find what a key held at
+ * revision 5, begin with the first revision after that in `past`, or else in `keys`, and go back from there. All
+ * versions by key would be simpler, but each put would then write a page of its own to the disk.
  */
-import { CompactedError, CoordinationError } from '../errors.ts';
-import type { KeyText, Row, Span } from './rows.ts';
-import { isSingleKey } from './rows.ts';
+import { CompactedError, CoordinationError, damagedKeys } from '../errors.ts';
+import type { Change, Head, KeyText, Row, Span } from './rows.ts';
+import { headBefore, isSingleKey } from './rows.ts';
 import type { ReadTable, ReadTables, TableRange } from './tables.ts';
 
 /** Of the last change, of the last compaction, how far what that gave up is removed, and the last period of a lease. */
@@ -27,7 +28,7 @@ export type Counters = readonly [revision: number, compactRevision: number, swep
 const FIRST_COUNTERS: Counters = [1, -1, -1, 0];
 
 /** Names the way in which the tables are used. */
-export const LAYOUT = '2';
+export const LAYOUT = '3';
 
 export type LeaseRow = readonly [ttlMs: number, period: number];
 
@@ -39,22 +40,13 @@ export interface LeaseState {
 }
 
 export type PastKey = readonly [key: KeyText, revision: number];
-export type ReplacedKey = readonly [revision: number, key: KeyText];
 export type ChangeKey = readonly [revision: number, place: number];
-
-/** What a revision did to a key: `after` is `undefined` when it deleted the key, `before` when it created it. */
-export interface KeyChange {
-  readonly key: KeyText;
-  readonly before: Row | undefined;
-  readonly after: Row | undefined;
-}
 
 export class StateReader {
   protected counters: Counters;
-  readonly #keys: ReadTable<KeyText, Row>;
-  readonly #past: ReadTable<PastKey, 0>;
-  readonly #replaced: ReadTable<ReplacedKey, Row>;
-  readonly #changes: ReadTable<ChangeKey, KeyText>;
+  readonly #keys: ReadTable<KeyText, Head>;
+  readonly #past: ReadTable<PastKey, number>;
+  readonly #changes: ReadTable<ChangeKey, Change>;
   readonly #leases: ReadTable<string, LeaseRow>;
   readonly #leased: ReadTable<readonly [lease: string, key: KeyText], 0>;
 
@@ -62,7 +54,6 @@ export class StateReader {
     this.counters = tables.table<string, Counters>('counters').get(LAYOUT) ?? FIRST_COUNTERS;
     this.#keys = tables.table('keys');
     this.#past = tables.table('past');
-    this.#replaced = tables.table('replaced');
     this.#changes = tables.table('changes');
     this.#leases = tables.table('leases');
     this.#leased = tables.table('leased');
@@ -90,21 +81,27 @@ export class StateReader {
     }
   }
 
-  get(key: KeyText, revision: number = this.revision): Row | undefined {
-    const row = this.#keys.get(key);
-    if (revision >= this.revision || (row !== undefined && row[2] <= revision)) {
-      return row;
+  get(key: KeyText, revision: number = this.revision): Head | undefined {
+    const head = this.#keys.get(key);
+    if (revision >= this.revision || (head !== undefined && head[2] <= revision)) {
+      return head;
     }
     const [later] = this.#past.range({ from: [key, revision + 1], to: [key, Number.MAX_VALUE], limit: 1 });
-    return this.#goBack(key, later === undefined ? row : this.#replaced.get([later[0][1], key]), revision);
+    return this.#goBack(later === undefined ? head : headBefore(this.#change(later[0][1], later[1])), revision);
+  }
+
+  /** With its value. */
+  rowOf([place, createRevision, modRevision, version, lease]: Head): Row {
+    // A cast: no head names a change that deleted its key.
+    return [this.#change(modRevision, place)[1] as Uint8Array, createRevision, modRevision, version, lease];
   }
 
   /** What the keys of a span held at a revision, in their order. */
-  *range(span: Span, revision: number = this.revision): IterableIterator<readonly [KeyText, Row]> {
+  *range(span: Span, revision: number = this.revision): IterableIterator<readonly [KeyText, Head]> {
     if (isSingleKey(span)) {
-      const row = this.get(span.from, revision);
-      if (row !== undefined) {
-        yield [span.from, row];
+      const head = this.get(span.from, revision);
+      if (head !== undefined) {
+        yield [span.from, head];
       }
     } else if (revision >= this.revision) {
       yield* this.#keys.range(tableRange(span.from, span.to));
@@ -113,42 +110,33 @@ export class StateReader {
     }
   }
 
-  /** The keys that each revision changed, from one on that is kept. */
-  *changedKeys(fromRevision: number): IterableIterator<readonly [revision: number, keys: readonly KeyText[]]> {
+  /** What each revision changed, from one on that is kept. */
+  *history(fromRevision: number): IterableIterator<readonly [revision: number, changes: readonly Change[]]> {
     let revision = fromRevision;
-    let keys: KeyText[] = [];
-    for (const [[changedAt], key] of this.#changes.range({ from: [fromRevision, 0] })) {
-      if (changedAt !== revision && keys.length > 0) {
-        yield [revision, keys];
-        keys = [];
+    let changes: Change[] = [];
+    for (const [[changedAt], change] of this.#changes.range({ from: [fromRevision, 0] })) {
+      if (changedAt !== revision && changes.length > 0) {
+        yield [revision, changes];
+        changes = [];
       }
       revision = changedAt;
-      keys.push(key);
+      changes.push(change);
     }
-    if (keys.length > 0) {
-      yield [revision, keys];
+    if (changes.length > 0) {
+      yield [revision, changes];
     }
   }
 
   /**
-   * The keys that one revision changed, in the order in which it did. Row by row: on the disk, the first range after a
-   * change has to put all changes in order.
+   * What one revision changed, in the order in which it did. Row by row: on the disk, the first range after a change has
+   * to put all changes in order.
    */
-  keysChangedBy(revision: number): readonly KeyText[] {
-    const keys: KeyText[] = [];
-    for (
-      let key = this.#changes.get([revision, 0]);
-      key !== undefined;
-      key = this.#changes.get([revision, keys.length])
-    ) {
-      keys.push(key);
+  changesBy(revision: number): readonly Change[] {
+    const changes: Change[] = [];
+    for (let next = this.#changes.get([revision, 0]); next; next = this.#changes.get([revision, changes.length])) {
+      changes.push(next);
     }
-    return keys;
-  }
-
-  /** What a revision did to a key that it changed. */
-  change(key: KeyText, revision: number): KeyChange {
-    return { key, before: this.#replaced.get([revision, key]), after: this.get(key, revision) };
+    return changes;
   }
 
   lease(lease: bigint): LeaseState | undefined {
@@ -168,31 +156,40 @@ export class StateReader {
     return Array.from(this.#leased.range({ from: [id, ''], to: [`${id}\0`, ''] }), ([[, key]]) => key);
   }
 
-  /** From a row of the key to what it held at a revision before that row was replaced. */
-  #goBack(key: KeyText, later: Row | undefined, revision: number): Row | undefined {
-    let row = later;
-    while (row !== undefined && row[2] > revision) {
-      const [, createRevision, modRevision] = row;
-      row = createRevision > revision ? undefined : this.#replaced.get([modRevision, key]);
+  #change(revision: number, place: number): Change {
+    const change = this.#changes.get([revision, place]);
+    if (change === undefined) {
+      throw damagedKeys(`change ${place} of revision ${revision} is needed, but gone`);
     }
-    return row;
+    return change;
   }
 
-  *#pastRange(span: Span, revision: number): IterableIterator<readonly [KeyText, Row]> {
-    for (const [key, later] of this.#laterRows(span, revision)) {
-      const row = this.#goBack(key, later, revision);
-      if (row !== undefined) {
-        yield [key, row];
+  /** From a head of a key to what the key held at a revision before that head was replaced. */
+  #goBack(later: Head | undefined, revision: number): Head | undefined {
+    let head = later;
+    while (head !== undefined && head[2] > revision) {
+      const [place, createRevision, modRevision] = head;
+      head = createRevision > revision ? undefined : headBefore(this.#change(modRevision, place));
+    }
+    return head;
+  }
+
+  *#pastRange(span: Span, revision: number): IterableIterator<readonly [KeyText, Head]> {
+    for (const [key, later] of this.#laterHeads(span, revision)) {
+      const head = this.#goBack(later, revision);
+      if (head !== undefined) {
+        yield [key, head];
       }
     }
   }
 
   /** Where to go back from, for each key. Reads `keys` and `past` side by side: a key may be in either, or in both. */
-  *#laterRows({ from, to }: Span, revision: number): IterableIterator<readonly [KeyText, Row | undefined]> {
+  *#laterHeads({ from, to }: Span, revision: number): IterableIterator<readonly [KeyText, Head | undefined]> {
     const current = this.#keys.range(tableRange(from, to));
     let now = current.next();
     let lastKey: KeyText | null = null;
-    for (const [[key, until]] of this.#past.range(tableRange<PastKey>([from, 0], to === null ? null : [to, 0]))) {
+    const past = this.#past.range(tableRange<PastKey>([from, 0], to === null ? null : [to, 0]));
+    for (const [[key, until], place] of past) {
       if (until <= revision || key === lastKey) {
         continue;
       }
@@ -202,7 +199,7 @@ export class StateReader {
           yield now.value;
         }
       }
-      yield [key, this.#replaced.get([until, key])];
+      yield [key, headBefore(this.#change(until, place))];
     }
     for (; now.done !== true; now = current.next()) {
       yield now.value;

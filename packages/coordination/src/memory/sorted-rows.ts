@@ -36,6 +36,11 @@ export class SortedRows {
       return this;
     }
     const rows = (this.chunks[chunk] ?? []).toSpliced(at, 1);
+    const before = this.chunks[chunk - 1];
+    // What a compaction leaves are single rows, far from each other.
+    if (before !== undefined && before.length + rows.length <= CHUNK_ROWS_MAX / 2) {
+      return new SortedRows(this.chunks.toSpliced(chunk - 1, 2, [...before, ...rows]));
+    }
     return new SortedRows(this.chunks.toSpliced(chunk, 1, ...(rows.length === 0 ? [] : [rows])));
   }
 

@@ -6,8 +6,8 @@
  */
 import { checkRequest } from '../core/check-request.ts';
 import type { SingleResponse } from '../core/requests.ts';
-import type { KeyText } from '../core/rows.ts';
-import type { KeyChange, StateReader } from '../core/state.ts';
+import type { Head, Row } from '../core/rows.ts';
+import type { StateReader } from '../core/state.ts';
 import { CompactedError, CoordinationError } from '../errors.ts';
 import type { Ports } from '../system/system-ports.ts';
 import type { WatchedRevision, WatchRequest } from './watcher.ts';
@@ -16,6 +16,8 @@ import { WatcherIndex } from './watcher-index.ts';
 
 /** So many changed keys are looked at before the event loop has its turn. */
 const HISTORY_KEYS_PER_TURN = 1000;
+/** So much of a value counts as another key. */
+const BYTES_PER_KEY = 4096;
 
 export interface WatchOptions {
   /** Ends the watch, and the loop over it. */
@@ -102,10 +104,10 @@ export class ChangeFeed {
     }
     try {
       const { revision } = response;
-      const keys = state.keysChangedBy(revision);
-      const changeOf = remembered((key) => state.change(key, revision));
-      for (const watcher of this.#current.concernedBy(keys)) {
-        if (!watcher.offer(revision, keys, changeOf)) {
+      const changes = state.changesBy(revision);
+      const rowOf = remembered(state);
+      for (const watcher of this.#current.concernedBy(changes.map(([key]) => key))) {
+        if (!watcher.offer(revision, changes, rowOf)) {
           this.#current.delete(watcher);
         }
       }
@@ -182,24 +184,23 @@ function offerHistory(state: StateReader, watcher: Watcher): boolean {
     throw new CompactedError(nextRevision, state.compactRevision);
   }
   let keyCount = 0;
-  for (const [revision, keys] of state.changedKeys(nextRevision)) {
-    const isOffered =
-      keyCount < HISTORY_KEYS_PER_TURN && watcher.offer(revision, keys, (key) => state.change(key, revision));
-    if (!isOffered) {
+  for (const [revision, changes] of state.history(nextRevision)) {
+    if (keyCount >= HISTORY_KEYS_PER_TURN || !watcher.offer(revision, changes, (head) => state.rowOf(head))) {
       return false;
     }
-    keyCount += keys.length;
+    keyCount = changes.reduce((count, [, value]) => count + 1 + (value?.byteLength ?? 0) / BYTES_PER_KEY, keyCount);
   }
   watcher.skipTo(state.revision + 1);
   return true;
 }
 
 /** Many may watch the same key. */
-function remembered(changeOf: (key: KeyText) => KeyChange): (key: KeyText) => KeyChange {
-  const known = new Map<KeyText, KeyChange>();
-  return (key) => {
-    const change = known.get(key) ?? changeOf(key);
-    known.set(key, change);
-    return change;
+function remembered(state: StateReader): (head: Head) => Row {
+  const known = new Map<string, Row>();
+  return (head) => {
+    const change = `${head[2]} ${head[0]}`;
+    const row = known.get(change) ?? state.rowOf(head);
+    known.set(change, row);
+    return row;
   };
 }

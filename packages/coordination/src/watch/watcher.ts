@@ -1,8 +1,7 @@
 /** One watch: where it is, and the changes that wait for their reader. */
 import type { KeyRange, KeyValue } from '../core/requests.ts';
-import type { KeyText, Row, Span } from '../core/rows.ts';
-import { isPrefix, isSingleKey, isWithin, keyBytes, keyValueOf, spanOf } from '../core/rows.ts';
-import type { KeyChange } from '../core/state.ts';
+import type { Change, Head, KeyText, Row, Span } from '../core/rows.ts';
+import { headBefore, isPrefix, isSingleKey, isWithin, keyBytes, keyValueOf, rowAfter, spanOf } from '../core/rows.ts';
 
 export interface WatchRequest extends KeyRange {
   /** The first revision that is shown; any that is kept, or one to come. Default: the next one. */
@@ -35,6 +34,13 @@ export interface WatchedRevision {
 const QUEUED_REVISIONS_MAX = 100;
 const QUEUED_BYTES_MAX = 1024 * 1024;
 const PROGRESS_REVISIONS = 1000;
+
+/** `after` is `undefined` when the key was deleted; `before` when it was created, or nobody asked. */
+interface KeyChange {
+  readonly key: KeyText;
+  readonly before: Row | undefined;
+  readonly after: Row | undefined;
+}
 
 interface QueuedRevision {
   readonly revision: number;
@@ -80,15 +86,18 @@ export class Watcher {
   }
 
   /** Queues what it wants of a revision, having seen all before. Returns `false` when there is no room. */
-  offer(revision: number, keys: readonly KeyText[], changeOf: (key: KeyText) => KeyChange): boolean {
+  offer(revision: number, all: readonly Change[], rowOf: (head: Head) => Row): boolean {
     if (revision < this.#nextRevision) {
       return true;
     }
     this.#nextRevision = revision;
-    const changes = keys
-      .filter((key) => isWithin(key, this.#span))
-      .map(changeOf)
-      .filter((change) => this.#request.only !== (change.after === undefined ? 'put' : 'delete'));
+    const { only, withPrevious = false } = this.#request;
+    const changes = all
+      .filter(([key, value]) => isWithin(key, this.#span) && only !== (value === null ? 'put' : 'delete'))
+      .map((change) => {
+        const before = withPrevious ? headBefore(change) : undefined;
+        return { key: change[0], before: before && rowOf(before), after: rowAfter(change, revision) };
+      });
     const isProgress = this.#request.withProgress === true && revision % PROGRESS_REVISIONS === 0;
     if (changes.length > 0 || isProgress) {
       if (this.#queue.length >= QUEUED_REVISIONS_MAX || this.#queuedBytes >= QUEUED_BYTES_MAX) {
@@ -128,7 +137,7 @@ export class Watcher {
   }
 
   #eventOf({ key, before, after }: KeyChange): KeyEvent {
-    const previous = before === undefined || this.#request.withPrevious !== true ? null : keyValueOf(key, before);
+    const previous = before === undefined ? null : keyValueOf(key, before);
     if (after === undefined) {
       return { type: 'delete', key: keyBytes(key), previous };
     }

@@ -89,7 +89,29 @@ describe('revisions', () => {
     assert.deepEqual(sweptRevisions.slice(0, 3), [7, 11, 15]);
     assert.equal(sweptRevisions.at(-1), 501);
     const rowsOf = (name: string) => [...tables.table(name).range()].length;
-    assert.deepEqual(['keys', 'replaced', 'past', 'changes'].map(rowsOf), [1, 1, 0, 1]);
+    assert.deepEqual(['keys', 'past', 'changes'].map(rowsOf), [1, 0, 2], 'the value, and the one before for watchers');
+  });
+
+  test('that were compacted leave one value for each key, in few pieces of memory', () => {
+    const tables = new MemoryTables();
+    for (let count = 0; count < 3000; count += 1) {
+      const busy = count % 7 === 0 ? remove('busy') : put('busy', `${count}`);
+      applyRequest(
+        tables,
+        count % 100 === 0 ? transaction([put('busy', ''), put(`still ${count}`, `${count}`)]) : busy,
+      );
+    }
+    applyRequest(tables, remove('busy'));
+    const { revision } = new StateReader(tables);
+    applyRequest(tables, put('last', ''));
+    applyRequest(tables, { type: 'compact', revision: revision + 1 });
+    for (let count = 0; count < revision; count += 1) {
+      applyRequest(tables, range('a'));
+    }
+    const rowsOf = (name: string) => [...tables.table(name).range()].length;
+    assert.deepEqual(['keys', 'past', 'changes'].map(rowsOf), [31, 0, 31]);
+    assert.deepEqual(shown(applyRequest(tables, range('still 100'))), ['still 100=100']);
+    assert.ok([...tables.parts()].filter(([name]) => name === 'changes').length <= 2);
   });
 
   test('all show what was there, however many versions and lives a key has had since', () => {

@@ -15,10 +15,10 @@ test('a watch that ended before it was read costs nothing any more', async () =>
     const response = applyRequest(tables, put('b', ''));
     const state = new StateReader(tables);
     let count = 0;
-    const keysChangedBy = state.keysChangedBy.bind(state);
-    state.keysChangedBy = (revision) => {
+    const changesBy = state.changesBy.bind(state);
+    state.changesBy = (revision) => {
       count += 1;
-      return keysChangedBy(revision);
+      return changesBy(revision);
     };
     feed.onApplied(state, response);
     return count;
