@@ -84,3 +84,13 @@ export function nameOfClass(value: object): string {
   const { constructor: type } = value;
   return typeof type === 'function' && type.name !== '' ? type.name : 'a class';
 }
+
+export function bytesOf(memory: ArrayBuffer | ArrayBufferView): Uint8Array {
+  if (memory instanceof Uint8Array) {
+    // To ask a small one for its `buffer` would move it out of the heap.
+    return memory;
+  }
+  return ArrayBuffer.isView(memory)
+    ? new Uint8Array(memory.buffer, memory.byteOffset, memory.byteLength)
+    : new Uint8Array(memory);
+}

@@ -1,7 +1,7 @@
 /** Writes plain data in the format of `value-format.ts`, one value after the other, into a buffer that grows. */
 
 import { ObjectIds } from './object-ids.ts';
-import { containerTypeOf, extraFieldOf, Holes, hasHoles, itemsAndHoles, nameOfClass } from './plain-data.ts';
+import { bytesOf, containerTypeOf, extraFieldOf, Holes, hasHoles, itemsAndHoles, nameOfClass } from './plain-data.ts';
 import type { ContainerType, ValueRules } from './value-format.ts';
 import { EXT, MEMORY_TYPES } from './value-format.ts';
 import { describePath } from './value-path.ts';
@@ -13,6 +13,8 @@ const SHORT_TEXT = 24;
 const MEASURED_TEXT = 4096;
 
 const EXT_32_HEAD_BYTES = 6;
+
+const MEMORY_PROTOTYPES: readonly unknown[] = MEMORY_TYPES.map(({ prototype }) => prototype);
 
 /** What can't be written, and where it is. */
 export class ValueFault extends Error {
@@ -334,7 +336,7 @@ export class ValueWriter {
       this.#raw(bytes);
       return true;
     }
-    const type = MEMORY_TYPES.findIndex((each) => each.prototype === prototype);
+    const type = MEMORY_PROTOTYPES.indexOf(prototype);
     if (type === -1) {
       return false;
     }
@@ -392,9 +394,3 @@ export class ValueWriter {
 }
 
 type Fields = Readonly<Record<string, unknown>>;
-
-function bytesOf(memory: ArrayBuffer | ArrayBufferView): Uint8Array {
-  return ArrayBuffer.isView(memory)
-    ? new Uint8Array(memory.buffer, memory.byteOffset, memory.byteLength)
-    : new Uint8Array(memory);
-}

@@ -37,9 +37,13 @@ export interface Span {
   readonly to: KeyText | null;
 }
 
-/** Of a copy: to ask a small key for its `buffer` would move it out of the heap. */
+/** Up to this length it is faster to pass bytes as arguments than to make a `Buffer` of them. */
+const SHORT_KEY_BYTES = 64;
+
 export function keyText(key: Uint8Array): KeyText {
-  return Buffer.from(key).toString('latin1');
+  return key.byteLength <= SHORT_KEY_BYTES
+    ? Reflect.apply(String.fromCharCode, null, key)
+    : Buffer.from(key).toString('latin1');
 }
 
 export function keyBytes(key: KeyText): Uint8Array {

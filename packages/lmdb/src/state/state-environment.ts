@@ -13,7 +13,7 @@ import type { Row } from './merged-rows.ts';
 import type { RowChange } from './sorted-changes.ts';
 import type { RowKey, RowRange } from './state-key.ts';
 import { putKey } from './state-key.ts';
-import { openRow, sealRows } from './state-row.ts';
+import { openRow, RowSealer } from './state-row.ts';
 
 /** Before all rows. */
 const APPLIED_KEY: RowKey = '\x01';
@@ -32,7 +32,8 @@ type Root = Omit<RootDatabase<Buffer, RowKey>, keyof Untyped> & Untyped;
 interface Untyped {
   /** In memory that the next call uses again, and that may go on behind `length`. */
   getBinaryFast(key: RowKey, options?: { readonly transaction: Transaction }): Buffer | undefined;
-  putSync(key: RowKey, value: Buffer, options: { readonly append: boolean }): boolean;
+  put(key: RowKey, value: Uint8Array): Promise<boolean>;
+  putSync(key: RowKey, value: Uint8Array, options: { readonly append: boolean }): boolean;
   sync(callback: (error: unknown) => void): void;
 }
 
@@ -46,6 +47,7 @@ interface Untyped {
 export class StateEnvironment {
   readonly place: string;
   readonly #root: Root;
+  readonly #sealer = new RowSealer();
 
   private constructor(place: string, root: Root) {
     this.place = place;
@@ -140,8 +142,8 @@ export class StateEnvironment {
   /** All or nothing; durable when it resolves. At most one at a time, and none after one that failed. */
   async write(changes: Iterable<RowChange>, applied: AppliedState): Promise<void> {
     const root = this.#root;
-    const rows = sealRows([...changes]);
-    const record = toBuffer(encodeAppliedState(applied));
+    const rows = this.#sealer.seal([...changes]);
+    const record = encodeAppliedState(applied);
     await this.#commit(() =>
       root.batch(() => {
         // Nothing in here can throw: what was queued before would be committed all the same.
@@ -158,10 +160,10 @@ export class StateEnvironment {
     this.#checkVisible(applied);
   }
 
-  /** Rows behind all that are there, in order. Fills pages whole, where insertions would leave them half empty. */
+  /** Rows behind all that are there, in order. One call at a time. Fills pages whole, which insertions don't. */
   async append(rows: readonly Row[]): Promise<void> {
     const root = this.#root;
-    const sealed = sealRows(rows);
+    const sealed = this.#sealer.seal(rows);
     let isInOrder = true;
     await this.#commit(() =>
       root.transaction(() => {
@@ -221,8 +223,4 @@ export class StateEnvironment {
       throw lmdbError('read the state', this.place, error);
     }
   }
-}
-
-function toBuffer(bytes: Uint8Array): Buffer {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

@@ -66,7 +66,7 @@ export const RECORDS: RowKey = `${ROW}${END}${LIST}${TEXT}records${END}`;
 export const RECORDS_RANGE: RowRange = Object.freeze({ from: RECORDS, to: `${RECORDS}${BEYOND}`, isReverse: false });
 
 const NUMBER_BYTES = 8;
-const scratch = Buffer.alloc(NUMBER_BYTES);
+const scratch = new DataView(new ArrayBuffer(NUMBER_BYTES));
 
 /** A shorter key is written byte by byte: that is faster than a call out of JavaScript. */
 const LONG_KEY_BYTES = 48;
@@ -174,25 +174,28 @@ function numberBytes(value: number): string {
     throw new RangeError(`${value} is no key: use a finite number`);
   }
   // The two zeros are one key.
-  scratch.writeDoubleBE(value + 0, 0);
-  invert(scratch, value < 0);
-  return scratch.toString('latin1');
+  scratch.setFloat64(0, value + 0);
+  invert(value < 0);
+  const high = scratch.getUint32(0);
+  const low = scratch.getUint32(4);
+  // biome-ignore format: a word a line
+  return String.fromCharCode(
+    high >>> 24, (high >>> 16) & 0xff, (high >>> 8) & 0xff, high & 0xff,
+    low >>> 24, (low >>> 16) & 0xff, (low >>> 8) & 0xff, low & 0xff,
+  );
 }
 
-function readNumber(bytes: string): number {
-  scratch.write(bytes, 'latin1');
-  invert(scratch, (scratch[0] ?? 0) < 0x80);
-  return scratch.readDoubleBE(0);
-}
-
-function invert(bytes: Buffer, isNegative: boolean): void {
-  if (isNegative) {
-    for (const [i, byte] of bytes.entries()) {
-      bytes[i] = byte ^ 0xff;
-    }
-  } else {
-    bytes[0] = (bytes[0] ?? 0) ^ 0x80;
+function readNumber(bytes: string, start: number): number {
+  for (let at = 0; at < NUMBER_BYTES; at += 1) {
+    scratch.setUint8(at, bytes.charCodeAt(start + at));
   }
+  invert(scratch.getUint8(0) < 0x80);
+  return scratch.getFloat64(0);
+}
+
+function invert(isNegative: boolean): void {
+  scratch.setUint32(0, scratch.getUint32(0) ^ (isNegative ? 0xffff_ffff : 0x8000_0000));
+  scratch.setUint32(4, scratch.getUint32(4) ^ (isNegative ? 0xffff_ffff : 0));
 }
 
 function textBytes(text: string): string {
@@ -210,7 +213,7 @@ function readPart(reader: { readonly bytes: string; at: number }): string | numb
   const start = reader.at + 1;
   if (bytes[reader.at] === NUMBER) {
     reader.at = start + NUMBER_BYTES;
-    return readNumber(bytes.slice(start, reader.at));
+    return readNumber(bytes, start);
   }
   let end = bytes.indexOf(END, start);
   while (bytes[end + 1] === BEYOND) {

@@ -6,43 +6,63 @@
  * ```
  */
 import { CorruptionError } from 'zlayer-consensus';
-import { crcIn, DAMAGE_CURE, hex } from 'zlayer-consensus/internal';
+import { crcIn, DAMAGE_CURE, hex, putU32 } from 'zlayer-consensus/internal';
 import type { RowChange } from './sorted-changes.ts';
 import type { RowKey } from './state-key.ts';
 import { putKey, ROW_KEY_BYTES_MAX } from './state-key.ts';
 
 /** What is stored under a key, or `null` for nothing. */
-export type StoredRow = readonly [key: RowKey, stored: Buffer | null];
+export type StoredRow = readonly [key: RowKey, stored: Uint8Array | null];
 
 const CRC_BYTES = 4;
 
+/** Larger writes get memory of their own. */
+const KEPT_BYTES_MAX = 4 * 1024 * 1024;
+
 const scratch = Buffer.alloc(ROW_KEY_BYTES_MAX);
 
-/** All in one piece of memory, because LMDB's binding asks for the address of each piece. Belongs to the caller. */
-export function sealRows(changes: readonly RowChange[]): readonly StoredRow[] {
-  let sizeBytes = 0;
-  for (const [key, value] of changes) {
-    if (value !== null) {
-      sizeBytes += key.length + value.byteLength + CRC_BYTES;
+/** The rows of a write lie in one piece of memory, because LMDB's binding asks for the address of each piece. */
+export class RowSealer {
+  /** Fresh memory would cost a page fault for every few rows. */
+  #kept: Buffer = Buffer.allocUnsafeSlow(0);
+
+  /** Valid until the next call. */
+  seal(changes: readonly RowChange[]): readonly StoredRow[] {
+    let sizeBytes = 0;
+    for (const [key, value] of changes) {
+      if (value !== null) {
+        sizeBytes += key.length + value.byteLength + CRC_BYTES;
+      }
     }
-  }
-  const slab = Buffer.allocUnsafeSlow(sizeBytes);
-  const stored: StoredRow[] = [];
-  let at = 0;
-  for (const [key, value] of changes) {
-    if (value === null) {
-      stored.push([key, null]);
-      continue;
+    const slab = this.#take(sizeBytes);
+    const { buffer } = slab;
+    const stored: StoredRow[] = [];
+    let at = 0;
+    for (const [key, value] of changes) {
+      if (value === null) {
+        stored.push([key, null]);
+        continue;
+      }
+      // The key only lies there to be covered by the checksum.
+      const start = putKey(key, slab, at);
+      slab.set(value, start);
+      const end = start + value.byteLength;
+      putU32(slab, end, crcIn(new Uint8Array(buffer, at, end - at), 0, end - at));
+      at = end + CRC_BYTES;
+      stored.push([key, new Uint8Array(buffer, start, at - start)]);
     }
-    // The key only lies there to be covered by the checksum.
-    const start = putKey(key, slab, at);
-    slab.set(value, start);
-    const end = start + value.byteLength;
-    slab.writeUInt32LE(crcIn(slab, at, end), end);
-    at = end + CRC_BYTES;
-    stored.push([key, slab.subarray(start, at)]);
+    return stored;
   }
-  return stored;
+
+  #take(sizeBytes: number): Buffer {
+    if (sizeBytes > KEPT_BYTES_MAX) {
+      return Buffer.allocUnsafeSlow(sizeBytes);
+    }
+    if (sizeBytes > this.#kept.byteLength) {
+      this.#kept = Buffer.allocUnsafeSlow(Math.min(2 * sizeBytes, KEPT_BYTES_MAX));
+    }
+    return this.#kept;
+  }
 }
 
 /**
