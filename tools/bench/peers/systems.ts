@@ -35,6 +35,12 @@ export const OURS: System = {
   open: (directory) => HttpCluster.open(3, { directory, config: ONE_SECOND }),
 };
 
+/** No Raft system: what one in Node.js could do at best. It takes loads only. */
+export const FLOOR: System = {
+  ...peer('bare Node.js', () => fork(new URL('floor-process.ts', import.meta.url))),
+  isForwarding: false,
+};
+
 /** The `etcd` on the path, called over gRPC; with Go also hashicorp/raft and etcd 3.6, called within their processes. */
 export function findPeers(): System[] {
   const found: System[] = [];

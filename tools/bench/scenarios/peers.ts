@@ -1,7 +1,7 @@
-/** The library beside other Raft systems and beside the disk: the same load on each, in turns. */
+/** The library beside other Raft systems and beside disk and bare Node.js: the same load on each, in turns. */
 import { join } from 'node:path';
 import type { System } from '../peers/systems.ts';
-import { findPeers, OURS, onCluster } from '../peers/systems.ts';
+import { FLOOR, findPeers, OURS, onCluster } from '../peers/systems.ts';
 import { measureDisk } from '../support/disk-limit.ts';
 import type { Figure } from '../support/figure.ts';
 import { loadFigure, plainFigure } from '../support/figure.ts';
@@ -21,7 +21,10 @@ const CASES = [
 ] as const;
 
 /** V8 has compiled what runs once for each batch after some ten thousand of them; the others come compiled. */
-const WARM_UP = { inFlight: 2, length: { durationMs: 20_000 } };
+const WARM_UP_MS = new Map([
+  [OURS.name, 20_000],
+  [FLOOR.name, 5000],
+]);
 
 type Case = (typeof CASES)[number];
 
@@ -34,13 +37,18 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
     const scratch = await makeScratch();
     const clusters = new Map<string, HttpCluster>();
     try {
-      for (const { name, open } of systems.filter(({ isForwarding }) => isForwarding || each.on === 'leader')) {
+      const able = [...systems, FLOOR].filter(({ isForwarding }) => isForwarding || each.on === 'leader');
+      for (const { name, open } of able) {
         const cluster = await open(join(scratch.directory, name));
         clusters.set(name, cluster);
         const given = { bytes: each.bytes, keys: HOT_KEYS, load: { inFlight: 16, length: runLength(settings) } };
         await cluster.load(cluster[each.on], 'propose', given);
-        if (name === OURS.name && !settings.isQuick) {
-          await cluster.load(cluster[each.on], each.command, { ...given, load: WARM_UP });
+        const durationMs = WARM_UP_MS.get(name);
+        if (durationMs !== undefined && !settings.isQuick) {
+          await cluster.load(cluster[each.on], each.command, {
+            ...given,
+            load: { inFlight: 2, length: { durationMs } },
+          });
         }
       }
       for (const inFlight of chosenLevels(settings, each.levels)) {
