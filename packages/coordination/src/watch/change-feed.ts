@@ -6,18 +6,13 @@
  */
 import { checkRequest } from '../core/check-request.ts';
 import type { SingleResponse } from '../core/requests.ts';
-import type { Head, Row } from '../core/rows.ts';
 import type { StateReader } from '../core/state.ts';
-import { CompactedError, CoordinationError } from '../errors.ts';
-import type { Ports } from '../system/system-ports.ts';
+import { CoordinationError } from '../errors.ts';
+import type { CatchingUpParts } from './catching-up.ts';
+import { CatchingUp } from './catching-up.ts';
 import type { WatchedRevision, WatchRequest } from './watcher.ts';
 import { Watcher } from './watcher.ts';
 import { WatcherIndex } from './watcher-index.ts';
-
-/** So many changed keys are looked at before the event loop has its turn. */
-const HISTORY_KEYS_PER_TURN = 1000;
-/** So much of a value counts as another key. */
-const BYTES_PER_KEY = 4096;
 
 export interface WatchOptions {
   /** Ends the watch, and the loop over it. */
@@ -32,12 +27,9 @@ export interface Watch extends AsyncIterableIterator<WatchedRevision> {
   readonly idleRevision: number | null;
 }
 
-export interface ChangeFeedParts extends Pick<Ports, 'timers'> {
-  readState<T>(read: (state: StateReader) => T): T;
-}
-
 export class ChangeFeed {
-  readonly #parts: ChangeFeedParts;
+  readonly #parts: CatchingUpParts;
+  readonly #catchingUp: CatchingUp;
   /** Those who have seen all there is. */
   readonly #current = new WatcherIndex();
   /** All who are current have been told of it. */
@@ -46,8 +38,9 @@ export class ChangeFeed {
   #knownRevision: number | null = null;
   #isClosed = false;
 
-  constructor(parts: ChangeFeedParts) {
+  constructor(parts: CatchingUpParts) {
     this.#parts = parts;
+    this.#catchingUp = new CatchingUp(parts, (watcher) => this.#current.add(watcher));
   }
 
   /** Of the state; `null` when that is closed. */
@@ -65,16 +58,20 @@ export class ChangeFeed {
     checkRequest({ type: 'range', key: range.key, ...(range.end && { end: range.end }), revision: fromRevision });
     const watcher = new Watcher(request, fromRevision);
     // At once: what is changed before the first value is asked for belongs to it.
-    this.#follow(watcher);
+    this.#catchingUp.add(watcher);
     // Thousands may be given the same signal, and Node.js looks at all listeners that it has for each one that comes.
     const own = signal && AbortSignal.any([signal]);
     const end = (): void => {
       own?.removeEventListener('abort', end);
       this.#current.delete(watcher);
-      watcher.wake();
+      this.#catchingUp.delete(watcher);
+      watcher.end();
     };
     own?.addEventListener('abort', end);
-    const shown = this.#show(watcher, own, end);
+    if (own?.aborted === true) {
+      end();
+    }
+    const shown = this.#show(watcher, end);
     const idleRevision = (): number | null =>
       watcher.isWaitedFor && this.#current.has(watcher) ? this.newestRevision : null;
     return {
@@ -104,13 +101,7 @@ export class ChangeFeed {
     }
     try {
       const { revision } = response;
-      const changes = state.changesBy(revision);
-      const rowOf = remembered(state);
-      for (const watcher of this.#current.concernedBy(changes.map(([key]) => key))) {
-        if (!watcher.offer(revision, changes, rowOf)) {
-          this.#current.delete(watcher);
-        }
-      }
+      this.#current.offer(state, revision, state.changesBy(revision));
       this.#toldRevision = revision;
     } catch {
       // The request is applied, whatever becomes of those who watch: they will meet the failure when they read.
@@ -134,39 +125,27 @@ export class ChangeFeed {
   close(): void {
     this.#isClosed = true;
     this.interrupt();
+    for (const watcher of this.#catchingUp.clear()) {
+      watcher.wake();
+    }
   }
 
-  async *#show(
-    watcher: Watcher,
-    signal: AbortSignal | undefined,
-    end: () => void,
-  ): AsyncGenerator<WatchedRevision, void, undefined> {
+  async *#show(watcher: Watcher, end: () => void): AsyncGenerator<WatchedRevision, void, undefined> {
     try {
-      while (signal?.aborted !== true) {
+      while (!watcher.isEnded) {
         const next = watcher.take(this.#askRevision());
         if (next !== null) {
           yield next;
-        } else if (this.#follow(watcher)) {
-          await watcher.news();
-        } else {
-          await new Promise<void>((resolve) => this.#parts.timers.nextTurn(resolve));
+          continue;
         }
+        if (!this.#current.has(watcher)) {
+          this.#catchingUp.add(watcher);
+        }
+        await watcher.news();
       }
     } finally {
       end();
     }
-  }
-
-  /** Reads a piece of the history. Returns whether that was the last. */
-  #follow(watcher: Watcher): boolean {
-    if (this.#current.has(watcher)) {
-      return true;
-    }
-    const isCurrent = this.#parts.readState((state) => offerHistory(state, watcher));
-    if (isCurrent) {
-      this.#current.add(watcher);
-    }
-    return isCurrent;
   }
 
   #askRevision(): number {
@@ -176,31 +155,4 @@ export class ChangeFeed {
     }
     throw new CoordinationError('CLOSED', 'the node whose state is watched was stopped');
   }
-}
-
-function offerHistory(state: StateReader, watcher: Watcher): boolean {
-  const { nextRevision } = watcher;
-  if (nextRevision < state.compactRevision) {
-    throw new CompactedError(nextRevision, state.compactRevision);
-  }
-  let keyCount = 0;
-  for (const [revision, changes] of state.history(nextRevision)) {
-    if (keyCount >= HISTORY_KEYS_PER_TURN || !watcher.offer(revision, changes, (head) => state.rowOf(head))) {
-      return false;
-    }
-    keyCount = changes.reduce((count, [, value]) => count + 1 + (value?.byteLength ?? 0) / BYTES_PER_KEY, keyCount);
-  }
-  watcher.skipTo(state.revision + 1);
-  return true;
-}
-
-/** Many may watch the same key. */
-function remembered(state: StateReader): (head: Head) => Row {
-  const known = new Map<string, Row>();
-  return (head) => {
-    const change = `${head[2]} ${head[0]}`;
-    const row = known.get(change) ?? state.rowOf(head);
-    known.set(change, row);
-    return row;
-  };
 }

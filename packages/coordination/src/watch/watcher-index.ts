@@ -1,5 +1,6 @@
 /** Finds those who want to know of a key: of thousands that watch keys or prefixes, a change concerns few. */
-import type { KeyText } from '../core/rows.ts';
+import type { Change, Head, KeyText, Row } from '../core/rows.ts';
+import type { StateReader } from '../core/state.ts';
 import type { Watcher, WatchScope } from './watcher.ts';
 
 type Groups = Map<KeyText, Set<Watcher>>;
@@ -52,18 +53,39 @@ export class WatcherIndex {
     return all;
   }
 
-  /** Those who may want to know that these keys were changed. */
-  concernedBy(keys: readonly KeyText[]): ReadonlySet<Watcher> {
-    const found = new Set(this.#others);
-    const add = (group: ReadonlySet<Watcher> | undefined): void => {
-      for (const watcher of group ?? []) {
-        found.add(watcher);
+  /** Tells those whom a revision concerns, and forgets who has no room for it. Returns how many were told. */
+  offer(state: Pick<StateReader, 'rowOf'>, revision: number, changes: readonly Change[]): number {
+    const rowOf = remembered(state);
+    const concerned = this.concernedBy(changes);
+    for (const [watcher, own] of concerned) {
+      if (!watcher.offer(revision, own, rowOf)) {
+        this.delete(watcher);
+      }
+    }
+    return concerned.size;
+  }
+
+  /** Those who may want to know of these changes, each with the ones that may matter to it. */
+  concernedBy(changes: readonly Change[]): ReadonlyMap<Watcher, readonly Change[]> {
+    const byGroup = new Map<ReadonlySet<Watcher>, Change[]>();
+    const add = (group: ReadonlySet<Watcher> | undefined, change: Change): void => {
+      if (group !== undefined) {
+        const own = byGroup.get(group) ?? [];
+        byGroup.set(group, own);
+        own.push(change);
       }
     };
-    for (const key of keys) {
-      add(this.#byKey.get(key));
+    for (const change of changes) {
+      const [key] = change;
+      add(this.#byKey.get(key), change);
       for (const [length, groups] of this.#byPrefix) {
-        add(groups.get(key.slice(0, length)));
+        add(groups.get(key.slice(0, length)), change);
+      }
+    }
+    const found = new Map<Watcher, readonly Change[]>();
+    for (const [group, own] of [[this.#others, changes] as const, ...byGroup]) {
+      for (const watcher of group) {
+        found.set(watcher, own);
       }
     }
     return found;
@@ -80,4 +102,15 @@ export class WatcherIndex {
     this.#byPrefix.set(text.length, groups);
     return groups;
   }
+}
+
+/** Many may watch the same key. */
+function remembered(state: Pick<StateReader, 'rowOf'>): (head: Head) => Row {
+  const known = new Map<string, Row>();
+  return (head) => {
+    const change = `${head[2]} ${head[0]}`;
+    const row = known.get(change) ?? state.rowOf(head);
+    known.set(change, row);
+    return row;
+  };
 }

@@ -62,6 +62,8 @@ export class Watcher {
   #queuedBytes = 0;
   #nextRevision: number;
   #wake: (() => void) | null = null;
+  #failure: { readonly error: unknown } | null = null;
+  #isEnded = false;
 
   constructor(request: WatchRequest, nextRevision: number) {
     this.#request = request;
@@ -78,6 +80,21 @@ export class Watcher {
   /** Has its reader taken all, and asked for more? */
   get isWaitedFor(): boolean {
     return this.#wake !== null;
+  }
+
+  get isEnded(): boolean {
+    return this.#isEnded;
+  }
+
+  end(): void {
+    this.#isEnded = true;
+    this.wake();
+  }
+
+  /** `take` throws it when nothing is queued any more. */
+  fail(error: unknown): void {
+    this.#failure = { error };
+    this.wake();
   }
 
   /** There is nothing for it before this revision. */
@@ -113,6 +130,9 @@ export class Watcher {
 
   take(newestRevision: number): WatchedRevision | null {
     const next = this.#queue.shift();
+    if (next === undefined && this.#failure !== null) {
+      throw this.#failure.error;
+    }
     if (next === undefined) {
       return null;
     }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { NO_HEAD } from '../../src/core/rows.ts';
 import type { WatchRequest } from '../../src/watch/watcher.ts';
 import { Watcher } from '../../src/watch/watcher.ts';
 import { WatcherIndex } from '../../src/watch/watcher-index.ts';
@@ -20,10 +21,12 @@ test('a change concerns the watchers of its key or a prefix of it, and no others
     add('jobs/'),
     add('k', { end: bytes('l') }),
   ];
-  assert.deepEqual(index.concernedBy(['jobs/1']), new Set([range, progress, key, prefix, longer]));
+  const changes = ['jobs/1', 'y'].map((text) => [text, null, 0, ...NO_HEAD] as const);
+  assert.deepEqual(index.concernedBy(changes).get(key), [changes[0]], 'each gets its own changes only');
+  assert.deepEqual(new Set(index.concernedBy(changes).keys()), new Set([range, progress, key, prefix, longer]));
   for (const watcher of [key, longer, range]) {
     index.delete(watcher);
   }
-  assert.deepEqual(index.concernedBy(['jobs/1']), new Set([progress, prefix]));
+  assert.deepEqual(new Set(index.concernedBy(changes).keys()), new Set([progress, prefix]));
   assert.equal(index.size, 2 + others.length);
 });
