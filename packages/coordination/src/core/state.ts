@@ -190,14 +190,16 @@ export class StateReader {
     let lastKey: KeyText | null = null;
     const past = this.#past.range(tableRange<PastKey>([from, 0], to === null ? null : [to, 0]));
     for (const [[key, until], place] of past) {
+      // At once, so that whoever has a limit need not wait for a row that counts.
+      for (; now.done !== true && now.value[0] < key; now = current.next()) {
+        yield now.value;
+      }
       if (until <= revision || key === lastKey) {
         continue;
       }
       lastKey = key;
-      for (; now.done !== true && now.value[0] <= key; now = current.next()) {
-        if (now.value[0] < key) {
-          yield now.value;
-        }
+      if (now.done !== true && now.value[0] === key) {
+        now = current.next();
       }
       yield [key, headBefore(this.#change(until, place))];
     }

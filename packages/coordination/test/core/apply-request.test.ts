@@ -11,6 +11,7 @@ import type {
 import { runRange } from '../../src/core/run-range.ts';
 import type { Counters } from '../../src/core/state.ts';
 import { LAYOUT, StateReader } from '../../src/core/state.ts';
+import type { ReadTables } from '../../src/core/tables.ts';
 import { MemoryTables } from '../../src/memory/memory-tables.ts';
 import { applyRequest } from '../support/apply-request.ts';
 import { bytes, put, shown } from '../support/bytes.ts';
@@ -168,6 +169,31 @@ describe('ranges', () => {
     }
     const { keyValues } = runRange(new WatchedReader(tables), range(ALL, ALL, { limit: 2 }));
     assert.deepEqual([keyValues.length, looks], [2, 3]);
+  });
+
+  test('of the past do so too, whatever was deleted before', () => {
+    const tables = new MemoryTables();
+    const keys = [...'abcdefghijklmnopqrstuvwxyz'];
+    for (const request of [...keys.map((key) => put(key, '')), remove(ALL, ALL), ...keys.map((key) => put(key, ''))]) {
+      applyRequest(tables, request);
+    }
+    const { revision } = new StateReader(tables);
+    applyRequest(tables, put('z', 'later'));
+    let looks = 0;
+    const table = (name: string) => {
+      const rows = tables.table(name);
+      const counted = function* (...given: Parameters<typeof rows.range>) {
+        for (const row of rows.range(...given)) {
+          looks += 1;
+          yield row;
+        }
+      };
+      return { ...rows, range: counted };
+    };
+    // A cast: these are the same tables.
+    const { keyValues } = runRange(new StateReader({ table } as ReadTables), range(ALL, ALL, { limit: 2, revision }));
+    assert.equal(keyValues.length, 2);
+    assert.ok(looks <= 8, `${looks} rows were read`);
   });
 
   test('are sorted before the limit', () => {
