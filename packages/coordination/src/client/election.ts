@@ -4,6 +4,7 @@ import type { KeyValue, PutRequest, RangeRequest } from '../core/requests.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
 import type { KeysAccess } from './access.ts';
 import { itemOf, prefixRange } from './items.ts';
+import { leavable } from './leavable.ts';
 import type { ChangeOptions, HeldLock, HeldLockOptions, LockParts } from './lock.ts';
 import { contenderPrefix, takeLock } from './lock.ts';
 import { look, nextChange } from './next-change.ts';
@@ -77,7 +78,11 @@ export class Election {
    * sees the newest, not all that were in between. Ends with the signal.
    * @throws CoordinationError `CLOSED` when the node stops
    */
-  async *watch(options: WatchOptions = {}): AsyncGenerator<Leader | null, void, undefined> {
+  watch({ signal }: WatchOptions = {}): AsyncGenerator<Leader | null, void, undefined> {
+    return leavable(signal, (own) => this.#watch({ signal: own }));
+  }
+
+  async *#watch(options: WatchOptions): AsyncGenerator<Leader | null, void, undefined> {
     let shownRevision: number | null = null;
     for (;;) {
       const seen = await look(this.#parts.access, this.#first, options);

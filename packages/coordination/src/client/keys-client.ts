@@ -1,6 +1,6 @@
 /** The replicated keys from outside: for processes that are none of the nodes. */
 import type { CallOptions, ReadOptions } from 'zlayer-consensus';
-import { ConsensusError } from 'zlayer-consensus';
+import { BusyError, ConsensusError } from 'zlayer-consensus';
 import type { ClientOptions } from 'zlayer-consensus/client';
 import { ConsensusClient } from 'zlayer-consensus/client';
 import type { RangeRequest, RangeResponse, Request, Response } from '../core/requests.ts';
@@ -36,6 +36,9 @@ const PAUSE_MS = 100;
 
 /** A node answers after half of it, if nothing happened. */
 const WAIT_MS = 20_000;
+
+/** Each is a call that waits, and a connection has 4,096 of these: the renewals of leases need some, too. */
+const WATCHES_MAX = 3000;
 
 /**
  * The same as `Coordination`, over a client. A `watch` without `fromRevision` begins when a node has answered: what is
@@ -123,6 +126,7 @@ function accessOf(client: ConsensusClient<Request, Response>, ports: Ports): Key
   const renew = (leases: readonly bigint[], options: CallOptions): Promise<readonly bigint[] | null> =>
     ask({ type: 'renew', leases }, options);
   const wait: Wait = (call, signal) => lasting(ports, signal, (options) => ask(call, options));
+  const watches = { count: 0 };
   return {
     renewals: new Renewals({ ...ports, node: { propose }, leaseClock: { renew } }),
     queues: { whenFirst: (contender) => whenFirst(wait, contender) },
@@ -135,7 +139,7 @@ function accessOf(client: ConsensusClient<Request, Response>, ports: Ports): Key
       const from =
         request.fromRevision ?? wait<number>({ type: 'revision' }, options.signal).then((newest) => newest + 1);
       Promise.resolve(from).catch(() => undefined);
-      return watch(wait, request, from, options);
+      return counted(watches, watch(wait, request, from, options));
     },
   };
 }
@@ -148,6 +152,18 @@ async function whenFirst(wait: Wait, { prefix, key, signal }: Contender): Promis
     if (token !== null) {
       return token;
     }
+  }
+}
+
+async function* counted<T>(watches: { count: number }, values: AsyncIterable<T>): AsyncGenerator<T, void, undefined> {
+  if (watches.count >= WATCHES_MAX) {
+    throw new BusyError('WATCHES_MAX', `this client has ${WATCHES_MAX} watches: watch a prefix, or use another client`);
+  }
+  watches.count += 1;
+  try {
+    yield* values;
+  } finally {
+    watches.count -= 1;
   }
 }
 

@@ -26,6 +26,7 @@ import { Election } from './election.ts';
 import { Holdings } from './holdings.ts';
 import type { Item, WatchedItems } from './items.ts';
 import { itemOf, itemsOf, prefixRange } from './items.ts';
+import { leavable } from './leavable.ts';
 import type { ChangeOptions, HeldLock, HeldLockOptions, LockOptions, LockParts } from './lock.ts';
 import { takeLock } from './lock.ts';
 import { look, nextChange } from './next-change.ts';
@@ -119,15 +120,21 @@ export abstract class Keys {
   watch(prefix: string, options: WatchPrefixOptions = {}): AsyncIterable<WatchedItems> {
     checkOptionNames(options, WATCH_OPTIONS);
     const { signal, ...request } = options;
-    return itemsOf(this.access.watch({ ...request, ...prefixRange(prefix) }, signal === undefined ? {} : { signal }));
+    const watched = { ...request, ...prefixRange(prefix) };
+    return leavable(signal, (own) => itemsOf(this.access.watch(watched, { signal: own })));
   }
 
   /**
    * All keys that begin with `prefix`: now, on a node as it knows them, and again whenever they have changed. Whoever
-   * reads slowly sees the newest, not all that were in between: for that there is `watch`. Ends with the signal.
+   * reads slowly sees the newest, not all that were in between: for that there is `watch`, which is also cheaper where
+   * the keys are many, since all are read for each list. Ends with the signal.
    * @throws CoordinationError `CLOSED` when the node stops
    */
-  async *follow(prefix: string, options: WatchOptions = {}): AsyncGenerator<readonly Item[], void, undefined> {
+  follow(prefix: string, { signal }: WatchOptions = {}): AsyncGenerator<readonly Item[], void, undefined> {
+    return leavable(signal, (own) => this.#follow(prefix, { signal: own }));
+  }
+
+  async *#follow(prefix: string, options: WatchOptions): AsyncGenerator<readonly Item[], void, undefined> {
     const range = prefixRange(prefix);
     for (;;) {
       const seen = await look(this.access, { type: 'range', ...range }, options);

@@ -1,6 +1,7 @@
 /** The keys from outside: a process that is none of the nodes. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { once } from 'node:events';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { promisify } from 'node:util';
@@ -118,6 +119,56 @@ describe('the keys from outside', () => {
     await (await cluster.leader(others)).keys.put('n/1', 'after');
     assert.equal((await next).value?.revision, fromRevision);
     assert.equal(mock.callCount(), 1, 'the call was sent on, and did not run out of time');
+  });
+
+  test('have locks that a client gets from another node when its own is cut off', { timeout: 60_000 }, async (t) => {
+    const cluster = await Cluster.start(t);
+    const [leader, holder, third] = await cluster.roles();
+    const client = clientOf(t, cluster);
+    const held = await holder.keys.election('job').campaign();
+    const { promise: isAsked, resolve } = Promise.withResolvers<void>();
+    const ask = client.client.ask.bind(client.client);
+    t.mock.method(client.client, 'ask', (...given: Parameters<typeof ask>) => {
+      resolve();
+      return ask(...given);
+    });
+    const locked = client.lock('job', { ttlMs: 60_000 }, ({ token }) => token);
+    await isAsked;
+    for (const { node } of [holder, third]) {
+      cluster.hub.cut(leader.node.address, node.address);
+    }
+    await cluster.leader([holder, third]);
+    await held.resign();
+    assert.ok((await locked) > held.token);
+  });
+
+  test('have watches that end at once when they are left, on a node too', async (t) => {
+    const cluster = await Cluster.start(t);
+    const [{ keys: own }] = await cluster.roles();
+    for (const keys of [own, clientOf(t, cluster)]) {
+      const [followed, leaders] = [keys.follow('none/'), keys.election('none').watch()];
+      await Promise.all([followed.next(), leaders.next()]);
+      for (const values of [keys.watch('none/')[Symbol.asyncIterator](), followed, leaders]) {
+        const next = values.next();
+        await values.return?.();
+        assert.equal((await next).done, true);
+      }
+    }
+  });
+
+  test('refuse a client so many watches that its leases could not be renewed', async (t) => {
+    const client = clientOf(t, await Cluster.start(t));
+    t.mock.method(client.client, 'ask', (_call: unknown, { signal }: { signal: AbortSignal }) =>
+      once(signal, 'abort').then(() => signal.throwIfAborted()),
+    );
+    const begin = () => client.watch('none/', { fromRevision: 1 })[Symbol.asyncIterator]();
+    const [first, ...others] = Array.from({ length: 3000 }, begin).map((each) => ({ each, next: each.next() }));
+    await assert.rejects(begin().next(), { code: 'BUSY', message: /3000 watches/ });
+    await first?.each.return?.();
+    const again = begin();
+    const next = again.next();
+    await Promise.all([again, ...others.map(({ each }) => each)].map((each) => each.return?.()));
+    assert.equal((await next).done, true);
   });
 
   test('have locks that nodes and clients take in turn, with tokens that grow', async (t) => {
