@@ -1,10 +1,13 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { readFile } from 'node:fs/promises';
 import type { ClientHttp2Session } from 'node:http2';
 import { connect } from 'node:http2';
 import { connect as connectSocket } from 'node:net';
+import { platform } from 'node:process';
 import { buffer } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
 import type { ClientPort } from '../src/rpc/client-port.ts';
 import { openClientPort } from '../src/rpc/client-port.ts';
 import type { Accept } from '../src/rpc/http2-stream.ts';
@@ -50,6 +53,17 @@ describe('a port for clients', () => {
       assert.deepEqual(await echo(body, said), { body, said });
     });
     await Promise.all(all);
+  });
+
+  test('probes quiet connections, so that those of vanished clients end', { skip: platform !== 'linux' }, async () => {
+    await echo(Buffer.alloc(1), 'there');
+    const own = Number(port.address.split(':')[1]).toString(16).toUpperCase().padStart(4, '0');
+    // Established, and with the timer of keep-alive as soon as nothing waits to be acknowledged.
+    const probed = new RegExp(`:${own} \\S+ 01 \\S+ 02:`);
+    for (let looks = 0; !probed.test(await readFile('/proc/net/tcp', 'latin1')); looks += 1) {
+      assert.ok(looks < 1000, 'the connection has no such timer');
+      await setTimeout(5);
+    }
   });
 
   test('does not mind thousands of requests that are given up', async () => {

@@ -3,6 +3,8 @@ import { once } from 'node:events';
 import { rmSync } from 'node:fs';
 import { connect } from 'node:http2';
 import { after, before, describe, test } from 'node:test';
+import type { CoordinationStateMachine } from 'zlayer-coordination';
+import { memoryStateMachine } from 'zlayer-coordination';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import type { Etcd } from '../src/start-etcd.ts';
 import { startEtcd } from '../src/start-etcd.ts';
@@ -61,6 +63,44 @@ describe('a member', () => {
     const key = Buffer.from('allowed');
     assert.ok('header' in (await client.ask('KV.Put', { key, value: Buffer.alloc(3 * MIB) })));
     assert.ok('header' in (await client.ask('KV.Txn', { failure: new Array(200).fill({ requestRange: { key } }) })));
+  });
+
+  test('leaves no watch behind for a lock that was waited for', async (t) => {
+    const { promise: isWaiting, resolve } = Promise.withResolvers<void>();
+    const states: CoordinationStateMachine = Object.getPrototypeOf(memoryStateMachine());
+    const { watch } = states;
+    let open = 0;
+    t.mock.method(states, 'watch', function (this: never, ...given: Parameters<typeof watch>) {
+      const watched = watch.apply(this, given);
+      const leave = watched.return;
+      open += 1;
+      resolve();
+      return Object.assign(watched, { return: () => leave?.().finally(() => (open -= 1)) });
+    });
+    const name = Buffer.from('contended');
+    const first = await client.ask('Lock.Lock', { name });
+    const second = client.ask('Lock.Lock', { name });
+    await isWaiting;
+    await client.ask('Lock.Unlock', first);
+    assert.ok('key' in (await second));
+    assert.equal(open, 0);
+  });
+
+  test('shows observers each leader, and does not look again for every candidate', async (t) => {
+    const name = Buffer.from('observed');
+    const observed = client.listen('Election.Observe', { name }).on('error', () => undefined);
+    const shown = observed[Symbol.asyncIterator]();
+    const nextValue = async (): Promise<string> => String((await shown.next()).value.kv.value);
+    const won = await client.ask('Election.Campaign', { name, value: Buffer.from('first') });
+    assert.equal(await nextValue(), 'first');
+    const { mock } = t.mock.method(etcd.keys.node, 'read');
+    for (const candidate of 'abcde') {
+      await client.ask('KV.Put', { key: Buffer.from(`observed/${candidate}`), value: Buffer.from(candidate) });
+    }
+    assert.equal(mock.callCount(), 0);
+    await client.ask('Election.Resign', won);
+    assert.equal(await nextValue(), 'a');
+    observed.cancel();
   });
 
   test('makes one entry of puts that arrive together', async () => {

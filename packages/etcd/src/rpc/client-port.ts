@@ -27,6 +27,9 @@ export interface ClientPort {
   close(): void;
 }
 
+/** Without probes, a client whose machine is gone would keep its connection and its quiet watches for ever. */
+const SOCKET_OPTIONS = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 };
+
 const HTTP2_OPTIONS = {
   // Requests at once, watches among them. Clients wait with more, or open another connection.
   settings: { maxConcurrentStreams: 16_384, initialWindowSize: 8 * 1024 * 1024 },
@@ -84,8 +87,8 @@ export async function openClientPort(
   };
   const server: NetServer =
     tls === undefined
-      ? createServer({ noDelay: true }, serve)
-      : createSecureServer({ ...tls, noDelay: true, ALPNCallback: chooseProtocol }, serve);
+      ? createServer(SOCKET_OPTIONS, serve)
+      : createSecureServer({ ...tls, ...SOCKET_OPTIONS, ALPNCallback: chooseProtocol }, serve);
   await once(server.listen({ host, port }), 'listening');
   const bound = server.address();
   const boundPort = typeof bound === 'object' && bound !== null ? bound.port : port;

@@ -2,7 +2,7 @@
  * Whoever has the oldest of the keys below a name holds it: a lock, or the lead in an election. Clients of etcd that
  * have code for it do the same with keys and leases, so that all of them wait for each other.
  */
-import type { KeyValue, Operation, TransactionResponse } from 'zlayer-coordination';
+import type { KeyValue, Operation, RangeResponse, TransactionResponse, WatchRequest } from 'zlayer-coordination';
 import { CompactedError } from 'zlayer-coordination';
 import type { Member } from '../member/member.ts';
 import { randomId } from '../system/timers.ts';
@@ -68,13 +68,43 @@ export class Contest {
 
   /** The first of all, if there is one. */
   async first(): Promise<KeyValue | undefined> {
-    const request = { type: 'range', ...this.range, sortBy: 'createRevision', limit: 1 } as const;
-    const { keyValues } = await this.#member.read('linearizable', (state) => state.range(request));
-    return keyValues[0];
+    return (await this.#readFirst()).keyValues[0];
+  }
+
+  /** The first now, and each one that follows or says something else. What others do meanwhile wakes nobody. */
+  async *leaders(signal: AbortSignal): AsyncGenerator<KeyValue, void, undefined> {
+    for (let shownRevision = 0; !signal.aborted; ) {
+      const { keyValues, revision } = await this.#readFirst();
+      const [first] = keyValues;
+      if (first !== undefined && first.modRevision !== shownRevision) {
+        shownRevision = first.modRevision;
+        yield first;
+      }
+      const range = first === undefined ? this.#range : { key: first.key };
+      await this.#nextChange({ ...range, fromRevision: revision + 1 }, signal);
+    }
+  }
+
+  #readFirst(): Promise<RangeResponse> {
+    const request = { type: 'range', ...this.#range, sortBy: 'createRevision', limit: 1 } as const;
+    return this.#member.read('linearizable', (state) => state.range(request));
+  }
+
+  /** Also resolves with the signal, and when only the state can tell what has changed. */
+  async #nextChange(request: WatchRequest, signal: AbortSignal): Promise<void> {
+    try {
+      const watched = this.#member.state.watch(request, { signal });
+      await watched.next();
+      await watched.return?.();
+    } catch (error) {
+      if (!(error instanceof CompactedError)) {
+        throw error;
+      }
+    }
   }
 
   /** The keys of all. */
-  get range(): { readonly key: Uint8Array; readonly end: Uint8Array } {
+  get #range(): { readonly key: Uint8Array; readonly end: Uint8Array } {
     const end = Buffer.from(this.#prefix);
     // What follows a slash.
     end[end.length - 1] = 0x30;
@@ -90,20 +120,13 @@ export class Contest {
       maxCreateRevision: createRevision - 1,
     } as const;
     for (;;) {
-      const request = { type: 'range', ...this.range, ...older } as const;
+      const request = { type: 'range', ...this.#range, ...older } as const;
       const { keyValues, revision } = await this.#member.read('linearizable', (state) => state.range(request));
       const [before] = keyValues;
       if (before === undefined) {
         return;
       }
-      try {
-        const watched = { key: before.key, only: 'delete', fromRevision: revision + 1 } as const;
-        await this.#member.state.watch(watched, { signal }).next();
-      } catch (error) {
-        if (!(error instanceof CompactedError)) {
-          throw error;
-        }
-      }
+      await this.#nextChange({ key: before.key, only: 'delete', fromRevision: revision + 1 }, signal);
       signal.throwIfAborted();
     }
   }

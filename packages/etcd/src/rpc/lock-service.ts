@@ -66,7 +66,11 @@ export function electionService(member: Member): Service {
       }
       return { header: member.header(), kv };
     }),
-    Observe: stream(({ name }: NameMessage, signal) => leaders(member, new Contest(member, name), signal)),
+    Observe: stream(async function* ({ name }: NameMessage, signal) {
+      for await (const kv of new Contest(member, name).leaders(signal)) {
+        yield { header: member.header(), kv };
+      }
+    }),
     Resign: unary(async ({ leader }: LeaderMessage) => {
       const { key, rev } = given(leader);
       const { revision } = await change(member, { key, createRevision: revisionOf(rev) }, { type: 'delete', key });
@@ -80,21 +84,4 @@ function given(leader: LeaderKeyMessage | null): LeaderKeyMessage {
     throw new StatusError(status.UNKNOWN, '"leader" field must be provided');
   }
   return leader;
-}
-
-/** The leader now, and each one that follows or says something else. */
-async function* leaders(
-  member: Member,
-  contest: Contest,
-  signal: AbortSignal,
-): AsyncGenerator<object, void, undefined> {
-  let shownRevision = 0;
-  const watched = member.state.watch(contest.range, { signal });
-  do {
-    const kv = await contest.first();
-    if (kv !== undefined && kv.modRevision !== shownRevision) {
-      shownRevision = kv.modRevision;
-      yield { header: member.header(), kv };
-    }
-  } while ((await watched.next()).done !== true);
 }

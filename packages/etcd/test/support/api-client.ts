@@ -1,5 +1,5 @@
 /** Calls the API with plain messages, and takes refusals for answers: to ask two servers the same. */
-import type { ChannelCredentials, ClientDuplexStream } from '@grpc/grpc-js';
+import type { ChannelCredentials, ClientDuplexStream, ClientReadableStream } from '@grpc/grpc-js';
 import { Client, credentials, Metadata } from '@grpc/grpc-js';
 import type { MethodDescription } from '../../src/wire/schema.ts';
 import { methodsOf } from '../../src/wire/schema.ts';
@@ -43,8 +43,13 @@ export class ApiClient {
 
   /** Resolves with all messages that answer one. */
   async askForAll(method: string, request: object): Promise<readonly object[]> {
+    return await this.listen(method, request).toArray();
+  }
+
+  /** The same, as they come. */
+  listen(method: string, request: object): ClientReadableStream<object> {
     const { path, request: sent, response: received } = descriptionOf(method);
-    return await this.#client.makeServerStreamRequest(path, sent.encode, received.decode, request).toArray();
+    return this.#client.makeServerStreamRequest(path, sent.encode, received.decode, request);
   }
 
   /** Begins a call in which both sides send messages. */
@@ -60,7 +65,8 @@ export class ApiClient {
 
 function descriptionOf(method: string): MethodDescription {
   const [service = '', name = ''] = method.split('.');
-  const description = methodsOf(`etcdserverpb.${service}`).get(name);
+  const area = { Lock: 'v3lockpb', Election: 'v3electionpb' }[service] ?? 'etcdserverpb';
+  const description = methodsOf(`${area}.${service}`).get(name);
   if (description === undefined) {
     throw new TypeError(`there is no method ${method}`);
   }
