@@ -46,7 +46,7 @@ export function makeLoops(host: Host, found: FoundSnapshot): Loops {
   const disk = new DiskLoop(host, peers, snapshots.receiver);
   const parts = { ...host, peers, applier, snapshots, disk };
   const inbound = new Inbound({ ...parts, request: (...asked) => routeRequest(parts, ...asked) });
-  const watchdog = watchLoop(host, peers, disk);
+  const watchdog = watchLoop(host, peers, disk, snapshots.builder);
   const router = new EffectRouter(parts);
   const ticker = new Ticker(host.clock, host.timers, () => group.post({ type: 'tick' }));
   const turns = new Turns({

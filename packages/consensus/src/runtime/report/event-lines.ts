@@ -20,6 +20,7 @@ export function lineOf(event: NodeEvent, nodeId: number): EventLine | null {
 const SLOW = {
   disk: 'a write to the log is slow: if it recurs, look at what else uses the disk',
   apply: 'apply is slow: if it recurs, make requests smaller',
+  snapshot: "writes wait while a snapshot is built: for a large state in memory, see 'mutableLevels'",
   'event-loop': 'the event loop was blocked: if it recurs, look for long tasks, or too little CPU',
   leader: 'the disk of this leader is slower than those of the others: it hands over',
 } as const;

@@ -42,7 +42,11 @@ export type NodeEvent =
   /** The wall clock of a voter is so far ahead of the median of all, or behind (negative). Told by the leader. */
   | { readonly type: 'clock-wrong'; readonly nodeId: NodeId; readonly aheadMs: number }
   /** For so long. `leader`: its disk is behind those of a majority, and it hands over. */
-  | { readonly type: 'slow'; readonly what: 'disk' | 'apply' | 'event-loop' | 'leader'; readonly ms: number }
+  | {
+      readonly type: 'slow';
+      readonly what: 'disk' | 'apply' | 'snapshot' | 'event-loop' | 'leader';
+      readonly ms: number;
+    }
   /** `health()` has a new reason, other than what `role-changed`, `membership-changed` and `stopped` tell. */
   | { readonly type: 'reason-stated'; readonly reason: HealthReason }
   | { readonly type: 'reason-withdrawn'; readonly code: HealthCode }

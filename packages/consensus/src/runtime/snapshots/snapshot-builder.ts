@@ -80,6 +80,10 @@ export class SnapshotBuilder {
     return this.#taking;
   }
 
+  get isBuilding(): boolean {
+    return this.#building !== null;
+  }
+
   onApplied(appliedIndex: LogIndex): void {
     if (!this.#isDue(appliedIndex) && !this.#isLogLarge(appliedIndex)) {
       return;

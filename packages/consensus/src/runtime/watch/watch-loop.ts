@@ -6,6 +6,7 @@ import type { Host } from '../host.ts';
 import type { PeerLoop } from '../peers/peer-loop.ts';
 import { VersionSwitch } from '../peers/version-switch.ts';
 import { EventLog } from '../report/event-log.ts';
+import type { SnapshotBuilder } from '../snapshots/snapshot-builder.ts';
 import { CatchingUp } from './catching-up.ts';
 import { LeaderLine } from './leader-line.ts';
 import { SlowApply } from './slow-apply.ts';
@@ -14,7 +15,7 @@ import { SlowLeader } from './slow-leader.ts';
 import { StalledLog } from './stalled-log.ts';
 import { Watchdog } from './watchdog.ts';
 
-export function watchLoop(host: Host, peers: PeerLoop, disk: DiskLoop): Watchdog {
+export function watchLoop(host: Host, peers: PeerLoop, disk: DiskLoop, builder: SnapshotBuilder): Watchdog {
   const { config, group, events, lookout } = host;
   const oldestWriteMs = (): number | null => disk.persister.oldestWriteMs;
   const looks = [
@@ -39,7 +40,8 @@ export function watchLoop(host: Host, peers: PeerLoop, disk: DiskLoop): Watchdog
     oldestWriteMs,
     applyStartedMs: () => group.applyQueue.startedMs,
     onLook: () => callAll([...looks.map((each) => () => each.look()), () => lookout.onChange()]),
-    onSlow: (what, ms) => events.emit({ type: 'slow', what, ms }),
+    onSlow: (what, ms) =>
+      events.emit({ type: 'slow', what: what === 'apply' && builder.isBuilding ? 'snapshot' : what, ms }),
     onDiskHang: () => group.giveUpLeading(),
     onDiskLost: (ms) => host.fail(lostError('write the log', ms)),
   });

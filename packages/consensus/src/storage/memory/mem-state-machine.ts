@@ -112,7 +112,7 @@ export interface MemStateMachineOptions<State, Request, Response> {
  *   arrays: while references to the values are copied. That takes 10 to 20 ms for 2 ** 20 entries, or some 50 ms for
  *   each 10^6 of a container with more, and 16 bytes of memory for each. The values are encoded later.
  * - With `isSnapshotDetached`: while `snapshot` runs.
- * - Otherwise, until the state is encoded, which takes about a second for 10^6 small objects.
+ * - Otherwise, until the state is encoded, which takes 1 to 4 s for 10^6 small objects.
  *
  * Not everything can be done in pieces. A single text or binary value is encoded at once, and a large array is compared
  * with a copy: 10 ms for 10^6 items. A `Map` or `Set` moves all its entries when it grows, also in an apply: that takes

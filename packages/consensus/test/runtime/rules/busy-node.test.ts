@@ -154,6 +154,16 @@ test('rule 4 a slow state machine and a blocked loop are reported', async () => 
   assert.ok(node.eventsOf('slow').some(({ what, ms }) => what === 'event-loop' && ms >= 900));
 });
 
+test('rule 4 writes that wait for a snapshot are not blamed on apply', async () => {
+  const { time, node } = await new ScriptedPeers().lead();
+  node.stateMachine.gate.hold('snapshot');
+  watch(node.runtime.loops.snapshots.builder.build());
+  node.stateMachine.gate.hold('apply');
+  watch(node.propose('a'));
+  await time.advance(200);
+  assert.deepEqual(new Set(node.eventsOf('slow').map(({ what }) => what)), new Set(['snapshot']));
+});
+
 test('rule 5 without a quorum requests are refused once the limit is reached, and memory stays bounded', async () => {
   const maxUncommittedBytes = 10_000;
   const peers = await new ScriptedPeers({ maxUncommittedBytes, maxRequestBytes: 1000, checkQuorum: false }).lead();
