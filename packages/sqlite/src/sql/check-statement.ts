@@ -31,6 +31,9 @@ const REFUSED: ReadonlyMap<string, string> = new Map([
   ['VACUUM', 'all of the file would go through the log; `exec` PRAGMA incremental_vacuum in a transaction'],
 ]);
 
+/** The first words of all that may be refused. */
+const SUSPECT: ReadonlySet<string> = new Set(['EXPLAIN', 'PRAGMA', ...REFUSED.keys()]);
+
 /** Those that tell something, or set what is in the file. Others would hold for this node's connection only. */
 const PRAGMAS: ReadonlySet<string> = new Set([
   'application_id',
@@ -66,6 +69,11 @@ export function skipGap(text: string): string {
  * @throws TypeError saying why it can't be run
  */
 export function checkStatement(text: string): void {
+  const first = KEYWORD.exec(text)?.[0].toUpperCase();
+  // `headOf` knows no strings: from a `/*` in one it would read on through all of a script.
+  if (first !== undefined && !SUSPECT.has(first)) {
+    return;
+  }
   const head = headOf(text).replace(EXPLAIN, '');
   const keyword = (KEYWORD.exec(head)?.[0] ?? '').toUpperCase();
   if (SAVEPOINT.test(head)) {

@@ -3,6 +3,7 @@ import type { DatabaseSync, StatementResultingChanges, StatementSync } from 'nod
 import { allRows } from './all-rows.ts';
 import { checkNotTemporary, checkStatement, skipGap } from './check-statement.ts';
 import { OpenRows } from './open-rows.ts';
+import { prepareFirst } from './prepare-first.ts';
 import type { Sql, SqlValue } from './sql.ts';
 import { checkSql } from './sql.ts';
 
@@ -143,7 +144,7 @@ export class Connection {
   #prepareFirst(text: string): StatementSync {
     checkStatement(text);
     return withStatement(text, () => {
-      const statement = this.database.prepare(text);
+      const statement = prepareFirst(this.database, text);
       checkNotTemporary(this.database, statement.sourceSQL);
       return statement;
     });

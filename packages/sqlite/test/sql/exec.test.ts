@@ -1,0 +1,85 @@
+import assert from 'node:assert/strict';
+import { DatabaseSync } from 'node:sqlite';
+import type { TestContext } from 'node:test';
+import { describe, test } from 'node:test';
+import { Connection } from '../../src/sql/connection.ts';
+import { BEGINNING_LENGTH_MIN } from '../../src/sql/prepare-first.ts';
+
+const INSERT = "INSERT INTO item VALUES ('a');\n";
+
+function open(t: TestContext): Connection {
+  const database = new DatabaseSync(':memory:');
+  t.after(() => database.close());
+  database.exec('CREATE TABLE item (text)');
+  return Connection.of(database);
+}
+
+/** The statement with spaces after its first word, so that each of its signs is once where a script is cut first. */
+function shifted(statement: string): readonly string[] {
+  return Array.from(statement, (_, at) => statement.replace(' ', ' '.repeat(BEGINNING_LENGTH_MIN + 1 - at)));
+}
+
+describe('a script', () => {
+  test('of twice the length costs twice the text to prepare', (t) => {
+    const [short = 0, long = 0] = [500, 1000].map((count) => {
+      const connection = open(t);
+      const { mock } = t.mock.method(connection.database, 'prepare');
+      connection.exec(INSERT.repeat(count));
+      return mock.calls.reduce((sum, call) => sum + call.arguments[0].length, 0);
+    });
+    assert.ok(long < 2.1 * short, `${short}, then ${long}`);
+  });
+
+  test('with a long statement full of semicolons prepares it a few times only', (t) => {
+    const connection = open(t);
+    const { mock } = t.mock.method(connection.database, 'prepare');
+    connection.exec(`INSERT INTO item VALUES ('${';'.repeat(100_000)}'); ${INSERT}`);
+    assert.ok(mock.callCount() < 20, `${mock.callCount()}`);
+  });
+
+  test('runs whole statements, wherever it is cut', (t) => {
+    const connection = open(t);
+    const { mock } = t.mock.method(connection.database, 'exec', () => undefined);
+    const statements = [
+      'DELETE FROM item -- a; b;\n WHERE 0;',
+      'DELETE FROM item --;\nWHERE 0;',
+      'DELETE FROM item /* a; b;*/ WHERE 0;',
+      'DELETE FROM item /* 😀;😀;\ud83d; */ WHERE 0;',
+      "DELETE FROM item WHERE text = 'a;''b;😀;' AND 0;",
+      'SELECT 1 AS "a;""b", 2 AS [c;], 3 AS `d;``e`;',
+      'CREATE TRIGGER a AFTER INSERT ON item BEGIN SELECT 1; SELECT CASE 1 WHEN 1 THEN 2 END; END /* ; */;',
+      'ROLLBACK /* ; */ TO a;',
+    ];
+    for (const statement of statements.flatMap(shifted)) {
+      mock.resetCalls();
+      connection.exec(`${statement}${statement} SELECT 1`);
+      assert.deepEqual(
+        mock.calls.map((call) => call.arguments[0]),
+        [statement.toWellFormed(), statement.toWellFormed(), 'SELECT 1'],
+      );
+    }
+  });
+
+  test('fails with what is wrong in it, wherever it is cut', (t) => {
+    const connection = open(t);
+    const wrong = [
+      ["INSERT INTO absent VALUES ('a;b');", 'no such table: absent'],
+      ['DELETE FROM item /* ; */ WHERE;', 'near ";": syntax error'],
+      ['DELETE FROM item WHERE [a;b', `unrecognized token: "[a;b${INSERT}"`],
+    ];
+    for (const [statement = '', message] of wrong) {
+      for (const text of shifted(statement)) {
+        assert.throws(() => connection.exec(`${INSERT}${text}${INSERT}`), { message, sql: `${text}${INSERT}` });
+      }
+    }
+  });
+
+  test('does not go on after a failure of the disk, which may have ended the transaction', (t) => {
+    const connection = open(t);
+    const fail = (): never => {
+      throw Object.assign(new Error('disk I/O error'), { errcode: 10 });
+    };
+    t.mock.method(connection.database, 'prepare', fail, { times: 1 });
+    assert.throws(() => connection.exec(INSERT.repeat(100)), { message: 'disk I/O error' });
+  });
+});
