@@ -4,6 +4,7 @@ import { allRows } from './all-rows.ts';
 import { checkNotTemporary, checkStatement, skipGap } from './check-statement.ts';
 import { OpenRows } from './open-rows.ts';
 import { prepareFirst } from './prepare-first.ts';
+import { PreparedStatements } from './prepared-statements.ts';
 import type { Sql, SqlValue } from './sql.ts';
 import { checkSql } from './sql.ts';
 
@@ -23,8 +24,6 @@ export interface StatementResult {
   readonly changes: StatementResultingChanges | null;
 }
 
-/** Statements that stay prepared; of more, the oldest are prepared again when they are needed. */
-const PREPARED_MAX = 500;
 /** The result code of SQLite for a write on a connection that only reads. */
 const SQLITE_READONLY = 8;
 
@@ -32,7 +31,7 @@ const connections = new WeakMap<DatabaseSync, Connection>();
 
 export class Connection {
   readonly database: DatabaseSync;
-  readonly #prepared = new Map<string, StatementSync>();
+  readonly #prepared = new PreparedStatements();
   readonly #own = new Map<string, StatementSync>();
   readonly #rows = new OpenRows();
 
@@ -55,22 +54,14 @@ export class Connection {
   }
 
   run(query: Sql): StatementResultingChanges {
-    return this.#run(query, (statement) => {
-      // Of a row id that no number can hold, Node.js 24 makes another one; Node.js 26 throws, though the row is written.
-      statement.setReadBigInts(true);
-      const { changes, lastInsertRowid } = statement.run(...query.values);
-      if (query.readsBigInts) {
-        return { changes, lastInsertRowid };
-      }
-      return { changes: Number(changes), lastInsertRowid: numberIfSafe(lastInsertRowid) };
-    });
+    return this.#run(query, (statement) => runForChanges(statement, query));
   }
 
   execute(query: Sql): StatementResult {
-    if (this.#run(query, (statement) => statement.columns()).length === 0) {
-      return { columns: [], rows: [], changes: this.run(query) };
-    }
     return this.#run(query, (statement) => {
+      if (statement.columns().length === 0) {
+        return { columns: [], rows: [], changes: runForChanges(statement, query) };
+      }
       statement.setReturnArrays(true);
       try {
         // A cast: the type does not tell what `setReturnArrays` does.
@@ -120,11 +111,7 @@ export class Connection {
     let statement = this.#prepared.get(query.text);
     if (statement === undefined) {
       statement = this.#prepare(query);
-      const [oldest] = this.#prepared.size < PREPARED_MAX ? [] : this.#prepared.keys();
-      if (oldest !== undefined) {
-        this.#prepared.delete(oldest);
-      }
-      this.#prepared.set(query.text, statement);
+      this.#prepared.offer(query.text, statement);
     }
     const prepared = statement;
     prepared.setReadBigInts(query.readsBigInts);
@@ -149,6 +136,16 @@ export class Connection {
       return statement;
     });
   }
+}
+
+function runForChanges(statement: StatementSync, { values, readsBigInts }: Sql): StatementResultingChanges {
+  // Of a row id that no number can hold, Node.js 24 makes another one; Node.js 26 throws, though the row is written.
+  statement.setReadBigInts(true);
+  const { changes, lastInsertRowid } = statement.run(...values);
+  if (readsBigInts) {
+    return { changes, lastInsertRowid };
+  }
+  return { changes: Number(changes), lastInsertRowid: numberIfSafe(lastInsertRowid) };
 }
 
 /** Lets SQLite's own errors tell the statement, as their field `sql`. */

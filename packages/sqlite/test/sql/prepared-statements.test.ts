@@ -1,0 +1,45 @@
+import assert from 'node:assert/strict';
+import { DatabaseSync } from 'node:sqlite';
+import type { TestContext } from 'node:test';
+import { describe, test } from 'node:test';
+import { Connection } from '../../src/sql/connection.ts';
+import { PREPARED_LENGTH_MAX, PREPARED_MAX, SHORT_LENGTH_MAX } from '../../src/sql/prepared-statements.ts';
+
+/** Returns what runs statement `number` with a text of `length`, and tells whether it had to be prepared. */
+function open(t: TestContext): (number: number, length: number) => boolean {
+  const database = new DatabaseSync(':memory:');
+  t.after(() => database.close());
+  const { mock } = t.mock.method(database, 'prepare');
+  return (number, length) => {
+    mock.resetCalls();
+    Connection.of(database).execute({ text: `SELECT ${number}`.padEnd(length), values: [], readsBigInts: false });
+    return mock.callCount() > 0;
+  };
+}
+
+const HALF = PREPARED_LENGTH_MAX / 2;
+const LONG = SHORT_LENGTH_MAX + 1;
+
+describe('prepared statements', () => {
+  test('are limited in number: the oldest goes', (t) => {
+    const prepares = open(t);
+    for (let number = 0; number <= PREPARED_MAX; number += 1) {
+      prepares(number, 20);
+    }
+    assert.deepEqual([prepares(PREPARED_MAX, 20), prepares(1, 20), prepares(0, 20)], [false, false, true]);
+  });
+
+  test('are limited in length: those that are there stay, and only short ones join them', (t) => {
+    const prepares = open(t);
+    const runAll = (): boolean[] => [HALF, HALF, LONG, SHORT_LENGTH_MAX].map((length, at) => prepares(at, length));
+    runAll();
+    assert.deepEqual(runAll(), [false, false, true, false]);
+  });
+
+  test('make room in the end for a long one that comes again and again', (t) => {
+    const prepares = open(t);
+    prepares(0, PREPARED_LENGTH_MAX);
+    const runs = Array.from({ length: 2 * PREPARED_MAX }, () => prepares(1, LONG));
+    assert.equal(runs.filter(Boolean).length, PREPARED_MAX);
+  });
+});
