@@ -19,6 +19,7 @@ export { toRemoteFailure } from './codec/remote-error.ts';
 export { hex } from './codec/sealed-bytes.ts';
 export { COUNTER_MAX } from './core/ids.ts';
 export { describeValue } from './errors.ts';
+export { whenAborted } from './group/when-aborted.ts';
 export { assertSynchronous } from './ports/apply-function.ts';
 export { entryFailure } from './ports/failed-request.ts';
 export { envelopeTo, MESSAGE_OVERHEAD_BYTES } from './ports/network.ts';

@@ -1,6 +1,7 @@
 /** Waits for a transaction as long as its caller wants to. */
 import type { CallOptions } from 'zlayer-consensus';
 import { TimeoutError } from 'zlayer-consensus';
+import { whenAborted } from 'zlayer-consensus/internal';
 import type { Started } from '../replica/started.ts';
 import { after } from '../system/pause.ts';
 
@@ -28,14 +29,13 @@ export async function settleInTime<T>(start: () => Started<T>, { signal, timeout
     checkTime('timeoutMs', timeoutMs);
   }
   const { done, giveUp } = start();
-  const onAbort = (): void => giveUp(signal?.reason);
-  signal?.addEventListener('abort', onAbort, { once: true });
+  const stopListening = signal && whenAborted(signal, () => giveUp(signal.reason));
   const forget =
     timeoutMs === undefined ? null : after(timeoutMs, () => giveUp(new TimeoutError('the transaction', timeoutMs)));
   try {
     return await done;
   } finally {
     forget?.();
-    signal?.removeEventListener('abort', onAbort);
+    stopListening?.();
   }
 }

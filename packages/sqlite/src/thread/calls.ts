@@ -1,5 +1,6 @@
 /** Calls between two threads, in both directions. Arguments and results are what `structuredClone` takes. */
 import type { MessagePort, Transferable, Worker } from 'node:worker_threads';
+import { whenAborted } from 'zlayer-consensus/internal';
 import type { SentError } from './sent-error.ts';
 import { fromSentError, toSentError } from './sent-error.ts';
 
@@ -61,13 +62,13 @@ export class Calls {
       reject(signal?.reason);
     };
     this.#waiting.set(id, { resolve, reject });
-    signal?.addEventListener('abort', onAbort, { once: true });
+    const stopListening = signal && whenAborted(signal, onAbort);
     try {
       this.#port.postMessage({ type: 'call', id, name, args, hasSignal: signal !== undefined }, transfer);
       return await promise;
     } finally {
       this.#waiting.delete(id);
-      signal?.removeEventListener('abort', onAbort);
+      stopListening?.();
     }
   };
 
