@@ -144,8 +144,9 @@ export class Database extends View {
 
   /**
    * Tells which tables have changed, whoever wrote, when this node reads it. Several changes may be told as one, and
-   * after a new schema, or a `from` before the first call of this node, all tables count as changed. Ends with the
-   * database.
+   * after a new schema, or a `from` before the first call of this node, all tables count as changed. A call counts as
+   * the first when the node had no watch for 10,000 entries of the log. Ends with the database, or by `return`, also
+   * while `next` waits.
    *
    * ```ts
    * for await (const { tables, position } of database.watch(['item', 'sale'])) await refresh(tables);

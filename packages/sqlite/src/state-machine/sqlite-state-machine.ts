@@ -86,7 +86,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     },
     onLoss: () => this.#queue.askForEntry(),
   });
-  /** Null until somebody wants to know. */
+  /** Null unless somebody wants to know, or did a short while ago. */
   #changes: TableChanges | null = null;
   /** Resolve when a snapshot that is being read has been closed. */
   readonly #views = new Set<Promise<void>>();
@@ -235,6 +235,9 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     }
     const pageNumbers = this.#replica?.changedPages ?? [];
     this.#changes.note(file, { position, pageNumbers });
+    if (this.#changes.isAbandoned) {
+      this.#changes = null;
+    }
     return applied;
   }
 

@@ -7,6 +7,8 @@ import type { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
 import type { Pages } from './page-owners.ts';
 import { findRoots } from './page-owners.ts';
+import type { Sleeper } from './sleepers.ts';
+import { Sleepers } from './sleepers.ts';
 
 export interface TableChange {
   /** Of those that are watched. */
@@ -31,6 +33,13 @@ export interface WatchedFile extends Pages {
   readonly connection: Connection;
 }
 
+interface Watcher extends Sleeper {
+  hasLeft: boolean;
+}
+
+/** Changes are noted for so many entries of the log after the last watcher has left: it may come back with `from`. */
+export const UNWATCHED_ENTRIES_MAX = 10_000;
+
 const TABLES = sql`SELECT tbl_name AS name, rootpage AS root FROM sqlite_schema WHERE rootpage > 0`;
 /** In the first page: a number that changes with the schema. */
 const SCHEMA_VERSION_AT = 40;
@@ -42,14 +51,22 @@ export class TableChanges {
   #schemaVersion = 0;
   #tableOfRoot: ReadonlyMap<unknown, string> = new Map();
   readonly #changedAt = new Map<string, LogIndex>();
-  /** Those that wait for the next change. */
-  readonly #wakers = new Set<() => void>();
+  readonly #sleepers = new Sleepers();
+  /** Also those that are not waiting: they are not held, since their callers may drop them. */
+  #watcherCount = 0;
+  #lastLeftAt: LogIndex;
   #isOver = false;
 
   constructor(file: WatchedFile, position: LogIndex) {
     this.#position = position;
     this.#allChangedAt = position;
+    this.#lastLeftAt = position;
     this.#readSchema(file);
+  }
+
+  /** Has nobody watched for so long that changes need not be noted any more? */
+  get isAbandoned(): boolean {
+    return this.#watcherCount === 0 && this.#position - this.#lastLeftAt > UNWATCHED_ENTRIES_MAX;
   }
 
   /** To be called with each group, when `file` has it. */
@@ -62,9 +79,10 @@ export class TableChanges {
       const table = this.#tableOfRoot.get(root);
       if (table !== undefined) {
         this.#changedAt.set(table, position);
+        this.#sleepers.wakeFor(table);
       }
     }
-    this.#tell(position);
+    this.#position = position;
   }
 
   /** To be called when the file was replaced. A new schema also counts as a change of all tables. */
@@ -72,7 +90,8 @@ export class TableChanges {
     this.#readSchema(file);
     this.#allChangedAt = position;
     this.#changedAt.clear();
-    this.#tell(position);
+    this.#position = position;
+    this.#sleepers.wakeAll();
   }
 
   /** Ends with the node, and throws the reason of the signal. Throws a TypeError at once for what is no table. */
@@ -82,49 +101,43 @@ export class TableChanges {
     if (unknown !== undefined) {
       throw new TypeError(`there is no table ${unknown} that could be watched`);
     }
-    return this.#follow(tables, from, signal);
+    const watcher = { tables: [...tables], signal, hasLeft: false };
+    this.#watcherCount += 1;
+    return tellingOfEnd(this.#follow(watcher, from), () => this.#leave(watcher));
   }
 
   /** Ends all that is watched. */
   end(): void {
     this.#isOver = true;
-    this.#tell(this.#position);
+    this.#sleepers.wakeAll();
   }
 
-  async *#follow(
-    tables: readonly string[],
-    from: LogIndex,
-    signal: AbortSignal | undefined,
-  ): AsyncGenerator<TableChange, void> {
-    for (let told = from; !this.#isOver; ) {
-      signal?.throwIfAborted();
-      const changed = tables.filter((table) => Math.max(this.#allChangedAt, this.#changedAt.get(table) ?? 0) > told);
-      told = Math.max(told, this.#position);
-      if (changed.length > 0) {
-        yield { tables: changed, position: told };
-      } else {
-        await this.#nextChange(signal);
+  async *#follow(watcher: Watcher, from: LogIndex): AsyncGenerator<TableChange, void> {
+    const { tables, signal } = watcher;
+    try {
+      for (let told = from; !this.#isOver && !watcher.hasLeft; ) {
+        signal?.throwIfAborted();
+        const changed = tables.filter((table) => Math.max(this.#allChangedAt, this.#changedAt.get(table) ?? 0) > told);
+        told = Math.max(told, this.#position);
+        if (changed.length > 0) {
+          yield { tables: changed, position: told };
+        } else {
+          await this.#sleepers.sleep(watcher);
+        }
       }
+    } finally {
+      this.#leave(watcher);
     }
   }
 
-  #nextChange(signal: AbortSignal | undefined): Promise<void> {
-    return new Promise((resolve) => {
-      const wake = (): void => {
-        this.#wakers.delete(wake);
-        signal?.removeEventListener('abort', wake);
-        resolve();
-      };
-      this.#wakers.add(wake);
-      signal?.addEventListener('abort', wake);
-    });
-  }
-
-  #tell(position: LogIndex): void {
-    this.#position = position;
-    for (const wake of this.#wakers) {
-      wake();
+  #leave(watcher: Watcher): void {
+    if (watcher.hasLeft) {
+      return;
     }
+    watcher.hasLeft = true;
+    this.#watcherCount -= 1;
+    this.#lastLeftAt = this.#position;
+    this.#sleepers.wake(watcher);
   }
 
   #readSchema(file: WatchedFile): void {
@@ -133,6 +146,18 @@ export class TableChanges {
     const rows = file.connection.all(TABLES) as readonly { readonly name: string; readonly root: number }[];
     this.#tableOfRoot = new Map(rows.map(({ name, root }) => [root, name]));
   }
+}
+
+/** A generator itself hears of `return` and `throw` only at its next `yield`, and not at all before the first `next`. */
+function tellingOfEnd<T>(generator: AsyncGenerator<T, void>, onEnd: () => void): AsyncGenerator<T, void> {
+  for (const name of ['return', 'throw'] as const) {
+    const end = generator[name].bind(generator);
+    generator[name] = (value: undefined) => {
+      onEnd();
+      return end(value);
+    };
+  }
+  return generator;
 }
 
 function readSchemaVersion(file: Pages): number {

@@ -12,6 +12,7 @@ import { sql } from '../../src/sql/sql.ts';
 import { SNAPSHOT_CODEC_ID } from '../../src/state-machine/group-entries.ts';
 import { GATHER_MS } from '../../src/state-machine/late-flush.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
+import { UNWATCHED_ENTRIES_MAX } from '../../src/watch/table-changes.ts';
 import { OtherProcess } from '../support/other-process.ts';
 import { newPath } from '../support/replica.ts';
 
@@ -95,6 +96,36 @@ describe('groups of a node that goes on writing', () => {
     await writeCopy(copy, (await other.snapshot()).chunks());
     installCopy(copy);
     assert.equal(countIn(copy), 3);
+  });
+
+  test('are gathered again when nobody has watched for long, and a later watch misses nothing', async (t) => {
+    const { other, path, log, write } = await openGathering(t);
+    const writeMuchLater = async (): Promise<void> => {
+      for (let count = 0; count < UNWATCHED_ENTRIES_MAX; count += 1) {
+        const logId = { term: 1, index: log.length + 1 };
+        log.push({ logId, kind: 'blank', timeMs: 1, payload: new Uint8Array(), membership: null });
+      }
+      await write(INSERT);
+      await write(INSERT);
+    };
+    await write('CREATE TABLE quiet (text)');
+    const from = log.length;
+    const changedTables = async (): Promise<unknown> => {
+      for await (const { tables } of other.watch(['item', 'quiet'], { from })) {
+        return tables;
+      }
+      return null;
+    };
+    const slow = other.watch(['item'], {});
+    await assert.rejects(other.watch(['item'], { signal: AbortSignal.abort() }).next());
+    await writeMuchLater();
+    assert.equal(countIn(path), 5);
+    await slow.return();
+    await write(INSERT);
+    assert.deepEqual(await changedTables(), ['item']);
+    await writeMuchLater();
+    assert.equal(countIn(path), 7);
+    assert.deepEqual(await changedTables(), ['item', 'quiet']);
   });
 
   test('do not hide that one of them asks for time', async (t) => {

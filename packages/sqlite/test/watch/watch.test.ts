@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { getEventListeners } from 'node:events';
 import { describe, test } from 'node:test';
 import { sql } from '../../src/sql/sql.ts';
 import { IN_THIS_THREAD, newCluster, openAlone } from '../support/databases.ts';
@@ -65,5 +66,49 @@ describe('watch', () => {
     await assert.rejects(aborted, { message: 'enough' });
     await database.close();
     assert.deepEqual(await last, { done: true, value: undefined });
+  });
+
+  test('sleeps while other tables change', async (t) => {
+    const database = await openAlone(t, { migrations: MIGRATIONS });
+    const { signal } = new AbortController();
+    const next = database.watch(['sale', 'other'], { signal }).next();
+    // A watcher looks at its signal whenever it wakes.
+    const { mock } = t.mock.method(signal, 'throwIfAborted');
+    await database.run(sql`INSERT INTO item (text) VALUES ('a')`);
+    await database.run(sql`INSERT INTO item (text) VALUES ('b')`);
+    assert.equal(mock.callCount(), 0);
+    await database.run(sql`INSERT INTO other VALUES ('a')`);
+    assert.deepEqual((await next).value, { tables: ['other'], position: database.position });
+  });
+
+  test('that waits is told of a new schema, and ends with the database even without tables', async (t) => {
+    const database = await openAlone(t, { migrations: MIGRATIONS });
+    const [next, last] = [database.watch(['other']).next(), database.watch([]).next()];
+    await database.run(sql`CREATE TABLE more (text)`);
+    assert.deepEqual((await next).value?.tables, ['other']);
+    await database.close();
+    assert.equal((await last).done, true);
+  });
+
+  test('shares one listener with others of its signal', async (t) => {
+    const database = await openAlone(t, { migrations: MIGRATIONS });
+    const controller = new AbortController();
+    const { signal } = controller;
+    const waiting = TABLES.map((table) => database.watch([table], { signal }).next());
+    const listenerCount = getEventListeners(signal, 'abort').length;
+    controller.abort(new Error('enough'));
+    await Promise.all(waiting.map((next) => assert.rejects(next, { message: 'enough' })));
+    assert.equal(listenerCount, 1);
+  });
+
+  test('that is left while it waits ends at once', async (t) => {
+    const database = await openAlone(t, { migrations: MIGRATIONS });
+    const { signal } = new AbortController();
+    const [returned, thrown] = [database.watch(TABLES, { signal }), database.watch(TABLES, { signal })];
+    const ends = [returned.next(), returned.return(), thrown.next()];
+    const failure = assert.rejects(thrown.throw(new Error('enough')), { message: 'enough' });
+    assert.equal(getEventListeners(signal, 'abort').length, 0);
+    assert.deepEqual(await Promise.all(ends), Array(3).fill({ done: true, value: undefined }));
+    await failure;
   });
 });
