@@ -18,18 +18,26 @@ import type { Applied } from '../replica/replica.ts';
 import type { Handlers } from './calls.ts';
 import type { RemoteFile } from './remote-file.ts';
 
-/** Starts the node over a file, and returns its calls. */
-export async function startNodeOver(file: RemoteFile, options: NodeOptions): Promise<Handlers> {
+/** Starts the node over a file, and returns its calls. `onFatal` is called when it has stopped for good. */
+export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFatal?: () => void): Promise<Handlers> {
   const stateMachine = new InPlaceState(file, options);
   options.signal?.addEventListener('abort', stateMachine.stop);
   try {
     const node = await startNode<undefined, Uint8Array, Applied>({ ...options, stateMachine });
     const donor = new Donor(file, { nodeId: options.id, idleMs: resolveConfig(options.config).snapshotTimeoutMs });
     node.answerCalls((question: Question & Asker) => donor.answer(question));
-    node.raft.shutdownSignal.addEventListener('abort', () => {
+    const onStop = (): void => {
       stateMachine.stop();
       donor.close();
-    });
+      if (node.metrics().stopped?.code === 'FATAL') {
+        onFatal?.();
+      }
+    };
+    if (node.raft.shutdownSignal.aborted) {
+      onStop();
+    } else {
+      node.raft.shutdownSignal.addEventListener('abort', onStop);
+    }
     return nodeHandlers(node);
   } finally {
     options.signal?.removeEventListener('abort', stateMachine.stop);

@@ -14,7 +14,8 @@ if (parentPort === null) {
 const handlers: { [name: string]: Handlers[string] } = {
   /** The other calls of the node are there when this is done. */
   async start(signal, options: NodeOptions, hasLogger: boolean): Promise<void> {
-    Object.assign(handlers, await startNodeOver(file, { ...options, signal, ...(hasLogger && { logger }) }));
+    const onFatal = (): void => void calls.call('noteFatal', []);
+    Object.assign(handlers, await startNodeOver(file, { ...options, signal, ...(hasLogger && { logger }) }, onFatal));
   },
   nextChunk: () => file.nextChunk(),
 };

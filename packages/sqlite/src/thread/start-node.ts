@@ -46,9 +46,22 @@ async function startInThread({ logger, signal, ...options }: NodeOptions, state:
   const module = isSource ? new URL('./node-thread.ts', import.meta.url) : new URL('./node-thread.js', import.meta.url);
   // The thread would close files of this process at its end.
   const worker = new Worker(module, { trackUnmanagedFds: false });
+  // The thread keeps the process alive while its node runs, which counts as one, and while a call waits for it.
+  let holdCount = 1;
+  const release = (): void => {
+    holdCount -= 1;
+    if (holdCount === 0) {
+      worker.unref();
+    }
+  };
   const calls: Calls = new Calls(worker, {
     ...stateHandlers(state, (...args) => calls.call(...args)),
     log: (_signal, level: keyof Logger, fields: object, message: string) => logger?.[level](fields, message),
+    noteFatal: () => {
+      noteFailure();
+      // It resolves when the stores are closed. The thread stays, to tell why the node has stopped.
+      calls.call('shutdown', []).then(release, release);
+    },
   });
   worker.on('error', (error) => calls.end(new FatalError(options.id, 'its thread failed', error)));
   worker.on('exit', () => {
@@ -62,11 +75,23 @@ async function startInThread({ logger, signal, ...options }: NodeOptions, state:
     await worker.terminate();
     throw error;
   }
+  worker.on('error', noteFailure);
   return async (name, args, settings) => {
-    const result = await calls.call(name, args, settings);
-    if (name === 'shutdown') {
-      await worker.terminate();
+    holdCount += 1;
+    worker.ref();
+    try {
+      const result = await calls.call(name, args, settings);
+      if (name === 'shutdown') {
+        await worker.terminate();
+      }
+      return result;
+    } finally {
+      release();
     }
-    return result;
   };
+}
+
+/** As `startNode` does, but in a thread that sets the exit code of the thread only. */
+function noteFailure(): void {
+  process.exitCode ??= 1;
 }

@@ -1,0 +1,24 @@
+/** An application whose node fails, and that has nothing else to do. It prints what it is told. */
+import { mock } from 'node:test';
+import type { Worker } from 'node:worker_threads';
+import { openDatabase } from '../../src/open-database.ts';
+import { sql } from '../../src/sql/sql.ts';
+import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
+
+const [options = '', what, then] = process.argv.slice(2);
+const thread = new Promise<Worker>((resolve) => process.once('worker', resolve));
+const database = await openDatabase(JSON.parse(options));
+if (what === 'node') {
+  mock.method(SqliteStateMachine.prototype, 'apply', () => {
+    throw new Error('a bug');
+  });
+} else if (what === 'thread') {
+  // No message of `Calls`.
+  (await thread).postMessage(null);
+}
+await database.run(sql`CREATE TABLE item (text)`).catch(() => undefined);
+if (then === 'close') {
+  await database.close();
+} else if (then === 'ask') {
+  process.once('beforeExit', () => database.read(() => undefined).catch(({ code }) => console.log(code)));
+}
