@@ -16,6 +16,8 @@ import type { View } from '../database/view.ts';
 import type { Applied } from '../replica/replica.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { Call } from './calls.ts';
+import type { SentError } from './sent-error.ts';
+import { fromSentError } from './sent-error.ts';
 
 const READ_OPTIONS: OptionNames<ReadOptions> = {
   signal: 'signal?',
@@ -65,7 +67,8 @@ export class DatabaseNode {
   }
 
   async metrics(): Promise<RaftMetrics> {
-    return (await this.#call('metrics', [])) as RaftMetrics;
+    const metrics = (await this.#call('metrics', [])) as { readonly stopped: SentError | null };
+    return { ...metrics, stopped: metrics.stopped && fromSentError(metrics.stopped) } as RaftMetrics;
   }
 
   addLearner(nodeId: NodeId, address: string, options?: AddLearnerOptions): Promise<void> {

@@ -17,6 +17,7 @@ import { InPlaceState } from '../copy/in-place-state.ts';
 import type { Applied } from '../replica/replica.ts';
 import type { Handlers } from './calls.ts';
 import type { RemoteFile } from './remote-file.ts';
+import { toSentError } from './sent-error.ts';
 
 /** Starts the node over a file, and returns its calls. `onFatal` is called when it has stopped for good. */
 export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFatal?: () => void): Promise<Handlers> {
@@ -55,7 +56,10 @@ function nodeHandlers(node: ConsensusNode<Uint8Array, Applied>): Handlers {
         consistency: consistency === 'lease' ? 'linearizable' : consistency,
       }),
     health: () => node.health(),
-    metrics: () => node.metrics(),
+    metrics: () => {
+      const metrics = node.metrics();
+      return { ...metrics, stopped: metrics.stopped && toSentError(metrics.stopped) };
+    },
     addLearner: (signal, nodeId: NodeId, address: string, options: AddLearnerOptions) =>
       node.addLearner(nodeId, address, { ...options, signal }),
     addVoter: (signal, nodeId: NodeId, address: string, options: AddMemberOptions) =>

@@ -25,5 +25,6 @@ const file = new RemoteFile(calls.call);
 const tell =
   (level: keyof Logger): Logger[keyof Logger] =>
   (fields, message) =>
-    void calls.call('log', [level, JSON.parse(JSON.stringify(fields)), message]);
+    // As in the library, a logger that throws stops nothing.
+    void calls.call('log', [level, JSON.parse(JSON.stringify(fields)), message]).catch(() => undefined);
 const logger: Logger = { debug: tell('debug'), info: tell('info'), warn: tell('warn'), error: tell('error') };

@@ -9,7 +9,11 @@ import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { newPath } from '../support/replica.ts';
 
 /** Resolves with the exit code and the output. */
-async function run(t: TestContext, what: 'node' | 'thread' | 'nothing', then: 'close' | 'ask' | 'nothing') {
+async function run(
+  t: TestContext,
+  what: 'node' | 'thread' | 'logger' | 'nothing',
+  then: 'close' | 'ask' | 'look' | 'nothing',
+) {
   const peers = await freeAddresses(1);
   const options = JSON.stringify({ id: 1, address: peers[0], peers, directory: dirname(newPath(t)) });
   const child = fork(new URL('failing-process.ts', import.meta.url), [options, what, then], { silent: true });
@@ -30,6 +34,14 @@ describe('a process whose node has a thread of its own', () => {
 
   test('is not kept alive by a node that stopped for good, which still says so', async (t) => {
     assert.deepEqual(await run(t, 'node', 'ask'), [1, 'FATAL\n']);
+  });
+
+  test('finds in the metrics why the node has stopped', async (t) => {
+    assert.deepEqual(await run(t, 'node', 'look'), [1, 'FATAL\n']);
+  });
+
+  test('goes on although its logger throws', async (t) => {
+    assert.deepEqual(await run(t, 'logger', 'close'), [0, '']);
   });
 
   test('ends with 1 when the thread has failed', async (t) => {

@@ -7,11 +7,13 @@ import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine
 
 const [options = '', what, then] = process.argv.slice(2);
 const thread = new Promise<Worker>((resolve) => process.once('worker', resolve));
-const database = await openDatabase(JSON.parse(options));
+const fail = (): never => {
+  throw new Error('a bug');
+};
+const logger = { debug: fail, info: fail, warn: fail, error: fail };
+const database = await openDatabase({ ...JSON.parse(options), ...(what === 'logger' && { logger }) });
 if (what === 'node') {
-  mock.method(SqliteStateMachine.prototype, 'apply', () => {
-    throw new Error('a bug');
-  });
+  mock.method(SqliteStateMachine.prototype, 'apply', fail);
 } else if (what === 'thread') {
   // No message of `Calls`.
   (await thread).postMessage(null);
@@ -21,4 +23,6 @@ if (then === 'close') {
   await database.close();
 } else if (then === 'ask') {
   process.once('beforeExit', () => database.read(() => undefined).catch(({ code }) => console.log(code)));
+} else if (then === 'look') {
+  console.log((await database.node.metrics()).stopped?.code);
 }
