@@ -58,5 +58,6 @@ export class CompactedError extends CoordinationError {
 
 /** No refusal: it is this node's state that is wrong, and in an apply the node stops. */
 export function damagedKeys(problem: string): Error {
-  return new CorruptionError(`the keys of this node are damaged: ${problem}; remove its data and add it anew`);
+  const cure = 'remove this node from the cluster and add it as new';
+  return new CorruptionError(`the keys of this node are damaged: ${problem}; ${cure}`);
 }

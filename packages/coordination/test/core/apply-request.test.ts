@@ -115,6 +115,13 @@ describe('revisions', () => {
     assert.ok([...tables.parts()].filter(([name]) => name === 'changes').length <= 2);
   });
 
+  test('whose value is gone are damage of this node, not a refusal that all would share', () => {
+    const tables = new MemoryTables();
+    applyRequest(tables, put('a', '1'));
+    tables.table('changes').remove([2, 0]);
+    assert.throws(() => applyRequest(tables, range('a')), { code: 'CORRUPTION', message: /remove this node/ });
+  });
+
   test('all show what was there, however many versions and lives a key has had since', () => {
     const state = stateAfter();
     const seen = Array.from({ length: 150 }, (_, count) => {
