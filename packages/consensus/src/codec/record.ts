@@ -17,7 +17,7 @@ import { blankEntry, membershipEntry, normalEntry } from '../core/entry.ts';
 import { logId } from '../core/ids.ts';
 import { u32At } from './byte-reader.ts';
 import { putCounter, putU32 } from './byte-writer.ts';
-import { crcIn } from './crc.ts';
+import { crcIn, joinCrcs, noteCrc } from './crc.ts';
 import type { MakeError } from './make-error.ts';
 import { corruptionErrorIn } from './make-error.ts';
 import { decodeMembership, encodeMembership } from './membership-bytes.ts';
@@ -34,6 +34,8 @@ const RECORD_FORMAT_VERSION = 1;
 const KIND_NUMBERS: Readonly<Record<EntryKind, number>> = { normal: 1, membership: 2, blank: 3 };
 
 const CRC_BYTES = 4;
+/** Smaller records are read faster than their checksums are joined. */
+const JOINED_BYTES_MIN = 1024;
 const TWO_TO_32 = 0x1_0000_0000;
 const HIGH_MAX = 0x1f_ffff;
 
@@ -141,6 +143,22 @@ function knownBytes(entries: Entries): Uint8Array | undefined {
 
 function remember(entries: Entries, bytes: Uint8Array): void {
   Reflect.defineProperty(entries, ENCODED, { value: bytes });
+  noteCrc(bytes, bytes.length < entries.length * JOINED_BYTES_MIN ? crcOfBytes : crcOfRecords);
+}
+
+function crcOfBytes(bytes: Uint8Array): number {
+  return crcIn(bytes, 0, bytes.length);
+}
+
+/** The same without reading a payload: each record has its own. */
+function crcOfRecords(bytes: Uint8Array): number {
+  let crc = 0;
+  for (let at = 0; at < bytes.length; ) {
+    const size = RECORD_HEADER_BYTES + u32At(bytes, at + 8);
+    crc = joinCrcs(crcIn(bytes, at, at + CRC_BYTES, crc), u32At(bytes, at), size - CRC_BYTES);
+    at += size;
+  }
+  return crc;
 }
 
 /** Memory that lives as long as a batch is on its way; small pieces come from Node's pool. */

@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { crc32 } from 'node:zlib';
-import { crcIn } from '../../src/codec/crc.ts';
+import { crcIn, crcOf, joinCrcs, noteCrc } from '../../src/codec/crc.ts';
+import { decodeEntries, encodeEntries, joinEntries } from '../../src/codec/record.ts';
+import { normalEntry } from '../../src/core/entry.ts';
+import { logId } from '../../src/core/ids.ts';
 
 test('the checksum of a range of any length is that of zlib', () => {
   const bytes = Uint8Array.from({ length: 300 }, (_, at) => at * 167);
@@ -9,5 +12,36 @@ test('the checksum of a range of any length is that of zlib', () => {
     const expected = crc32(bytes.subarray(3, end), previous);
     assert.equal(crcIn(bytes, 3, end, previous), expected);
     previous = expected;
+  }
+});
+
+const bytesOf = (length: number): Uint8Array => Uint8Array.from({ length }, (_, at) => at * 167 + (at >> 8));
+
+test('two checksums are joined to that of both pieces', () => {
+  const bytes = bytesOf(2 ** 21 + 7);
+  for (const length of [0, 1, 2, 255, 256, 4097, 65_535, 2 ** 20 - 1, 2 ** 21]) {
+    const [first, second] = [bytes.subarray(0, 7), bytes.subarray(7, 7 + length)];
+    assert.equal(joinCrcs(crc32(first), crc32(second), length), crc32(bytes.subarray(0, 7 + length)));
+  }
+});
+
+test('bytes with a noted checksum are read once, whatever comes before them', () => {
+  const bytes = bytesOf(5000);
+  let readCount = 0;
+  noteCrc(bytes, (noted) => {
+    readCount += 1;
+    return crc32(noted);
+  });
+  assert.deepEqual([crcOf([bytes]), crcOf([bytes], 99), readCount], [crc32(bytes), crc32(bytes, 99), 1]);
+});
+
+test('the checksum of encoded, joined and decoded entries is that of their bytes', () => {
+  for (const sizes of [[10], [3000, 0, 70_000], Array.from({ length: 90 }, (_, at) => at)]) {
+    const entries = sizes.map((size, at) => normalEntry(logId(1, at + 1), 5, bytesOf(size)));
+    const encoded = encodeEntries(entries);
+    const others = [joinEntries([entries, entries]), decodeEntries(encoded.slice(), entries.length)];
+    for (const bytes of [encoded, ...others.map(encodeEntries)]) {
+      assert.equal(crcOf([bytes], 7), crc32(bytes, 7));
+    }
   }
 });

@@ -72,7 +72,7 @@ export class BatchBuffer {
     putU32(batch, 8, batch.byteLength - BATCH_HEAD_BYTES);
     putCounter(batch, 12, number);
     putU32(batch, HEAD_CRC_AT, crcIn(batch, MARK_AT, HEAD_CRC_AT, seed));
-    putU32(batch, 0, crcIn(batch, MARK_AT, batch.length, seed));
+    putU32(batch, 0, crcOf(frames, crcIn(batch, MARK_AT, BATCH_HEAD_BYTES, seed)));
     bytes.fill(0, end);
     return bytes;
   }
