@@ -11,8 +11,8 @@ interface Source {
 }
 
 /**
- * Rows in order, from sources in that order, the uppermost first. Each is read one row ahead and closed at the end, or
- * by `return`. If they begin with removed rows, `onSkipped` is told the last of those.
+ * Rows in order, from sources in that order, the uppermost first. Each is read no further than needed, and closed at the
+ * end or by `return`. If they begin with removed rows, `onSkipped` is told the last of those.
  */
 export function* mergedRows(
   sources: readonly Iterator<RowChange, unknown>[],
@@ -22,17 +22,17 @@ export function* mergedRows(
   try {
     const open: Source[] = sources.map((changes) => ({ changes, head: headOf(changes) }));
     let skipped: RowKey | null = null;
-    let change = take(open, isReverse);
-    for (; change?.[1] === null; change = take(open, isReverse)) {
+    let change = firstOf(open, isReverse);
+    for (; change?.[1] === null; change = firstBehind(change[0], open, isReverse)) {
       [skipped] = change;
     }
     if (skipped !== null) {
       onSkipped?.(skipped);
     }
-    for (; change !== null; change = take(open, isReverse)) {
-      const [key, value] = change;
-      if (value !== null) {
-        yield [key, value];
+    for (; change !== null; change = firstBehind(change[0], open, isReverse)) {
+      if (change[1] !== null) {
+        // A cast: it has a value.
+        yield change as Row;
       }
     }
   } finally {
@@ -42,15 +42,14 @@ export function* mergedRows(
   }
 }
 
-/** The next change; all sources go on behind its key. */
-function take(sources: readonly Source[], isReverse: boolean): RowChange | null {
-  const first = firstOf(sources, isReverse);
+/** All sources go on behind `key`, which is the first that they have. */
+function firstBehind(key: RowKey, sources: readonly Source[], isReverse: boolean): RowChange | null {
   for (const source of sources) {
-    if (first !== null && source.head?.[0] === first[0]) {
+    if (source.head?.[0] === key) {
       source.head = headOf(source.changes);
     }
   }
-  return first;
+  return firstOf(sources, isReverse);
 }
 
 function headOf(changes: Iterator<RowChange, unknown>): RowChange | null {

@@ -48,14 +48,14 @@ export class SortedChanges {
   }
 }
 
-function* changesIn(run: Run, range: RowRange): Generator<RowChange, void> {
-  const start = firstNotBelow(run, range.from);
-  const end = firstNotBelow(run, range.to);
-  for (let i = 0; i < end - start; i++) {
-    const change = run[range.isReverse ? end - 1 - i : start + i];
-    if (change !== undefined) {
-      yield change;
+function* changesIn(run: Run, { from, to, isReverse }: RowRange): Generator<RowChange, void> {
+  const step = isReverse ? -1 : 1;
+  for (let at = isReverse ? firstNotBelow(run, to) - 1 : firstNotBelow(run, from); at >= 0; at += step) {
+    const change = run.at(at);
+    if (change === undefined || (isReverse ? change[0] < from : change[0] >= to)) {
+      return;
     }
+    yield change;
   }
 }
 

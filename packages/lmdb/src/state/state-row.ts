@@ -66,7 +66,7 @@ export class RowSealer {
 }
 
 /**
- * A view of the value.
+ * The value, which may be a view.
  * @throws CorruptionError
  */
 export function openRow(key: RowKey, stored: Buffer, place: string): Uint8Array {
@@ -74,13 +74,25 @@ export function openRow(key: RowKey, stored: Buffer, place: string): Uint8Array 
   if (valueBytes < 0) {
     throw damaged(place, key, `it has ${stored.byteLength} bytes`);
   }
-  const value = new Uint8Array(stored.buffer, stored.byteOffset, valueBytes);
+  const value = firstBytes(stored, valueBytes);
   const expected = stored.readUInt32LE(valueBytes);
   const found = crcIn(value, 0, valueBytes, crcIn(scratch, 0, putKey(key, scratch, 0)));
   if (found !== expected) {
     throw damaged(place, key, `the checksum is ${hex(found)} instead of ${hex(expected)}`);
   }
   return value;
+}
+
+/** V8 keeps up to 64 bytes in its heap, and would move them out for a view: a copy is ten times as fast. */
+function firstBytes(stored: Buffer, count: number): Uint8Array {
+  if (stored.byteLength > 64) {
+    return new Uint8Array(stored.buffer, stored.byteOffset, count);
+  }
+  const copy = new Uint8Array(count);
+  for (let at = 0; at < count; at += 1) {
+    copy[at] = stored[at] ?? 0;
+  }
+  return copy;
 }
 
 function damaged(place: string, key: RowKey, problem: string): CorruptionError {

@@ -82,8 +82,7 @@ export class StateStore implements StateRows {
   }
 
   #layers(range: RowRange): readonly Iterator<RowChange, unknown>[] {
-    const layers = this.#writing === null ? [this.#pending] : [this.#pending, this.#writing];
-    return [...layers.flatMap((layer) => layer.sources(range)), this.environment.rows(range)];
+    return [...this.#pending.sources(range), ...(this.#writing?.sources(range) ?? []), this.environment.rows(range)];
   }
 
   /** What the library keeps in the state. */
