@@ -23,6 +23,8 @@ export class WriteLock {
     // A checkpoint syncs the log before it writes into the file, and the file before the log begins anew: with that, no
     // commit needs a sync of its own. Checkpoints are made only where the caller wants them.
     this.database.exec('PRAGMA journal_mode = wal; PRAGMA synchronous = normal; PRAGMA wal_autocheckpoint = 0');
+    // With SQLite's 2 MB, a group of 256 random writes pushes out what the next one needs.
+    this.database.exec('PRAGMA cache_size = -16384');
   }
 
   readPageBytes(): number {

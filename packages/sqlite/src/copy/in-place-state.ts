@@ -64,12 +64,12 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
     this.#marks = new FileMarks(join(options.directory, 'db'));
   }
 
-  async open(_codec: Codec<Uint8Array, Applied>, identity: StoreIdentity): Promise<AppliedState> {
+  async open(codec: Codec<Uint8Array, Applied>, identity: StoreIdentity): Promise<AppliedState> {
     const isTouched = this.#marks.load();
     if (isTouched) {
       this.#marks.markDoubtful();
     }
-    await this.#file.open(identity);
+    await this.#file.open(codec, identity);
     this.#instanceId = identity.instanceId;
     if (isTouched) {
       await this.#compare();

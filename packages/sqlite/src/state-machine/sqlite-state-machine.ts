@@ -51,6 +51,8 @@ const RETRY_MS = 20;
 /** What the caller has to know at once, instead of waiting for another attempt. */
 const FINAL: ReadonlySet<ErrorCode> = new Set(['PAYLOAD_TOO_LARGE', 'NO_SPACE']);
 
+type GroupDecoder = Pick<Codec<Uint8Array, Applied>, 'decodeRequest'>;
+
 /** The part of a `ConsensusNode` that transactions need. */
 export interface Proposer {
   propose(entry: Uint8Array): Promise<Applied>;
@@ -69,7 +71,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
   readonly view: View = new View(() => this.connection);
   readonly #path: string;
   readonly #queue: TransactionQueue;
-  #codec: Codec<Uint8Array, Applied> | null = null;
+  #codec: GroupDecoder | null = null;
   #file: ReplicaFile | null = null;
   #replica: Replica | null = null;
   #note: NodeNote | null = null;
@@ -164,7 +166,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     return query(this.view);
   }
 
-  async open(codec: Codec<Uint8Array, Applied>, identity: StoreIdentity): Promise<AppliedState> {
+  async open(codec: GroupDecoder, identity: StoreIdentity): Promise<AppliedState> {
     this.#codec = codec;
     this.#nodeId = identity.nodeId;
     this.#note = existsSync(this.#path) ? NodeNote.open(this.#path, identity) : this.#create(identity);

@@ -1,5 +1,5 @@
 /** The database file as the thread of the node sees it: the other end of `stateHandlers`. */
-import type { AppliedState, Entry, StateSnapshot, StoreIdentity } from 'zlayer-consensus';
+import type { AppliedState, Codec, Entry, StateSnapshot, StoreIdentity } from 'zlayer-consensus';
 import type { Applied } from '../replica/replica.ts';
 import { NOTHING_APPLIED } from '../state-machine/applied-state-bytes.ts';
 import { appliedAfter } from '../state-machine/group-entries.ts';
@@ -14,6 +14,7 @@ export interface SnapshotHead extends Pick<StateSnapshot, 'applied'> {
 export class RemoteFile {
   readonly #call: Call;
   #applied: AppliedState = NOTHING_APPLIED;
+  #codec: Codec<Uint8Array, Applied> | null = null;
   #restoring: AsyncIterator<Uint8Array> | null = null;
 
   constructor(call: Call) {
@@ -24,18 +25,25 @@ export class RemoteFile {
     return this.#applied;
   }
 
-  async open(identity: StoreIdentity): Promise<void> {
+  async open(codec: Codec<Uint8Array, Applied>, identity: StoreIdentity): Promise<void> {
+    this.#codec = codec;
     // Casts, here and below: these are the results of `stateHandlers`.
     this.#applied = (await this.#call('open', [identity])) as AppliedState;
   }
 
   async apply(entries: readonly Entry[]): Promise<readonly (Applied | undefined)[]> {
-    // With memory of its own: a clone of a view takes along all that it is a view of.
-    const sent = entries.map((entry) => ({ ...entry, payload: new Uint8Array(entry.payload) }));
+    const sent = entries.map((entry) => ({ ...entry, payload: this.#groupIn(entry) }));
     const transfer = sent.map(({ payload }) => payload.buffer);
     const results = (await this.#call('apply', [sent], { transfer })) as readonly (Applied | undefined)[];
     this.#applied = entries.reduce(appliedAfter, this.#applied);
     return results;
+  }
+
+  /** What is decoded has memory of its own, which the other thread can be given. */
+  #groupIn({ kind, payload }: Entry): Uint8Array<ArrayBuffer> {
+    const request: unknown = kind === 'normal' ? this.#codec?.decodeRequest(payload) : null;
+    // A cast: the codec shares no memory.
+    return request instanceof Uint8Array ? (request as Uint8Array<ArrayBuffer>) : new Uint8Array(0);
   }
 
   async persist(): Promise<void> {

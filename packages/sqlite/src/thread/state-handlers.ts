@@ -1,7 +1,5 @@
 /** In the thread of the application: what `RemoteFile` asks of the database. */
 import type { AppliedState, Entry, StateSnapshot, StoreIdentity } from 'zlayer-consensus';
-import { msgpackCodec } from 'zlayer-consensus';
-import type { Applied } from '../replica/replica.ts';
 import { SNAPSHOT_CODEC_ID } from '../state-machine/group-entries.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { Call, Handlers } from './calls.ts';
@@ -11,6 +9,9 @@ interface OpenSnapshot {
   readonly snapshot: StateSnapshot;
   readonly chunks: AsyncIterator<Uint8Array>;
 }
+
+/** `RemoteFile` has decoded the payloads. */
+const DECODED = { decodeRequest: (group: Uint8Array): Uint8Array => group };
 
 /** `call` leads to the thread of the node. */
 export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
@@ -27,7 +28,7 @@ export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
     }
   };
   return {
-    open: (_signal, identity: StoreIdentity) => state.open(msgpackCodec<Uint8Array, Applied>(), identity),
+    open: (_signal, identity: StoreIdentity) => state.open(DECODED, identity),
     apply: (_signal, entries: readonly Entry[]) => state.apply(entries),
     persist: () => state.persist(),
     condition: () => state.condition,

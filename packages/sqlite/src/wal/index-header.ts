@@ -48,7 +48,7 @@ export function decodeIndexHeader(bytes: Uint8Array): WalEnd | null {
     return null;
   }
   const view = new DataView(bytes.buffer, bytes.byteOffset);
-  const sum = addWords(new Uint32Array(bytes.slice(0, CHECKED_BYTES).buffer), NO_CHECKSUM);
+  const sum = addWords(new Int32Array(bytes.slice(0, CHECKED_BYTES).buffer), NO_CHECKSUM);
   if (view.getUint8(12) === 0 || view.getUint32(40, true) !== sum.s0 || view.getUint32(44, true) !== sum.s1) {
     return null;
   }

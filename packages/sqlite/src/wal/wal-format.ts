@@ -82,7 +82,7 @@ export function encodeWalHeader(pageBytes: number, salt: WalSalt): EncodedWal {
   view.setUint32(8, pageBytes);
   view.setUint32(16, salt.salt1);
   view.setUint32(20, salt.salt2);
-  const checksum = addWords(new Uint32Array(bytes.buffer, 0, HEADER_CHECKED_BYTES / 4), NO_CHECKSUM);
+  const checksum = addWords(new Int32Array(bytes.buffer, 0, HEADER_CHECKED_BYTES / 4), NO_CHECKSUM);
   view.setUint32(24, checksum.s0);
   view.setUint32(28, checksum.s1);
   return { bytes, checksum };
@@ -113,8 +113,8 @@ export function encodeCommit(
     view.setUint32(at + 8, salt.salt1);
     view.setUint32(at + 12, salt.salt2);
     bytes.set(page.bytes, at + FRAME_HEADER_BYTES);
-    sum = addWords(new Uint32Array(buffer, byteOffset + at, FRAME_CHECKED_BYTES / 4), sum);
-    sum = addWords(new Uint32Array(buffer, byteOffset + at + FRAME_HEADER_BYTES, pageBytes / 4), sum);
+    sum = addWords(new Int32Array(buffer, byteOffset + at, FRAME_CHECKED_BYTES / 4), sum);
+    sum = addWords(new Int32Array(buffer, byteOffset + at + FRAME_HEADER_BYTES, pageBytes / 4), sum);
     view.setUint32(at + 16, sum.s0);
     view.setUint32(at + 20, sum.s1);
   }
@@ -133,12 +133,13 @@ export function decodeFrameHead(bytes: Uint8Array, at = 0): WalFrameHead {
 }
 
 /** Adds an even number of words, as this machine reads them: all that Node.js runs on are little-endian or refused. */
-export function addWords(words: Uint32Array, { s0, s1 }: WalChecksum): WalChecksum {
-  let sum0 = s0;
-  let sum1 = s1;
+export function addWords(words: Int32Array, { s0, s1 }: WalChecksum): WalChecksum {
+  // Signed, so that V8 keeps them in registers.
+  let sum0 = s0 | 0;
+  let sum1 = s1 | 0;
   for (let index = 0; index < words.length; index += 2) {
-    sum0 = (sum0 + (words[index] ?? 0) + sum1) >>> 0;
-    sum1 = (sum1 + (words[index + 1] ?? 0) + sum0) >>> 0;
+    sum0 = (sum0 + (words[index] ?? 0) + sum1) | 0;
+    sum1 = (sum1 + (words[index + 1] ?? 0) + sum0) | 0;
   }
-  return { s0: sum0, s1: sum1 };
+  return { s0: sum0 >>> 0, s1: sum1 >>> 0 };
 }
