@@ -12,7 +12,8 @@ const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const OF_THE_REPOSITORY = [
   ...['ARCHITECTURE.md', 'CHAOS.md', 'FUZZING.md', 'HACKING.md', 'MUTANTS.md', 'SIMULATOR.md'],
   ...['ETCD.md', 'LINEARIZABILITY.md'],
-  ...['pictures/chaos-run.png', 'pictures/dashboard-failover-dark.png', 'pictures/stale-read.png'],
+  ...['pictures/chaos-run.png', 'pictures/stale-read.png'],
+  ...['pictures/dashboard-failover.png', 'pictures/dashboard-failover-dark.png'],
 ];
 const DOCUMENTS = ['README.md', 'LICENSE', ...manifest.files.filter((name) => name !== 'dist')];
 
