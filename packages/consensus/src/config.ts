@@ -34,6 +34,12 @@ export interface ConsensusConfig {
   readonly maxInflightAppends: number;
   /** Maximum unanswered bytes per peer. Default 16 MiB, which allows 160 MB/s at a round trip of 100 ms. */
   readonly maxInflightBytes: number;
+  /**
+   * In a burst of small writes, a follower that commits do not wait for gets one append in this time, unless it asks the
+   * leader for writes or reads itself. It lags by as much, and so does one write when another follower fails. 0 = every
+   * follower gets every write at once. Default 2.
+   */
+  readonly spareAppendIntervalMs: number;
   /** Maximum bytes proposed but not yet applied; beyond it `propose` fails with `BUSY`. Default 32 MiB. */
   readonly maxUncommittedBytes: number;
   /** Requests that would queue for longer than this fail with `BUSY`. Default 500. */
@@ -86,6 +92,7 @@ export const DEFAULT_CONFIG: ConsensusConfig = Object.freeze({
   maxPayloadBytes: 1024 * 1024,
   maxInflightAppends: 32,
   maxInflightBytes: 16 * 1024 * 1024,
+  spareAppendIntervalMs: 2,
   maxUncommittedBytes: 32 * 1024 * 1024,
   maxQueueDelayMs: 500,
   maxRequestBytes: 8 * 1024 * 1024,
@@ -125,6 +132,7 @@ const CHECKS: { readonly [Field in keyof ConsensusConfig]: Check } = {
   maxPayloadBytes: positiveInteger,
   maxInflightAppends: positiveInteger,
   maxInflightBytes: positiveInteger,
+  spareAppendIntervalMs: counter,
   maxUncommittedBytes: positiveInteger,
   maxQueueDelayMs: positiveInteger,
   maxRequestBytes: positiveInteger,

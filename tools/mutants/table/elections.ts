@@ -162,7 +162,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [6],
+    pinned: [8],
   },
   {
     name: 'take-over-for-anybody',

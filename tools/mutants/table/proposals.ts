@@ -15,7 +15,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
         replace: 'if (call.logId === null) {',
       },
     ],
-    pinned: [17],
+    pinned: [2],
   },
   {
     name: 'timed-out-as-not-applied',

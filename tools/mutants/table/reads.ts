@@ -139,7 +139,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         faults: [[0, { type: 'partition', side: ['leader'], isOneWay: false, forMs: 6000 }]],
       }),
     },
-    pinned: [36],
+    pinned: [3],
   },
   {
     name: 'lease-kept-after-transfer',
@@ -201,6 +201,28 @@ export const READ_MUTANTS: readonly Mutant[] = [
       }),
     },
     pinned: [104],
+  },
+  {
+    name: 'read-index-by-asker-alone',
+    bug: 'The follower that asks for a read index confirms the leader, also where the two are no quorum.',
+    origin: 'thesis §6.4; this library, had it thought of three voters only',
+    patches: [
+      {
+        file: 'packages/consensus/src/core/handler/read-index.ts',
+        search: 'askedBy !== undefined && isQuorumWith(core, askedBy)',
+        replace: 'askedBy !== undefined && isQuorumWith.length > 0',
+      },
+    ],
+    options: {
+      nodes: 5,
+      settings: { ...BUSY_LEASES, nodes: 5, config: { ...BUSY_LEASES.config, checkQuorum: false } },
+      schedule: repeatedFaults({
+        everyMs: 4000,
+        times: 5,
+        faults: [[0, { type: 'partition', side: ['leader', 'follower'], isOneWay: false, forMs: 3000 }]],
+      }),
+    },
+    pinned: [1],
   },
   {
     name: 'read-within-apply',

@@ -21,7 +21,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: { nodes: 3, durationMs: 8000, faults: ['delay', 'duplicate', 'reorder', 'snapshot', 'loss', 'flap'] },
-    pinned: [5],
+    pinned: [19],
   },
   {
     name: 'membership-of-snapshot-ignored',

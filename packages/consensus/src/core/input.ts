@@ -23,8 +23,11 @@ export type Input =
   | { readonly type: 'message'; readonly from: NodeId; readonly message: Message; readonly replyId: number }
   /** Requests to append, in order. Answered by exactly one `proposed` effect. */
   | { readonly type: 'propose'; readonly payloads: readonly Uint8Array[] }
-  /** A read position is wanted; answered by `read-granted` or `read-refused` with this id. */
-  | { readonly type: 'read'; readonly id: number; readonly policy: ReadPolicy }
+  /**
+   * A read position is wanted; answered by `read-granted` or `read-refused` with this id. `askedBy`: the peer that wants
+   * it, which knew this node as the leader of its current term when its reads had begun.
+   */
+  | { readonly type: 'read'; readonly id: number; readonly policy: ReadPolicy; readonly askedBy?: NodeId | undefined }
   /** Answered by `membership-changed` or `membership-refused` with this id. */
   | {
       readonly type: 'change-membership';
@@ -70,6 +73,8 @@ export type Input =
     }
   /** Messages to the peer are being lost. */
   | { readonly type: 'peer-unreachable'; readonly peer: NodeId }
+  /** The peer has asked for a write or a read on behalf of its callers. */
+  | { readonly type: 'peer-waits'; readonly peer: NodeId }
   /** The user wants an election now. */
   | { readonly type: 'elect' }
   /** The user wants a heartbeat round now. */

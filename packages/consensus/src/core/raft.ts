@@ -26,6 +26,7 @@ import { sendCommitNotices, startRound } from './leader/heartbeat-round.ts';
 import type { Leader } from './leader/leader.ts';
 import { leaseUntilMs, quorumContactMs } from './leader/lease.ts';
 import { sendAppends } from './leader/send-appends.ts';
+import { onPeerWaits } from './leader/spare-peers.ts';
 import type { SnapshotOffer } from './message.ts';
 import type { CoreOptions } from './options.ts';
 import { Outbox } from './outbox.ts';
@@ -225,7 +226,7 @@ export class RaftCore {
         handlePropose(core, input.payloads);
         break;
       case 'read':
-        handleRead(core, input.id, input.policy);
+        handleRead(core, input);
         break;
       case 'change-membership':
         handleChangeMembership(core, input);
@@ -279,6 +280,7 @@ export class RaftCore {
           | 'snapshot-send-failed'
           | 'replicated'
           | 'peer-unreachable'
+          | 'peer-waits'
           | 'elect'
           | 'heartbeat'
           | 'step-down'
@@ -302,6 +304,9 @@ export class RaftCore {
         if (leader !== null) {
           pausePeer(leader, input.peer);
         }
+        break;
+      case 'peer-waits':
+        onPeerWaits(core, leader?.progress.get(input.peer));
         break;
       case 'elect':
         // A manual election must keep the promise to a live leader, too.

@@ -19,7 +19,14 @@ const TURN_BYTES: number = 1024 * 1024;
  * These are no calls, and pass the requests and reads that are left for later turns, as if those had come after them.
  * Otherwise the leader would send no heartbeat, and hear no acknowledgement, until it had taken them all.
  */
-const NEWS: ReadonlySet<Input['type']> = new Set(['tick', 'message', 'persisted', 'applied', 'replicated']);
+const NEWS: ReadonlySet<Input['type']> = new Set([
+  'tick',
+  'message',
+  'persisted',
+  'applied',
+  'replicated',
+  'peer-waits',
+]);
 
 export class Mailbox {
   /** Requests that came one after the other are one input. */

@@ -47,6 +47,14 @@ export class Reads {
     return this.#parts.calls.wait(POSITION, options, ({ id }) => this.#ask(id, policy));
   }
 
+  /** The same for a peer that follows this node. What it confirms by asking holds for its own reads only. */
+  positionFor(peer: NodeId, options: PendingOptions): Promise<ReadPosition> {
+    return this.#parts.calls.wait(POSITION, options, ({ id }) => {
+      this.#asked.set(id, [id]);
+      this.#parts.post({ type: 'read', id, policy: 'read-index', askedBy: peer });
+    });
+  }
+
   /** To be called before the core is stepped: a read that comes later must not rely on a round that began before it. */
   onTurn(): void {
     this.#gathered = null;

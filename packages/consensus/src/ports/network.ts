@@ -95,6 +95,7 @@ export type PeerRequest =
   | { readonly type: 'propose'; readonly payload: Uint8Array; readonly timeoutMs: number }
   /** Up to `PLACED_MAX` forwarded requests. The sender gets the responses by applying them itself. */
   | { readonly type: 'place'; readonly payloads: readonly Uint8Array[]; readonly timeoutMs: number }
+  /** Only to the leader of the sender's current term, for reads that have begun: the sender confirms it by asking. */
   | { readonly type: 'read-index'; readonly timeoutMs: number }
   /** Does the sender's state match that of a majority? */
   | { readonly type: 'compare-state'; readonly checksum: StateChecksum; readonly timeoutMs: number }

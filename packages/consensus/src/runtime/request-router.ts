@@ -25,6 +25,9 @@ export async function routeRequest(
     case 'drained':
       return peers.drains.onAsked(from, request.type === 'drained');
     default:
+      if (request.type !== 'call') {
+        group.post({ type: 'peer-waits', peer: from });
+      }
       return await peers.forwarder.answer(from, request, signal);
   }
 }

@@ -62,11 +62,7 @@ export class RandomCluster {
   }
 
   node(id: NodeId): TestNode {
-    const node = this.nodes.get(id);
-    if (node === undefined) {
-      throw new Error(`there is no node ${id}`);
-    }
-    return node;
+    return this.nodes.get(id) ?? assert.fail(`there is no node ${id}`);
   }
 
   alive(): TestNode[] {
@@ -107,6 +103,7 @@ export class RandomCluster {
       maxUncommittedBytes: this.pick([300, 1_000_000]),
       maxInSnapshotLogToKeep: this.pick([0, 2, 10]),
       maxPendingReads: this.pick([2, 1000]),
+      spareAppendIntervalMs: this.pick([0, 2, 30]),
     };
   }
 

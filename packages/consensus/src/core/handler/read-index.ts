@@ -2,7 +2,7 @@
 import type { Core } from '../context.ts';
 import type { NodeId } from '../ids.ts';
 import { logId } from '../ids.ts';
-import type { ReadPolicy } from '../input.ts';
+import type { Input } from '../input.ts';
 import { startRound, startRoundWith } from '../leader/heartbeat-round.ts';
 import type { Leader } from '../leader/leader.ts';
 import { leaseUntilMs } from '../leader/lease.ts';
@@ -13,7 +13,7 @@ import { notLeader } from '../role/own-role.ts';
 /** How long a read waits for its witnesses before asking everybody. */
 const WITNESS_MS = 2;
 
-export function handleRead(core: Core, id: number, policy: ReadPolicy): void {
+export function handleRead(core: Core, { id, policy, askedBy }: Extract<Input, { type: 'read' }>): void {
   const { state, options, out } = core;
   if (state.role.name !== 'leader') {
     out.add({ type: 'read-refused', id, refusal: notLeader(core) });
@@ -22,11 +22,21 @@ export function handleRead(core: Core, id: number, policy: ReadPolicy): void {
   const { leader } = state.role;
   if (policy === 'lease') {
     readByLease(core, leader, id);
+  } else if (askedBy !== undefined && isQuorumWith(core, askedBy)) {
+    grant(core, [id], readIndexOf(core, leader), null);
   } else if (leader.reads.size >= options.maxPendingReads) {
     out.add({ type: 'read-refused', id, refusal: { code: 'too-many-reads', limit: options.maxPendingReads } });
   } else {
     leader.reads.add(id);
   }
+}
+
+/**
+ * Divergence: the question of a voter is as good as its answer to a round. It was in no later term than this node when
+ * the reads had begun, so it has helped no later leader to commit anything before them. Of three voters, two are enough.
+ */
+function isQuorumWith({ state }: Core, peer: NodeId): boolean {
+  return isQuorum(state.membership.effective.membership.configs, (id) => id === state.nodeId || id === peer);
 }
 
 function readByLease(core: Core, leader: Leader, id: number): void {

@@ -22,8 +22,9 @@ export function nextDeadlineMs(core: Core): number {
   if (state.role.name !== 'leader') {
     return Math.min(transferMs, electionDeadlineMs(core));
   }
-  const { nextHeartbeatMs, reads } = state.role.leader;
-  return Math.min(transferMs, nextHeartbeatMs, reads.askAllMs, reads.open?.deadlineMs ?? Number.POSITIVE_INFINITY);
+  const { nextHeartbeatMs, heldUntilMs, reads } = state.role.leader;
+  const readsMs = Math.min(reads.askAllMs, reads.open?.deadlineMs ?? Number.POSITIVE_INFINITY);
+  return Math.min(transferMs, nextHeartbeatMs, heldUntilMs, readsMs);
 }
 
 /**

@@ -28,11 +28,11 @@ export function startRoundWith(core: Core, leader: Leader, peers: readonly NodeI
   return round;
 }
 
-/** Tells the commit index to peers that could use it and were not told by an append. */
+/** Tells the commit index to peers that could use it and that no append has told, or soon will. */
 export function sendCommitNotices(core: Core, leader: Leader): void {
   leader.isNoticeDue = false;
   for (const progress of leader.progress.values()) {
-    if (usableCommit(core, progress) > progress.sentCommitIndex) {
+    if (!progress.isHeldBack && usableCommit(core, progress) > progress.sentCommitIndex) {
       sendHeartbeat(core, leader, progress);
     }
   }

@@ -40,6 +40,8 @@ export interface Leader {
   readonly wrongClocks: Set<NodeId>;
   /** At most one heartbeat interval ahead. */
   nextHeartbeatMs: number;
+  /** When the first entries that are held back from a spare peer are due; `Infinity` if there are none. */
+  heldUntilMs: number;
   /** Set whenever the commit index may be able to advance; cleared when that is checked. */
   isCommitDirty: boolean;
   /** A peer may not know the commit index. Cleared when notices are sent. */

@@ -75,6 +75,14 @@ export class Progress {
   quietUntilMs: number = Number.NEGATIVE_INFINITY;
   /** The highest commit index that the peer was told and could use. At most that of the leader. */
   sentCommitIndex: LogIndex = 0;
+  /** What it acknowledged last was committed without it. */
+  isSpare = false;
+  /** When the last append was sent. */
+  appendedMs: number = Number.NEGATIVE_INFINITY;
+  /** Until then callers may wait on the peer for the newest entries. */
+  waitsUntilMs: number = Number.NEGATIVE_INFINITY;
+  /** Only in `replicate`: entries wait for more, until `Leader.heldUntilMs` at the earliest. */
+  isHeldBack = false;
   /** Set for a peer that is no longer a member: it gets the log up to the entry that removed it, then no more. */
   removedAt: { readonly index: LogIndex; readonly deadlineMs: number } | null = null;
   /** The peer lost entries that it had acknowledged, and gets no more in this epoch. Never reset. */

@@ -4,15 +4,18 @@ import type { LogIndex } from '../ids.ts';
 import { logId } from '../ids.ts';
 import type { Leader } from './leader.ts';
 import type { Progress } from './progress.ts';
+import { holdsBack } from './spare-peers.ts';
 
 /** Sends to every peer whatever its window allows. */
 export function sendAppends(core: Core, leader: Leader): void {
+  leader.heldUntilMs = Number.POSITIVE_INFINITY;
   for (const progress of leader.progress.values()) {
     sendTo(core, leader, progress);
   }
 }
 
 function sendTo(core: Core, leader: Leader, progress: Progress): void {
+  progress.isHeldBack = false;
   if (progress.isDiverged || progress.state === 'snapshot') {
     return;
   }
@@ -32,6 +35,10 @@ function sendTo(core: Core, leader: Leader, progress: Progress): void {
     progress.isPaused = true;
     progress.probeRound = leader.rounds.current;
     sendRange(core, leader, progress, endIndex);
+    return;
+  }
+  progress.isHeldBack = progress.nextIndex < endIndex && holdsBack(core, leader, progress);
+  if (progress.isHeldBack) {
     return;
   }
   while (progress.nextIndex < endIndex && !progress.inflights.isFull && progress.unsizedFrom === null) {
@@ -55,6 +62,7 @@ function sendRange(core: Core, leader: Leader, progress: Progress, endIndex: Log
     }
   }
   const { commitIndex } = state;
+  progress.appendedMs = core.time.nowMs;
   progress.sentCommitIndex = Math.max(progress.sentCommitIndex, Math.min(commitIndex, toIndex - 1, knownEnd(progress)));
   replicate(core, leader, progress, { fromIndex, toIndex });
   return toIndex;

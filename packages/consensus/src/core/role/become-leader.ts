@@ -28,6 +28,7 @@ export function becomeLeader(core: Core, clocks: Ballot['clocks']): void {
     time: { aheadMs: 0, timeMs: state.lastTimeMs, atMs: time.nowMs },
     wrongClocks: new Set(),
     nextHeartbeatMs: time.nowMs,
+    heldUntilMs: Number.POSITIVE_INFINITY,
     isCommitDirty: false,
     isNoticeDue: false,
     change: null,

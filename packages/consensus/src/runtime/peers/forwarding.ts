@@ -124,6 +124,7 @@ export class Forwarder {
     }
   }
 
+  /** Only the leader of this node's current term is asked, and relies on that. */
   async readPosition(options: PendingOptions): Promise<LogId> {
     const answer = await this.#ask((timeoutMs) => ({ type: 'read-index', timeoutMs }), options);
     if (answer.type === 'read-index') {
@@ -178,7 +179,7 @@ export class Forwarder {
     const options = { signal, timeoutMs: request.timeoutMs };
     try {
       if (request.type === 'read-index') {
-        const { readLogId } = await reads.position('read-index', options);
+        const { readLogId } = await reads.positionFor(from, options);
         return { type: 'read-index', readLogId };
       }
       if (request.type === 'call') {

@@ -98,3 +98,30 @@ describe('reads', () => {
     assert.deepEqual(granted(node.beat(2)), [2]);
   });
 });
+
+describe('a read that a peer asks for', () => {
+  const readFor = (node: SoloCore, askedBy: number): Effect[] =>
+    node.step({ type: 'read', id: 7, policy: 'read-index', askedBy });
+
+  test('needs no round if the two are a quorum, and confirms no other read', () => {
+    const node = settled();
+    read(node, 1);
+    const effects = readFor(node, 3);
+    assert.deepEqual([granted(effects), effectsOf(effects, 'send')], [[7], []]);
+  });
+
+  test("is never before the leader's own first entry", () => {
+    const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1, 1] });
+    node.becomeLeader();
+    assert.equal(onlyEffect(readFor(node, 2), 'read-granted').readLogId.index, 3);
+  });
+
+  test('waits for a round among five voters, and for a learner', () => {
+    const withLearner = new SoloCore({ voters: [1, 2, 3], learners: [4] });
+    withLearner.becomeSettledLeader();
+    for (const node of [settled([1, 2, 3, 4, 5]), withLearner]) {
+      assert.deepEqual(granted(readFor(node, 4)), []);
+      assert.deepEqual(granted([...node.beat(2), ...node.beat(3)]), [7]);
+    }
+  });
+});
