@@ -209,8 +209,8 @@ export const READ_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/core/handler/read-index.ts',
-        search: 'askedBy !== undefined && isQuorumWith(core, askedBy)',
-        replace: 'askedBy !== undefined && isQuorumWith.length > 0',
+        search: '&& isQuorumWith(core, asker.peer)',
+        replace: '&& isQuorumWith.length > 0',
       },
     ],
     options: {

@@ -1,6 +1,7 @@
 /** Brings what another node asks to the loop that answers it. */
 import type { NodeId } from '../core/ids.ts';
 import type { PeerRequest, PeerResponse } from '../ports/network.ts';
+import { isClientId } from '../ports/network.ts';
 import type { EffectRouterParts } from './effect-router.ts';
 import { APPLY_TIME, answerApplyTime } from './watch/slow-apply.ts';
 
@@ -25,7 +26,7 @@ export async function routeRequest(
     case 'drained':
       return peers.drains.onAsked(from, request.type === 'drained');
     default:
-      if (request.type !== 'call') {
+      if (!isClientId(from)) {
         group.post({ type: 'peer-waits', peer: from });
       }
       return await peers.forwarder.answer(from, request, signal);

@@ -30,6 +30,21 @@ test('a spare follower gets its own write at once', async () => {
   await cluster.close();
 });
 
+test('a spare follower gets what was held back as soon as it makes a call, as a traced write does', async () => {
+  const cluster = await clusterWithSpare3();
+  const { group, loops } = cluster.node(3).runtime;
+  const call = { type: 'call', call: null, payload: new Uint8Array(), ...CALL } as const;
+  await assert.rejects(
+    drive(
+      cluster.time,
+      loops.peers.forwarder.relay(() => call, CALL),
+    ),
+    /without clients/,
+  );
+  await drive(cluster.time, group.reads.whenApplied(cluster.leader.runtime.appliedLogId.index, CALL));
+  await cluster.close();
+});
+
 test('a spare follower reads at once, without a round of heartbeats', async () => {
   const cluster = await clusterWithSpare3();
   const { group, loops } = cluster.node(3).runtime;

@@ -120,7 +120,8 @@ function firstToKeep({ state, options }: Core): LogIndex {
   const earliest = tail(followedEntries(maxInSnapshotLogToKeep));
   const peers = state.role.name === 'leader' ? [...state.role.leader.progress.values()] : [];
   const needed = peers.filter((peer) => peer.state === 'replicate').map(({ matchIndex }) => matchIndex + 1);
-  return Math.min(tail(maxInSnapshotLogToKeep), ...needed.filter((index) => index >= earliest));
+  const held = peers.filter((peer) => peer.isHeldBack).map(({ nextIndex }) => nextIndex);
+  return Math.min(tail(maxInSnapshotLogToKeep), ...held, ...needed.filter((index) => index >= earliest));
 }
 
 /** Never beyond the snapshot, nor beyond what a peer that is receiving a snapshot needs after it. */

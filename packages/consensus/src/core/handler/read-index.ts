@@ -20,9 +20,11 @@ export function handleRead(core: Core, { id, policy, askedBy }: Extract<Input, {
     return;
   }
   const { leader } = state.role;
+  // To a peer whose line was broken, a round is what gets entries flowing again.
+  const asker = askedBy === undefined ? undefined : leader.progress.get(askedBy);
   if (policy === 'lease') {
     readByLease(core, leader, id);
-  } else if (askedBy !== undefined && isQuorumWith(core, askedBy)) {
+  } else if (asker?.state === 'replicate' && isQuorumWith(core, asker.peer)) {
     grant(core, [id], readIndexOf(core, leader), null);
   } else if (leader.reads.size >= options.maxPendingReads) {
     out.add({ type: 'read-refused', id, refusal: { code: 'too-many-reads', limit: options.maxPendingReads } });

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Effect } from '../../../src/core/effect.ts';
 import { effectsOf, HEARTBEAT_MS, heartbeatResponse, onlyEffect } from '../../support/core-kit.ts';
-import { SoloCore } from '../../support/solo-core.ts';
+import { appendsTo, SoloCore } from '../../support/solo-core.ts';
 
 function settled(voters = [1, 2, 3]): SoloCore {
   const node = new SoloCore({ voters });
@@ -113,7 +113,18 @@ describe('a read that a peer asks for', () => {
   test("is never before the leader's own first entry", () => {
     const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1, 1] });
     node.becomeLeader();
+    node.acknowledge(2, 2);
     assert.equal(onlyEffect(readFor(node, 2), 'read-granted').readLogId.index, 3);
+  });
+
+  test('after its line was broken starts a round, whose answer brings it the entries that it needs', () => {
+    const node = settled();
+    node.step({ type: 'peer-unreachable', peer: 3 });
+    node.propose('a');
+    node.acknowledge(2);
+    assert.deepEqual(granted(readFor(node, 3)), []);
+    const effects = node.beat(3);
+    assert.deepEqual([granted(effects), appendsTo(effects, 3)], [[7], [{ prev: 1, toIndex: 3 }]]);
   });
 
   test('waits for a round among five voters, and for a learner', () => {

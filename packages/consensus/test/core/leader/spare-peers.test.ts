@@ -50,6 +50,15 @@ describe('a peer that the last commit did not wait for', () => {
     assert.equal(appendsTo(leaderWithSpare3(0).propose('a'), 3).length, 1);
   });
 
+  test('needs no snapshot for what was held back, however little of the log is kept', () => {
+    const node = leaderWithSpare3();
+    node.propose('a');
+    node.acknowledge(2);
+    node.applyAll();
+    node.buildSnapshot();
+    assert.deepEqual(appendsTo(node.tickAt(INTERVAL_MS), 3), [{ prev: 1, toIndex: 3 }]);
+  });
+
   test('hears at once of a change of members', () => {
     const change = { type: 'add-nodes', nodes: nodesOf([4]) } as const;
     const effects = leaderWithSpare3().step({ type: 'change-membership', id: 1, change, retain: true });
