@@ -2,7 +2,7 @@
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { CommonNodeOptions } from 'zlayer-consensus';
-import { ConsensusError, DEFAULT_CONFIG } from 'zlayer-consensus';
+import { ConsensusError, consoleLogger, DEFAULT_CONFIG } from 'zlayer-consensus';
 import { Database } from './database/database.ts';
 import type { Migrations } from './database/migrations.ts';
 import { migrate, START_TIMEOUT_MS } from './database/migrations.ts';
@@ -48,7 +48,7 @@ export interface DatabaseOptions extends CommonNodeOptions {
  */
 export async function openDatabase(options: DatabaseOptions): Promise<Database> {
   const { from, migrations: given = {}, rememberedMax = 100_000, ...nodeOptions } = options;
-  const { directory, config, signal } = options;
+  const { directory, config, signal, logger = consoleLogger } = options;
   if (typeof directory !== 'string' || directory === '') {
     throw new TypeError('openDatabase needs a directory');
   }
@@ -64,7 +64,7 @@ export async function openDatabase(options: DatabaseOptions): Promise<Database> 
     const restored = join(directory, RESTORED_NAME);
     const source = existsSync(restored) ? restored : from;
     if (source !== undefined) {
-      await importDatabase(node, state, { source, copy: join(directory, 'db-import'), signal });
+      await importDatabase(node, state, { source, copy: join(directory, 'db-import'), signal, logger });
       rmSync(restored, { force: true });
     }
     await migrate(node, state, { migrations, signal });

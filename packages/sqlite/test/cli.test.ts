@@ -57,6 +57,8 @@ describe('the command line', () => {
     const written = await runInOtherProcess('backup', directories[0], '--to', backup);
     assert.deepEqual(written, { code: 0, lines: [`${backup} is written`] });
     assert.equal((await run('restore', backup, '--to', directories[0])).code, 2);
+    await first.transaction(() => undefined);
+    assert.equal((await runInOtherProcess('compare', directories[0], backup)).code, 2, 'nothing to compare');
     // Another cluster, whose migrations have run already.
     const openOther = await newCluster(t, 2);
     const others = newDirectories(t);
@@ -89,6 +91,7 @@ describe('the command line', () => {
     writeSync(openSync(path, 'r+'), Buffer.alloc(3 * 4096, 1), 0, 3 * 4096, 8 * 4096);
     const checked = await run('check', ...directories);
     assert.equal(checked.code, 1);
+    assert.equal((await run('compare', directories[1], directories[1])).code, 1, 'damaged alike');
     assert.match(checked.lines.join('\n'), /1: sound.*\n.*2: damaged/);
     for (const args of [
       [],

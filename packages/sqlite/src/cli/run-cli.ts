@@ -43,7 +43,7 @@ interface Context {
   readonly print: (line: string) => void;
 }
 
-async function run(command: string, paths: readonly string[], { to, print }: Context): Promise<0 | 1> {
+async function run(command: string, paths: readonly string[], { to, print }: Context): Promise<0 | 1 | 2> {
   const [path] = paths;
   if (path === undefined) {
     throw new TypeError(`${command} needs a path: see --help`);
@@ -80,7 +80,7 @@ function check(surveys: readonly Survey[], print: (line: string) => void): 0 | 1
 }
 
 /** Each with the first one that has the same state. */
-function compare(surveys: readonly Survey[], print: (line: string) => void): 0 | 1 {
+function compare(surveys: readonly Survey[], print: (line: string) => void): 0 | 1 | 2 {
   let hasDifference = false;
   for (const [index, survey] of surveys.entries()) {
     print(describe(survey));
@@ -96,7 +96,10 @@ function compare(surveys: readonly Survey[], print: (line: string) => void): 0 |
   if (stateCount > 1) {
     print(`${stateCount} states: only equal ones can be compared, so stop writes and try again`);
   }
-  return hasDifference ? 1 : 0;
+  if (hasDifference || surveys.some(({ faults }) => faults.length > 0)) {
+    return 1;
+  }
+  return stateCount > 1 ? 2 : 0;
 }
 
 function describe({ path, groupId, pageCount, checksums, faults }: Survey): string {

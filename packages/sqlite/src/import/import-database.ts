@@ -3,6 +3,7 @@
  * database, where SQLite does not look. The last piece has the first pages: with it, all count at once.
  */
 import { existsSync } from 'node:fs';
+import type { Logger } from 'zlayer-consensus';
 import { PAGE_BYTES } from '../database-file.ts';
 import { ENTRY_BYTES_MAX } from '../group/stored-group.ts';
 import type { AddPages } from '../replica/replica.ts';
@@ -18,6 +19,7 @@ export interface ImportOptions {
   /** Where a copy of it may be kept for a while. */
   readonly copy: string;
   readonly signal: AbortSignal | undefined;
+  readonly logger: Logger;
 }
 
 /** In the directory of a node: a database with which a new cluster begins, left there by the command line. */
@@ -44,13 +46,21 @@ class InterruptedError extends Error {}
 export async function importDatabase(
   node: DatabaseNode,
   state: SqliteStateMachine,
-  { source, copy, signal }: ImportOptions,
+  { source, copy, signal, logger }: ImportOptions,
 ): Promise<void> {
   const options = { signal, timeoutMs: TIMEOUT_MS };
+  let isTold = false;
   while (await node.read((view) => view.get(TABLE) === undefined, options)) {
     if (existsSync(source)) {
       await send(ImportedFile.copy(source, copy), (add) => state.addPages(add, TURN_MS, options));
     } else {
+      if (!isTold) {
+        logger.warn(
+          { from: source },
+          `there is no ${source}: waiting for a node that has it; if none has, correct 'from'`,
+        );
+      }
+      isTold = true;
       await pause(LOOK_MS);
     }
   }

@@ -16,7 +16,7 @@ import type {
   QueryCompiler,
   QueryResult,
 } from 'kysely';
-import { SqliteAdapter, SqliteDriver, SqliteIntrospector, SqliteQueryCompiler } from 'kysely';
+import { SqliteAdapter, SqliteDriver, SqliteIntrospector, SqliteQueryCompiler, sql } from 'kysely';
 import type { Database } from '../database/database.ts';
 import type { OrmOptions } from './session.ts';
 import { checkOrmOptions, Session, toObjects } from './session.ts';
@@ -60,6 +60,17 @@ class ReplicatedAdapter extends SqliteAdapter {
   override get supportsTransactionalDdl(): boolean {
     return true;
   }
+
+  /** Comes before that transaction. Foreign keys are checked at its end, so that a table can be made anew. */
+  override async acquireMigrationLock(db: Kysely<unknown>): Promise<void> {
+    if (!db.isTransaction) {
+      await sql`PRAGMA foreign_keys = OFF`.execute(db);
+    }
+  }
+
+  override async releaseMigrationLock(db: Kysely<unknown>): Promise<void> {
+    await sql`PRAGMA foreign_keys = ON`.execute(db);
+  }
 }
 
 /** Begins, commits and savepoints are those of Kysely's own driver: statements. */
@@ -77,19 +88,26 @@ class ReplicatedDriver extends SqliteDriver {
     return new ReplicatedConnection(this.#open());
   }
 
+  /** Each query may have a connection of its own. Whoever relies on the pragma would lose rows to ON DELETE CASCADE. */
+  override async releaseConnection(connection?: DatabaseConnection): Promise<void> {
+    if (connection instanceof ReplicatedConnection && connection.session.hasUnusedSwitch) {
+      throw new TypeError('PRAGMA foreign_keys holds for one connection: run it and a transaction in db.connection()');
+    }
+  }
+
   /** The database is closed by whoever opened it. */
   override async destroy(): Promise<void> {}
 }
 
 class ReplicatedConnection implements DatabaseConnection {
-  readonly #session: Session;
+  readonly session: Session;
 
   constructor(session: Session) {
-    this.#session = session;
+    this.session = session;
   }
 
-  async executeQuery<Row>({ sql, parameters }: CompiledQuery): Promise<QueryResult<Row>> {
-    const result = await this.#session.execute(sql, parameters);
+  async executeQuery<Row>({ sql: text, parameters }: CompiledQuery): Promise<QueryResult<Row>> {
+    const result = await this.session.execute(text, parameters);
     // A cast: the rows are of the type that the query has.
     const rows = toObjects(result) as Row[];
     if (result.changes === null) {

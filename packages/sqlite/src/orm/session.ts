@@ -46,6 +46,7 @@ export class Session {
   readonly #options: OrmOptions;
   #transaction: AsyncTransaction | null = null;
   #enforcesForeignKeys = true;
+  #hasUnusedSwitch = false;
 
   constructor(database: Database, options: OrmOptions) {
     this.#database = database;
@@ -62,6 +63,7 @@ export class Session {
     if (foreignKeys !== null) {
       return this.#switchForeignKeys(foreignKeys[1]?.toLowerCase());
     }
+    this.#hasUnusedSwitch = false;
     if (command === 'begin') {
       await this.begin();
     } else if (command === 'rollback') {
@@ -78,12 +80,21 @@ export class Session {
 
   /** All statements of a text, as a transaction unless one is open. */
   async executeScript(text: string): Promise<void> {
-    const run = (transaction: Transaction): void => transaction.exec(leaveOutForeignKeys(text));
-    if (this.#transaction === null) {
+    const script = leaveOutForeignKeys(text);
+    const run = (transaction: Transaction): void => transaction.exec(script);
+    if (this.#transaction !== null) {
+      this.#switchForeignKeys(script === text ? 'on' : 'off');
+      run(this.#transaction);
+    } else if (script === text && this.#enforcesForeignKeys) {
       await this.#database.transaction(run);
     } else {
-      run(this.#transaction);
+      await this.#withoutForeignKeys(run);
     }
+  }
+
+  /** Were foreign keys switched off, and nothing was run since? */
+  get hasUnusedSwitch(): boolean {
+    return this.#hasUnusedSwitch;
   }
 
   async begin(): Promise<void> {
@@ -111,7 +122,7 @@ export class Session {
       return this.#transaction.execute(query);
     }
     if (WRITE.test(query.text)) {
-      return await this.#database.executeWrite(query);
+      return await this.#write(copySql(query));
     }
     const { consistency } = this.#options;
     const copy = copySql(query);
@@ -122,10 +133,25 @@ export class Session {
         throw error;
       }
     }
-    return await this.#database.executeWrite(copy);
+    return await this.#write(copy);
   }
 
-  /** It holds for the next transactions of this session; within one it does nothing, as with SQLite. */
+  #write(query: Sql): Promise<StatementResult> {
+    return this.#enforcesForeignKeys
+      ? this.#database.executeWrite(query)
+      : this.#withoutForeignKeys((transaction) => transaction.execute(query));
+  }
+
+  /** They are checked at the end, and delete nothing. */
+  #withoutForeignKeys<T>(run: (transaction: Transaction) => T): Promise<T> {
+    const options = { limitMs: this.#options.limitMs, enforcesForeignKeys: false };
+    return this.#database.transactionAsync(async (transaction) => run(transaction), options);
+  }
+
+  /**
+   * It holds for what this session does next. Within a transaction SQLite would ignore it, and a table that is made anew
+   * would take the rows with it that refer to it.
+   */
   #switchForeignKeys(value: string | undefined): StatementResult {
     if (value === undefined) {
       return {
@@ -134,8 +160,12 @@ export class Session {
         rows: [[this.#enforcesForeignKeys ? 1 : 0]],
       };
     }
+    const isOn = ['on', '1', 'true', 'yes'].includes(value);
     if (this.#transaction === null) {
-      this.#enforcesForeignKeys = ['on', '1', 'true', 'yes'].includes(value);
+      this.#enforcesForeignKeys = isOn;
+      this.#hasUnusedSwitch = !isOn;
+    } else if (!isOn && this.#enforcesForeignKeys) {
+      throw new TypeError("foreign keys can't be switched off within a transaction: do it before that begins");
     }
     return NOTHING;
   }

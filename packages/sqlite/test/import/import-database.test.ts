@@ -53,6 +53,19 @@ describe('a cluster that begins with an existing database', () => {
     }
   });
 
+  test('says that it waits when the file is not there', async (t) => {
+    const open = await newCluster(t, 1, IN_THIS_THREAD);
+    const abort = new AbortController();
+    const ignore = (): void => undefined;
+    const warn = (_fields: object, message: string): void => {
+      if (message.includes('shpo.db')) {
+        abort.abort(new Error(message));
+      }
+    };
+    const logger = { debug: ignore, info: ignore, warn, error: ignore };
+    await assert.rejects(open(1, { from: 'shpo.db', logger, signal: abort.signal }), /there is no shpo.db: waiting/);
+  });
+
   test('takes it once, and an empty or unusable one never', async (t) => {
     const open = await newCluster(t, 1, IN_THIS_THREAD);
     const from = makeShop(t);

@@ -23,6 +23,10 @@ const MIGRATIONS: Record<string, Knex.Migration> = {
     },
     async down() {},
   },
+  '002-names': {
+    up: (db) => db.schema.alterTable('shelf', (table) => table.text('name').alter()),
+    async down() {},
+  },
 };
 
 const migrationSource: Knex.MigrationSource<string> = {
@@ -38,7 +42,8 @@ describe('Knex', () => {
     const open = await newCluster(t, 3, IN_THIS_THREAD);
     const nodes = (await Promise.all([1, 2, 3].map((id) => open(id)))).map(connect);
     // By itself Knex would look first and lock later.
-    await Promise.all(nodes.map((db) => db.transaction((transaction) => transaction.migrate.latest())));
+    const options = { enforceForeignCheck: false };
+    await Promise.all(nodes.map((db) => db.transaction((transaction) => transaction.migrate.latest(), options)));
     const sell = (db: Knex): Promise<void> =>
       db.transaction(async (transaction) => {
         const { stock } = await transaction('item').first('stock');
@@ -54,7 +59,7 @@ describe('Knex', () => {
   test('tells what a write did, undoes what fails, and makes tables anew', async (t) => {
     const open = await newCluster(t, 1, IN_THIS_THREAD);
     const db = connect(await open(1));
-    await db.migrate.latest();
+    await db.migrate.up();
     assert.deepEqual(await db('item').insert({ stock: 1 }), [2]);
     assert.deepEqual(await db('item').insert({ stock: 2 }).returning('id'), [{ id: 3 }]);
     assert.equal(await db('item').where({ id: 3 }).del(), 1);

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { Generated } from 'kysely';
 import { Kysely, sql } from 'kysely';
@@ -81,4 +82,47 @@ describe('Kysely', () => {
     const tables = await db.introspection.getTables();
     assert.ok(tables.some(({ name }) => name === 'item'));
   });
+});
+
+describe('a table that is made anew does not take the rows with it that refer to it', () => {
+  const OFF = 'PRAGMA foreign_keys = OFF';
+  const REMAKE = [
+    'CREATE TABLE other (id INTEGER PRIMARY KEY)',
+    'INSERT INTO other SELECT id FROM shelf',
+    'DROP TABLE shelf',
+    'ALTER TABLE other RENAME TO shelf',
+  ];
+  const runAll = async (db: Kysely<unknown>, texts: readonly string[]): Promise<void> => {
+    for (const text of texts) {
+      await sql.raw(text).execute(db);
+    }
+  };
+  const keepsRows = async (t: TestContext, change: (db: Kysely<unknown>) => Promise<unknown>): Promise<void> => {
+    const migrations = {
+      '001': `CREATE TABLE shelf (id INTEGER PRIMARY KEY); CREATE TABLE item (id REFERENCES shelf ON DELETE CASCADE);
+        INSERT INTO shelf VALUES (1); INSERT INTO item VALUES (1)`,
+    };
+    const open = await newCluster(t, 1, IN_THIS_THREAD);
+    const db = new Kysely<unknown>({ dialect: new ReplicatedDialect(await open(1, { migrations })) });
+    await change(db);
+    assert.deepEqual((await sql`SELECT * FROM item`.execute(db)).rows, [{ id: 1 }]);
+  };
+
+  test('in a migration', (t) =>
+    keepsRows(t, async (db) => {
+      const up = (within: Kysely<unknown>) => runAll(within, [OFF, ...REMAKE, 'PRAGMA foreign_keys = ON']);
+      const provider = { getMigrations: async () => ({ remake: { up } }) };
+      assert.equal((await new Migrator({ db, provider }).migrateToLatest()).error, undefined);
+    }));
+
+  test('after the pragma, in a transaction of the same connection', (t) =>
+    keepsRows(t, (db) => db.connection().execute((one) => runAll(one, [OFF, 'BEGIN', ...REMAKE, 'COMMIT']))));
+
+  test('where the pragma would not hold, which is refused', (t) =>
+    keepsRows(t, async (db) => {
+      const remake = (within: Kysely<unknown>) => runAll(within, [OFF, ...REMAKE]);
+      await assert.rejects(remake(db), /holds for one connection/);
+      await assert.rejects(db.transaction().execute(remake), /within a transaction/);
+      await assert.rejects(db.connection().execute(remake), /item/);
+    }));
 });
