@@ -145,7 +145,7 @@ function clientPort(url: string, options: EtcdOptions): ClientPortOptions {
 
 function portOf(field: string, url: string, options: EtcdOptions): ClientPortOptions {
   const { protocol, hostname, port } = urlOf(field, url);
-  const place = { host: hostname.replace(/^\[|\]$/g, ''), port: Number(port) };
+  const place = { host: hostname.replace(/^\[|\]$/g, ''), port: Number(port || (protocol === 'http:' ? 80 : 443)) };
   if (protocol === 'http:') {
     return place;
   }
@@ -192,8 +192,12 @@ function filesOf(
 
 function urlOf(field: string, text: string): URL {
   const url = URL.canParse(text) ? new URL(text) : null;
-  if (url === null || !/^https?:$/.test(url.protocol) || url.port === '') {
+  if (url === null || !/^https?:$/.test(url.protocol) || !/:\d+\/?$/.test(text)) {
     throw wrong(field, text, 'must be a URL with http or https, and a port');
+  }
+  // A URL forgets the usual port of its scheme.
+  if (url.port === '' && field !== 'listenClientUrls') {
+    throw wrong(field, text, 'must have another port: the usual one of its scheme is for listenClientUrls only');
   }
   return url;
 }

@@ -10,6 +10,7 @@ import { Etcd3 } from 'etcd3';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
 import { ApiClient } from './support/api-client.ts';
+import { Cluster, OWN_PROGRAM } from './support/cluster.ts';
 import { EtcdProcess } from './support/etcd-process.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 import { WatchTalk } from './support/watch-talk.ts';
@@ -132,3 +133,17 @@ interface Status {
   readonly header: { readonly memberId: bigint };
   readonly leader: bigint;
 }
+
+test('a write that the leader took before it lost its quorum is not sent again by the client', async (t) => {
+  const cluster = await Cluster.start(OWN_PROGRAM, { count: 3 });
+  t.after(() => cluster.stop());
+  const leader = await cluster.leader();
+  const client = new Etcd3({ hosts: cluster.addresses[leader] ?? '' });
+  t.after(() => client.close());
+  await client.put('before').value('a');
+  const others = [(leader + 1) % 3, (leader + 2) % 3] as const;
+  await Promise.all(others.map((index) => cluster.endMember(index, 'SIGKILL')));
+  await assert.rejects(client.put('once').value('a').exec(), /FAILED_PRECONDITION: etcdserver: request timed out/);
+  await cluster.startMember(others[0]);
+  assert.equal((await client.get('once').exec()).kvs[0]?.version, '1');
+});

@@ -64,3 +64,9 @@ test('names files that are not what they should be', (t) => {
     assert.throws(() => resolveOptions(options), message);
   }
 });
+
+test('clients may be served at the usual port of a scheme, if the URL names it', () => {
+  const { clientPorts } = resolveOptions({ listenClientUrls: ['http://127.0.0.1:80'] });
+  assert.deepEqual(clientPorts, [{ host: '127.0.0.1', port: 80 }]);
+  assert.throws(() => resolveOptions({ listenClientUrls: ['http://127.0.0.1'] }), /and a port/);
+});

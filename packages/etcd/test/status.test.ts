@@ -5,13 +5,9 @@ import { CoordinationError } from 'zlayer-coordination';
 import { statusOf } from '../src/rpc/status.ts';
 import { status } from '../src/rpc/status-codes.ts';
 
-test('what may have been applied is never UNAVAILABLE, or clients would send it again', () => {
+test('what may have been applied gets no code after which clients send it again', () => {
   const given: readonly (readonly [unknown, number, RegExp])[] = [
-    [
-      new IndeterminateError('the leader was lost'),
-      status.DEADLINE_EXCEEDED,
-      /deadline exceeded: .*the leader was lost/,
-    ],
+    [new IndeterminateError('the leader was lost'), status.FAILED_PRECONDITION, /^etcdserver: request timed out$/],
     [new TimeoutError('a read', 7000), status.UNAVAILABLE, /^etcdserver: request timed out$/],
     [new StoppedError(1), status.UNAVAILABLE, /^etcdserver: server stopped$/],
     [new BusyError('session', 'retry later'), status.RESOURCE_EXHAUSTED, /^etcdserver: too many requests$/],

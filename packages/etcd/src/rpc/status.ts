@@ -39,8 +39,8 @@ export function refusal(code: CoordinationErrorCode, message: string): StatusErr
 }
 
 /**
- * What may have been applied is never UNAVAILABLE: some clients send a request again by themselves then. It is
- * DEADLINE_EXCEEDED, as etcd answers a write without a quorum.
+ * What may have been applied gets a code after which no client sends it again by itself. Go's does after
+ * DEADLINE_EXCEEDED, npm's etcd3 also after UNAVAILABLE, UNKNOWN and ABORTED. Go's knows the error by its words alone.
  */
 export function statusOf(error: unknown): StatusError {
   if (error instanceof StatusError) {
@@ -54,7 +54,7 @@ export function statusOf(error: unknown): StatusError {
   }
   switch (error.code) {
     case 'INDETERMINATE':
-      return new StatusError(status.DEADLINE_EXCEEDED, `context deadline exceeded: ${error.message}`);
+      return new StatusError(status.FAILED_PRECONDITION, TIMED_OUT);
     case 'BUSY':
       return new StatusError(status.RESOURCE_EXHAUSTED, 'etcdserver: too many requests');
     case 'NO_SPACE':
@@ -74,9 +74,9 @@ export function statusOf(error: unknown): StatusError {
   }
 }
 
-/** As in etcd, a write whose time is over ends the same way whether it may have been applied or not. */
+/** A write whose time is over, and which certainly was not applied, ends as in etcd. */
 export function statusOfWrite(error: unknown): StatusError {
   const usual = statusOf(error);
-  const isLate = usual.details === TIMED_OUT || usual.code === status.DEADLINE_EXCEEDED;
+  const isLate = usual.details === TIMED_OUT && usual.code === status.UNAVAILABLE;
   return isLate ? new StatusError(status.DEADLINE_EXCEEDED, 'context deadline exceeded') : usual;
 }
