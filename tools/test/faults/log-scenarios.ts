@@ -113,7 +113,7 @@ export const LOG_SCENARIOS: readonly FaultScenario[] = [
     roles: ['leader'],
     config: { logCacheBytes: 1 },
     expected: 'stops',
-    cause: /CORRUPTION .*the log is damaged at or after index/,
+    cause: /CORRUPTION .*\.log: entry \d+, at byte \d+, is damaged/,
     repair: 'replace',
     provoke: async (cluster, victim) => {
       const [lagging] = cluster.followersOf(victim);

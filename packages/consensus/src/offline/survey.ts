@@ -85,7 +85,8 @@ export async function readStorage(options: ReadStorageOptions): Promise<StorageC
   await walkLog({ view, fromIndex, work }, tail);
   work.end();
   if (view.log.isTorn && !view.isInUse) {
-    const problem = 'what was written last is incomplete and not counted: the process ended before it was acknowledged';
+    const problem =
+      'what was written last is incomplete and not counted: the process ended before it was acknowledged, or the disk has damaged it since';
     onFinding({ severity: 'note', file: view.place, index: null, problem });
   }
   return { paths, isInUse: view.isInUse, records, snapshots, state, tail, findings };

@@ -3,6 +3,7 @@ import { decodeRecord } from '../codec/record.ts';
 import type { Entry } from '../core/entry.ts';
 import type { LogIndex } from '../core/ids.ts';
 import type { FoundInLog, LogView } from '../storage/log-files/log-view.ts';
+import { segmentName } from '../storage/log-files/segment-names.ts';
 import type { Finding } from './finding.ts';
 import { messageOf } from './finding.ts';
 import type { Work } from './work.ts';
@@ -52,7 +53,9 @@ function take(
     report(`${found.problem}; lost: ${last === index ? `entry ${index}` : `entries ${index} to ${last}`}`);
     return;
   }
-  const entry = decode(found.bytes, report);
+  const entry = decode(found.bytes, (problem) =>
+    report(`${segmentName(found.place.segment)}, byte ${found.place.offset}: ${problem}`),
+  );
   return entry === null ? undefined : visitor.onEntry(entry, found.bytes);
 }
 

@@ -122,12 +122,16 @@ export function* batchesFrom(
   }
 }
 
-/** Where the first whole batch from `offset` on is, whatever lies before it; `null` when there is none. */
-export function findBatch(bytes: Buffer, offset: number, crc: number): number | null {
+/**
+ * Where the first batch from `offset` on is that is whole, or was begun after the one with this number, whatever lies
+ * before it; `null` when there is none.
+ */
+export function findBatch(bytes: Buffer, offset: number, crc: number, number: number): number | null {
   let markAt = bytes.indexOf(MARK, offset + MARK_AT);
   while (markAt !== -1) {
     const at = markAt - MARK_AT;
-    if (batchAt(bytes, at, crc)?.isWhole === true) {
+    const batch = batchAt(bytes, at, crc);
+    if (batch !== null && (batch.isWhole || batch.number > number)) {
       return at;
     }
     markAt = bytes.indexOf(MARK, markAt + 1);

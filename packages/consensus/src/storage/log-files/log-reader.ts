@@ -1,6 +1,6 @@
 /** Reads entries out of the segments of a log. */
 import { join } from 'node:path';
-import { decodeEntries } from '../../codec/record.ts';
+import { decodeEntries, decodeRecord } from '../../codec/record.ts';
 import type { Entry } from '../../core/entry.ts';
 import type { LogIndex } from '../../core/ids.ts';
 import { CorruptionError } from '../../errors.ts';
@@ -39,7 +39,18 @@ export class LogReader {
    * @throws CorruptionError when an entry is missing or damaged
    */
   async read(places: LogPlaces, range: Range, maxBytes: number): Promise<readonly Entry[]> {
-    const found = new FoundRecords(range.fromIndex, maxBytes);
+    const found = await this.#find(places, range, new FoundRecords(range.fromIndex, maxBytes, false));
+    try {
+      return decodeEntries(found.joined(), found.count);
+    } catch (cause) {
+      // Once more, and this time each record is checked where it lies.
+      await this.#find(places, range, new FoundRecords(range.fromIndex, maxBytes, true));
+      const problem = `entries from ${range.fromIndex} on were read wrongly, and rightly the second time`;
+      throw new CorruptionError(`${this.#directory}: ${problem}; ${DAMAGE_CURE}`, cause);
+    }
+  }
+
+  async #find(places: LogPlaces, range: Range, found: FoundRecords): Promise<FoundRecords> {
     let position = places.positionOf(range.fromIndex);
     while (!found.isFull && found.nextIndex < range.toIndex) {
       const [place, next] = places.all.slice(position, position + 2);
@@ -51,12 +62,7 @@ export class LogReader {
       await this.#readFrom(place, { toIndex, chunkBytes: Math.min(chunkBytes, CHUNK_BYTES_MAX) }, found);
       position += 1;
     }
-    const damage = (problem: string, cause?: unknown): CorruptionError =>
-      new CorruptionError(
-        `${this.#directory}: the log is damaged at or after index ${range.fromIndex}: ${problem}; ${DAMAGE_CURE}`,
-        cause,
-      );
-    return decodeEntries(found.joined(), found.count, damage);
+    return found;
   }
 
   /** The segment will be removed. */
@@ -98,6 +104,12 @@ export class LogReader {
         if (foundIndex !== index) {
           throw damage(`the record there says it is entry ${foundIndex}`);
         }
+        if (found.isChecked && index === found.nextIndex) {
+          checkRecord(
+            bytes.subarray(cursor.start, cursor.end),
+            `${path}: entry ${index}, at byte ${from + cursor.start}`,
+          );
+        }
         found.add(index, bytes, cursor);
         index += 1;
       }
@@ -121,17 +133,27 @@ export class LogReader {
   }
 }
 
+function checkRecord(record: Uint8Array, where: string): void {
+  try {
+    decodeRecord(record, 0);
+  } catch (cause) {
+    throw new CorruptionError(`${where}, is damaged; ${DAMAGE_CURE}`, cause);
+  }
+}
+
 /** The records that were asked for, as far as they fit. */
 class FoundRecords {
   nextIndex: LogIndex;
   count = 0;
   isFull = false;
+  readonly isChecked: boolean;
   readonly #maxBytes: number;
   readonly #pieces: Uint8Array[] = [];
   #bytes = 0;
 
-  constructor(nextIndex: LogIndex, maxBytes: number) {
+  constructor(nextIndex: LogIndex, maxBytes: number, isChecked: boolean) {
     this.nextIndex = nextIndex;
+    this.isChecked = isChecked;
     this.#maxBytes = maxBytes;
   }
 

@@ -23,7 +23,7 @@ const fileSystem = checkedFileSystem(systemFileSystem);
 /** What lies where an entry should be. */
 export type FoundInLog =
   /** Its record, which was not checked yet. */
-  | { readonly type: 'record'; readonly index: LogIndex; readonly bytes: Uint8Array }
+  | { readonly type: 'record'; readonly index: LogIndex; readonly bytes: Uint8Array; readonly place: Place }
   /** The entries before `toIndex` can't be found. */
   | { readonly type: 'damage'; readonly index: LogIndex; readonly toIndex: LogIndex; readonly problem: string };
 
@@ -87,7 +87,8 @@ export class LogView {
         while (index < toIndex && cursor.next()) {
           if (cursor.type === 'entry') {
             checkIndex(cursor, index);
-            found.push({ type: 'record', index, bytes: bytes.subarray(cursor.start, cursor.end) });
+            const at = { index, segment: place.segment, offset: offset + cursor.start };
+            found.push({ type: 'record', index, bytes: bytes.subarray(cursor.start, cursor.end), place: at });
             index += 1;
           }
         }

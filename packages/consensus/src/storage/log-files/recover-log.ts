@@ -4,7 +4,7 @@ import { crcOf } from '../../codec/crc.ts';
 import { CorruptionError } from '../../errors.ts';
 import type { FileSystem } from '../../ports/file-system.ts';
 import type { StoreIdentity } from '../../ports/log-store.ts';
-import { DAMAGE_CURE } from '../../ports/storage-failure.ts';
+import { DAMAGE_CURE, isMissing } from '../../ports/storage-failure.ts';
 import { storeName } from '../../ports/store-identity.ts';
 import { FrameCursor } from './frame-cursor.ts';
 import type { FoundBatch } from './log-batch.ts';
@@ -59,16 +59,18 @@ export class LogRecovery {
     }
     const bytes = await this.#read(last, Number.POSITIVE_INFINITY);
     const header = this.#header(last, bytes);
-    if (header.successor !== null) {
-      throw this.#missing(header.successor, 'the end of the log with it');
-    }
     const { image, end, lastBatch } = this.#replay(last, header, bytes);
     const { identity } = image;
     if (identity === null) {
       throw this.#damaged(last, 'it does not say whose log this is');
     }
-    await this.#checkOlder(numbers, header, { places: image.places, identity });
     const firstNeeded = image.places.all[0]?.segment ?? last;
+    const unneeded = numbers.filter((number) => number < firstNeeded);
+    await this.#checkUnneeded(unneeded, header, identity);
+    await this.#checkOlder(numbers, header, { places: image.places, identity });
+    if (header.successor !== null) {
+      throw this.#missing(header.successor, 'the end of the log with it');
+    }
     return {
       image,
       identity,
@@ -77,7 +79,7 @@ export class LogRecovery {
       lastBatch,
       isTorn: bytes.subarray(end.offset, end.offset + BATCH_HEAD_BYTES).some((byte) => byte !== 0),
       hasPredecessor: numbers.includes(last - 1),
-      unneeded: numbers.filter((number) => number < firstNeeded),
+      unneeded,
       hasSpare: names.includes(SPARE_NAME),
     };
   }
@@ -102,8 +104,8 @@ export class LogRecovery {
         `it was cut short: it has ${bytes.byteLength} bytes, and needs ${sizeBytes} at least`,
       );
     }
-    // One batch is written at a time: what comes before a whole one was whole, too.
-    const behind = batchNumber === header.firstBatch ? offset : findBatch(bytes, offset, header.crc);
+    // One batch is written at a time: what comes before one that was begun was whole.
+    const behind = batchNumber === header.firstBatch ? offset : findBatch(bytes, offset, header.crc, batchNumber);
     if (behind !== null) {
       const nextIndex = image.outline.last.index + 1;
       throw this.#damaged(
@@ -145,12 +147,34 @@ export class LogRecovery {
       const header =
         number === newest.number ? newest : this.#header(number, await this.#read(number, SEGMENT_HEADER_BYTES));
       if (header.storeCrc !== storeCrc) {
-        throw this.#damaged(
-          number,
-          `it belongs to another log than that of ${storeName(identity)}: put the right file back`,
-        );
+        throw this.#ofAnotherLog(number, newest, identity);
       }
     }
+  }
+
+  /** They will be removed. If the newest segments are strays, these may be the node's own. Damage does not matter. */
+  async #checkUnneeded(numbers: readonly number[], newest: FoundHeader, identity: StoreIdentity): Promise<void> {
+    for (const number of numbers) {
+      try {
+        if (this.#header(number, await this.#read(number, SEGMENT_HEADER_BYTES)).storeCrc === newest.storeCrc) {
+          continue;
+        }
+      } catch (error) {
+        if (error instanceof CorruptionError || isMissing(error)) {
+          continue;
+        }
+        throw error;
+      }
+      throw this.#ofAnotherLog(number, newest, identity);
+    }
+  }
+
+  #ofAnotherLog(number: number, newest: FoundHeader, identity: StoreIdentity): CorruptionError {
+    const other = `that of ${storeName(identity)}, which ends in ${segmentName(newest.number)}`;
+    return this.#damaged(
+      number,
+      `it belongs to another log than ${other}: leave this node's own files here, and no others`,
+    );
   }
 
   #header(number: number, bytes: Uint8Array): FoundHeader {

@@ -66,17 +66,43 @@ describe('a log in files', () => {
     });
   });
 
+  test('does not take several damaged writes at its end for one that was torn', async () => {
+    const lab = await filled(5);
+    const [path = ''] = lab.segments;
+    lab.fileSystem = lab.fileSystem.kill();
+    flip(lab, path, 5);
+    flip(lab, path, 4);
+    await assert.rejects(lab.open(), { code: 'CORRUPTION', message: /behind entry 3, is damaged or missing/ });
+  });
+
+  test('keeps its own segments when later ones of another log are put beside them, and names both', async () => {
+    const [lab, other] = [await filled(5), new LogLab()];
+    await lab.store.close();
+    await other.open(1, 'another instance');
+    for (let index = 1; index <= 60; index += 1) {
+      await other.store.append([sampleEntry(1, index, 200)]);
+    }
+    await other.store.purge(logId(1, 59));
+    await other.store.close();
+    const stray = other.segments.at(-1) ?? '';
+    await lab.put(stray, other.fileSystem.fileBytes(stray));
+    await assert.rejects(lab.open(), /0000000001\.log: it belongs to another log than .*, which ends in 0+\d\.log/);
+    await lab.fileSystem.remove(stray);
+    assert.deepEqual((await lab.open()).lastLogId, logId(1, 5));
+  });
+
   test('refuses an entry in an older segment that is damaged when it is read, and reads the others', async () => {
     const lab = await filled(60);
     const [, path = ''] = lab.segments;
     const index = framesOf(lab.fileSystem.fileBytes(path)).find(({ type }) => type === 'entry')?.index ?? 0;
+    const frame = framesOf(lab.fileSystem.fileBytes(path)).find((each) => each.index === index + 1);
     await lab.store.close();
     flip(lab, path, index + 1);
     await lab.open();
     assert.deepEqual(await lab.store.read(index, index + 1, 0), [sampleEntry(1, index, 200)]);
-    await assert.rejects(lab.store.read(index + 1, index + 2, 0), {
+    await assert.rejects(lab.store.read(index, index + 3, 10_000), {
       code: 'CORRUPTION',
-      message: new RegExp(`^/node/log: the log is damaged at or after index ${index + 1}: `),
+      message: new RegExp(`^${path}: entry ${index + 1}, at byte ${frame?.start}, is damaged; `),
     });
   });
 

@@ -32,11 +32,11 @@ export class LogLab {
     this.fileSystem = new MemFileSystem({ faults });
   }
 
-  async open(nodeId = 1): Promise<LogStoreState> {
+  async open(nodeId = 1, newInstanceId: string = `instance-${nodeId}`): Promise<LogStoreState> {
     const { fileSystem } = this;
     const options = { directory: DIRECTORY, segmentBytes: SEGMENT_BYTES, fileSystem, timers: QUICK_TIMERS };
     this.#store = new FileLogStore(options);
-    return await this.#store.open({ nodeId, clusterName: 'test', newInstanceId: `instance-${nodeId}` });
+    return await this.#store.open({ nodeId, clusterName: 'test', newInstanceId });
   }
 
   get store(): FileLogStore {
