@@ -2,8 +2,10 @@
 import type { CallOptions } from 'zlayer-consensus';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
 import type { Connection } from '../sql/connection.ts';
+import { connectionWithin } from '../sql/connection.ts';
+import { sql } from '../sql/sql.ts';
 import { settleInTime } from '../state-machine/settle-in-time.ts';
-import { checkForeignKeys, connectionWithin, Transaction } from './transaction.ts';
+import { checkForeignKeys, Transaction } from './transaction.ts';
 
 export interface AsyncTransactionOptions extends CallOptions {
   /**
@@ -20,6 +22,8 @@ export class AsyncTransaction extends Transaction {
   readonly #open: OpenTransaction;
   readonly #connection: Connection;
   readonly #options: AsyncTransactionOptions;
+  /** `null` if SQLite sees to the foreign keys. */
+  readonly #changesBefore: string | null;
 
   constructor(open: OpenTransaction, connection: Connection, options: AsyncTransactionOptions) {
     super(() => {
@@ -30,6 +34,7 @@ export class AsyncTransaction extends Transaction {
     this.#open = open;
     this.#connection = connection;
     this.#options = options;
+    this.#changesBefore = options.enforcesForeignKeys === false ? this.#changes() : null;
   }
 
   /**
@@ -39,7 +44,8 @@ export class AsyncTransaction extends Transaction {
    */
   async commit(): Promise<void> {
     try {
-      if (this.#options.enforcesForeignKeys === false) {
+      // A migrator with nothing to do comes at every start.
+      if (this.#changesBefore !== null && this.#changesBefore !== this.#changes()) {
         checkForeignKeys(this, 'the transaction');
       }
     } catch (error) {
@@ -54,6 +60,11 @@ export class AsyncTransaction extends Transaction {
   rollBack(): void {
     this.#connection.endRows();
     this.#open.rollBack();
+  }
+
+  /** Tells whether rows or the schema were changed between two calls. */
+  #changes(): string {
+    return JSON.stringify(this.get(sql`SELECT total_changes(), schema_version FROM pragma_schema_version`));
   }
 
   /** Calls `run`, and commits if its promise resolves. */

@@ -1,6 +1,7 @@
 /** What the function of a transaction gets: reads that see its own writes, and writes. */
 import type { StatementResultingChanges } from 'node:sqlite';
 import type { Connection } from '../sql/connection.ts';
+import { connectionWithin } from '../sql/connection.ts';
 import type { Sql } from '../sql/sql.ts';
 import { sql } from '../sql/sql.ts';
 import { View } from './view.ts';
@@ -50,14 +51,6 @@ export function checkForeignKeys(transaction: Transaction, what: string): void {
     return;
   }
   throw new TypeError(`${what} leaves rows of ${broken.table} that refer to none of ${broken.parent}`);
-}
-
-/** SQLite ends a transaction itself after ON CONFLICT ROLLBACK, for instance. What follows would be one of its own. */
-export function connectionWithin(connection: Connection): Connection {
-  if (!connection.database.isTransaction) {
-    throw new TypeError('SQLite has rolled the transaction back');
-  }
-  return connection;
 }
 
 /** @throws TypeError when `run` returns a promise */

@@ -33,7 +33,15 @@ export function knexConfig(database: Database, options: OrmOptions = {}): Knex.C
     }
 
     override async acquireRawConnection(): Promise<Session> {
-      return new Session(database, options);
+      return new Session(database, options, true);
+    }
+
+    override async releaseConnection(session: Session): Promise<void> {
+      try {
+        session.giveBack();
+      } finally {
+        await super.releaseConnection(session);
+      }
     }
 
     override async destroyRawConnection(session: Session): Promise<void> {

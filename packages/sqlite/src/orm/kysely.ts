@@ -38,7 +38,7 @@ export class ReplicatedDialect implements Dialect {
   }
 
   createDriver(): Driver {
-    return new ReplicatedDriver(() => new Session(this.#database, this.#options));
+    return new ReplicatedDriver(() => new Session(this.#database, this.#options, true));
   }
 
   createQueryCompiler(): QueryCompiler {
@@ -63,9 +63,7 @@ class ReplicatedAdapter extends SqliteAdapter {
 
   /** Comes before that transaction. Foreign keys are checked at its end, so that a table can be made anew. */
   override async acquireMigrationLock(db: Kysely<unknown>): Promise<void> {
-    if (!db.isTransaction) {
-      await sql`PRAGMA foreign_keys = OFF`.execute(db);
-    }
+    await sql`PRAGMA foreign_keys = OFF`.execute(db);
   }
 
   override async releaseMigrationLock(db: Kysely<unknown>): Promise<void> {
@@ -88,10 +86,9 @@ class ReplicatedDriver extends SqliteDriver {
     return new ReplicatedConnection(this.#open());
   }
 
-  /** Each query may have a connection of its own. Whoever relies on the pragma would lose rows to ON DELETE CASCADE. */
   override async releaseConnection(connection?: DatabaseConnection): Promise<void> {
-    if (connection instanceof ReplicatedConnection && connection.session.hasUnusedSwitch) {
-      throw new TypeError('PRAGMA foreign_keys holds for one connection: run it and a transaction in db.connection()');
+    if (connection instanceof ReplicatedConnection) {
+      connection.session.giveBack();
     }
   }
 

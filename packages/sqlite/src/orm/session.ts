@@ -32,7 +32,13 @@ const FOREIGN_KEYS = /^\s*pragma\s+foreign_keys\s*(?:=\s*(\w+)\s*)?;?\s*$/i;
 /** Others are tried as reads first. */
 const WRITE = /^\s*(?:insert|update|delete|replace|create|alter|drop|analyze|reindex)\b/i;
 
+/** Outside of a transaction each statement has a connection that others use, too. */
+const OF_A_CONNECTION =
+  /^\s*(?:savepoint|release)\b|^(?!\s*create\b).*\b(?:last_insert_rowid|(?:total_)?changes)\s*\(/is;
+
 const NOTHING: StatementResult = { columns: [], rows: [], changes: null };
+
+const CURE = "use a migration, or the database's transactionAsync with enforcesForeignKeys: false";
 
 const ORM_OPTIONS: OptionNames<OrmOptions> = { consistency: true, limitMs: true };
 
@@ -46,9 +52,13 @@ export class Session {
   readonly #options: OrmOptions;
   #transaction: AsyncTransaction | null = null;
   #enforcesForeignKeys = true;
+  /** Were they switched off, and nothing was run since? */
   #hasUnusedSwitch = false;
+  readonly #isLent: boolean;
 
-  constructor(database: Database, options: OrmOptions) {
+  /** `isLent`: does the ORM let one caller have it for several statements and transactions, and call `giveBack`? */
+  constructor(database: Database, options: OrmOptions, isLent: boolean = false) {
+    this.#isLent = isLent;
     this.#database = database;
     this.#options = options;
   }
@@ -60,6 +70,9 @@ export class Session {
   ): Promise<StatementResult> {
     const command = COMMAND.exec(text)?.[1]?.toLowerCase();
     const foreignKeys = FOREIGN_KEYS.exec(text);
+    if (command !== undefined && /;\s*\S/.test(text)) {
+      throw new TypeError(`more than one statement, of which SQLite would run the first only: ${text}`);
+    }
     if (foreignKeys !== null) {
       return this.#switchForeignKeys(foreignKeys[1]?.toLowerCase());
     }
@@ -92,9 +105,18 @@ export class Session {
     }
   }
 
-  /** Were foreign keys switched off, and nothing was run since? */
-  get hasUnusedSwitch(): boolean {
-    return this.#hasUnusedSwitch;
+  /** @throws TypeError when its user relies on a transaction or a pragma that ends here, and would lose rows */
+  giveBack(): void {
+    const hasTransaction = this.#transaction !== null;
+    this.rollBack();
+    const hasUnusedSwitch = this.#hasUnusedSwitch;
+    this.#switchForeignKeys('on');
+    if (hasTransaction) {
+      throw new TypeError("BEGIN holds for one connection, which is not the next query's: use the ORM's transactions");
+    }
+    if (hasUnusedSwitch) {
+      throw new TypeError(`PRAGMA foreign_keys holds for one connection, which is not the next query's: ${CURE}`);
+    }
   }
 
   async begin(): Promise<void> {
@@ -107,8 +129,11 @@ export class Session {
 
   async commit(): Promise<void> {
     const transaction = this.#transaction;
+    if (transaction === null) {
+      throw new TypeError('no transaction is open: one whose commit has failed is rolled back');
+    }
     this.#transaction = null;
-    await transaction?.commit();
+    await transaction.commit();
   }
 
   /** Does nothing without a transaction. */
@@ -120,6 +145,9 @@ export class Session {
   async #run(query: Sql): Promise<StatementResult> {
     if (this.#transaction !== null) {
       return this.#transaction.execute(query);
+    }
+    if (OF_A_CONNECTION.test(query.text)) {
+      throw new TypeError(`savepoints, last_insert_rowid() and changes() need a transaction here: ${query.text}`);
     }
     if (WRITE.test(query.text)) {
       return await this.#write(copySql(query));
@@ -161,11 +189,11 @@ export class Session {
       };
     }
     const isOn = ['on', '1', 'true', 'yes'].includes(value);
-    if (this.#transaction === null) {
+    if (this.#transaction === null && (isOn || this.#isLent)) {
       this.#enforcesForeignKeys = isOn;
       this.#hasUnusedSwitch = !isOn;
     } else if (!isOn && this.#enforcesForeignKeys) {
-      throw new TypeError("foreign keys can't be switched off within a transaction: do it before that begins");
+      throw new TypeError(`foreign keys can't be switched off within a transaction, nor for the next ones: ${CURE}`);
     }
     return NOTHING;
   }

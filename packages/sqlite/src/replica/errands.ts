@@ -131,8 +131,8 @@ export class Errands {
 function encodeStatements(waiting: readonly WaitingTransaction[]): readonly Uint8Array[] {
   const statements: Uint8Array[] = [];
   let byteCount = 0;
-  for (const { kind } of waiting) {
-    const bytes = kind.statement === null ? null : tryEncode(kind.statement);
+  for (const { kind, staysHome } of waiting) {
+    const bytes = kind.statement === null || staysHome ? null : tryEncode(kind.statement);
     byteCount += bytes?.byteLength ?? 0;
     if (bytes === null || byteCount > BYTES_MAX) {
       break;

@@ -19,7 +19,7 @@ import { isWholeGroup, readPart, splitGroup } from '../group/stored-group.ts';
 import type { Group } from '../read-group.ts';
 import type { ReplicaFile } from '../replica-file.ts';
 import { ReusedBytes } from '../reused-bytes.ts';
-import type { Connection } from '../sql/connection.ts';
+import { Connection, connectionWithin } from '../sql/connection.ts';
 import type { PageCommit } from '../wal/wal-format.ts';
 import { JoinedGroups } from './joined-groups.ts';
 import type { NextPosition, Position } from './position.ts';
@@ -150,6 +150,8 @@ export class Replica {
 
   /** Makes what was written a pending group, and returns its entry. When it throws, the transaction is to be rolled back. */
   commit(writer: DatabaseSync, appliedBefore: Uint8Array, turnMs: number = 0): Uint8Array {
+    // Otherwise the position would be a commit of its own, of which the log never hears.
+    connectionWithin(Connection.of(writer));
     const id = movePosition(writer, { previousId: this.#position.groupId, appliedBefore, turnMs });
     this.#memory.reuse();
     const entry = this.#propose(id, this.#file.commit(this.#memory));

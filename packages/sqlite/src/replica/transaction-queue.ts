@@ -235,9 +235,7 @@ export class TransactionQueue {
 
   #giveUp(waiting: WaitingTransaction, reason: unknown): void {
     const index = this.#waiting.indexOf(waiting);
-    if (index >= 0) {
-      this.#waiting.splice(index, 1);
-    }
+    this.#waiting.splice(index, index >= 0 ? 1 : 0);
     const isSent = this.#group.includes(waiting) || this.#errands.offered.includes(waiting);
     waiting.end({ error: isSent && waiting.kind.turnMs === 0 ? new IndeterminateError(GIVEN_UP) : reason });
   }
@@ -256,13 +254,14 @@ export class TransactionQueue {
 
   /** If one of these transactions takes the others with it, it is found by running fewer at a time. */
   #fail(group: readonly WaitingTransaction[], error: unknown): void {
-    const { offered } = this.#errands;
+    const [{ offered }, [first]] = [this.#errands, group];
     if (isFaultOfMachine(error) || (group.length <= 1 && !group.some((waiting) => offered.includes(waiting)))) {
       this.#reject(offered, new IndeterminateError(OFFERED, { cause: error }));
       this.#reject(group, error);
-    } else if (group.length === 1) {
+    } else if (group.length === 1 && first !== undefined) {
       // It might succeed on another node after its caller was told that it failed: an empty group ends the offer first.
-      this.#runAgain([emptyTransaction(), ...group]);
+      first.staysHome = true;
+      this.#runAgain([emptyTransaction(), first]);
       this.#groupLimit = 1;
     } else {
       this.#runAgain(group);

@@ -25,6 +25,8 @@ export class WaitingTransaction {
   readonly kind: Kind;
   /** Nobody waits for it: should its group lose to another, it is not run again. */
   isOver = false;
+  /** It has failed here while it was offered. If it were offered again, it could never be told so. */
+  staysHome = false;
   readonly #settle: (ending: Ending) => void;
 
   /** `settle` is called once. */

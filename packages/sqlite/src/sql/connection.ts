@@ -138,6 +138,14 @@ export class Connection {
   }
 }
 
+/** SQLite ends a transaction itself after ON CONFLICT ROLLBACK, for instance. What follows would be one of its own. */
+export function connectionWithin(connection: Connection): Connection {
+  if (!connection.database.isTransaction) {
+    throw new TypeError('SQLite has rolled the transaction back');
+  }
+  return connection;
+}
+
 function runForChanges(statement: StatementSync, { values, readsBigInts }: Sql): StatementResultingChanges {
   // Of a row id that no number can hold, Node.js 24 makes another one; Node.js 26 throws, though the row is written.
   statement.setReadBigInts(true);

@@ -123,6 +123,11 @@ describe('a table that is made anew does not take the rows with it that refer to
       const remake = (within: Kysely<unknown>) => runAll(within, [OFF, ...REMAKE]);
       await assert.rejects(remake(db), /holds for one connection/);
       await assert.rejects(db.transaction().execute(remake), /within a transaction/);
+      const provider = { getMigrations: async () => ({ remake: { up: (it: Kysely<unknown>) => runAll(it, REMAKE) } }) };
+      const given = await db
+        .transaction()
+        .execute((within) => new Migrator({ db: within as Kysely<unknown>, provider }).migrateToLatest());
+      assert.match(String(given.error), /within a transaction/);
       await assert.rejects(db.connection().execute(remake), /item/);
     }));
 });

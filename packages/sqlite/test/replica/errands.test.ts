@@ -82,6 +82,24 @@ describe('statements of a node that waits for its turn', () => {
     assert.notDeepEqual(third.file.connection.get(sql`SELECT group_id FROM zlayer_position`), before);
   });
 
+  test('that roll a whole group back are told so, also while the other nodes keep writing', async (t) => {
+    const nodes = await openNodes(t, 3, FOR_EVER_MS);
+    let failedCount = 0;
+    const calls = nodes.map(async (node) => {
+      for (let round = 0; round < 3; round += 1) {
+        await assert.rejects(node.send(sql`INSERT OR ROLLBACK INTO account VALUES (-1, 1), (-1, 1)`).done, /UNIQUE/);
+        failedCount += 1;
+      }
+    });
+    const others = nodes.map(async (node) => {
+      for (let count = 0; failedCount < 9; count += 1) {
+        assert.ok(count < 100, 'they are put off for ever');
+        await node.send(insert(count)).done;
+      }
+    });
+    await applyUntil(nodes, Promise.all([...calls, ...others]));
+  });
+
   test('run at home if their results are large', async (t) => {
     const { nodes, second, third, release } = await lineUp(t);
     const { done } = third.send(sql`INSERT INTO account VALUES (1, 1) RETURNING zeroblob(200000)`);

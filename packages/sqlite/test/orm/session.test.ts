@@ -1,0 +1,58 @@
+/** What works on one connection of plain SQLite either works here, or is refused. */
+import assert from 'node:assert/strict';
+import type { TestContext } from 'node:test';
+import { test } from 'node:test';
+import knex from 'knex';
+import { knexConfig } from '../../src/orm/knex.ts';
+import { Session } from '../../src/orm/session.ts';
+import { sql } from '../../src/sql/sql.ts';
+import { IN_THIS_THREAD, newCluster } from '../support/databases.ts';
+
+async function openSession(t: TestContext) {
+  const migrations = {
+    '001':
+      'CREATE TABLE shelf (id INTEGER PRIMARY KEY); CREATE TABLE item (id REFERENCES shelf DEFERRABLE INITIALLY DEFERRED)',
+  };
+  const database = await (await newCluster(t, 1, IN_THIS_THREAD))(1, { migrations });
+  return { database, session: new Session(database, {}) };
+}
+
+test('a transaction that SQLite has rolled back is not committed, and the node goes on', async (t) => {
+  const { database } = await openSession(t);
+  const caught = database.transactionAsync(async (transaction) => {
+    assert.throws(() => transaction.run(sql`INSERT OR ROLLBACK INTO shelf VALUES (1), (1)`), /UNIQUE/);
+  });
+  await assert.rejects(caught, /SQLite has rolled the transaction back/);
+  assert.equal((await database.run(sql`INSERT INTO shelf VALUES (2)`)).changes, 1);
+});
+
+test('a second COMMIT does not pass for the one that has failed', async (t) => {
+  const { session } = await openSession(t);
+  await session.execute('BEGIN');
+  await session.execute('INSERT INTO item VALUES (1)');
+  await assert.rejects(session.execute('COMMIT'), /FOREIGN KEY/);
+  await assert.rejects(session.execute('COMMIT'), /no transaction is open/);
+});
+
+test('what would be lost with the connection is refused', async (t) => {
+  const { database, session } = await openSession(t);
+  await assert.rejects(session.execute('BEGIN; INSERT INTO shelf VALUES (1); COMMIT'), /more than one statement/);
+  for (const text of ['SAVEPOINT a', 'SELECT last_insert_rowid()', 'INSERT INTO shelf VALUES (changes())']) {
+    await assert.rejects(session.execute(text), /need a transaction/);
+  }
+  await assert.rejects(session.execute('PRAGMA foreign_keys = OFF'), /can't be switched off/);
+  const db = knex(knexConfig(database));
+  await assert.rejects(db.raw('PRAGMA foreign_keys = OFF'), /holds for one connection/);
+  await assert.rejects(db.raw('BEGIN'), /holds for one connection/);
+  assert.deepEqual(await db.raw('PRAGMA foreign_keys'), [{ foreign_keys: 1 }]);
+  await db.destroy();
+});
+
+test('a script that switches foreign keys off deletes no rows with a table', async (t) => {
+  const { database, session } = await openSession(t);
+  await session.executeScript(`CREATE TABLE book (id REFERENCES shelf ON DELETE CASCADE);
+    INSERT INTO shelf VALUES (1); INSERT INTO book VALUES (1)`);
+  await session.executeScript(`PRAGMA foreign_keys=OFF;
+    DROP TABLE shelf; CREATE TABLE shelf (id INTEGER PRIMARY KEY); INSERT INTO shelf VALUES (1)`);
+  assert.equal(database.all(sql`SELECT * FROM book`).length, 1);
+});
