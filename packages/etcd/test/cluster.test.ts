@@ -147,3 +147,29 @@ test('a write that the leader took before it lost its quorum is not sent again b
   await cluster.startMember(others[0]);
   assert.equal((await client.get('once').exec()).kvs[0]?.version, '1');
 });
+
+test('a write that was given up for want of a leader is not made when there is one again', async (t) => {
+  const cluster = await Cluster.start(OWN_PROGRAM, { count: 3 });
+  t.after(() => cluster.stop());
+  const leader = await cluster.leader();
+  const client = new ApiClient(cluster.addresses[(leader + 1) % 3] ?? '');
+  t.after(() => client.close());
+  const [key, other] = [Buffer.from('a'), Buffer.from('b')];
+  await client.ask('KV.Put', { key, value: Buffer.from('kept') });
+  await Promise.all([leader, (leader + 2) % 3].map((index) => cluster.endMember(index, 'SIGKILL')));
+  while (((await client.ask('Maintenance.Status', {})) as Status).leader !== 0n) {}
+  const givenUp = [
+    client.askBriefly('KV.DeleteRange', { key }, 200),
+    client.askBriefly('Lock.Lock', { name: key }, 200),
+  ];
+  const patient = client.ask('KV.Put', { key: other });
+  assert.ok((await Promise.all(givenUp)).every((answer) => 'code' in answer));
+  await cluster.startMember(leader);
+  await patient;
+  assert.ok('header' in (await client.ask('KV.Put', { key: other })));
+  const { kvs } = (await client.ask('KV.Range', { key, rangeEnd: other })) as { kvs: readonly { key: Uint8Array }[] };
+  assert.deepEqual(
+    kvs.map((found) => Buffer.from(found.key).toString()),
+    ['a'],
+  );
+});

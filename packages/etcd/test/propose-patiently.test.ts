@@ -16,7 +16,7 @@ test('a change waits while a leader hands over, and for nothing else', async () 
     }
     return response;
   };
-  assert.equal(await proposePatiently({ propose }, request, 1000), response);
-  await assert.rejects(proposePatiently({ propose }, request, 1000), { code: 'BUSY' });
+  assert.equal(await proposePatiently({ propose }, request, { timeoutMs: 1000 }), response);
+  await assert.rejects(proposePatiently({ propose }, request, { timeoutMs: 1000 }), { code: 'BUSY' });
   assert.equal(attempts, 4);
 });

@@ -3,8 +3,11 @@ import type { TimerHandle, Timers } from 'zlayer-consensus';
 import { ConsensusError } from 'zlayer-consensus';
 
 export interface BatchesParts<Request, Response> {
-  /** Resolves with a response for each. After `PAYLOAD_TOO_LARGE` it is given them again, one by one. */
-  readonly send: (requests: readonly Request[]) => Promise<readonly Response[]>;
+  /**
+   * Resolves with a response for each. After `PAYLOAD_TOO_LARGE` it is given them again, one by one. The signal comes
+   * when all their callers have given up.
+   */
+  readonly send: (requests: readonly Request[], signal: AbortSignal | undefined) => Promise<readonly Response[]>;
   readonly requestsMax: number;
   readonly timers: Timers;
   /** While so many batches are under way, the next one gathers until one is answered, or for `GATHER_MS`. */
@@ -16,6 +19,7 @@ const GATHER_MS = 50;
 
 interface Waiting<Request, Response> extends PromiseWithResolvers<Response> {
   readonly request: Request;
+  readonly signal: AbortSignal | undefined;
 }
 
 export class Batches<Request, Response> {
@@ -28,9 +32,10 @@ export class Batches<Request, Response> {
     this.#parts = parts;
   }
 
-  add(request: Request): Promise<Response> {
+  /** A request whose signal comes before it is sent is left out. */
+  add(request: Request, signal?: AbortSignal): Promise<Response> {
     const { promise, resolve, reject } = Promise.withResolvers<Response>();
-    const count = this.#waiting.push({ request, promise, resolve, reject });
+    const count = this.#waiting.push({ request, signal, promise, resolve, reject });
     if (count === this.#parts.requestsMax) {
       this.flush();
     } else if (count === 1) {
@@ -42,8 +47,14 @@ export class Batches<Request, Response> {
   flush(): void {
     this.#gathering?.cancel();
     this.#gathering = null;
-    if (this.#waiting.length > 0) {
-      void this.#send(this.#waiting.splice(0));
+    const batch = this.#waiting.splice(0).filter(({ signal, reject }) => {
+      if (signal?.aborted === true) {
+        reject(signal.reason);
+      }
+      return signal?.aborted !== true;
+    });
+    if (batch.length > 0) {
+      void this.#send(batch);
     }
   }
 
@@ -58,8 +69,10 @@ export class Batches<Request, Response> {
 
   async #send(batch: readonly Waiting<Request, Response>[]): Promise<void> {
     this.#underWay += 1;
+    const unwanted = whenAllAborted(batch.map(({ signal }) => signal));
     try {
-      const responses = await this.#parts.send(batch.map(({ request }) => request));
+      const requests = batch.map(({ request }) => request);
+      const responses = await this.#parts.send(requests, unwanted.signal);
       for (const [index, response] of responses.entries()) {
         batch[index]?.resolve(response);
       }
@@ -72,10 +85,32 @@ export class Batches<Request, Response> {
         reject(error);
       }
     } finally {
+      unwanted.stopListening?.();
       this.#underWay -= 1;
       if (this.#gathering !== null) {
         this.#parts.timers.nextTurn(() => this.#flushOrGather());
       }
     }
   }
+}
+
+function whenAllAborted(signals: readonly (AbortSignal | undefined)[]): {
+  readonly signal: AbortSignal | undefined;
+  readonly stopListening?: () => void;
+} {
+  if (signals.length === 1 || signals.includes(undefined)) {
+    return { signal: signals.length === 1 ? signals[0] : undefined };
+  }
+  const all = new AbortController();
+  let listenedTo: AbortSignal | undefined;
+  // To one at a time: most batches are answered long before anybody gives up.
+  const listen = (): void => {
+    listenedTo = signals.find((signal) => signal?.aborted === false);
+    if (listenedTo === undefined) {
+      all.abort(signals[0]?.reason);
+    }
+    listenedTo?.addEventListener('abort', listen, { once: true });
+  };
+  listen();
+  return { signal: all.signal, stopListening: () => listenedTo?.removeEventListener('abort', listen) };
 }

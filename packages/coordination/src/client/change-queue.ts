@@ -14,10 +14,20 @@ const UNDER_WAY_MAX = 2;
 export class ChangeQueue {
   readonly #batches: Batches<SingleRequest, SingleResponse>;
 
-  constructor(propose: (request: Request) => Promise<Response>, timers: Timers = SYSTEM_PORTS.timers) {
-    const send = async (requests: readonly SingleRequest[]): Promise<readonly SingleResponse[]> => {
+  /** The signal that `propose` is given comes when all whose requests are in the entry have given up. */
+  constructor(
+    propose: (request: Request, signal?: AbortSignal) => Promise<Response>,
+    timers: Timers = SYSTEM_PORTS.timers,
+  ) {
+    const send = async (
+      requests: readonly SingleRequest[],
+      signal?: AbortSignal,
+    ): Promise<readonly SingleResponse[]> => {
       const [first] = requests;
-      const response = await propose(first === undefined || requests.length > 1 ? { type: 'batch', requests } : first);
+      const response = await propose(
+        first === undefined || requests.length > 1 ? { type: 'batch', requests } : first,
+        signal,
+      );
       return response.type === 'batch' ? response.responses : [response];
     };
     this.#batches = new Batches({ send, requestsMax: REQUESTS_MAX, underWayMax: UNDER_WAY_MAX, timers });
@@ -25,14 +35,14 @@ export class ChangeQueue {
 
   /**
    * Proposes in the order of the calls, at the end of this turn, or up to 50 ms later while two entries are under way.
-   * The request must not be changed any more.
+   * The request must not be changed any more. It is not proposed if the signal comes before.
    */
-  propose(request: SingleRequest): Promise<SingleResponse> {
+  propose(request: SingleRequest, signal?: AbortSignal): Promise<SingleResponse> {
     if (hasSmallAnswer(request)) {
-      return this.#batches.add(request);
+      return this.#batches.add(request, signal);
     }
     this.flush();
-    const response = this.#batches.add(request);
+    const response = this.#batches.add(request, signal);
     this.flush();
     return response;
   }

@@ -12,6 +12,7 @@ import { Config, parserOf } from './config.ts';
 import { Keys } from './keys.ts';
 import { LockQueues } from './lock-queues.ts';
 import { nextChange } from './next-change.ts';
+import type { ClientCall } from './serve-clients.ts';
 import { leadersClock, serveClients } from './serve-clients.ts';
 
 export interface CoordinateOptions extends NodePorts {
@@ -50,7 +51,7 @@ export class Coordination extends Keys {
   readonly node: ConsensusNode<Request, Response>;
   readonly #state: CoordinationStateMachine;
   readonly #ports: Ports;
-  readonly #leaseClock: LeaseClock;
+  readonly #renewals: Renewals;
 
   /** @internal Use `coordinate`. */
   constructor(node: ConsensusNode<Request, Response>, state: CoordinationStateMachine, ports: Ports) {
@@ -68,7 +69,7 @@ export class Coordination extends Keys {
     this.node = node;
     this.#state = state;
     this.#ports = ports;
-    this.#leaseClock = leaseClock;
+    this.#renewals = access.renewals;
     serveClients({ ...ports, node, state, queues, leaseClock });
   }
 
@@ -81,12 +82,17 @@ export class Coordination extends Keys {
     await this.node.shutdown();
   }
 
+  /** How long a lease has until it ends unless it is renewed, ms, by the leader's clock; `null` if there is none. */
+  leaseLeftMs(lease: bigint, options?: CallOptions): Promise<number | null> {
+    return this.node.ask({ type: 'lease-left', lease } satisfies ClientCall, options);
+  }
+
   /**
-   * How long a lease has until it ends unless it is renewed, ms, by the clock of this node; `null` if there is none. Other
-   * nodes than the leader know only of renewals that were proposed.
+   * For a gateway: lets the time of somebody else's lease begin anew, without an entry. Resolves with whether it was
+   * still there; rejects when nobody could tell within about `timeoutMs`.
    */
-  leaseLeftMs(lease: bigint): number | null {
-    return this.#leaseClock.leftMs(lease);
+  renewLease(lease: bigint, timeoutMs: number): Promise<boolean> {
+    return this.#renewals.renew(lease, timeoutMs);
   }
 
   /**

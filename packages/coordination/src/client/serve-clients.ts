@@ -14,6 +14,8 @@ export type ClientCall =
   | { readonly type: 'revision' }
   /** Those of the leases that are still there; `null` if the leader changed meanwhile. */
   | { readonly type: 'renew'; readonly leases: readonly bigint[]; readonly isHandedOn?: true }
+  /** How many ms the lease has left; `null` if there is none. Only nodes ask, who reach the leader. */
+  | { readonly type: 'lease-left'; readonly lease: bigint }
   /** The token of the lock, when this key is the first with the prefix; `null` if it is not yet. */
   | { readonly type: 'when-first'; readonly prefix: string; readonly key: string }
   | { readonly type: 'watch'; readonly request: WatchRequest & { readonly fromRevision: number } };
@@ -55,6 +57,10 @@ export function serveClients(served: ServedNode): void {
       // Once only: two nodes may take each other for the leader.
       const renewer = call.isHandedOn === true ? leaseClock : leadersClock(served);
       return await renewer.renew(call.leases, { signal, timeoutMs });
+    }
+    if (call.type === 'lease-left') {
+      await node.ensureLinearizable({ signal, timeoutMs });
+      return leaseClock.leftMs(call.lease);
     }
     if (call.type === 'revision') {
       await node.ensureLinearizable({ signal, timeoutMs });

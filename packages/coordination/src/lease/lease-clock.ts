@@ -90,6 +90,8 @@ export class LeaseClock implements LeaseTracker {
 
   /** How long the lease has until it ends, if nobody renews it; `null` if there is none. */
   leftMs(lease: bigint): number | null {
+    // It may have begun to lead since the last look.
+    this.#leadingTerm();
     const counted = this.#counted.get(lease);
     return counted === undefined ? null : Math.max(0, counted.endsMs - this.#parts.clock.nowMs());
   }

@@ -105,3 +105,21 @@ describe('changes', () => {
     assert.deepEqual(counts, [3, 1, 1, 1]);
   });
 });
+
+test('a request that is given up before it is proposed is left out, and an entry is given up with its last caller', async () => {
+  const proposed: { request: Request; signal: AbortSignal | undefined }[] = [];
+  const queue = new ChangeQueue((request, signal) => {
+    proposed.push({ request, signal });
+    return new Promise(() => undefined);
+  }, new HandTime());
+  const callers = [new AbortController(), new AbortController(), new AbortController()] as const;
+  const [early] = callers.map(({ signal }, index) => queue.propose(revoke(BigInt(index)), signal));
+  callers[0].abort();
+  await assert.rejects(Promise.resolve(early), { name: 'AbortError' });
+  const [entry] = proposed;
+  assert.deepEqual(entry?.request, { type: 'batch', requests: [revoke(1n), revoke(2n)] });
+  callers[1].abort();
+  assert.equal(entry?.signal?.aborted, false);
+  callers[2].abort();
+  assert.equal(entry?.signal?.aborted, true);
+});

@@ -383,6 +383,6 @@ test('a lease that is held on another node than the leader is renewed without an
   leader.time.advance(ttlMs / 3);
   time.advance(ttlMs / 3);
   await renewed;
-  assert.equal(leader.keys.leaseLeftMs(id), ttlMs);
+  assert.deepEqual(await Promise.all([leader.keys.leaseLeftMs(id), keys.leaseLeftMs(id)]), [ttlMs, ttlMs]);
   assert.equal(leader.node.metrics().lastLogIndex, lastLogIndex);
 });

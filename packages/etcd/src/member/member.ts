@@ -56,13 +56,22 @@ export class Member {
     this.stateDirectory = stateDirectory;
     this.times = times;
     const session = this.node.session();
-    const propose = (request: Request) => proposePatiently(session, request, times.requestMs);
+    const propose = (request: Request, signal?: AbortSignal) =>
+      proposePatiently(session, request, { timeoutMs: times.requestMs, signal });
     this.#changes = new ChangeQueue(propose);
   }
 
-  /** Changes the state once, although leaders are lost meanwhile. @throws StatusError when it is refused */
-  async change<R extends SingleRequest>(request: R): Promise<Answer<R>> {
-    const response = await this.#changes.propose(request).catch((error: unknown) => {
+  /**
+   * Changes the state once, although leaders are lost meanwhile. The signal ends the wait for one: the client has gone
+   * on elsewhere, and a late write would undo what it has done there.
+   * @throws StatusError when it is refused
+   */
+  async change<R extends SingleRequest>(request: R, signal?: AbortSignal): Promise<Answer<R>> {
+    if (signal !== undefined) {
+      // By itself: in an entry it would wait as long as the most patient of the others.
+      await this.whenLed(signal);
+    }
+    const response = await this.#changes.propose(request, signal).catch((error: unknown) => {
       throw statusOfWrite(error);
     });
     if (response.type === 'refused') {
@@ -70,6 +79,15 @@ export class Member {
     }
     // A cast: what is not refused has the answer that belongs to it.
     return response as Answer<R>;
+  }
+
+  /** Resolves when a leader is known, for a write. @throws StatusError when its time is over before */
+  async whenLed(signal: AbortSignal): Promise<void> {
+    if (this.node.leaderId() === null) {
+      await this.node.ensureLinearizable({ timeoutMs: this.times.requestMs, signal }).catch((error: unknown) => {
+        throw statusOfWrite(error);
+      });
+    }
   }
 
   /** Reads the state: all that was acknowledged before, or with `stale` what this member has. */

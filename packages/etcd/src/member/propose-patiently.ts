@@ -9,13 +9,13 @@ const PAUSE_MS = 20;
 export async function proposePatiently(
   session: Pick<Session<Request, Response>, 'propose'>,
   request: Request,
-  timeoutMs: number,
+  options: { readonly timeoutMs: number; readonly signal?: AbortSignal | undefined },
 ): Promise<Response> {
   for (let waitedMs = 0; ; waitedMs += PAUSE_MS) {
     try {
-      return await session.propose(request, { timeoutMs });
+      return await session.propose(request, options);
     } catch (error) {
-      if (!(error instanceof BusyError && error.limit === 'transfer') || waitedMs >= timeoutMs) {
+      if (!(error instanceof BusyError && error.limit === 'transfer') || waitedMs >= options.timeoutMs) {
         throw error;
       }
     }

@@ -34,17 +34,15 @@ export class Contest {
    * @throws StatusError when the lease has ended
    */
   async win(givenLease: bigint, value: Uint8Array, signal: AbortSignal): Promise<Contender> {
-    const lease = givenLease === 0n ? await this.#grant() : givenLease;
+    const lease = givenLease === 0n ? await this.#grant(signal) : givenLease;
     const key = Buffer.concat([this.#prefix, Buffer.from(lease.toString(16))]);
     const own = { type: 'range', key } as const;
     const isNew = { key, is: '=', field: 'createRevision', operand: 0 } as const;
     const success: readonly Operation[] = [{ type: 'put', key, value, lease }, own];
-    const { responses, revision } = await this.#member.change({
-      type: 'transaction',
-      compare: [isNew],
-      success,
-      failure: [own],
-    });
+    const entry = { type: 'transaction', compare: [isNew], success, failure: [own] } as const;
+    await this.#member.whenLed(signal);
+    // Without the signal: a key that it may have left could not be removed.
+    const { responses, revision } = await this.#member.change(entry);
     const found = responses.at(-1);
     const [entered] = found?.type === 'range' ? found.keyValues : [];
     const createRevision = entered?.createRevision ?? 0;
@@ -131,9 +129,9 @@ export class Contest {
     }
   }
 
-  async #grant(): Promise<bigint> {
+  async #grant(signal: AbortSignal): Promise<bigint> {
     const lease = randomId();
-    await this.#member.change({ type: 'grant', lease, ttlMs: LEASE_MS });
+    await this.#member.change({ type: 'grant', lease, ttlMs: LEASE_MS }, signal);
     return lease;
   }
 }
@@ -143,7 +141,8 @@ export async function change(
   member: Member,
   { key, createRevision }: Pick<Contender, 'key' | 'createRevision'>,
   operation: Operation,
+  signal?: AbortSignal,
 ): Promise<TransactionResponse> {
   const isOwn = { key, is: '=', field: 'createRevision', operand: createRevision } as const;
-  return await member.change({ type: 'transaction', compare: [isOwn], success: [operation], failure: [] });
+  return await member.change({ type: 'transaction', compare: [isOwn], success: [operation], failure: [] }, signal);
 }

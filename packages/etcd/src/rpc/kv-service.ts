@@ -8,7 +8,7 @@ import { deleteMessage, putMessage, rangeMessage, transactionMessage } from '../
 import type { Member } from '../member/member.ts';
 import type { CompactionMessage, DeleteRangeMessage, PutMessage, RangeMessage, TxnMessage } from '../wire/messages.ts';
 import type { Service } from './grpc-server.ts';
-import { stream, unary } from './methods.ts';
+import { stream, unary, waiting } from './methods.ts';
 
 export function kvService(member: Member, operationsMax: number): Service {
   return {
@@ -20,20 +20,20 @@ export function kvService(member: Member, operationsMax: number): Service {
       return rangeMessage(response, member.header(response.revision));
     }),
     RangeStream: stream((message: RangeMessage) => rangeStream(member, message)),
-    Put: unary(async (message: PutMessage) => {
-      const response = await member.change(putRequest(message));
+    Put: waiting(async (message: PutMessage, signal) => {
+      const response = await member.change(putRequest(message), signal);
       return putMessage(response, member.header(response.revision));
     }),
-    DeleteRange: unary(async (message: DeleteRangeMessage) => {
-      const response = await member.change(deleteRequest(message));
+    DeleteRange: waiting(async (message: DeleteRangeMessage, signal) => {
+      const response = await member.change(deleteRequest(message), signal);
       return deleteMessage(response, member.header(response.revision));
     }),
-    Txn: unary(async (message: TxnMessage) => {
+    Txn: waiting(async (message: TxnMessage, signal) => {
       const request = transactionRequest(message);
       checkRequest(request, { operationsMax });
       const response = await (isRead(request)
         ? member.read(isSerializable(message) ? 'stale' : 'linearizable', (state) => state.readTransaction(request))
-        : member.change(request));
+        : member.change(request, signal));
       return transactionMessage(response, member.header(response.revision));
     }),
     // What was given up is removed later in any case, so that there is no use in waiting for it.

@@ -5,8 +5,8 @@ import { randomId } from '../system/timers.ts';
 import type { LeaseGrantMessage, LeaseMessage, LeaseTimeToLiveMessage } from '../wire/messages.ts';
 import type { Service } from './grpc-server.ts';
 import type { Dialogue, Listener } from './methods.ts';
-import { dialogue, unary } from './methods.ts';
-import { refusal } from './status.ts';
+import { dialogue, unary, waiting } from './methods.ts';
+import { NO_SPACE, refusal, StatusError } from './status.ts';
 
 export function leaseService(member: Member): Service {
   return {
@@ -16,11 +16,11 @@ export function leaseService(member: Member): Service {
       const { revision } = await member.change({ type: 'grant', lease, ttlMs });
       return { header: member.header(revision), ID: lease, TTL: ttlMs / 1000 };
     }),
-    LeaseRevoke: unary(async ({ ID }: LeaseMessage) => {
+    LeaseRevoke: waiting(async ({ ID }: LeaseMessage, signal) => {
       if (ID === 0n) {
         throw refusal('LEASE_NOT_FOUND', 'no lease has the id 0');
       }
-      const { revision } = await member.change({ type: 'revoke', lease: ID });
+      const { revision } = await member.change({ type: 'revoke', lease: ID }, signal);
       return { header: member.header(revision) };
     }),
     LeaseKeepAlive: dialogue(member, (call) => keepAlive(member, call)),
@@ -29,10 +29,11 @@ export function leaseService(member: Member): Service {
         lease: state.lease(ID),
         leased: keys ? state.leasedKeys(ID) : [],
       }));
+      const leftMs = await member.keys.leaseLeftMs(ID, { timeoutMs: member.times.requestMs });
       const times =
-        lease === undefined
+        lease === undefined || leftMs === null
           ? { TTL: -1 }
-          : { TTL: Math.floor((member.keys.leaseLeftMs(ID) ?? 0) / 1000), grantedTTL: lease.ttlMs / 1000 };
+          : { TTL: Math.floor(leftMs / 1000), grantedTTL: lease.ttlMs / 1000 };
       return { header: member.header(), ID, ...times, keys: leased };
     }),
     LeaseLeases: unary(async () => {
@@ -42,13 +43,23 @@ export function leaseService(member: Member): Service {
   };
 }
 
-/** Each renewal is an entry, so that all members know how long a lease has left. */
+/** A renewal is an entry, which outlasts an election. Where no entry has room, the leader's clock alone is told. */
+async function renewLease(member: Member, lease: bigint): Promise<boolean> {
+  try {
+    return (await member.change({ type: 'renew', leases: [lease] })).renewed.length > 0;
+  } catch (error) {
+    if (!(error instanceof StatusError && error.details === NO_SPACE)) {
+      throw error;
+    }
+    return await member.keys.renewLease(lease, member.times.requestMs);
+  }
+}
+
 function keepAlive(member: Member, call: Dialogue): Listener<LeaseMessage> {
   const renew = async (ID: bigint): Promise<void> => {
     // Made before: a lease that ends right after its renewal ends in a later revision.
     const header = member.header();
-    const { renewed } = await member.change({ type: 'renew', leases: [ID] });
-    const ttlMs = renewed.length === 0 ? 0 : (member.state.lease(ID)?.ttlMs ?? 0);
+    const ttlMs = (await renewLease(member, ID)) ? (member.state.lease(ID)?.ttlMs ?? 0) : 0;
     await call.send({ header, ID, TTL: ttlMs / 1000 });
   };
   const underWay = new Set<Promise<void>>();

@@ -36,8 +36,8 @@ export function lockService(member: Member): Service {
       const { key } = await new Contest(member, name).win(lease, NOTHING, signal);
       return { header: member.header(), key };
     }),
-    Unlock: unary(async ({ key }: { readonly key: Uint8Array }) => {
-      const { revision } = await member.change({ type: 'delete', key });
+    Unlock: waiting(async ({ key }: { readonly key: Uint8Array }, signal) => {
+      const { revision } = await member.change({ type: 'delete', key }, signal);
       return { header: member.header(revision) };
     }),
   };
@@ -50,10 +50,10 @@ export function electionService(member: Member): Service {
       const leader = { name, key: won.key, rev: won.createRevision, lease: won.lease };
       return { header: member.header(won.revision), leader };
     }),
-    Proclaim: unary(async ({ leader, value }: LeaderMessage & ValueMessage) => {
+    Proclaim: waiting(async ({ leader, value }: LeaderMessage & ValueMessage, signal) => {
       const { key, lease, rev } = given(leader);
       const put = { type: 'put', key, value, lease } as const;
-      const { succeeded, revision } = await change(member, { key, createRevision: revisionOf(rev) }, put);
+      const { succeeded, revision } = await change(member, { key, createRevision: revisionOf(rev) }, put, signal);
       if (!succeeded) {
         throw new StatusError(status.UNKNOWN, 'election: not leader');
       }
@@ -71,9 +71,14 @@ export function electionService(member: Member): Service {
         yield { header: member.header(), kv };
       }
     }),
-    Resign: unary(async ({ leader }: LeaderMessage) => {
+    Resign: waiting(async ({ leader }: LeaderMessage, signal) => {
       const { key, rev } = given(leader);
-      const { revision } = await change(member, { key, createRevision: revisionOf(rev) }, { type: 'delete', key });
+      const { revision } = await change(
+        member,
+        { key, createRevision: revisionOf(rev) },
+        { type: 'delete', key },
+        signal,
+      );
       return { header: member.header(revision) };
     }),
   };

@@ -15,7 +15,7 @@ export function unary<Request>(answer: Unary<Request>): Handler {
   });
 }
 
-/** Answers one request, maybe after a long time: the signal comes when the client gave up. */
+/** Answers one request that writes, or may wait for long: the signal comes when the client gave up. */
 export function waiting<Request>(answer: (request: Request, signal: AbortSignal) => Promise<object>): Handler {
   return abortable<Request>(async (request, signal, call) => {
     call.send(await answer(request, signal));

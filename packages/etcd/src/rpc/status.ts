@@ -19,6 +19,7 @@ export class StatusError extends Error {
 }
 
 const TIMED_OUT = 'etcdserver: request timed out';
+export const NO_SPACE = 'etcdserver: mvcc: database space exceeded';
 
 /** The texts are those of etcd's `rpctypes`; a code without one keeps its own message. */
 const REFUSALS: Readonly<Partial<Record<CoordinationErrorCode, readonly [code: number, details: string]>>> = {
@@ -58,7 +59,7 @@ export function statusOf(error: unknown): StatusError {
     case 'BUSY':
       return new StatusError(status.RESOURCE_EXHAUSTED, 'etcdserver: too many requests');
     case 'NO_SPACE':
-      return new StatusError(status.RESOURCE_EXHAUSTED, 'etcdserver: mvcc: database space exceeded');
+      return new StatusError(status.RESOURCE_EXHAUSTED, NO_SPACE);
     case 'PAYLOAD_TOO_LARGE':
       return new StatusError(status.INVALID_ARGUMENT, 'etcdserver: request is too large');
     case 'MEMBERSHIP':

@@ -99,9 +99,10 @@ export class WatchStream implements Listener<WatchMessage> {
 
   async #show(id: bigint, open: OpenWatch): Promise<void> {
     try {
-      for await (const { revision, newestRevision, events } of open.watched) {
+      for await (const { revision, events } of open.watched) {
         open.hadEvents = true;
-        const header = this.#member.header(newestRevision);
+        // Not the newest one: `etcd3` goes on behind this revision when it has lost its connection.
+        const header = this.#member.header(revision);
         // All parts at once: Go's client can't put them together when those of another watch come in between.
         const sent = (open.takesFragments ? fragmentsOf(events) : [events]).map((part, index, { length }) => {
           const shown = part.map((event) => eventMessage(event, revision));

@@ -1,5 +1,5 @@
 /** Calls the API with plain messages, and takes refusals for answers: to ask two servers the same. */
-import type { ChannelCredentials, ClientDuplexStream, ClientReadableStream } from '@grpc/grpc-js';
+import type { CallOptions, ChannelCredentials, ClientDuplexStream, ClientReadableStream } from '@grpc/grpc-js';
 import { Client, credentials, Metadata } from '@grpc/grpc-js';
 import type { MethodDescription } from '../../src/wire/schema.ts';
 import { methodsOf } from '../../src/wire/schema.ts';
@@ -20,6 +20,11 @@ export class ApiClient {
     return this.#ask(descriptionOf(method), request, metadata);
   }
 
+  /** The same, and gives up after so long. */
+  askBriefly(method: string, request: object, timeoutMs: number): Promise<object> {
+    return this.#ask(descriptionOf(method), request, new Metadata(), { deadline: Date.now() + timeoutMs });
+  }
+
   /** Sends an empty message to a method that this package does not describe: `Auth/UserList`. */
   askUnknown(method: string): Promise<object> {
     return this.#ask(
@@ -33,11 +38,20 @@ export class ApiClient {
     { path, request: sent, response: received }: MethodDescription,
     request: object,
     metadata: Metadata,
+    options: CallOptions = {},
   ): Promise<object> {
     return new Promise((resolve) => {
-      this.#client.makeUnaryRequest(path, sent.encode, received.decode, request, metadata, (error, response) => {
-        resolve(error === null ? { ...response } : { code: error.code, details: error.details });
-      });
+      this.#client.makeUnaryRequest(
+        path,
+        sent.encode,
+        received.decode,
+        request,
+        metadata,
+        options,
+        (error, response) => {
+          resolve(error === null ? { ...response } : { code: error.code, details: error.details });
+        },
+      );
     });
   }
 
