@@ -86,6 +86,25 @@ describe('a member', () => {
     assert.equal(open, 0);
   });
 
+  test('takes no lock from a client when an earlier call for it ends late', async (t) => {
+    const [isWaiting, waited] = [Promise.withResolvers<void>(), Promise.withResolvers<never>()];
+    t.mock.method(Object.getPrototypeOf(memoryStateMachine()), 'watch', () => {
+      isWaiting.resolve();
+      return { next: () => waited.promise };
+    });
+    const request = { name: Buffer.from('asked twice'), lease: 77n };
+    await client.ask('Lease.LeaseGrant', { ID: request.lease, TTL: 600n });
+    const other = await client.ask('Lock.Lock', { name: request.name });
+    const earlier = client.ask('Lock.Lock', request);
+    await isWaiting.promise;
+    await client.ask('Lock.Unlock', other);
+    const held = await client.ask('Lock.Lock', request);
+    waited.reject(new Error('given up'));
+    assert.ok('code' in (await earlier) && 'key' in held);
+    const { count } = (await client.ask('KV.Range', { key: held.key })) as { count: bigint };
+    assert.equal(count, 1n);
+  });
+
   test('shows observers each leader, and does not look again for every candidate', async (t) => {
     const name = Buffer.from('observed');
     const observed = client.listen('Election.Observe', { name }).on('error', () => undefined);

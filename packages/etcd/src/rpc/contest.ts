@@ -30,7 +30,7 @@ export class Contest {
   }
 
   /**
-   * Resolves when it is first; when the signal comes before, its key is removed.
+   * Resolves when it is first; when the signal comes before, its key is removed unless that is first meanwhile.
    * @throws StatusError when the lease has ended
    */
   async win(givenLease: bigint, value: Uint8Array, signal: AbortSignal): Promise<Contender> {
@@ -54,7 +54,10 @@ export class Contest {
     try {
       await this.#whenFirst(createRevision, signal);
     } catch (error) {
-      await change(this.#member, contender, { type: 'delete', key });
+      // This may come late. If the key is first by then, the client may have asked again, and hold the lock with it.
+      const isFirst = { ...this.#range, is: '>', field: 'createRevision', operand: createRevision - 1 } as const;
+      const failure = [{ type: 'delete', key }] as const;
+      await change(this.#member, contender, { type: 'transaction', compare: [isFirst], success: [], failure });
       throw error;
     }
     const { keyValues } = await this.#member.read('linearizable', (state) => state.range(own));
