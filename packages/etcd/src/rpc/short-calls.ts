@@ -2,6 +2,8 @@
 import { every } from '../system/timers.ts';
 import type { MethodDescription } from '../wire/schema.ts';
 
+const WAITING_FOR_OTHERS = new Set(['/v3lockpb.Lock/Lock', '/v3electionpb.Election/Campaign']);
+
 export class ShortCalls {
   #count = 0;
   readonly #waiting = new Set<() => void>();
@@ -11,7 +13,7 @@ export class ShortCalls {
     { path, isResponseStream }: MethodDescription,
     answer: { on(event: 'close', listener: () => void): unknown },
   ): void {
-    if (!isResponseStream && path.startsWith('/etcdserverpb.')) {
+    if (!isResponseStream && !WAITING_FOR_OTHERS.has(path)) {
       this.#count += 1;
       answer.on('close', this.#onClose);
     }

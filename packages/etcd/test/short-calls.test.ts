@@ -1,0 +1,15 @@
+import assert from 'node:assert/strict';
+import { EventEmitter } from 'node:events';
+import { test } from 'node:test';
+import { ShortCalls } from '../src/rpc/short-calls.ts';
+import { methodsOf } from '../src/wire/schema.ts';
+
+test('a member that stops answers those who give a lock or a lead back, and not those who wait for one', () => {
+  const methods = [...methodsOf('v3lockpb.Lock'), ...methodsOf('v3electionpb.Election')];
+  const waitedFor = methods.filter(([, description]) => {
+    const answer = new EventEmitter();
+    new ShortCalls().add(description, answer);
+    return answer.listenerCount('close') > 0;
+  });
+  assert.deepEqual(waitedFor.map(([name]) => name).sort(), ['Leader', 'Proclaim', 'Resign', 'Unlock']);
+});
