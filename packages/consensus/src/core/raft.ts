@@ -8,6 +8,7 @@ import {
   handleSnapshotReceived,
   handleSnapshotSendFailed,
   purge,
+  purgeWhenSent,
   refuseSnapshot,
   refuseSnapshotOffer,
 } from './handler/install-snapshot.ts';
@@ -201,6 +202,9 @@ export class RaftCore {
       return;
     }
     advanceReads(core, leader);
+    if (leader.postponedPurgeIndex !== null) {
+      purgeWhenSent(core, leader.postponedPurgeIndex);
+    }
     sendAppends(core, leader);
     // Told one batch later, so that the next append can carry it instead.
     if (wasNoticeDue) {

@@ -95,7 +95,20 @@ export function handleSnapshotBuilt(core: Core, meta: SnapshotMeta): void {
     return;
   }
   state.snapshot = meta.lastLogId;
-  purge(core, firstToKeep(core) - 1);
+  purgeWhenSent(core, firstToKeep(core) - 1);
+}
+
+/** Entries that are held back from a spare peer stay until it was sent them, or it would need a snapshot. */
+export function purgeWhenSent(core: Core, wantedIndex: LogIndex): void {
+  const { role } = core.state;
+  let index = wantedIndex;
+  if (role.name === 'leader') {
+    for (const { isHeldBack, nextIndex } of role.leader.progress.values()) {
+      index = isHeldBack ? Math.min(index, nextIndex - 1) : index;
+    }
+    role.leader.postponedPurgeIndex = index < wantedIndex ? wantedIndex : null;
+  }
+  purge(core, index);
 }
 
 /**
@@ -120,8 +133,7 @@ function firstToKeep({ state, options }: Core): LogIndex {
   const earliest = tail(followedEntries(maxInSnapshotLogToKeep));
   const peers = state.role.name === 'leader' ? [...state.role.leader.progress.values()] : [];
   const needed = peers.filter((peer) => peer.state === 'replicate').map(({ matchIndex }) => matchIndex + 1);
-  const held = peers.filter((peer) => peer.isHeldBack).map(({ nextIndex }) => nextIndex);
-  return Math.min(tail(maxInSnapshotLogToKeep), ...held, ...needed.filter((index) => index >= earliest));
+  return Math.min(tail(maxInSnapshotLogToKeep), ...needed.filter((index) => index >= earliest));
 }
 
 /** Never beyond the snapshot, nor beyond what a peer that is receiving a snapshot needs after it. */

@@ -42,6 +42,8 @@ export interface Leader {
   nextHeartbeatMs: number;
   /** When the first entries that are held back from a spare peer are due; `Infinity` if there are none. */
   heldUntilMs: number;
+  /** Up to where the log is purged once those entries are sent. */
+  postponedPurgeIndex: LogIndex | null;
   /** Set whenever the commit index may be able to advance; cleared when that is checked. */
   isCommitDirty: boolean;
   /** A peer may not know the commit index. Cleared when notices are sent. */

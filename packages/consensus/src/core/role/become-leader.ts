@@ -29,6 +29,7 @@ export function becomeLeader(core: Core, clocks: Ballot['clocks']): void {
     wrongClocks: new Set(),
     nextHeartbeatMs: time.nowMs,
     heldUntilMs: Number.POSITIVE_INFINITY,
+    postponedPurgeIndex: null,
     isCommitDirty: false,
     isNoticeDue: false,
     change: null,

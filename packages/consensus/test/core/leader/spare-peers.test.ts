@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { HEARTBEAT_MS, nodesOf, sentMessages } from '../../support/core-kit.ts';
+import { HEARTBEAT_MS, nodesOf, onlyEffect, sentMessages } from '../../support/core-kit.ts';
 import { appendsTo, SoloCore } from '../../support/solo-core.ts';
 
 const INTERVAL_MS = 5;
@@ -57,6 +57,8 @@ describe('a peer that the last commit did not wait for', () => {
     node.applyAll();
     node.buildSnapshot();
     assert.deepEqual(appendsTo(node.tickAt(INTERVAL_MS), 3), [{ prev: 1, toIndex: 3 }]);
+    // What was kept for it goes then, not with the next snapshot.
+    assert.equal(onlyEffect(node.acknowledge(3), 'purge').upTo.index, 2);
   });
 
   test('hears at once of a change of members', () => {
