@@ -76,7 +76,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [8],
+    pinned: [1],
   },
   {
     name: 'vote-beside-live-leader',

@@ -21,7 +21,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: { nodes: 3, durationMs: 8000, faults: ['delay', 'duplicate', 'reorder', 'snapshot', 'loss', 'flap'] },
-    pinned: [19],
+    pinned: [113],
   },
   {
     name: 'membership-of-snapshot-ignored',
@@ -63,7 +63,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
           '    await this.#disk.save({ state, applied });\n',
       },
     ],
-    pinned: [7],
+    pinned: [2],
   },
   {
     name: 'result-by-grouping',
