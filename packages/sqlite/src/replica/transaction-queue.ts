@@ -27,7 +27,6 @@ import type { Kind, WaitingTransaction } from './waiting-transaction.ts';
 import { awaitTransaction, emptyTransaction, ORDINARY } from './waiting-transaction.ts';
 
 const OFFERED = 'the statement failed here, but another node may run it yet';
-const GIVEN_UP = 'the time was over or the caller gave up, but the log may take the transaction yet';
 
 export class TransactionQueue {
   /** Null while the file is replaced. */
@@ -235,9 +234,10 @@ export class TransactionQueue {
 
   #giveUp(waiting: WaitingTransaction, reason: unknown): void {
     const index = this.#waiting.indexOf(waiting);
-    this.#waiting.splice(index, index >= 0 ? 1 : 0);
-    const isSent = this.#group.includes(waiting) || this.#errands.offered.includes(waiting);
-    waiting.end({ error: isSent && waiting.kind.turnMs === 0 ? new IndeterminateError(GIVEN_UP) : reason });
+    if (index >= 0) {
+      this.#waiting.splice(index, 1);
+    }
+    waiting.giveUp(reason, { isSent: this.#group.includes(waiting) || this.#errands.offered.includes(waiting) });
   }
 
   /** A caller that was answered has had its turn. */
@@ -254,7 +254,8 @@ export class TransactionQueue {
 
   /** If one of these transactions takes the others with it, it is found by running fewer at a time. */
   #fail(group: readonly WaitingTransaction[], error: unknown): void {
-    const [{ offered }, [first]] = [this.#errands, group];
+    const { offered } = this.#errands;
+    const [first] = group;
     if (isFaultOfMachine(error) || (group.length <= 1 && !group.some((waiting) => offered.includes(waiting)))) {
       this.#reject(offered, new IndeterminateError(OFFERED, { cause: error }));
       this.#reject(group, error);

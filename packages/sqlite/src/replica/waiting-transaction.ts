@@ -1,4 +1,5 @@
 /** A transaction that waits to be run, or for the log to decide on it. */
+import { IndeterminateError } from 'zlayer-consensus';
 import type { Statement } from '../database/statement.ts';
 import type { AddPages } from './replica.ts';
 import type { Outcome, Run } from './run-transactions.ts';
@@ -20,6 +21,8 @@ type Ending = Outcome | { readonly result: unknown };
 
 export const ORDINARY: Kind = { isMigration: false, turnMs: 0, addPages: null, statement: null };
 
+const GIVEN_UP = 'the time was over or the caller gave up, but the log may take the transaction yet';
+
 export class WaitingTransaction {
   readonly run: Run;
   readonly kind: Kind;
@@ -38,6 +41,11 @@ export class WaitingTransaction {
 
   get isAlone(): boolean {
     return this.kind.isMigration || this.kind.turnMs > 0;
+  }
+
+  /** `isSent`: has the log got it, or another node? Then the outcome is unknown, whatever the reason. */
+  giveUp(reason: unknown, { isSent }: { readonly isSent: boolean }): void {
+    this.end({ error: isSent && this.kind.turnMs === 0 ? new IndeterminateError(GIVEN_UP) : reason });
   }
 
   /** Only the first call counts. */
