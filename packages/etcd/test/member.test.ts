@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { rmSync } from 'node:fs';
 import { connect } from 'node:http2';
+import type { TestContext } from 'node:test';
 import { after, before, describe, test } from 'node:test';
 import type { CoordinationStateMachine } from 'zlayer-coordination';
 import { memoryStateMachine } from 'zlayer-coordination';
@@ -87,22 +88,31 @@ describe('a member', () => {
   });
 
   test('takes no lock from a client when an earlier call for it ends late', async (t) => {
-    const [isWaiting, waited] = [Promise.withResolvers<void>(), Promise.withResolvers<never>()];
-    t.mock.method(Object.getPrototypeOf(memoryStateMachine()), 'watch', () => {
-      isWaiting.resolve();
-      return { next: () => waited.promise };
-    });
+    const { isWaiting, giveUp } = holdWatch(t);
     const request = { name: Buffer.from('asked twice'), lease: 77n };
     await client.ask('Lease.LeaseGrant', { ID: request.lease, TTL: 600n });
     const other = await client.ask('Lock.Lock', { name: request.name });
     const earlier = client.ask('Lock.Lock', request);
-    await isWaiting.promise;
+    await isWaiting;
     await client.ask('Lock.Unlock', other);
     const held = await client.ask('Lock.Lock', request);
-    waited.reject(new Error('given up'));
+    giveUp();
     assert.ok('code' in (await earlier) && 'key' in held);
     const { count } = (await client.ask('KV.Range', { key: held.key })) as { count: bigint };
     assert.equal(count, 1n);
+  });
+
+  test('keeps no lock for a call without a lease that ends late: nobody could give it back', async (t) => {
+    const { isWaiting, giveUp } = holdWatch(t);
+    const name = Buffer.from('without lease');
+    const other = await client.ask('Lock.Lock', { name });
+    const late = client.ask('Lock.Lock', { name });
+    await isWaiting;
+    await client.ask('Lock.Unlock', other);
+    giveUp();
+    await late;
+    const range = { key: Buffer.from(`${name}/`), rangeEnd: Buffer.from(`${name}0`) };
+    assert.equal(((await client.ask('KV.Range', range)) as { count: bigint }).count, 0n);
   });
 
   test('shows observers each leader, and does not look again for every candidate', async (t) => {
@@ -203,6 +213,16 @@ describe('a member', () => {
     await stopped;
   });
 });
+
+/** Whoever waits for a lock sees nothing, until the test ends the wait with an error. */
+function holdWatch(t: TestContext): { readonly isWaiting: Promise<void>; readonly giveUp: () => void } {
+  const [isWaiting, waited] = [Promise.withResolvers<void>(), Promise.withResolvers<never>()];
+  t.mock.method(Object.getPrototypeOf(memoryStateMachine()), 'watch', () => {
+    isWaiting.resolve();
+    return { next: () => waited.promise };
+  });
+  return { isWaiting: isWaiting.promise, giveUp: () => waited.reject(new Error('given up')) };
+}
 
 /** For messages of up to 255 bytes. */
 function framed(type: string, message: object): Buffer {

@@ -69,7 +69,7 @@ export class Member {
   async change<R extends SingleRequest>(request: R, signal?: AbortSignal): Promise<Answer<R>> {
     if (signal !== undefined) {
       // By itself: in an entry it would wait as long as the most patient of the others.
-      await this.whenLed(signal);
+      await this.whenLeaderKnown(signal);
     }
     const response = await this.#changes.propose(request, signal).catch((error: unknown) => {
       throw statusOfWrite(error);
@@ -82,7 +82,7 @@ export class Member {
   }
 
   /** Resolves when a leader is known, for a write. @throws StatusError when its time is over before */
-  async whenLed(signal: AbortSignal): Promise<void> {
+  async whenLeaderKnown(signal: AbortSignal): Promise<void> {
     if (this.node.leaderId() === null) {
       await this.node.ensureLinearizable({ timeoutMs: this.times.requestMs, signal }).catch((error: unknown) => {
         throw statusOfWrite(error);

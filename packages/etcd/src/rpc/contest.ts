@@ -30,7 +30,7 @@ export class Contest {
   }
 
   /**
-   * Resolves when it is first; when the signal comes before, its key is removed unless that is first meanwhile.
+   * Resolves when it is first; when the signal comes before, its key is removed, unless the client may hold it.
    * @throws StatusError when the lease has ended
    */
   async win(givenLease: bigint, value: Uint8Array, signal: AbortSignal): Promise<Contender> {
@@ -40,7 +40,7 @@ export class Contest {
     const isNew = { key, is: '=', field: 'createRevision', operand: 0 } as const;
     const success: readonly Operation[] = [{ type: 'put', key, value, lease }, own];
     const entry = { type: 'transaction', compare: [isNew], success, failure: [own] } as const;
-    await this.#member.whenLed(signal);
+    await this.#member.whenLeaderKnown(signal);
     // Without the signal: a key that it may have left could not be removed.
     const { responses, revision } = await this.#member.change(entry);
     const found = responses.at(-1);
@@ -54,10 +54,11 @@ export class Contest {
     try {
       await this.#whenFirst(createRevision, signal);
     } catch (error) {
-      // This may come late. If the key is first by then, the client may have asked again, and hold the lock with it.
+      // This may come late. If the key is first by then, a client with a lease may have asked again, and hold the lock.
       const isFirst = { ...this.#range, is: '>', field: 'createRevision', operand: createRevision - 1 } as const;
-      const failure = [{ type: 'delete', key }] as const;
-      await change(this.#member, contender, { type: 'transaction', compare: [isFirst], success: [], failure });
+      const removal = { type: 'delete', key } as const;
+      const unlessFirst = { type: 'transaction', compare: [isFirst], success: [], failure: [removal] } as const;
+      await change(this.#member, contender, givenLease === 0n ? removal : unlessFirst);
       throw error;
     }
     const { keyValues } = await this.#member.read('linearizable', (state) => state.range(own));
