@@ -13,7 +13,7 @@
  * range.
  */
 import type { Entry, EntryKind } from '../core/entry.ts';
-import { blankEntry, membershipEntry, normalEntry } from '../core/entry.ts';
+import { blankEntry, membershipEntry, normalEntry, partsOf } from '../core/entry.ts';
 import { logId } from '../core/ids.ts';
 import { u32At } from './byte-reader.ts';
 import { putCounter, putU32 } from './byte-writer.ts';
@@ -91,30 +91,10 @@ export function encodeEntries(entries: readonly Entry[]): Uint8Array {
   return bytes;
 }
 
-/** The entries of all lists, in order. Their bytes are joined, too, when all of them were encoded already. */
-export function joinEntries(lists: readonly (readonly Entry[])[]): readonly Entry[] {
-  const [first] = lists;
-  if (lists.length === 1 && first !== undefined) {
-    return first;
-  }
-  const entries = lists.flat();
-  let size = 0;
-  for (const list of lists) {
-    const bytes = knownBytes(list);
-    if (bytes === undefined) {
-      return entries;
-    }
-    size += bytes.byteLength;
-  }
-  const joined = allocate(size);
-  let offset = 0;
-  for (const list of lists) {
-    const bytes = encodeEntries(list);
-    joined.set(bytes, offset);
-    offset += bytes.byteLength;
-  }
-  remember(entries, joined);
-  return entries;
+/** As `encodeEntries`, in pieces: lists that were joined after they were encoded are not even copied. */
+export function encodeInPieces(entries: readonly Entry[]): readonly Uint8Array[] {
+  const pieces = partsOf(entries).map(knownBytes);
+  return pieces.every((piece) => piece !== undefined) ? pieces : [encodeEntries(entries)];
 }
 
 /**

@@ -51,3 +51,26 @@ export function entryBytes(entry: Entry): number {
   const members = entry.membership === null ? 0 : entry.membership.nodes.size * MEMBER_BYTES;
   return ENTRY_OVERHEAD_BYTES + entry.payload.byteLength + members;
 }
+
+/** A `WeakMap` would keep the parts alive for one more garbage collection. */
+const PARTS: unique symbol = Symbol('parts');
+
+type Entries = readonly Entry[] & { readonly [PARTS]?: readonly Entries[] };
+
+/**
+ * The entries of all lists, in order. The result still knows the lists, so that those that were encoded need not be
+ * again. None of them may change afterwards.
+ */
+export function joinEntries(lists: readonly (readonly Entry[])[]): readonly Entry[] {
+  if (lists.length <= 1) {
+    return lists[0] ?? [];
+  }
+  const entries = lists.flat();
+  Reflect.defineProperty(entries, PARTS, { value: lists.flatMap(partsOf) });
+  return entries;
+}
+
+/** The lists that it was joined from, or else itself. */
+export function partsOf(entries: Entries): readonly (readonly Entry[])[] {
+  return entries[PARTS] ?? [entries];
+}

@@ -1,6 +1,7 @@
 /** Collects the effects of one batch: a single persist for all that must be durable, then the rest in order. */
 import type { Effect, OutgoingMessage } from './effect.ts';
 import type { Entry } from './entry.ts';
+import { joinEntries } from './entry.ts';
 import type { HardState } from './hard-state.ts';
 import type { LogIndex, NodeId } from './ids.ts';
 import type { DurableLog } from './log/durable-log.ts';
@@ -100,7 +101,6 @@ export class Outbox {
     if (!this.#dirty) {
       return;
     }
-    const only = this.#entries.length === 1 ? this.#entries[0] : undefined;
     this.#seq += 1;
     this.#durable.issue(this.#seq, this.#truncateFrom, this.#lastIndex);
     this.#writes.push({
@@ -108,7 +108,7 @@ export class Outbox {
       seq: this.#seq,
       hardState: this.#hardState,
       truncateFrom: this.#truncateFrom,
-      entries: only ?? this.#entries.flat(),
+      entries: joinEntries(this.#entries),
       afterDurable: this.#afterDurable,
     });
     this.#dirty = false;

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { crc32 } from 'node:zlib';
 import { crcIn, crcOf, joinCrcs, noteCrc } from '../../src/codec/crc.ts';
-import { decodeEntries, encodeEntries, joinEntries } from '../../src/codec/record.ts';
-import { normalEntry } from '../../src/core/entry.ts';
+import { decodeEntries, encodeEntries } from '../../src/codec/record.ts';
+import { joinEntries, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
 
 test('the checksum of a range of any length is that of zlib', () => {

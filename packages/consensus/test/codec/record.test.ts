@@ -5,13 +5,13 @@ import {
   decodeEntries,
   decodeRecord,
   encodeEntries,
+  encodeInPieces,
   encodeRecord,
-  joinEntries,
   MAX_RECORD_BYTES,
   RECORD_HEADER_BYTES,
 } from '../../src/codec/record.ts';
 import type { Entry } from '../../src/core/entry.ts';
-import { blankEntry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
+import { blankEntry, joinEntries, membershipEntry, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
 import { EMPTY_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import { CorruptionError } from '../../src/errors.ts';
@@ -189,24 +189,24 @@ describe('a batch of records', () => {
 describe('joined lists of entries', () => {
   const lists = [entriesAt(1, 3), entriesAt(4, 1), entriesAt(5, 2)];
 
-  test('have the bytes of all of them, without being encoded again when each was encoded before', () => {
+  test('keep the very bytes of each, when each was encoded before, also when they are joined again', () => {
     const encoded = lists.map((list) => encodeEntries(list));
-    const joined = joinEntries(lists);
+    const joined = joinEntries([joinEntries(lists.slice(0, 2)), ...lists.slice(2)]);
     assert.deepEqual(joined, lists.flat());
-    assert.deepEqual(Buffer.from(encodeEntries(joined)), Buffer.concat(encoded));
-    for (const bytes of encoded) {
-      bytes.fill(0);
-    }
-    assert.ok(
-      encodeEntries(joinEntries(lists)).every((byte) => byte === 0),
-      'joined, not encoded',
+    assert.deepEqual(
+      encodeInPieces(joined).map((piece) => encoded.indexOf(piece)),
+      [0, 1, 2],
     );
+    assert.deepEqual(Buffer.from(encodeEntries(joined)), Buffer.concat(encoded));
   });
 
-  test('are encoded when one was not', () => {
+  test('are encoded as one when one was not', () => {
     const fresh = [entriesAt(1, 2), entriesAt(3, 2)];
     encodeEntries(fresh[0] ?? []);
-    assert.deepEqual(decodeEntries(encodeEntries(joinEntries(fresh)), 4), fresh.flat());
+    assert.deepEqual(
+      encodeInPieces(joinEntries(fresh)).map((piece) => decodeEntries(piece, 4)),
+      [fresh.flat()],
+    );
   });
 
   test('of one list are that list', () => {

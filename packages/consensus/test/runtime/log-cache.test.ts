@@ -36,6 +36,20 @@ test('a read of the same range gets the same array, first of all the one that wa
   assert.equal(cache.slice(2, 4), part);
 });
 
+test('peers get the array that was appended although the applier has asked for older entries meanwhile', () => {
+  const cache = cacheOf(10, 21);
+  const appended = entries(1, 21, 24);
+  cache.append(appended);
+  cache.slice(12, 15);
+  assert.equal(cache.slice(21, 24), appended);
+  cache.truncate(22);
+  cache.append(entries(2, 22, 24));
+  assert.deepEqual(
+    cache.slice(21, 24)?.map(({ logId }) => logId.term),
+    [1, 2, 2],
+  );
+});
+
 test('eviction follows the bytes, oldest first, and spares what lies after the given index', () => {
   const cache = cacheOf(10, 20, 4 * ENTRY_BYTES);
   assert.equal(cache.bytes, 10 * ENTRY_BYTES);

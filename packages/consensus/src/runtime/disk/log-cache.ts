@@ -26,7 +26,9 @@ export class LogCache {
   /** Index of the entry in slot 0. */
   #base: LogIndex;
   #bytes = 0;
-  #lastSlice: { readonly fromIndex: LogIndex; readonly entries: readonly Entry[] } | null = null;
+  /** Kept apart from `#lastSlice`: between the write and the peers, the applier asks for older entries. */
+  #lastAppended: readonly Entry[] = [];
+  #lastSlice: readonly Entry[] = [];
 
   constructor(lastIndex: LogIndex, maxBytes: number) {
     this.#base = lastIndex + 1;
@@ -46,19 +48,19 @@ export class LogCache {
   }
 
   append(entries: readonly Entry[]): void {
-    const first = entries[0];
-    if (first === undefined) {
+    if (entries.length === 0) {
       return;
     }
     for (const entry of entries) {
       this.#entries.push(entry);
       this.#bytes += memoryBytes(entry);
     }
-    this.#lastSlice = { fromIndex: first.logId.index, entries };
+    this.#lastAppended = entries;
   }
 
   truncate(fromIndex: LogIndex): void {
-    this.#lastSlice = null;
+    this.#lastAppended = [];
+    this.#lastSlice = [];
     const length = Math.max(fromIndex - this.#base, this.#head);
     for (const entry of this.#entries.splice(length)) {
       if (entry !== undefined) {
@@ -76,7 +78,8 @@ export class LogCache {
     this.#head = 0;
     this.#base = lastIndex + 1;
     this.#bytes = 0;
-    this.#lastSlice = null;
+    this.#lastAppended = [];
+    this.#lastSlice = [];
   }
 
   /** The entries of `[fromIndex, toIndex)`, or `null` when not all of them are here. */
@@ -84,13 +87,14 @@ export class LogCache {
     if (fromIndex < this.firstIndex || toIndex > this.lastIndex + 1) {
       return null;
     }
-    const last = this.#lastSlice;
-    if (last !== null && last.fromIndex === fromIndex && last.entries.length === toIndex - fromIndex) {
-      return last.entries;
+    if (isRange(this.#lastAppended, fromIndex, toIndex)) {
+      return this.#lastAppended;
     }
-    const entries = this.#entries.slice(fromIndex - this.#base, toIndex - this.#base) as Entry[];
-    this.#lastSlice = { fromIndex, entries };
-    return entries;
+    if (!isRange(this.#lastSlice, fromIndex, toIndex)) {
+      // A cast: none of these is evicted.
+      this.#lastSlice = this.#entries.slice(fromIndex - this.#base, toIndex - this.#base) as Entry[];
+    }
+    return this.#lastSlice;
   }
 
   /**
@@ -127,6 +131,10 @@ export class LogCache {
     this.#base += this.#head;
     this.#head = 0;
   }
+}
+
+function isRange(entries: readonly Entry[], fromIndex: LogIndex, toIndex: LogIndex): boolean {
+  return entries.length === toIndex - fromIndex && entries[0]?.logId.index === fromIndex;
 }
 
 function memoryBytes(entry: Entry): number {

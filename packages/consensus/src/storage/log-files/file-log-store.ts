@@ -1,6 +1,6 @@
 /** The log of a node in files of its own. */
 
-import { encodeEntries } from '../../codec/record.ts';
+import { encodeInPieces } from '../../codec/record.ts';
 import type { Entry } from '../../core/entry.ts';
 import type { HardState } from '../../core/hard-state.ts';
 import type { LogId, LogIndex } from '../../core/ids.ts';
@@ -154,7 +154,7 @@ export class FileLogStore implements LogStore {
   async append(entries: readonly Entry[]): Promise<void> {
     const log = this.#writable('append');
     // Entries that can't be written throw here, before they are counted.
-    encodeEntries(entries);
+    encodeInPieces(entries);
     for (const { logId } of entries) {
       const { term, index } = this.#outline.last;
       if (!this.#outline.tryAdd(logId)) {

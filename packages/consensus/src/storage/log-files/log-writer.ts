@@ -2,7 +2,7 @@
 
 import { u32At } from '../../codec/byte-reader.ts';
 import { crcOf } from '../../codec/crc.ts';
-import { encodeEntries, RECORD_HEADER_BYTES } from '../../codec/record.ts';
+import { encodeInPieces, RECORD_HEADER_BYTES } from '../../codec/record.ts';
 import type { Entry } from '../../core/entry.ts';
 import type { LogIndex } from '../../core/ids.ts';
 import { storeName } from '../../ports/store-identity.ts';
@@ -26,7 +26,7 @@ export type LogWrite =
 interface WaitingWrite {
   readonly write: LogWrite;
   /** Empty for a barrier. */
-  readonly frame: Uint8Array;
+  readonly frames: readonly Uint8Array[];
   /** Was handed in after it, and must not reach the disk before it. */
   carried: LogChange | null;
   readonly resolve: () => void;
@@ -54,7 +54,7 @@ export class LogWriter {
   /** Writes take effect, and promises resolve, in the order of the calls. After one failed all later ones do. */
   write(write: LogWrite): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ write, frame: frameOf(write), carried: null, resolve, reject });
+      this.#waiting.push({ write, frames: framesOf(write), carried: null, resolve, reject });
       if (!this.#isRunning) {
         this.#isRunning = true;
         // Calls of the same turn share a batch. That turn's messages leave first: peers must write too, and assembling
@@ -124,8 +124,8 @@ export class LogWriter {
   #takeBatch(): readonly WaitingWrite[] {
     let count = 0;
     let bytes = 0;
-    for (const { frame } of this.#waiting) {
-      bytes += frame.byteLength;
+    for (const { frames } of this.#waiting) {
+      bytes += bytesOf(frames);
       if (count > 0 && bytes > BATCH_BYTES) {
         break;
       }
@@ -143,7 +143,7 @@ export class LogWriter {
     const carried = batch.findLast((each) => each.carried !== null)?.carried ?? this.#carried;
     const carriedFrame = carried === null ? NOTHING : encodeChange(carried);
     this.#carried = null;
-    const frames = [carriedFrame, ...batch.map(({ frame }) => frame)].filter(({ byteLength }) => byteLength > 0);
+    const frames = [carriedFrame, ...batch.flatMap((each) => each.frames)].filter(({ byteLength }) => byteLength > 0);
     if (frames.length === 0) {
       return;
     }
@@ -154,19 +154,19 @@ export class LogWriter {
     if (carried !== null) {
       this.#image.apply(carried);
     }
-    for (const { write, frame } of batch) {
-      this.#apply(write, frame, offset);
-      offset += frame.byteLength;
+    for (const each of batch) {
+      this.#apply(each.write, each.frames, offset);
+      offset += bytesOf(each.frames);
     }
   }
 
-  #apply(write: LogWrite, frame: Uint8Array, offset: number): void {
+  #apply(write: LogWrite, frames: readonly Uint8Array[], offset: number): void {
     if (write?.type === 'together') {
       let at = 0;
       for (const each of write.writes) {
-        const { byteLength } = frameOf(each);
-        this.#apply(each, frame.subarray(at, at + byteLength), offset + at);
-        at += byteLength;
+        const own = framesOf(each);
+        this.#apply(each, own, offset + at);
+        at += bytesOf(own);
       }
       return;
     }
@@ -176,24 +176,33 @@ export class LogWriter {
       }
       return;
     }
-    let at = 0;
-    for (const { logId } of write.entries) {
-      if (!this.#image.tryAdd(logId, this.#segments.number, offset + at)) {
-        throw new Error(`entry ${logId.index} was written to a log in which it is not the next one`);
+    let count = 0;
+    let start = offset;
+    for (const frame of frames) {
+      for (let at = 0; at < frame.byteLength; at += RECORD_HEADER_BYTES + u32At(frame, at + 8)) {
+        // A cast: there is a record for each entry.
+        const { logId } = write.entries[count++] as Entry;
+        if (!this.#image.tryAdd(logId, this.#segments.number, start + at)) {
+          throw new Error(`entry ${logId.index} was written to a log in which it is not the next one`);
+        }
       }
-      at += RECORD_HEADER_BYTES + u32At(frame, at + 8);
+      start += frame.byteLength;
     }
   }
 }
 
-function frameOf(write: LogWrite): Uint8Array {
+function bytesOf(frames: readonly Uint8Array[]): number {
+  return frames.reduce((sum, { byteLength }) => sum + byteLength, 0);
+}
+
+function framesOf(write: LogWrite): readonly Uint8Array[] {
   if (write === null) {
-    return NOTHING;
+    return [];
   }
   if (write.type === 'together') {
-    return Buffer.concat(write.writes.map(frameOf));
+    return write.writes.flatMap(framesOf);
   }
-  return write.type === 'append' ? encodeEntries(write.entries) : encodeChange(write);
+  return write.type === 'append' ? encodeInPieces(write.entries) : [encodeChange(write)];
 }
 
 /** The first index that the write changes. */

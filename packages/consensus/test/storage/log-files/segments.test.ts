@@ -2,6 +2,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { sampleEntries, sampleEntry } from '../../../../testing/src/conformance/sample-entries.ts';
+import { encodeEntries } from '../../../src/codec/record.ts';
+import { joinEntries } from '../../../src/core/entry.ts';
 import { logId } from '../../../src/core/ids.ts';
 import { FileLogStore } from '../../../src/storage/log-files/index.ts';
 import { BATCH_HEAD_BYTES } from '../../../src/storage/log-files/log-batch.ts';
@@ -24,6 +26,20 @@ describe('a log in files', () => {
       lab.operations.map(({ type }) => type),
       ['write', 'sync'],
     );
+  });
+
+  test('finds each entry of lists that were encoded one by one and written as one', async () => {
+    const lab = new LogLab();
+    await lab.open();
+    const lists = [0, 1, 2].map((list) => [1, 2, 3].map((at) => sampleEntry(1, 3 * list + at, 10 * list + at)));
+    for (const list of lists) {
+      encodeEntries(list);
+    }
+    await lab.store.append(joinEntries(lists));
+    const readEach = () => Promise.all(lists.flat().map(({ logId: { index } }) => lab.store.read(index, index + 1, 1)));
+    assert.deepEqual((await readEach()).flat(), lists.flat());
+    await lab.killAndOpen();
+    assert.deepEqual((await readEach()).flat(), lists.flat());
   });
 
   test('lets the committed position go with the next write', async () => {

@@ -1,0 +1,22 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Entry } from '../../src/core/entry.ts';
+import { partsOf } from '../../src/core/entry.ts';
+import { DurableLog } from '../../src/core/log/durable-log.ts';
+import { Outbox } from '../../src/core/outbox.ts';
+import { entries } from '../support/fake-node.ts';
+
+test('the write of a batch knows the appends that it was made of, so that none is encoded again', () => {
+  const received: (readonly Entry[])[] = [entries(1, 1, 3), entries(1, 3, 6)];
+  const out = new Outbox(new DurableLog(0), 0);
+  for (const list of received) {
+    out.append(list);
+  }
+  const [write] = out.take();
+  assert.ok(write?.type === 'persist');
+  assert.deepEqual(write.entries, received.flat());
+  assert.deepEqual(
+    partsOf(write.entries).map((part) => received.indexOf(part)),
+    [0, 1],
+  );
+});
