@@ -43,3 +43,34 @@ test('what is refused again and again while nothing is applied is not kept for e
   const other = filled();
   assert.equal(other.found.take(other.last)?.value, 'last');
 });
+
+/** Applies each of 100 payloads when so many more were checked. Returns those that had to be read again. */
+function missedOf(ahead: (count: number) => number): number[] {
+  const found = new FoundPayloads<number>();
+  const waiting: Uint8Array[] = [];
+  const missed: number[] = [];
+  for (let count = 0; count < 100; count += 1) {
+    const next = payload(1024 * 1024);
+    waiting.push(next);
+    found.add(next, count);
+    while (waiting.length > ahead(count)) {
+      const number = count + 1 - waiting.length;
+      missed.push(...(found.take(waiting.shift() ?? next)?.value === number ? [] : [number]));
+    }
+  }
+  return missed;
+}
+
+test('a load without a pause is read once, however long it lasts', () => {
+  assert.deepEqual(
+    missedOf(() => 3),
+    [],
+  );
+});
+
+test('after too many have waited, only those that were forgotten are read again', () => {
+  assert.deepEqual(
+    missedOf((count) => (count < 10 ? 10 : 3)),
+    [0, 1, 2, 3, 4, 5, 6, 7],
+  );
+});

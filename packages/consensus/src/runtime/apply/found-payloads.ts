@@ -19,14 +19,16 @@ const OVERHEAD_BYTES = 512;
 export class FoundPayloads<Value> {
   /** In the order in which they were checked, which is that in which they are applied. */
   #found: Found<Value>[] = [];
-  /** Of all that were added since there were none. */
   #bytes = 0;
+  /** So many were let go, and may still be applied before the first that is here. */
+  #forgotten = 0;
+  /** One of them was: the others are not looked for. */
+  #isMissing = false;
 
   /** When there are too many it forgets them: they are only read again. */
   add(payload: Uint8Array, value: Value): void {
-    if (this.#found.length === 0 || this.#bytes > KEPT_BYTES_MAX) {
-      this.#found = [];
-      this.#bytes = 0;
+    if (this.#bytes > KEPT_BYTES_MAX) {
+      this.#forget();
     }
     this.#found.push(new Found(payload, value));
     this.#bytes += payload.byteLength + OVERHEAD_BYTES;
@@ -35,13 +37,41 @@ export class FoundPayloads<Value> {
   /** Once for each: whoever gets it may change it. */
   take(payload: Uint8Array): Found<Value> | undefined {
     const first = this.#found[0];
-    if (first === undefined || isSame(first.payload, payload)) {
-      return this.#found.shift();
+    if (first !== undefined && isSame(first.payload, payload)) {
+      return this.#takeAt(0);
     }
-    // Those before it did not get into the log; when it isn't there, another leader appended it.
-    const at = this.#found.findIndex((each) => isSame(each.payload, payload));
-    this.#found.splice(0, at === -1 ? this.#found.length : at);
-    return this.#found.shift();
+    // Those before it did not get into the log.
+    const isSought = first !== undefined && !this.#isMissing;
+    const at = isSought ? this.#found.findIndex((each) => isSame(each.payload, payload)) : -1;
+    if (at !== -1) {
+      return this.#takeAt(at);
+    }
+    if (this.#forgotten > 0) {
+      this.#forgotten -= 1;
+      this.#isMissing = this.#forgotten > 0;
+    } else if (first !== undefined) {
+      // Another leader appended it.
+      this.#forget();
+    }
+    return undefined;
+  }
+
+  /** Lets go of those before it, too. */
+  #takeAt(at: number): Found<Value> | undefined {
+    let found: Found<Value> | undefined;
+    for (let count = 0; count <= at; count += 1) {
+      found = this.#found.shift();
+      this.#bytes -= (found?.payload.byteLength ?? 0) + OVERHEAD_BYTES;
+    }
+    this.#forgotten = 0;
+    this.#isMissing = false;
+    return found;
+  }
+
+  #forget(): void {
+    this.#forgotten += this.#found.length;
+    this.#found = [];
+    this.#bytes = 0;
   }
 }
 
