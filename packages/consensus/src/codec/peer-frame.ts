@@ -111,9 +111,17 @@ function countJoined(body: readonly Uint8Array[]): { joinedChunks: number; joine
   return { joinedChunks, joinedBytes };
 }
 
+export interface FrameReaderOptions {
+  /** Header and body; a longer frame is refused as soon as it is announced. */
+  readonly maxFrameBytes: number;
+  /** Is given back each chunk that was copied as a whole, so that nothing refers to it. */
+  readonly onCopied?: (chunk: Uint8Array) => void;
+}
+
 /** Makes frames of a stream of bytes, however these are cut into chunks. One per connection. */
 export class FrameReader {
   readonly #maxFrameBytes: number;
+  readonly #onCopied: FrameReaderOptions['onCopied'];
   /** The header of an incomplete frame. */
   readonly #header: Buffer = Buffer.alloc(FRAME_HEADER_BYTES);
   /** What is here of its body, and how much of the last piece is still empty. */
@@ -123,11 +131,13 @@ export class FrameReader {
   /** What came last, and how much of it was read. */
   #chunk = NO_BYTES;
   #offset = 0;
+  /** Is a part of it in use without a copy? */
+  #isViewed = false;
   #failure: Error | null = null;
 
-  /** `maxFrameBytes` counts header and body; a longer frame is refused as soon as it is announced. */
-  constructor({ maxFrameBytes }: { readonly maxFrameBytes: number }) {
+  constructor({ maxFrameBytes, onCopied }: FrameReaderOptions) {
     this.#maxFrameBytes = maxFrameBytes;
+    this.#onCopied = onCopied;
   }
 
   /** The memory that an incomplete frame will need, as far as is known. */
@@ -139,6 +149,7 @@ export class FrameReader {
   add(chunk: Uint8Array): void {
     this.#chunk = chunk;
     this.#offset = 0;
+    this.#isViewed = false;
   }
 
   /**
@@ -176,6 +187,7 @@ export class FrameReader {
       const size = this.#keptBytes === 0 && left >= FRAME_HEADER_BYTES ? this.#frameBytes(chunk, at) : null;
       if (size !== null && size <= left) {
         this.#offset += size;
+        this.#isViewed = true;
         return toFrame(chunk, at, viewOf(chunk, at + FRAME_HEADER_BYTES, at + size));
       }
       const taken = this.#keep(chunk.subarray(at));
@@ -184,6 +196,9 @@ export class FrameReader {
       if (this.#keptBytes >= FRAME_HEADER_BYTES && this.#keptBytes === this.#frameBytes(this.#header, 0)) {
         return this.#takeKept();
       }
+    }
+    if (!this.#isViewed && chunk.length > 0) {
+      this.#onCopied?.(chunk);
     }
     this.add(NO_BYTES);
     return null;
@@ -201,6 +216,7 @@ export class FrameReader {
       const isLarge = bytes.byteLength >= Math.max(KEPT_CHUNK_BYTES_MIN, bytes.buffer.byteLength / 2);
       if (isLarge && leftBytes > Math.max(PIECE_BYTES, bytes.byteLength)) {
         this.#pieces.push(bytes);
+        this.#isViewed = true;
         return bytes.byteLength;
       }
       this.#roomBytes = Math.min(leftBytes, PIECE_BYTES);

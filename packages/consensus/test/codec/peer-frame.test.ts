@@ -193,3 +193,22 @@ test('a long frame is whole whatever the sizes of its chunks, and large ones are
   });
   assert.ok((allocatedBytes[0] ?? body.length) <= 2 * 1024 * 1024, `${allocatedBytes[0]} bytes were reserved`);
 });
+
+test('a chunk that is given back may be overwritten, and no frame changes', () => {
+  const long: Sent = { type: 'message', id: 0, body: [new Uint8Array(3 * 1024 * 1024).fill(7)] };
+  let copiedCount = 0;
+  fc.assert(
+    fc.property(fc.array(frames, { maxLength: 4 }), fc.array(fc.nat(), { maxLength: 40 }), (some, places) => {
+      const sent = places.length % 8 === 0 ? [...some, long, ...some] : some;
+      const onCopied = (chunk: Uint8Array): void => {
+        copiedCount += 1;
+        chunk.fill(0xee);
+      };
+      const reader = new FrameReader({ maxFrameBytes: 4 * 1024 * 1024, onCopied });
+      const found = cut(streamOf(sent), places).flatMap((chunk) => reader.push(chunk));
+      assert.deepStrictEqual(found, expected(sent));
+    }),
+    { numRuns: 200 },
+  );
+  assert.ok(copiedCount > 0);
+});

@@ -2,6 +2,7 @@
  * Takes frames from a socket, in each turn of the event loop no more than a share of it: a peer that sends without end
  * keeps nobody waiting but itself.
  */
+import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Frame } from '../../codec/peer-frame.ts';
 import { FrameReader } from '../../codec/peer-frame.ts';
@@ -19,6 +20,9 @@ const FRAME_COST_BYTES = 8 * 1024;
  */
 const FLOOD_MESSAGES = 256;
 const FLOOD_COST_BYTES = 16 * FRAME_COST_BYTES;
+
+/** Smaller chunks are not worth the call that frees them. */
+const FREED_BYTES_MIN = 8 * 1024;
 
 export interface FrameIntakeOptions {
   readonly maxFrameBytes: number;
@@ -45,7 +49,8 @@ export class FrameIntake {
   constructor(socket: Duplex, options: FrameIntakeOptions) {
     this.#socket = socket;
     this.#options = options;
-    this.#reader = new FrameReader(options);
+    // Another kind of stream may hand on memory that its writer still uses.
+    this.#reader = new FrameReader(socket instanceof Socket ? { ...options, onCopied: free } : options);
     socket.on('drain', () => this.#take());
   }
 
@@ -109,5 +114,15 @@ export class FrameIntake {
         this.#take();
       });
     }
+  }
+}
+
+/**
+ * A socket gives each read memory of its own. Left to the garbage collector, that counts against the old generation, and
+ * sets off full collections: with large requests they took a quarter of a follower's time.
+ */
+function free({ buffer, byteLength }: Uint8Array): void {
+  if (byteLength >= FREED_BYTES_MIN && byteLength === buffer.byteLength && buffer instanceof ArrayBuffer) {
+    buffer.transfer(0);
   }
 }

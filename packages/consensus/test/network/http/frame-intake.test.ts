@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
@@ -126,4 +127,31 @@ test('nothing is kept of a stream that has ended', async (t) => {
   socket.push(frames(1));
   await turn();
   assert.deepEqual([taken.length, socket.readableLength], [1, 0]);
+});
+
+test('what a socket has read is freed once it is copied; memory that others may use is not', () => {
+  const frame = Buffer.concat(encodeFrame({ type: 'message', id: 0, body: [new Uint8Array(30_000).fill(1)] }));
+  const leftOf = (socket: Duplex, chunks: readonly Uint8Array[]): number[] => {
+    const bodies: Uint8Array[] = [];
+    const intake = new FrameIntake(socket, {
+      maxFrameBytes: TURN_BYTES,
+      timers: { nextTurn: () => undefined },
+      shareBytes: () => TURN_BYTES,
+      isAnswering: false,
+      onFrame: ({ body }) => bodies.push(body),
+      onError: (error) => assert.fail(String(error)),
+    });
+    for (const chunk of chunks) {
+      intake.add(chunk);
+    }
+    socket.destroy();
+    assert.deepEqual(bodies, [new Uint8Array(30_000).fill(1)]);
+    return chunks.map(({ length }) => length);
+  };
+  const shared = () => [frame.subarray(0, 10_000), frame.subarray(10_000, 20_000), frame.subarray(20_000)];
+  const own = () => shared().map((chunk) => new Uint8Array(chunk));
+  assert.deepEqual(leftOf(new Socket(), own()).slice(0, 2), [0, 0]);
+  assert.deepEqual(leftOf(new Socket(), [new Uint8Array(frame)]), [frame.length]);
+  assert.deepEqual(leftOf(new Socket(), shared()), [10_000, 10_000, 10_020]);
+  assert.deepEqual(leftOf(new Duplex({ read: () => undefined }), own()), [10_000, 10_000, 10_020]);
 });
