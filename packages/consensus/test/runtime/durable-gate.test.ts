@@ -106,6 +106,7 @@ describe('what survives a restart by itself does not get ahead of the log', () =
         logsSinceLast: 0,
         logBytesSinceLast: 0,
         logBytes: () => 0,
+        isLogDurable: true,
         whenWhole: () => null,
         whenDurable: async (index) => {
           const passing = gate.pass(index);

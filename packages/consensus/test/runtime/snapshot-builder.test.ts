@@ -15,6 +15,7 @@ interface KitOptions {
   readonly logBytesSinceLast?: number;
   readonly lastSnapshot?: number;
   readonly lastBytes?: number;
+  readonly isLogDurable?: boolean;
 }
 
 async function makeKit(options: KitOptions = {}) {
@@ -32,6 +33,7 @@ async function makeKit(options: KitOptions = {}) {
       logsSinceLast: options.logsSinceLast ?? 10,
       logBytesSinceLast: options.logBytesSinceLast ?? 0,
       logBytes: (after, index) => 10 * (index - after),
+      isLogDurable: options.isLogDurable ?? true,
       whenWhole: () => null,
       whenDurable: async () => undefined,
       mayWrite: () => kit.mayWrite,
@@ -126,6 +128,35 @@ test('a large state is not built for a short log: when both are as large, after 
   assert.deepEqual([builtIndexes(kit), kit.failures.length], [[], 1]);
   await applyTo(164_000);
   assert.deepEqual(builtIndexes(kit), [164_000], 'what failed is tried again soon');
+});
+
+/** Which of the intervals from `first` on end with a snapshot, when they end at these times of the log. */
+async function pacedOf(timesMs: readonly number[], options: KitOptions = {}, first = 1): Promise<number[]> {
+  const { logsSinceLast = 10_000 } = options;
+  const kit = await makeKit({ logsSinceLast, lastSnapshot: (first - 1) * logsSinceLast, ...options });
+  for (const [at, lastTimeMs] of timesMs.entries()) {
+    const index = (first + at) * logsSinceLast;
+    kit.machine.setApplied({ ...kit.machine.applied(), lastApplied: logId(1, index), lastTimeMs });
+    kit.builder.onApplied(index);
+    await kit.time.runTurns();
+  }
+  return builtIndexes(kit).map((index) => index / logsSinceLast);
+}
+
+const BUSY_MS = [100, 400, 900, 1100, 1500, 1999, 2000, 9000];
+
+test('a busy node builds one in each second of the log, and so does one that has started meanwhile', async () => {
+  assert.deepEqual(await pacedOf(BUSY_MS), [1, 4, 7, 8]);
+  assert.deepEqual(await pacedOf(BUSY_MS.slice(2), {}, 3), [3, 4, 7, 8]);
+});
+
+test('none is left out of short intervals, nor for a log in memory', async () => {
+  assert.deepEqual(await pacedOf(BUSY_MS, { logsSinceLast: 9999 }), [1, 2, 3, 4, 5, 6, 7, 8]);
+  assert.deepEqual(await pacedOf(BUSY_MS, { isLogDurable: false }), [1, 2, 3, 4, 5, 6, 7, 8]);
+});
+
+test('some are built while the time of the log stands still', async () => {
+  assert.deepEqual(await pacedOf(new Array(70).fill(5000)), [1, 32, 64]);
 });
 
 test('after a failure the log grows by as much again before it is tried for its size', async () => {

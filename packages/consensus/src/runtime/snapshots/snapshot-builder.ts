@@ -26,6 +26,8 @@ export interface SnapshotBuilderParts {
   readonly mayWrite: () => boolean;
   /** Nothing may be made of this state. */
   readonly isStateWrong: () => boolean;
+  /** A log in memory costs more while it is kept than a snapshot does. */
+  readonly isLogDurable: boolean;
   /** `checksum`: of the content of the state, if the state machine has one. */
   readonly onBuilt: (snapshot: StoredSnapshot, checksum: ContentChecksum | null) => void;
   readonly onFailed: (error: unknown) => void;
@@ -34,7 +36,7 @@ export interface SnapshotBuilderParts {
 /** Part of the policy's interval to wait after a failure. */
 const RETRY_AFTER = 0.1;
 
-/** A smaller snapshot costs so little that it is built for any log. */
+/** A smaller snapshot is built for a log of any size. */
 const SMALL_BYTES: number = 1024 * 1024;
 
 /** The size of an interval is that of its last entries: the core does not know many more. */
@@ -42,6 +44,16 @@ const MEASURED_ENTRIES = 10_000;
 
 /** No more intervals go by without a snapshot, however small the requests are. */
 const INTERVALS_MAX = 1024;
+
+/**
+ * Even a small snapshot costs a node some milliseconds, and flushes. With intervals of so many entries or more, one in
+ * each `PACE_MS` of the log's time is enough; shorter ones were chosen on purpose.
+ */
+const PACED_ENTRIES_MIN = 10_000;
+const PACE_MS = 1000;
+
+/** One of so many is built at any pace: the log's time stands still while a clock that was set back catches up. */
+const PACED_INTERVALS_MAX = 32;
 
 export class SnapshotBuilder {
   readonly #parts: SnapshotBuilderParts;
@@ -51,8 +63,10 @@ export class SnapshotBuilder {
   #triedIndex: LogIndex;
   /** After a failure nothing is built by itself before this many entries are applied. */
   #retryIndex: LogIndex = 0;
-  /** Up to here the log was too short for one. */
+  /** Up to here the log was too short for one, or too young. */
   #passedIndex: LogIndex = 0;
+  /** In which `PACE_MS` of the log's time one was last due. */
+  #period: number | null = null;
   #building: Promise<StoredSnapshot | null> | null = null;
   #taking: Promise<void> | null = null;
   #isStopped = false;
@@ -177,18 +191,24 @@ export class SnapshotBuilder {
     }
   }
 
+  #isDue(appliedIndex: LogIndex): boolean {
+    if (appliedIndex < this.nextIndex) {
+      return false;
+    }
+    const isRepeated = this.#retryIndex > this.#triedIndex;
+    const isDue = isRepeated || (this.#isWorthIt(appliedIndex) && this.#isTime(appliedIndex));
+    this.#passedIndex = isDue ? this.#passedIndex : appliedIndex;
+    return isDue;
+  }
+
   /**
    * A state of a million objects is not written for each ten thousand small requests, but when these take as much room.
    * Until then only every second, fourth, eighth ... of the entries counts: so nodes that know a little more or less of
    * their logs still build after the same ones.
    */
-  #isDue(appliedIndex: LogIndex): boolean {
+  #isWorthIt(appliedIndex: LogIndex): boolean {
     const { logsSinceLast, logBytes } = this.#parts;
-    if (appliedIndex < this.nextIndex) {
-      return false;
-    }
-    const isRepeated = this.#retryIndex > this.#triedIndex;
-    if (this.#lastBytes <= SMALL_BYTES || isRepeated) {
+    if (this.#lastBytes <= SMALL_BYTES) {
       return true;
     }
     const measured = Math.min(logsSinceLast, MEASURED_ENTRIES);
@@ -197,9 +217,19 @@ export class SnapshotBuilder {
     while (intervals * intervalBytes < this.#lastBytes && intervals < INTERVALS_MAX) {
       intervals *= 2;
     }
-    const isDue = Math.floor(appliedIndex / logsSinceLast) % intervals === 0;
-    this.#passedIndex = isDue ? this.#passedIndex : appliedIndex;
-    return isDue;
+    return Math.floor(appliedIndex / logsSinceLast) % intervals === 0;
+  }
+
+  /** The time of an entry is the same on all nodes, and so is which one is the first of its period. */
+  #isTime(appliedIndex: LogIndex): boolean {
+    const { logsSinceLast, stateMachine, isLogDurable } = this.#parts;
+    const before = this.#period;
+    this.#period = Math.floor(stateMachine.applied().lastTimeMs / PACE_MS);
+    const isPaced =
+      isLogDurable &&
+      logsSinceLast >= PACED_ENTRIES_MIN &&
+      Math.floor(appliedIndex / logsSinceLast) % PACED_INTERVALS_MAX > 0;
+    return !isPaced || this.#period !== before;
   }
 
   /** Large requests fill the disk long before there are many; and a large state is not written for a short log. */

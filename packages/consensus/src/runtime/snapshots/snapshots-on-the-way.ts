@@ -25,7 +25,7 @@ export class SnapshotsOnTheWay {
   /** `applied`: where the start begins. `fail`: the store can't write, and the node must not go on. */
   constructor(parts: OnTheWayParts, applied: LogId, fail: (error: unknown) => void) {
     this.#parts = parts;
-    const onDemand = { logsSinceLast: 0, logBytesSinceLast: 0, logBytes: () => 0 };
+    const onDemand = { logsSinceLast: 0, logBytesSinceLast: 0, logBytes: () => 0, isLogDurable: false };
     this.#builder = new SnapshotBuilder(
       {
         ...parts,

@@ -51,6 +51,7 @@ export class Snapshots {
         snapshotStore,
         whenWhole: () => group.reads.whenWhole(),
         whenDurable: (index) => group.gate.pass(index),
+        isLogDurable: parts.logStore.isDurable,
         logsSinceLast: config.snapshotLogsSinceLast,
         logBytesSinceLast: config.snapshotLogBytesSinceLast,
         // The core knows only the sizes of what came after the start.
