@@ -7,7 +7,8 @@ import { Database } from './database/database.ts';
 import type { Migrations } from './database/migrations.ts';
 import { migrate, START_TIMEOUT_MS } from './database/migrations.ts';
 import { readMigrations } from './database/read-migrations.ts';
-import { importDatabase, RESTORED_NAME } from './import/import-database.ts';
+import { importDatabase } from './import/import-database.ts';
+import { checkRestored, RESTORED_NAME } from './import/restored-file.ts';
 import { SqliteStateMachine } from './state-machine/sqlite-state-machine.ts';
 import type { DatabaseNode } from './thread/database-node.ts';
 import { startDatabaseNode } from './thread/start-node.ts';
@@ -65,7 +66,10 @@ export async function openDatabase(options: DatabaseOptions): Promise<Database> 
     const source = existsSync(restored) ? restored : from;
     if (source !== undefined) {
       await importDatabase(node, state, { source, copy: join(directory, 'db-import'), signal, logger });
-      rmSync(restored, { force: true });
+    }
+    if (source === restored) {
+      checkRestored(restored, state.view);
+      rmSync(restored);
     }
     await migrate(node, state, { migrations, signal });
   } catch (error) {

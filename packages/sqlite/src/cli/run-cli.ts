@@ -63,7 +63,7 @@ async function run(command: string, paths: readonly string[], { to, print }: Con
   if (command === 'backup') {
     await backupFile(fileOf(path), to);
   } else {
-    restoreFile(path, to);
+    await restoreFile(path, to);
   }
   print(`${to} is written`);
   return 0;

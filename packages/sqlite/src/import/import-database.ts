@@ -22,9 +22,6 @@ export interface ImportOptions {
   readonly logger: Logger;
 }
 
-/** In the directory of a node: a database with which a new cluster begins, left there by the command line. */
-export const RESTORED_NAME = 'db-restored';
-
 /** Such a piece fits into one entry of the log, and need not travel in parts. */
 const PIECE_PAGES: number = (3 * ENTRY_BYTES_MAX) / 4 / PAGE_BYTES;
 /** How long other nodes wait for the next piece before they write. */

@@ -1,8 +1,9 @@
 /** Copies databases out of the directories of nodes, and into them. To be called from another process. */
-import { existsSync, mkdirSync, readdirSync } from 'node:fs';
+import { createHash } from 'node:crypto';
+import { createReadStream, existsSync, mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import { RESTORED_NAME } from '../import/import-database.ts';
+import { markRestored, RESTORED_NAME } from '../import/restored-file.ts';
 import { writeBackup } from '../install-file.ts';
 import { FileView } from './file-view.ts';
 
@@ -22,7 +23,7 @@ export async function backupFile(source: string, path: string): Promise<void> {
 }
 
 /** Puts a copy of any database where `openDatabase` finds it. The directory must be empty, or not there yet. */
-export function restoreFile(source: string, directory: string): void {
+export async function restoreFile(source: string, directory: string): Promise<void> {
   mkdirSync(directory, { recursive: true });
   if (readdirSync(directory).length > 0) {
     throw new TypeError(`${directory} is not empty: a node has its data there`);
@@ -33,6 +34,11 @@ export function restoreFile(source: string, directory: string): void {
   } finally {
     database.close();
   }
+  const hash = createHash('sha256');
+  for (const path of [source, `${source}-wal`].filter(existsSync)) {
+    await createReadStream(path).forEach((chunk) => void hash.update(chunk));
+  }
+  markRestored(join(directory, RESTORED_NAME), hash.digest('hex'));
 }
 
 async function* readChunks(file: FileView): AsyncIterable<Uint8Array> {

@@ -1,0 +1,95 @@
+import assert from 'node:assert/strict';
+import { existsSync, renameSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import type { TestContext } from 'node:test';
+import { describe, test } from 'node:test';
+import type { Database } from '../../src/database/database.ts';
+import { restoreFile } from '../../src/offline/copy-file.ts';
+import { sql } from '../../src/sql/sql.ts';
+import type { OpenNode } from '../support/databases.ts';
+import { IN_THIS_THREAD, newCluster } from '../support/databases.ts';
+import { newPath } from '../support/replica.ts';
+
+const CREATE = 'CREATE TABLE IF NOT EXISTS item (text)';
+const OPTIONS = { ...IN_THIS_THREAD, migrations: { '001': CREATE } };
+const REFUSED = { code: 'IDENTITY', message: /did not begin with .*db-restored.*every node/ };
+
+function fileWith(t: TestContext, text: string): string {
+  const path = newPath(t);
+  const database = new DatabaseSync(path);
+  database.exec(`${CREATE}; INSERT INTO item VALUES ('${text}')`);
+  database.close();
+  return path;
+}
+
+const restoredOf = (open: OpenNode, id: number): string => join(open.directoryOf(id), 'db-restored');
+const textsOf = (database: Database): Promise<unknown[]> =>
+  database.read((view) => view.all(sql`SELECT text FROM item`).map(({ text }) => text));
+
+async function putRestored(t: TestContext, file: string, path: string): Promise<void> {
+  const directory = newPath(t);
+  await restoreFile(file, directory);
+  renameSync(join(directory, 'db-restored'), path);
+}
+
+/** A cluster needs all of its nodes to form. This is as if node 3, restored from `file`, had died right after that. */
+async function formWithoutThird(t: TestContext, open: OpenNode, file: string): Promise<Database> {
+  const [first, , third] = await Promise.all([open(1), open(2), open(3)]);
+  await third.close();
+  await putRestored(t, file, restoredOf(open, 3));
+  return first;
+}
+
+describe('a node that was restored', () => {
+  test('begins the cluster with its file or is refused, if the others start empty at the same time', async (t) => {
+    const open = await newCluster(t, 3, OPTIONS);
+    await restoreFile(fileWith(t, 'a'), open.directoryOf(1));
+    const first = open(1);
+    const [restored] = await Promise.allSettled([first, open(2), open(3)]);
+    if (restored.status === 'fulfilled') {
+      assert.deepEqual(await textsOf(restored.value), ['a']);
+    } else {
+      await assert.rejects(first, REFUSED);
+    }
+    assert.equal(existsSync(restoredOf(open, 1)), restored.status === 'rejected');
+  });
+
+  test('is refused by a cluster that has begun without it, until its file is taken away', async (t) => {
+    const open = await newCluster(t, 3, OPTIONS);
+    await formWithoutThird(t, open, fileWith(t, 'a'));
+    await assert.rejects(open(3), REFUSED);
+    await assert.rejects(open(3), REFUSED);
+    rmSync(restoredOf(open, 3));
+    assert.deepEqual(await textsOf(await open(3)), []);
+  });
+
+  test('brings its file to a cluster that has no tables yet', async (t) => {
+    const open = await newCluster(t, 3, IN_THIS_THREAD);
+    const first = await formWithoutThird(t, open, fileWith(t, 'a'));
+    await open(3);
+    assert.deepEqual(await textsOf(first), ['a']);
+  });
+
+  test('joins a cluster that has begun with the same file, and has gone on', async (t) => {
+    const open = await newCluster(t, 3, OPTIONS);
+    const file = fileWith(t, 'a');
+    await Promise.all([1, 2, 3].map((id) => restoreFile(file, open.directoryOf(id))));
+    const first = await formWithoutThird(t, open, file);
+    await first.run(sql`UPDATE item SET text = 'b'`);
+    assert.deepEqual(await textsOf(await open(3)), ['b']);
+    assert.ok([1, 2, 3].every((id) => !existsSync(restoredOf(open, id))));
+  });
+
+  test('is refused by a cluster that has begun with another file, also with a backup of that cluster', async (t) => {
+    const open = await newCluster(t, 3, OPTIONS);
+    const file = fileWith(t, 'a');
+    await Promise.all([1, 2, 3].map((id) => restoreFile(file, open.directoryOf(id))));
+    const first = await formWithoutThird(t, open, fileWith(t, 'b'));
+    await assert.rejects(open(3), REFUSED);
+    const backup = newPath(t);
+    await first.backup(backup);
+    await putRestored(t, backup, restoredOf(open, 3));
+    await assert.rejects(open(3), REFUSED);
+  });
+});
