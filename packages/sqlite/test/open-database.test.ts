@@ -106,7 +106,9 @@ describe('openDatabase', () => {
     await assert.rejects(database.run(sql`INSERT INTO book VALUES (2)`), { message: 'FOREIGN KEY constraint failed' });
     await database.close();
     await assert.rejects(open(1, { migrations: { '003': 'DELETE FROM shelf' } }), {
-      message: 'migration 003 leaves rows of book that refer to none of shelf',
+      message:
+        'migration 003 leaves rows of book that refer to none of shelf: nothing cascades in it, so let it delete or ' +
+        'correct the rows that PRAGMA foreign_key_check lists',
     });
   });
 

@@ -1,11 +1,11 @@
 /** A transaction that goes on over several turns of the event loop, while all others of the cluster wait. */
 import type { CallOptions } from 'zlayer-consensus';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
-import type { Connection } from '../sql/connection.ts';
-import { connectionWithin } from '../sql/connection.ts';
+import { Connection, connectionWithin } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
 import { settleInTime } from '../state-machine/settle-in-time.ts';
 import { checkForeignKeys, Transaction } from './transaction.ts';
+import type { View } from './view.ts';
 
 export interface AsyncTransactionOptions extends CallOptions {
   /**
@@ -21,11 +21,13 @@ export interface AsyncTransactionOptions extends CallOptions {
 export class AsyncTransaction extends Transaction {
   readonly #open: OpenTransaction;
   readonly #connection: Connection;
+  readonly #before: View;
   readonly #options: AsyncTransactionOptions;
   /** `null` if SQLite sees to the foreign keys. */
   readonly #changesBefore: string | null;
 
-  constructor(open: OpenTransaction, connection: Connection, options: AsyncTransactionOptions) {
+  constructor(open: OpenTransaction, before: View, options: AsyncTransactionOptions) {
+    const connection = Connection.of(open.writer);
     super(() => {
       // It throws when the transaction has ended.
       void open.writer;
@@ -33,6 +35,7 @@ export class AsyncTransaction extends Transaction {
     });
     this.#open = open;
     this.#connection = connection;
+    this.#before = before;
     this.#options = options;
     this.#changesBefore = options.enforcesForeignKeys === false ? this.#changes() : null;
   }
@@ -46,7 +49,7 @@ export class AsyncTransaction extends Transaction {
     try {
       // A migrator with nothing to do comes at every start.
       if (this.#changesBefore !== null && this.#changesBefore !== this.#changes()) {
-        checkForeignKeys(this, 'the transaction');
+        checkForeignKeys(this, this.#before, 'the transaction');
       }
     } catch (error) {
       this.rollBack();

@@ -131,7 +131,7 @@ export class Database extends View {
     const { signal, limitMs = 5000, timeoutMs = this.#defaults.timeoutMs, enforcesForeignKeys = true } = options;
     const all = { signal, timeoutMs, enforcesForeignKeys };
     const open = await this.#state.openTransaction(limitMs, all);
-    return new AsyncTransaction(open, Connection.of(open.writer), all);
+    return new AsyncTransaction(open, this, all);
   }
 
   /**

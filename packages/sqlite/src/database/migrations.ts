@@ -45,7 +45,7 @@ export async function migrate(
       transaction.run(CREATE);
       transaction.exec(leaveOutForeignKeys(text));
       transaction.run(sql`INSERT INTO zlayer_migration VALUES (${name}, ${text})`);
-      checkForeignKeys(transaction, `migration ${name}`);
+      checkForeignKeys(transaction, state.view, `migration ${name}`);
     };
     await state.transaction((writer) => runTransaction(Connection.of(writer), run), { ...options, isMigration: true });
   }

@@ -9,6 +9,10 @@ import { View } from './view.ts';
 /** How many rows were changed, and the row id of the last one that was inserted. */
 export type Changes = StatementResultingChanges;
 
+/** Numbered, since rows may have no id. The number of a foreign key changes when its table is made anew. */
+const ORPHANS = sql`SELECT "table", parent, quote(rowid), row_number() OVER (PARTITION BY "table", parent, rowid)
+  FROM pragma_foreign_key_check`;
+
 export class Transaction extends View {
   readonly #connection: () => Connection;
 
@@ -44,13 +48,21 @@ export function runTransaction<T>(connection: Connection, run: (transaction: Tra
   }
 }
 
-/** @throws TypeError when rows refer to others that are not there; `what` has left them */
-export function checkForeignKeys(transaction: Transaction, what: string): void {
-  const broken = transaction.get<{ table: string; parent: string }>(sql`PRAGMA foreign_key_check`);
-  if (broken === undefined) {
-    return;
+/**
+ * `before` reads the database without the transaction: rows that were orphans there may stay so.
+ * @throws TypeError when other rows refer to none; `what` has left them
+ */
+export function checkForeignKeys(transaction: Transaction, before: View, what: string): void {
+  let known: ReadonlySet<string> | undefined;
+  for (const orphan of transaction.iterate(ORPHANS)) {
+    known ??= new Set(before.all(ORPHANS).map((row) => JSON.stringify(row)));
+    if (!known.has(JSON.stringify(orphan))) {
+      throw new TypeError(
+        `${what} leaves rows of ${orphan['table']} that refer to none of ${orphan['parent']}: nothing cascades in it, ` +
+          'so let it delete or correct the rows that PRAGMA foreign_key_check lists',
+      );
+    }
   }
-  throw new TypeError(`${what} leaves rows of ${broken.table} that refer to none of ${broken.parent}`);
 }
 
 /** @throws TypeError when `run` returns a promise */

@@ -1,0 +1,49 @@
+import assert from 'node:assert/strict';
+import { DatabaseSync } from 'node:sqlite';
+import type { TestContext } from 'node:test';
+import { describe, test } from 'node:test';
+import { sql } from '../src/sql/sql.ts';
+import type { OpenNode } from './support/databases.ts';
+import { IN_THIS_THREAD, newCluster } from './support/databases.ts';
+import { newPath } from './support/replica.ts';
+
+/** Book 2 and label 'b' are on a shelf that is not there. */
+async function clusterWithOrphans(t: TestContext): Promise<OpenNode> {
+  const from = newPath(t);
+  const database = new DatabaseSync(from, { enableForeignKeyConstraints: false });
+  database.exec(`CREATE TABLE shelf (id INTEGER PRIMARY KEY); INSERT INTO shelf VALUES (1);
+    CREATE TABLE book (id INTEGER PRIMARY KEY, shelf REFERENCES shelf ON DELETE CASCADE);
+    CREATE TABLE label (text PRIMARY KEY, shelf REFERENCES shelf) WITHOUT ROWID;
+    INSERT INTO book VALUES (1, 1), (2, 9), (1 << 60, 9); INSERT INTO label VALUES ('b', 9)`);
+  database.close();
+  return await newCluster(t, 1, { ...IN_THIS_THREAD, from });
+}
+
+describe('rows that referred to nothing before', () => {
+  test('fail no migration, also if it makes their table anew', async (t) => {
+    const open = await clusterWithOrphans(t);
+    const anew = `CREATE TABLE new_book (id INTEGER PRIMARY KEY, shelf REFERENCES shelf, sequel REFERENCES book);
+      INSERT INTO new_book SELECT id, shelf, NULL FROM book; DROP TABLE book; ALTER TABLE new_book RENAME TO book`;
+    const database = await open(1, { migrations: { '001': 'CREATE TABLE item (text)', '002': anew } });
+    assert.equal(database.all(sql`SELECT sequel FROM book`).length, 3);
+  });
+
+  test('hide none that a migration adds', async (t) => {
+    const open = await clusterWithOrphans(t);
+    for (const [text, message] of [
+      ['DELETE FROM book WHERE id = 2; DELETE FROM shelf', /leaves rows of book/],
+      ["INSERT INTO label VALUES ('c', 9)", /leaves rows of label/],
+    ] as const) {
+      await assert.rejects(open(1, { migrations: { '001': text } }), message);
+    }
+  });
+
+  test('are the same to a transaction that checks at its end', async (t) => {
+    const database = await (await clusterWithOrphans(t))(1);
+    const run = (text: string): Promise<void> =>
+      database.transactionAsync(async (transaction) => transaction.exec(text), { enforcesForeignKeys: false });
+    await run('INSERT INTO book VALUES (3, 1)');
+    await assert.rejects(run('INSERT INTO book VALUES (4, 9)'), /leaves rows of book/);
+    await run('INSERT INTO book VALUES (4, 1)');
+  });
+});
