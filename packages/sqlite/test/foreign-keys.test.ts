@@ -47,3 +47,33 @@ describe('rows that referred to nothing before', () => {
     await run('INSERT INTO book VALUES (4, 1)');
   });
 });
+
+describe('PRAGMA foreign_keys = ON in a migration', () => {
+  const SHELVES = `CREATE TABLE shelf (id INTEGER PRIMARY KEY); INSERT INTO shelf VALUES (1), (2);
+    CREATE TABLE book (shelf REFERENCES shelf ON DELETE CASCADE ON UPDATE CASCADE); INSERT INTO book VALUES (1)`;
+
+  test('is refused before what would cascade, since no orphan need tell that it did not', async (t) => {
+    const open = await newCluster(t, 1, IN_THIS_THREAD);
+    for (const text of [
+      'DELETE FROM shelf; INSERT INTO shelf VALUES (1)',
+      'update shelf SET id = id - 1',
+      'INSERT OR REPLACE INTO shelf VALUES (1)',
+    ]) {
+      const migrations = { '001': SHELVES, '002': `PRAGMA foreign_keys = ON;\n${text}` };
+      await assert.rejects(open(1, { migrations }), /foreign_keys = ON does not hold.*move it to the end/);
+    }
+  });
+
+  test('may come before what ORMs generate, and before changes for which they are off again', async (t) => {
+    const open = await newCluster(t, 1, IN_THIS_THREAD);
+    const text = `UPDATE book SET shelf = 2;
+      PRAGMA foreign_keys=ON;
+      PRAGMA defer_foreign_keys=OFF;
+      CREATE TABLE new_book ("update" TEXT, shelf REFERENCES shelf ON DELETE SET NULL ON UPDATE CASCADE);
+      INSERT INTO new_book (shelf) SELECT shelf FROM book; DROP TABLE book; ALTER TABLE new_book RENAME TO book;
+      PRAGMA foreign_keys=OFF;
+      DELETE FROM shelf WHERE id = 1`;
+    const database = await open(1, { migrations: { '001': SHELVES, '002': text } });
+    assert.equal(database.get(sql`SELECT shelf FROM book`)?.['shelf'], 2);
+  });
+});

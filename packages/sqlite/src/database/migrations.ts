@@ -20,6 +20,9 @@ const HAS_TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_migration
 export const START_TIMEOUT_MS: number = 24 * 3600 * 1000;
 
 const FOREIGN_KEYS = /^\s*PRAGMA\s+(?:defer_)?foreign_keys\s*=\s*\w+\s*;/gim;
+/** From where they are switched on up to the next switch. */
+const WHILE_ON = /^\s*PRAGMA\s+foreign_keys\s*=\s*(?:on|1|true|yes)\b.*?(?=^\s*PRAGMA\s+foreign_keys|$(?!.))/gims;
+const MAY_CASCADE = /\b(?<!\bON )(?:DELETE|UPDATE|REPLACE)\s/i;
 
 /**
  * Runs those that the cluster has not run yet, each as a transaction. Others that it has run are left alone: while a new
@@ -53,6 +56,12 @@ export async function migrate(
 
 /** ORMs switch them off around what makes a table anew. That would do nothing within a transaction, and is not needed. */
 export function leaveOutForeignKeys(text: string): string {
+  if (text.match(WHILE_ON)?.some((part) => MAY_CASCADE.test(part))) {
+    throw new TypeError(
+      'PRAGMA foreign_keys = ON does not hold in a migration, so no DELETE, UPDATE or REPLACE after it would cascade: ' +
+        'move it to the end, and change the rows that refer to others by statements of their own',
+    );
+  }
   return text.replace(FOREIGN_KEYS, '');
 }
 
