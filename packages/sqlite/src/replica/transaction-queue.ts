@@ -7,7 +7,7 @@
  * Statements need not wait for the turn of their node, see errands.ts.
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { BusyError, IndeterminateError, TimeoutError } from 'zlayer-consensus';
+import { IndeterminateError, TimeoutError } from 'zlayer-consensus';
 import { ReplicaFileError } from '../errors.ts';
 import { ENTRY_BYTES_MAX } from '../group/stored-group.ts';
 import { after, nowMs } from '../system/pause.ts';
@@ -23,8 +23,9 @@ import type { SentEntry } from './sent-entry.ts';
 import { decodeSent, encodeSent } from './sent-entry.ts';
 import type { Started } from './started.ts';
 import { Turns } from './turns.ts';
+import { WaitingLine } from './waiting-line.ts';
 import type { Kind, WaitingTransaction } from './waiting-transaction.ts';
-import { awaitTransaction, emptyTransaction, ORDINARY } from './waiting-transaction.ts';
+import { awaitTransaction, emptyTransaction, nothing, ORDINARY } from './waiting-transaction.ts';
 
 const OFFERED = 'the statement failed here, but another node may run it yet';
 
@@ -32,17 +33,13 @@ export class TransactionQueue {
   /** Null while the file is replaced. */
   #replica: Replica | null;
   readonly #log: EntryLog;
-  readonly #waitingMax: number;
-  readonly #groupMax: number;
+  readonly #line: WaitingLine;
   readonly #needed: NeededTime;
   readonly #turns: Turns;
   readonly #errands: Errands;
   /** An entry from which others learn whether this node wants to write: one of its own, or a group that has lost. */
   #notice: Uint8Array | null = null;
   #forgetPatience: (() => void) | null = null;
-  /** Less than `groupMax` after a group was too large for the log. */
-  #groupLimit: number;
-  #waiting: WaitingTransaction[] = [];
   /** The group on which the log has not decided, with what its transactions will be told. */
   #group: readonly WaitingTransaction[] = [];
   #outcomes: readonly Outcome[] = [];
@@ -57,9 +54,7 @@ export class TransactionQueue {
   constructor(replica: Replica | null, log: EntryLog, options: TransactionQueueOptions = {}) {
     this.#replica = replica;
     this.#log = log;
-    this.#waitingMax = options.waitingMax ?? 10_000;
-    this.#groupMax = options.groupMax ?? 256;
-    this.#groupLimit = this.#groupMax;
+    this.#line = new WaitingLine(options);
     const { patienceMs = 100 } = options;
     this.#turns = new Turns(patienceMs);
     this.#errands = new Errands(this.#turns.ownName);
@@ -86,21 +81,12 @@ export class TransactionQueue {
    * @throws BusyError when too many transactions wait
    */
   startOpen(limitMs: number, options: ExecuteOptions = {}): Started<OpenTransaction> {
-    const kind = { ...ORDINARY, turnMs: limitMs + COMMIT_MS };
-    return this.#add(
-      () => undefined,
-      kind,
-      () => this.#begin(limitMs, options),
-    );
+    return this.#add(nothing, { ...ORDINARY, turnMs: limitMs + COMMIT_MS }, () => this.#begin(limitMs, options));
   }
 
   /** Resolves when the log has a group with these pages, after which other nodes write nothing for `turnMs`. */
   startPages(addPages: AddPages, turnMs: number): Started<void> {
-    return this.#add(
-      () => undefined,
-      { ...ORDINARY, turnMs, addPages },
-      () => undefined,
-    );
+    return this.#add(nothing, { ...ORDINARY, turnMs, addPages }, nothing);
   }
 
   get hasOpen(): boolean {
@@ -134,26 +120,7 @@ export class TransactionQueue {
     if (replica.position.groupId !== groupId) {
       this.#noteAnswers(sent, groupId);
     }
-    const [group, outcomes, own] = [this.#group, this.#outcomes, this.#entry];
-    this.#forgetGroup();
-    if (applied === 'kept') {
-      this.#groupLimit = this.#groupMax;
-      if (group.length > 0) {
-        this.#needed.noteKept();
-      }
-      this.#expectCallers();
-      for (const [index, outcome] of outcomes.entries()) {
-        group[index]?.end(outcome);
-      }
-    } else {
-      this.#open?.loseByTime();
-      if (group.length > 0) {
-        this.#needed.noteLost();
-      }
-      this.#runAgain(group);
-      // It will lose, and tells others by that who is to have the next turn.
-      this.#notice ??= own !== null && own.byteLength <= ENTRY_BYTES_MAX ? own : null;
-    }
+    this.#endGroup(applied === 'kept');
     this.#schedule();
     return applied;
   }
@@ -194,7 +161,7 @@ export class TransactionQueue {
     this.#forgetComing = null;
     const error = new IndeterminateError('the database was closed or replaced before the log had the transaction');
     this.#open?.lose(error);
-    this.#reject([...this.#group, ...this.#errands.offered], error);
+    this.#line.reject([...this.#group, ...this.#errands.offered], error);
     this.#errands.forget();
     this.#forgetGroup();
     this.#replica = null;
@@ -210,18 +177,15 @@ export class TransactionQueue {
     this.#open?.lose(error);
     this.detach();
     this.#closedBy = error;
-    this.#reject(this.#waiting, error);
+    this.#line.reject(this.#line.all, error);
   }
 
   #add<T>(run: Run, kind: Kind, result: () => T): Started<T> {
     if (this.#closedBy !== null) {
       throw this.#closedBy;
     }
-    if (this.#waiting.length >= this.#waitingMax) {
-      throw new BusyError('waitingMax', `${this.#waitingMax} transactions are waiting already: try again later`);
-    }
     const { started, waiting } = this.#make(run, kind, result);
-    this.#waiting.push(waiting);
+    this.#line.add(waiting);
     this.#hasComeBack ||= this.#forgetComing !== null;
     this.#schedule();
     return started;
@@ -229,15 +193,11 @@ export class TransactionQueue {
 
   #make<T>(run: Run, kind: Kind, result: () => T): { started: Started<T>; waiting: WaitingTransaction } {
     const { done, waiting } = awaitTransaction(run, kind, result);
-    return { started: { done, giveUp: (reason) => this.#giveUp(waiting, reason) }, waiting };
-  }
-
-  #giveUp(waiting: WaitingTransaction, reason: unknown): void {
-    const index = this.#waiting.indexOf(waiting);
-    if (index >= 0) {
-      this.#waiting.splice(index, 1);
-    }
-    waiting.giveUp(reason, { isSent: this.#group.includes(waiting) || this.#errands.offered.includes(waiting) });
+    const giveUp = (reason: unknown): void => {
+      this.#line.remove(waiting);
+      waiting.giveUp(reason, { isSent: this.#group.includes(waiting) || this.#errands.offered.includes(waiting) });
+    };
+    return { started: { done, giveUp }, waiting };
   }
 
   /** A caller that was answered has had its turn. */
@@ -247,9 +207,28 @@ export class TransactionQueue {
     }
   }
 
-  /** Before all that came later. Those that are over leave the queue. */
-  #runAgain(group: readonly WaitingTransaction[]): void {
-    this.#waiting = [...group, ...this.#waiting].filter(({ isOver }) => !isOver);
+  /** A group counts: that of this node, or another one, to which it has lost. */
+  #endGroup(isKept: boolean): void {
+    const [group, outcomes, own] = [this.#group, this.#outcomes, this.#entry];
+    this.#forgetGroup();
+    if (isKept) {
+      this.#line.noteKept();
+      if (group.length > 0) {
+        this.#needed.noteKept();
+      }
+      this.#expectCallers();
+      for (const [index, outcome] of outcomes.entries()) {
+        group[index]?.end(outcome);
+      }
+    } else {
+      this.#open?.loseByTime();
+      if (group.length > 0) {
+        this.#needed.noteLost();
+      }
+      this.#line.putBack(group);
+      // It will lose, and tells others by that who is to have the next turn.
+      this.#notice ??= own !== null && own.byteLength <= ENTRY_BYTES_MAX ? own : null;
+    }
   }
 
   /** If one of these transactions takes the others with it, it is found by running fewer at a time. */
@@ -257,25 +236,16 @@ export class TransactionQueue {
     const { offered } = this.#errands;
     const [first] = group;
     if (isFaultOfMachine(error) || (group.length <= 1 && !group.some((waiting) => offered.includes(waiting)))) {
-      this.#reject(offered, new IndeterminateError(OFFERED, { cause: error }));
-      this.#reject(group, error);
+      this.#line.reject(offered, new IndeterminateError(OFFERED, { cause: error }));
+      this.#line.reject(group, error);
     } else if (group.length === 1 && first !== undefined) {
       // It might succeed on another node after its caller was told that it failed: an empty group ends the offer first.
       first.staysHome = true;
-      this.#runAgain([emptyTransaction(), first]);
-      this.#groupLimit = 1;
+      this.#line.putBackHalved([emptyTransaction(), first]);
     } else {
-      this.#runAgain(group);
-      this.#groupLimit = Math.ceil(group.length / 2);
+      this.#line.putBackHalved(group);
     }
     this.#schedule();
-  }
-
-  #reject(transactions: readonly WaitingTransaction[], error: unknown): void {
-    for (const waiting of transactions) {
-      waiting.end({ error });
-    }
-    this.#waiting = this.#waiting.filter(({ isOver }) => !isOver);
   }
 
   #forgetGroup(): void {
@@ -300,7 +270,7 @@ export class TransactionQueue {
 
   #runNext(replica: Replica): void {
     this.#forgetPatience?.();
-    if (this.#waiting.length === 0) {
+    if (this.#line.all.length === 0) {
       if (this.#turns.isOwn && this.#forgetComing === null) {
         this.#tell(false);
       }
@@ -308,12 +278,12 @@ export class TransactionQueue {
     }
     const restMs = this.#turns.restMs();
     if (restMs === 0) {
-      this.#execute(replica, this.#takeNext());
+      this.#execute(replica, this.#line.takeGroup());
       return;
     }
     // The next one to write is as fast by itself.
     const mayOffer = this.#turns.place > 1 && this.#notice === null;
-    const offer = mayOffer ? this.#errands.offer(this.#waiting, replica.position.groupId) : undefined;
+    const offer = mayOffer ? this.#errands.offer(this.#line.all, replica.position.groupId) : undefined;
     if (offer !== undefined || !this.#turns.isKnown) {
       this.#tell(true, offer);
     }
@@ -334,11 +304,6 @@ export class TransactionQueue {
       this.#forgetComing = null;
       this.#schedule();
     });
-  }
-
-  #takeNext(): readonly WaitingTransaction[] {
-    const alone = this.#waiting.findIndex(({ isAlone }) => isAlone);
-    return this.#waiting.splice(0, alone < 0 ? this.#groupLimit : Math.min(this.#groupLimit, Math.max(alone, 1)));
   }
 
   #execute(replica: Replica, own: readonly WaitingTransaction[]): void {
@@ -373,12 +338,12 @@ export class TransactionQueue {
 
   /** Others are told first that this node needs more than they wait; then the group runs. */
   #askForTime(replica: Replica, group: readonly WaitingTransaction[]): void {
-    this.#runAgain(group);
+    this.#line.putBack(group);
     this.#append([], replica.execute([], this.#log.appliedState(), { turnMs: this.#needed.turnMs }));
   }
 
   #append(group: readonly WaitingTransaction[], { outcomes, entry }: Executed, errands?: Uint8Array): void {
-    const wantsTurn = this.#hasComeBack || this.#waiting.length > 0;
+    const wantsTurn = this.#hasComeBack || this.#line.all.length > 0;
     this.#hasComeBack = false;
     this.#group = group;
     this.#outcomes = outcomes;
@@ -399,7 +364,7 @@ export class TransactionQueue {
     };
     const commit = (writer: DatabaseSync): Started<void> => {
       const entry = replica.commit(writer, this.#log.appliedState());
-      const { started, waiting } = this.#make(tooLate, ORDINARY, () => undefined);
+      const { started, waiting } = this.#make(tooLate, ORDINARY, nothing);
       this.#append([waiting], { outcomes: [null], entry });
       return started;
     };

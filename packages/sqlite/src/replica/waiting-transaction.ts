@@ -77,7 +77,8 @@ export function awaitTransaction<T>(
   return { done, waiting };
 }
 
+export const nothing = (): void => undefined;
+
 export function emptyTransaction(): WaitingTransaction {
-  const nothing = (): void => undefined;
   return new WaitingTransaction(nothing, ORDINARY, nothing);
 }
