@@ -7,7 +7,6 @@ import { connect as connectSocket } from 'node:net';
 import { platform } from 'node:process';
 import { buffer } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
-import { setTimeout } from 'node:timers/promises';
 import type { ClientPort } from '../src/rpc/client-port.ts';
 import { openClientPort } from '../src/rpc/client-port.ts';
 import type { Accept } from '../src/rpc/http2-stream.ts';
@@ -56,14 +55,17 @@ describe('a port for clients', () => {
   });
 
   test('probes quiet connections, so that those of vanished clients end', { skip: platform !== 'linux' }, async () => {
-    await echo(Buffer.alloc(1), 'there');
-    const own = Number(port.address.split(':')[1]).toString(16).toUpperCase().padStart(4, '0');
-    // Established, and with the timer of keep-alive as soon as nothing waits to be acknowledged.
-    const probed = new RegExp(`:${own} \\S+ 01 \\S+ 02:`);
-    for (let looks = 0; !probed.test(await readFile('/proc/net/tcp', 'latin1')); looks += 1) {
-      assert.ok(looks < 1000, 'the connection has no such timer');
-      await setTimeout(5);
-    }
+    const own = Number(port.address.split(':')[1]);
+    // Nothing is sent to it: while something waits to be acknowledged, the system shows another timer.
+    const quiet = connectSocket(own, '127.0.0.1');
+    await once(quiet, 'connect');
+    // Connections are accepted in their order.
+    await (await fetch(`http://${port.address}/`)).text();
+    const [local, remote] = [own, quiet.localPort].map((number) => number?.toString(16).padStart(4, '0'));
+    const sockets = await readFile('/proc/net/tcp', 'latin1');
+    quiet.destroy();
+    // Established, and with the timer of keep-alive.
+    assert.match(sockets, new RegExp(`:${local} \\S+:${remote} 01 \\S+ 02:`, 'i'));
   });
 
   test('does not mind thousands of requests that are given up', async () => {

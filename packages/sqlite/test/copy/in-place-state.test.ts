@@ -4,7 +4,6 @@ import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import { setTimeout } from 'node:timers/promises';
 import { backupStorage } from 'zlayer-consensus/offline';
 import { FileMarks } from '../../src/copy/file-marks.ts';
 import type { Database } from '../../src/database/database.ts';
@@ -89,7 +88,9 @@ describe('the database file', () => {
   });
 
   test('is replaced when another program could write into it, also if no other node writes', async (t) => {
-    const { first, third, path } = await startThree(t);
+    const { promise: isReplaced, resolve } = Promise.withResolvers<void>();
+    const info = (fields: object): unknown => 'sentPages' in fields && resolve();
+    const { first, third, path } = await startThree(t, { ...IN_THIS_THREAD, logger: { ...SILENT, info } });
     const other = new OtherProcess(t, path);
     await other.run('SELECT * FROM counter');
     // This costs the process its locks.
@@ -97,9 +98,9 @@ describe('the database file', () => {
     assert.equal((await other.run('DELETE FROM counter')).error, null);
     await other.end();
     const failsForNow = (error: { readonly code: string }): void => assert.equal(error.code, 'FOREIGN_WRITE');
-    while ((await third.run(COUNT).catch(failsForNow)) === undefined) {
-      await setTimeout(10);
-    }
+    await third.run(COUNT).catch(failsForNow);
+    await isReplaced;
+    await third.run(COUNT);
     assert.deepEqual(await counterOf(third), await counterOf(first));
   });
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 import { describe, test } from 'node:test';
-import { setImmediate, setTimeout } from 'node:timers/promises';
+import { setImmediate } from 'node:timers/promises';
 import { Random } from '../../../../test/support/random.ts';
 import type { OpenTransaction } from '../../src/replica/open-transaction.ts';
 import { Replica } from '../../src/replica/replica.ts';
@@ -66,10 +66,12 @@ describe('transactions of several nodes', () => {
   });
 
   test('wait for those of a node that has lost, so that none loses for ever', async (t) => {
+    t.mock.timers.enable({ apis: ['setTimeout'] });
     const [leader, follower] = await openNodes(t, 2, 60_000);
     assert.ok(follower !== undefined);
-    // Fires after the timer until which the leader expects its last caller back, and would ask for another turn.
-    await setTimeout(0);
+    // Ends the time until which the leader expects its last caller back, and would ask for another turn.
+    t.mock.timers.tick(1);
+    await setImmediate();
     const results = [leader.run((writer) => deposit(writer, 1, 1)), follower.run((writer) => deposit(writer, 1, 10))];
     await setImmediate();
     assert.deepEqual([leader.applyNext(), leader.applyNext()], ['kept', 'refused']);
