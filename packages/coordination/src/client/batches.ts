@@ -10,7 +10,10 @@ export interface BatchesParts<Request, Response> {
   readonly send: (requests: readonly Request[], signal: AbortSignal | undefined) => Promise<readonly Response[]>;
   readonly requestsMax: number;
   readonly timers: Timers;
-  /** While so many batches are under way, the next one gathers until one is answered, or for `GATHER_MS`. */
+  /**
+   * While so many batches are under way, or more requests than it has, the next one gathers until one is answered, or
+   * for `GATHER_MS`. Without it none gathers.
+   */
   readonly underWayMax?: number;
 }
 
@@ -26,6 +29,7 @@ export class Batches<Request, Response> {
   readonly #parts: BatchesParts<Request, Response>;
   readonly #waiting: Waiting<Request, Response>[] = [];
   #underWay = 0;
+  #requestsUnderWay = 0;
   #gathering: TimerHandle | null = null;
 
   constructor(parts: BatchesParts<Request, Response>) {
@@ -38,7 +42,7 @@ export class Batches<Request, Response> {
     const count = this.#waiting.push({ request, signal, promise, resolve, reject });
     if (count === this.#parts.requestsMax) {
       this.flush();
-    } else if (count === 1) {
+    } else if (count === 1 || (count === this.#requestsUnderWay && this.#gathering !== null)) {
       this.#parts.timers.nextTurn(() => this.#flushOrGather());
     }
     return promise;
@@ -59,8 +63,8 @@ export class Batches<Request, Response> {
   }
 
   #flushOrGather(): void {
-    const { timers, underWayMax = Number.POSITIVE_INFINITY } = this.#parts;
-    if (this.#underWay < underWayMax) {
+    const { timers, underWayMax } = this.#parts;
+    if (underWayMax === undefined || (this.#underWay < underWayMax && this.#waiting.length >= this.#requestsUnderWay)) {
       this.flush();
     } else if (this.#waiting.length > 0) {
       this.#gathering ??= timers.setTimer(GATHER_MS, () => this.flush());
@@ -69,6 +73,7 @@ export class Batches<Request, Response> {
 
   async #send(batch: readonly Waiting<Request, Response>[]): Promise<void> {
     this.#underWay += 1;
+    this.#requestsUnderWay += batch.length;
     const unwanted = whenAllAborted(batch.map(({ signal }) => signal));
     try {
       const requests = batch.map(({ request }) => request);
@@ -87,6 +92,7 @@ export class Batches<Request, Response> {
     } finally {
       unwanted.stopListening?.();
       this.#underWay -= 1;
+      this.#requestsUnderWay -= batch.length;
       if (this.#gathering !== null) {
         this.#parts.timers.nextTurn(() => this.#flushOrGather());
       }

@@ -34,8 +34,8 @@ export class ChangeQueue {
   }
 
   /**
-   * Proposes in the order of the calls, at the end of this turn, or up to 50 ms later while two entries are under way.
-   * The request must not be changed any more. It is not proposed if the signal comes before.
+   * Proposes in the order of the calls, at the end of this turn, or up to 50 ms later while two entries are under way,
+   * or more requests than wait. The request must not be changed any more. It is not proposed if the signal comes before.
    */
   propose(request: SingleRequest, signal?: AbortSignal): Promise<SingleResponse> {
     if (hasSmallAnswer(request)) {

@@ -83,6 +83,32 @@ describe('changes', () => {
     });
   }
 
+  test('gather behind one entry until they are as many, or it is answered', async () => {
+    const { queue, counts, unanswered } = await busyQueue();
+    const answer = async (entry: number, response: Response): Promise<void> => {
+      unanswered[entry]?.resolve(response);
+      await nextTurn();
+      await nextTurn();
+    };
+    const propose = async (): Promise<void> => {
+      void queue.propose(revoke(9n));
+      await nextTurn();
+    };
+    const three = { type: 'batch', responses: [1n, 2n, 3n].map(revoke).map(answerTo) } as const;
+    await answer(0, answerTo(revoke(1n)));
+    await answer(1, answerTo(revoke(2n)));
+    await propose();
+    await propose();
+    assert.deepEqual(counts, [1, 1, 3]);
+    await propose();
+    assert.deepEqual(counts, [1, 1, 3, 3]);
+    await answer(2, three);
+    await propose();
+    assert.deepEqual(counts, [1, 1, 3, 3]);
+    await answer(3, three);
+    assert.deepEqual(counts, [1, 1, 3, 3, 1]);
+  });
+
   test('wait no longer than 50 ms for entries that get no answer', async () => {
     const { time, counts } = await busyQueue();
     time.advance(50);
