@@ -2,7 +2,7 @@
 import type { FrozenFile } from '../frozen-file.ts';
 import { nowMs, pause } from '../system/pause.ts';
 
-/** Leaves two thirds of the time to writes. */
+/** Leaves three quarters of the time to writes. */
 export async function* readChunks(frozen: FrozenFile): AsyncIterable<Uint8Array> {
   for (;;) {
     const startMs = nowMs();
@@ -12,6 +12,6 @@ export async function* readChunks(frozen: FrozenFile): AsyncIterable<Uint8Array>
     }
     const tookMs = nowMs() - startMs;
     yield chunk;
-    await pause(2 * tookMs);
+    await pause(3 * tookMs);
   }
 }
