@@ -1,4 +1,6 @@
 /** Changes of rows that lie over what is stored. */
+import type { Row } from './merged-rows.ts';
+import { RemovedRuns } from './removed-runs.ts';
 import type { RowChange } from './sorted-changes.ts';
 import { SortedChanges } from './sorted-changes.ts';
 import type { RowKey, RowRange } from './state-key.ts';
@@ -22,6 +24,7 @@ export class ChangeLayer {
   #sizeBytes = 0;
   /** What was there before each change that may be taken back. */
   #undo: Replaced[] | null = null;
+  #removed: RemovedRuns | null = null;
 
   get count(): number {
     return this.#changes.size;
@@ -43,6 +46,9 @@ export class ChangeLayer {
     this.#changes.set(key, value);
     if (this.#unsorted !== this.#changes) {
       this.#unsorted.set(key, value);
+    }
+    if (value !== null) {
+      this.#removed?.onPut(key);
     }
     if (before === undefined) {
       this.#sizeBytes += CHANGE_BYTES + key.length;
@@ -76,7 +82,7 @@ export class ChangeLayer {
   }
 
   /** The changes of a range as they are now, as sources for `mergedRows`, the uppermost first. */
-  sources(range: RowRange): Iterator<RowChange, unknown>[] {
+  sources(range: RowRange): readonly Iterator<RowChange, unknown>[] {
     if (this.#unsorted.size > 0) {
       const sorted = this.#sorted.with(this.#unsorted);
       const unsorted = new Map<RowKey, Uint8Array | null>();
@@ -87,10 +93,17 @@ export class ChangeLayer {
     return this.#sorted.sources(range);
   }
 
+  /** The rows of a range as they are now. `below` has the same rows in all calls. */
+  rowsOver(below: Pick<ChangeLayer, 'sources'>, range: RowRange): Iterator<Row, unknown> {
+    this.#removed ??= new RemovedRuns();
+    return this.#removed.rows(range, (rest) => [...this.sources(rest), ...below.sources(rest)]);
+  }
+
   #takeBack(replaced: readonly Replaced[]): void {
     if (replaced.length === 0) {
       return;
     }
+    this.#removed = null;
     for (const { key, before, sizeBytes } of replaced.toReversed()) {
       if (before === undefined) {
         this.#changes.delete(key);

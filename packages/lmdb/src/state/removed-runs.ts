@@ -18,30 +18,32 @@ const RUNS_MAX = 16;
 
 export class RemovedRuns {
   #runs: readonly Run[] = [];
+  #putCount = 0;
 
   /** As `mergedRows` of the sources of a range, without looking again at the removed rows that it began with before. */
-  *rows(range: RowRange, sources: (range: RowRange) => readonly Iterator<RowChange, unknown>[]): Generator<Row, void> {
+  rows(range: RowRange, sources: (range: RowRange) => readonly Iterator<RowChange, unknown>[]): Generator<Row, void> {
     const { from, to, isReverse, isAfterFrom = false } = range;
     const known = this.#runs.find((run) =>
       isReverse ? run.to === to && run.from > from : run.from === from && run.to < to,
     );
     const rest =
       known === undefined ? range : isReverse ? { ...range, to: known.from } : { from: known.to, to, isReverse };
-    yield* mergedRows(sources(rest), isReverse, (key) => {
-      if (!isAfterFrom && key !== from) {
+    const putCount = this.#putCount;
+    return mergedRows(sources(rest), isReverse, (key) => {
+      // The sources don't show what was put after they were made.
+      if (!isAfterFrom && key !== from && putCount === this.#putCount) {
         const run = isReverse ? { from: key, to } : { from, to: key };
         this.#runs = [run, ...this.#runs.filter((other) => other !== known)].slice(0, RUNS_MAX);
       }
     });
   }
 
-  /** To be told all changes of the sources, before the next range is read. */
-  onChanges(changes: Iterable<RowChange>): void {
-    for (const [key, value] of this.#runs.length === 0 ? [] : changes) {
-      const isBroken = ({ from, to }: Run): boolean => from <= key && key < to;
-      if (value !== null && this.#runs.some(isBroken)) {
-        this.#runs = this.#runs.filter((run) => !isBroken(run));
-      }
+  /** To be told every row that is put into the sources, before the next range is read. */
+  onPut(key: RowKey): void {
+    this.#putCount += 1;
+    const isBroken = ({ from, to }: Run): boolean => from <= key && key < to;
+    if (this.#runs.some(isBroken)) {
+      this.#runs = this.#runs.filter((run) => !isBroken(run));
     }
   }
 }

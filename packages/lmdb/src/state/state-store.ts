@@ -101,7 +101,11 @@ export class StateStore implements StateRows {
 
   /** Takes over what a group of entries changed, and the layer that tells it. */
   commit(changes: ChangeLayer, applied: AppliedState): void {
-    this.#removed.onChanges(changes.entries());
+    for (const [key, value] of changes.entries()) {
+      if (value !== null) {
+        this.#removed.onPut(key);
+      }
+    }
     if (this.#pending.count === 0) {
       this.#pending = changes;
     } else {

@@ -102,8 +102,7 @@ class TransactionScope {
   range(range: RowRange): RowIterator {
     this.check();
     try {
-      const own = this.#changes === null ? [] : this.#changes.sources(range);
-      const rows = mergedRows([...own, ...this.#rows.sources(range)], range.isReverse);
+      const rows = this.#changes?.rowsOver(this.#rows, range) ?? mergedRows(this.#rows.sources(range), range.isReverse);
       this.#ranges.add(rows);
       return rows;
     } catch (error) {

@@ -5,12 +5,16 @@ import { ChangeLayer } from '../../src/state/change-layer.ts';
 import { mergedRows } from '../../src/state/merged-rows.ts';
 import { RemovedRuns } from '../../src/state/removed-runs.ts';
 import type { RowRange } from '../../src/state/state-key.ts';
+import type { StateRows, StateTable } from '../../src/state/state-transaction.ts';
+import { runWrite } from '../../src/state/state-transaction.ts';
 
 function makeKit() {
   const [layer, runs, asked] = [new ChangeLayer(), new RemovedRuns(), [] as RowRange[]];
   const set = (key: string, isThere: boolean): void => {
     const value = isThere ? new Uint8Array(1) : null;
-    runs.onChanges([[key, value]]);
+    if (isThere) {
+      runs.onPut(key);
+    }
     layer.set(key, value);
   };
   const sources = (range: RowRange) => {
@@ -42,6 +46,80 @@ test('ranges show the same rows as without it, whatever is put and removed betwe
     for (const [key, isThere, looked] of drawn) {
       set(key, isThere);
       assert.deepEqual(rows(looked), [...mergedRows(layer.sources(looked), looked.isReverse)]);
+    }
+  });
+  fc.assert(property);
+});
+
+/** Requests of one group, over stored rows with these keys. */
+function makeGroup(keys: readonly number[]) {
+  const [stored, changes, read] = [new ChangeLayer(), new ChangeLayer(), { count: 0 }];
+  function* counted(range: RowRange) {
+    for (const row of mergedRows(stored.sources(range), range.isReverse)) {
+      read.count += 1;
+      yield row;
+    }
+  }
+  const below: StateRows = { get: (key) => stored.get(key) ?? null, sources: (range) => [counted(range)] };
+  runWrite(below, stored, (transaction) => {
+    for (const key of keys) {
+      transaction.table('t').put(key, key);
+    }
+  });
+  const request = <T>(work: (table: StateTable<number, number>) => T): T =>
+    changes.allOrNothing(() => runWrite(below, changes, (transaction) => work(transaction.table('t'))));
+  return { read, request };
+}
+
+const keysOf = (rows: Iterable<readonly [number, number]>): number[] => [...rows].map(([key]) => key);
+
+test('requests that are applied together do not pass again what those before them took from a queue', () => {
+  for (const reverse of [false, true]) {
+    const keys = Array.from({ length: 200 }, (_, key) => key);
+    const { read, request } = makeGroup(keys);
+    for (const head of reverse ? keys.toReversed() : keys) {
+      request((table) => {
+        assert.deepEqual(keysOf(table.range({ limit: 1, reverse })), [head]);
+        table.remove(head);
+      });
+    }
+    assert.ok(read.count <= 3 * keys.length, `${read.count} rows were read`);
+  }
+});
+
+test('a group sees its rows, also when requests fail and ranges are read after later changes', () => {
+  const key = fc.nat(5);
+  const range = fc.record({ from: fc.nat(1), to: fc.constantFrom(5, 6), reverse: fc.boolean() });
+  const step = fc.record({ range, key, isPut: fc.nat(2).map((drawn) => drawn === 0) });
+  const requests = fc.array(fc.tuple(fc.array(step), fc.boolean()), { minLength: 20 });
+  const property = fc.property(fc.array(key), requests, (stored, drawn) => {
+    const { request } = makeGroup(stored);
+    let kept = new Set(stored);
+    for (const [steps, isFailing] of drawn) {
+      const model = new Set(kept);
+      const work = (table: StateTable<number, number>): void => {
+        for (const { range, key, isPut } of steps) {
+          const expected = [...model].filter((each) => each >= range.from && each < range.to).sort();
+          const rows = table.range(range);
+          if (isPut) {
+            table.put(key, key);
+            model.add(key);
+          } else {
+            table.remove(key);
+            model.delete(key);
+          }
+          assert.deepEqual(keysOf(rows), range.reverse ? expected.reverse() : expected);
+        }
+        if (isFailing) {
+          throw new Error('refused');
+        }
+        kept = model;
+      };
+      if (isFailing) {
+        assert.throws(() => request(work), { message: 'refused' });
+      } else {
+        request(work);
+      }
     }
   });
   fc.assert(property);
