@@ -24,6 +24,12 @@ const keyEncoder = {
   readKey: (source: Buffer, start: number, end: number): RowKey => source.toString('latin1', start, end),
 };
 
+/** Small copies come from a pool: the package would allocate for each, which takes as long as finding the row. */
+const encoder = {
+  encode: (bytes: Uint8Array): Uint8Array => bytes,
+  decode: (shared: Uint8Array): Buffer => Buffer.from(shared.subarray(0, shared.length)),
+};
+
 const APPEND = { append: true };
 
 type Root = Omit<RootDatabase<Buffer, RowKey>, keyof Untyped> & Untyped;
@@ -80,7 +86,7 @@ export class StateEnvironment {
       const options = {
         path: directory,
         noSubdir: false,
-        encoding: 'binary',
+        encoder,
         keyEncoder,
         overlappingSync: false,
         noSync,
@@ -217,8 +223,7 @@ export class StateEnvironment {
   #getBytes(key: RowKey, view: Transaction | null): Buffer | undefined {
     try {
       const shared = this.#root.getBinaryFast(key, view === null ? undefined : { transaction: view });
-      // Small copies come from a pool: `getBinary` allocates for each, which takes as long as finding the row.
-      return shared && Buffer.from(shared.subarray(0, shared.length));
+      return shared && encoder.decode(shared);
     } catch (error) {
       throw lmdbError('read the state', this.place, error);
     }

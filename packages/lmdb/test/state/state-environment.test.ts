@@ -1,0 +1,28 @@
+import assert from 'node:assert/strict';
+import type { TestContext } from 'node:test';
+import { test } from 'node:test';
+import type { Row } from '../../src/state/merged-rows.ts';
+import { StateEnvironment } from '../../src/state/state-environment.ts';
+import { ALL_ROWS, rowKey, tablePrefix } from '../../src/state/state-key.ts';
+import { historyApplied, makeDirectory } from './state-kit.ts';
+
+async function writeAndRead(context: TestContext, sizes: readonly number[]): Promise<readonly Row[]> {
+  const rows = sizes.map((size, at): Row => [rowKey(tablePrefix('t'), at), new Uint8Array(size).fill(at + 1)]);
+  const environment = await StateEnvironment.create(makeDirectory(context));
+  await environment.write(rows, historyApplied(1));
+  const found = [...environment.rows(ALL_ROWS)];
+  await environment.close();
+  assert.deepEqual(found, rows);
+  return found;
+}
+
+test('small rows of a range do not each get memory of their own', async (context) => {
+  const rows = await writeAndRead(context, new Array(1000).fill(100));
+  const { size } = new Set(rows.map(([, value]) => value.buffer));
+  assert.ok(size < 100, `${size} pieces of memory`);
+});
+
+test('rows of any size stay as they are when others are read, and the file is closed', async (context) => {
+  const sizes = [6, 12, 14, 16, 20].flatMap((bits) => [-5, -4, -3, 0].map((more) => 2 ** bits + more));
+  await writeAndRead(context, [0, ...sizes, ...sizes.toReversed()]);
+});
