@@ -32,7 +32,7 @@ export function* copyState(state: unknown, mutableLevels: number | null): Pieces
   const copier = new StateCopier(mutableLevels);
   // Level by level: what can be reached in two ways is copied if one of them is short enough.
   let level = objectsIn([state]);
-  for (let depth = 1; level.length > 0 && depth <= (mutableLevels ?? CONTAINERS_MAX); depth += 1) {
+  for (let depth = 1; level.length > 0 && depth <= (mutableLevels ?? Number.POSITIVE_INFINITY); depth += 1) {
     const next: object[] = [];
     for (const value of level) {
       if (!(yield* copier.tryCopy(value, depth === mutableLevels ? null : next))) {
