@@ -70,6 +70,9 @@ class StateCopier {
     if (this.#containersLeft < 0 || (fieldFaultOf(value, type, integrity) ?? extraFieldOf(value, type)) !== null) {
       return false;
     }
+    if (this.#isWhole && type === 'map' && beginsWithTooMany(valuesOf(value, type))) {
+      return false;
+    }
     const isSpread = sizeOf(value, type) <= SPREAD_VALUES_MAX;
     const names = keysOf(value, type);
     const keys = names === null ? null : yield* this.#copyColumn(names, isSpread, within);
@@ -116,6 +119,17 @@ class StateCopier {
       yield;
     }
   }
+}
+
+/** Tells early what copying would find out: a million references to objects stop the event loop for 100 ms. */
+function beginsWithTooMany(values: Iterable<unknown>): boolean {
+  const first: unknown[] = [];
+  for (const value of values) {
+    if (first.push(value) > CONTAINERS_MAX) {
+      break;
+    }
+  }
+  return new Set(objectsIn(first)).size > CONTAINERS_MAX;
 }
 
 function objectsIn(values: readonly unknown[]): object[] {

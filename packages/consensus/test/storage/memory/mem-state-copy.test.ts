@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { copyState } from '../../../src/storage/memory/state-copy.ts';
 import { collect, open, put, restore } from './mem-state-support.ts';
 
 interface Link {
@@ -41,4 +42,19 @@ test('a snapshot of a long chain of objects has nothing that was applied after i
     await applied;
     assert.equal(lastOf(copy.state).value, 'in it', `of ${length}`);
   }
+});
+
+test('a Map of many objects is not copied only to be given up; one that has the same object many times is copied', () => {
+  const mapOf = (make: () => object) => new Map(Array.from({ length: 100_000 }, (_, key) => [key, make()]));
+  assert.deepEqual(copyState(mapOf(Object), null).next(), { done: true, value: null });
+  const shared = {};
+  const work = copyState(
+    mapOf(() => shared),
+    null,
+  );
+  let step = work.next();
+  while (step.done !== true) {
+    step = work.next();
+  }
+  assert.notEqual(step.value, null);
 });
