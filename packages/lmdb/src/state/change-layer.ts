@@ -1,5 +1,6 @@
 /** Changes of rows that lie over what is stored. */
 import type { Row } from './merged-rows.ts';
+import { QueueHeads } from './queue-heads.ts';
 import { RemovedRuns } from './removed-runs.ts';
 import type { RowChange } from './sorted-changes.ts';
 import { SortedChanges } from './sorted-changes.ts';
@@ -25,6 +26,7 @@ export class ChangeLayer {
   /** What was there before each change that may be taken back. */
   #undo: Replaced[] | null = null;
   #removed: RemovedRuns | null = null;
+  #heads: QueueHeads | null = null;
 
   get count(): number {
     return this.#changes.size;
@@ -47,6 +49,7 @@ export class ChangeLayer {
     if (this.#unsorted !== this.#changes) {
       this.#unsorted.set(key, value);
     }
+    this.#heads?.onChange(key, value === null);
     if (value !== null) {
       this.#removed?.onPut(key);
     }
@@ -93,8 +96,12 @@ export class ChangeLayer {
     return this.#sorted.sources(range);
   }
 
-  /** The rows of a range as they are now. `below` has the same rows in all calls. */
-  rowsOver(below: Pick<ChangeLayer, 'sources'>, range: RowRange): Iterator<Row, unknown> {
+  /** The rows of a range as they are now, at least `limit` if there are as many. `below` has the same rows in all calls. */
+  rowsOver(below: Pick<ChangeLayer, 'sources'>, range: RowRange, limit: number): IterableIterator<Row> {
+    if (limit === 1) {
+      this.#heads ??= new QueueHeads();
+      return this.#heads.first(range, () => this.rowsOver(below, range, Number.POSITIVE_INFINITY)).values();
+    }
     this.#removed ??= new RemovedRuns();
     return this.#removed.rows(range, (rest) => [...this.sources(rest), ...below.sources(rest)]);
   }
@@ -104,6 +111,7 @@ export class ChangeLayer {
       return;
     }
     this.#removed = null;
+    this.#heads = null;
     for (const { key, before, sizeBytes } of replaced.toReversed()) {
       if (before === undefined) {
         this.#changes.delete(key);

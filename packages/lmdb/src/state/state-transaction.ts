@@ -99,10 +99,11 @@ class TransactionScope {
   }
 
   /** The rows as they are now. */
-  range(range: RowRange): RowIterator {
+  range(range: RowRange, limit: number): RowIterator {
     this.check();
     try {
-      const rows = this.#changes?.rowsOver(this.#rows, range) ?? mergedRows(this.#rows.sources(range), range.isReverse);
+      const rows =
+        this.#changes?.rowsOver(this.#rows, range, limit) ?? mergedRows(this.#rows.sources(range), range.isReverse);
       this.#ranges.add(rows);
       return rows;
     } catch (error) {
@@ -182,7 +183,7 @@ class ReadTable<Key extends StateKey, Value> implements StateReadTable<Key, Valu
     if (!(limit >= 0)) {
       throw new RangeError(`a limit of ${limit} rows`);
     }
-    const rows = this.scope.range(rowRange(this.prefix, options));
+    const rows = this.scope.range(rowRange(this.prefix, options), limit);
     return new TableRows<Key, Value>({ scope: this.scope, prefix: this.prefix, rows, limit });
   }
 }

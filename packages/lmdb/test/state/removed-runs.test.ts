@@ -53,8 +53,9 @@ test('ranges show the same rows as without it, whatever is put and removed betwe
 
 /** Requests of one group, over stored rows with these keys. */
 function makeGroup(keys: readonly number[]) {
-  const [stored, changes, read] = [new ChangeLayer(), new ChangeLayer(), { count: 0 }];
+  const [stored, changes, read] = [new ChangeLayer(), new ChangeLayer(), { count: 0, ranges: 0 }];
   function* counted(range: RowRange) {
+    read.ranges += 1;
     for (const row of mergedRows(stored.sources(range), range.isReverse)) {
       read.count += 1;
       yield row;
@@ -79,7 +80,7 @@ test('requests that are applied together do not pass again what those before the
     const { read, request } = makeGroup(keys);
     for (const head of reverse ? keys.toReversed() : keys) {
       request((table) => {
-        assert.deepEqual(keysOf(table.range({ limit: 1, reverse })), [head]);
+        assert.equal(table.range({ reverse }).next().value?.[0], head);
         table.remove(head);
       });
     }
@@ -87,9 +88,52 @@ test('requests that are applied together do not pass again what those before the
   }
 });
 
+test('the heads of two queues are read ahead, but nothing for a look at a first row that stays', () => {
+  const keys = Array.from({ length: 400 }, (_, key) => key);
+  const { read, request } = makeGroup(keys);
+  for (const from of keys) {
+    request((table) => assert.deepEqual(keysOf(table.range({ from, limit: 1 })), [from]));
+  }
+  assert.equal(read.count, keys.length);
+  read.ranges = 0;
+  for (const taken of keys.slice(0, 100)) {
+    request((table) => {
+      for (const [reverse, head] of [
+        [false, taken],
+        [true, 399 - taken],
+      ] as const) {
+        assert.deepEqual(keysOf(table.range({ limit: 1, reverse })), [head]);
+        table.remove(head);
+      }
+    });
+  }
+  assert.ok(read.ranges <= 10, `${read.ranges} ranges were read`);
+});
+
+test('a change among the rows that were read ahead, or next to them, is seen', () => {
+  const keys = Array.from({ length: 10 }, (_, at) => 2 * at);
+  for (const reverse of [false, true]) {
+    for (let changed = -1; changed < 20; changed += 1) {
+      for (const isPut of [false, true]) {
+        makeGroup(keys).request((table) => {
+          for (let taken = 0; taken < keys.length; taken += 1) {
+            const first = [...table.range({ limit: 1, reverse })];
+            assert.deepEqual(first, [...table.range({ reverse })].slice(0, 1));
+            table.remove(first[0]?.[0] ?? 0);
+            if (taken === 1) {
+              isPut ? table.put(changed, -1) : table.remove(changed);
+            }
+          }
+        });
+      }
+    }
+  }
+});
+
 test('a group sees its rows, also when requests fail and ranges are read after later changes', () => {
   const key = fc.nat(5);
-  const range = fc.record({ from: fc.nat(1), to: fc.constantFrom(5, 6), reverse: fc.boolean() });
+  const limit = fc.constantFrom(1, 9);
+  const range = fc.record({ from: fc.nat(1), to: fc.constantFrom(5, 6), reverse: fc.boolean(), limit });
   const step = fc.record({ range, key, isPut: fc.nat(2).map((drawn) => drawn === 0) });
   const requests = fc.array(fc.tuple(fc.array(step), fc.boolean()), { minLength: 20 });
   const property = fc.property(fc.array(key), requests, (stored, drawn) => {
@@ -108,7 +152,7 @@ test('a group sees its rows, also when requests fail and ranges are read after l
             table.remove(key);
             model.delete(key);
           }
-          assert.deepEqual(keysOf(rows), range.reverse ? expected.reverse() : expected);
+          assert.deepEqual(keysOf(rows), (range.reverse ? expected.reverse() : expected).slice(0, range.limit));
         }
         if (isFailing) {
           throw new Error('refused');
