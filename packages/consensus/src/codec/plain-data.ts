@@ -56,7 +56,8 @@ function extraFieldOfArray(array: readonly unknown[]): string | null {
 }
 
 function isItem(name: string, length: number): boolean {
-  const index = Number(name);
+  // `list[-1]` and `list[1.5]` are fields like any other.
+  const index = Number(name) >>> 0;
   return index < length && String(index) === name;
 }
 

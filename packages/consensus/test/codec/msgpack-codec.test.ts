@@ -166,6 +166,8 @@ describe('the msgpack codec', () => {
     ['a field named by a symbol', { a: { [Symbol('b')]: 2 } }, /^request\.a .* a field 'Symbol\(b\)' of its own/],
     ['what match() returns', { m: 'ada@home'.match(/@(?<host>.*)/) }, /^request\.m .* Array with a field 'groups'/],
     ['a long array with a field', Object.assign(new Array(100).fill(1), { sum: 100 }), /^request .* a field 'sum'/],
+    ['an item at -1', Object.assign([1, 2], { [-1]: 3 }), /^request .* Array with a field '-1'/],
+    ['an item between two', Object.assign(new Array(100).fill(1), { 1.5: 3 }), /^request .* a field '1\.5'/],
     ['a Map with a field', Object.assign(new Map(), { label: 'x' }), /^request .* Map with a field 'label'/],
   ];
   const refusedInRequests: [string, unknown, RegExp][] = [
