@@ -307,6 +307,12 @@ export class ValueWriter {
   }
 
   #float(value: number): void {
+    // The bits of a NaN depend on the processor, and on whether V8 has optimized the code that made it.
+    if (Number.isNaN(value)) {
+      this.u32(0x7ff8_0000);
+      this.u32(0);
+      return;
+    }
     this.bytes.writeDoubleBE(value, this.at);
     this.at += 8;
   }

@@ -47,6 +47,14 @@ describe('the msgpack codec', () => {
     }
   });
 
+  test('writes every NaN alike, so that equal states have equal checksums', () => {
+    const view = new DataView(new ArrayBuffer(8));
+    for (const bits of [0x7ff8_0000_0000_0000n, 0xfff8_0000_0000_0000n, 0x7ff8_0000_0000_0001n]) {
+      view.setBigUint64(0, bits);
+      assert.equal(Buffer.from(codec.encodeRequest(view.getFloat64(0))).toString('hex'), '01cb7ff8000000000000');
+    }
+  });
+
   test('writes objects with their names, never as records that refer to a structure', () => {
     const text = Buffer.from(
       codec.encodeRequest([new Map([['m', { first: 1 }]]), { first: 2 }, { first: 3 }]),
