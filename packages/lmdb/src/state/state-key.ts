@@ -109,7 +109,7 @@ export function rowRange<Key extends StateKey>(prefix: RowKey, range: KeyRange<K
     return { from: bytes, to: bytes + BEYOND, isReverse };
   }
   const from = range.from === undefined ? prefix : rowKey(prefix, range.from);
-  const to = range.to === undefined ? prefix + BEYOND : rowKey(prefix, range.to);
+  const to = range.to === undefined ? checkedLength(prefix) + BEYOND : rowKey(prefix, range.to);
   return { from, to, isReverse };
 }
 

@@ -65,6 +65,12 @@ describe('keys of rows', () => {
     assert.throws(() => rowRange(prefix, { prefix: 'a', from: 'a' }), TypeError);
   });
 
+  test('a range over a table whose name is too long is refused, as its keys are', () => {
+    const longest = 'x'.repeat(ROW_KEY_BYTES_MAX - 3);
+    assert.equal(rowRange(tablePrefix(longest), {}).to.length, ROW_KEY_BYTES_MAX);
+    assert.throws(() => rowRange(tablePrefix(`${longest}x`), {}), RangeError);
+  });
+
   test('a key that is too long is refused', () => {
     const longest = 'x'.repeat(ROW_KEY_BYTES_MAX - rowKey(prefix, '').length);
     assert.equal(rowKey(prefix, longest).length, ROW_KEY_BYTES_MAX);
