@@ -66,8 +66,8 @@ export interface MemStateMachineOptions<State, Request, Response> {
   readonly isThrowFatal?: boolean;
   /**
    * How many levels of `Map`s, `Set`s, plain objects and arrays `apply` changes in place, counted from the state; at
-   * least 1. Whatever lies deeper, and dates and binary data anywhere, it replaces and never changes. Then requests are
-   * applied while a snapshot is built.
+   * least 1. Whatever lies deeper, and dates and binary data anywhere, it replaces and never changes, not even after
+   * moving it up: it moves a copy. Then requests are applied while a snapshot is built.
    *
    * - 1: the state itself. `state.set(id, { ...account, balance })` keeps the promise, `account.balance = 0` breaks it.
    * - 2: also what it holds, as in `state.accounts.set(id, { ...account, balance })`.
