@@ -1,0 +1,91 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
+import { normalEntry } from '../../../consensus/src/core/entry.ts';
+import { logId } from '../../../consensus/src/core/ids.ts';
+import { FailedRequest } from '../../../consensus/src/ports/failed-request.ts';
+import { SeededRandom } from '../../../testing/src/seeded-random.ts';
+import { LmdbStateMachine } from '../../src/state/lmdb-state-machine.ts';
+import type { RangeOptions, StateTable } from '../../src/state/state-transaction.ts';
+import { makeDirectory } from './state-kit.ts';
+
+type Table = Pick<StateTable<number, number>, 'put' | 'remove' | 'range'>;
+
+const KEYS = 40;
+const REQUESTS = 1500;
+
+/** Few, so that they come again within a group. */
+const QUEUES: readonly RangeOptions<number>[] = [{}, { reverse: true }, { from: 10 }, { to: 30, reverse: true }];
+
+/** Takes from queues and fills them. Returns what it saw, or throws that half-way. */
+function work(tableOf: (name: string) => Table, seed: number): string {
+  const random = new SeededRandom(seed);
+  const seen: unknown[] = [];
+  for (let steps = random.integer(1, 4); steps > 0; steps -= 1) {
+    const table = tableOf(random.pick(['a', 'b']));
+    const rows = table.range({ ...random.pick(QUEUES), limit: random.pick([0, 1, 1, 1, 2, KEYS]) });
+    for (let puts = random.chance(0.1) ? random.below(KEYS) : 0; puts > 0; puts -= 1) {
+      table.put(random.below(KEYS), seed);
+    }
+    // The others are left open.
+    for (let row = rows.next(); row.done !== true && random.chance(0.8); row = rows.next()) {
+      seen.push(row.value);
+      table.remove(random.chance(0.9) ? row.value[0] : random.below(KEYS));
+    }
+    if (random.chance(0.03)) {
+      throw new Error(seen.join(' '));
+    }
+  }
+  return seen.join(' ');
+}
+
+function modelOf(rows: Map<number, number>): Table {
+  return {
+    put: (key, value) => void rows.set(key, value),
+    remove: (key) => void rows.delete(key),
+    range({ from = 0, to = KEYS, reverse = false, limit } = {}) {
+      const found = [...rows].filter(([key]) => from <= key && key < to).sort(([a], [b]) => (reverse ? b - a : a - b));
+      return found.slice(0, limit).values();
+    },
+  };
+}
+
+function expectedResults(): unknown[] {
+  let [a, b] = [new Map<number, number>(), new Map<number, number>()];
+  return Array.from({ length: REQUESTS }, (_, at) => {
+    const before = [new Map(a), new Map(b)] as const;
+    try {
+      return work((name) => modelOf(name === 'a' ? a : b), at + 1);
+    } catch (error) {
+      [a, b] = before;
+      return error;
+    }
+  });
+}
+
+for (const groupMax of [1, 10, 200]) {
+  test(`queues give the same results in groups of up to ${groupMax} requests, whatever is written`, async (context) => {
+    const codec = msgpackCodec<number, string>();
+    const machine = new LmdbStateMachine<number, string>({
+      directory: makeDirectory(context),
+      apply: (transaction, seed) => work((name) => transaction.table<number, number>(name), seed),
+    });
+    await machine.open(codec);
+    context.after(() => machine.close());
+    const random = new SeededRandom(groupMax);
+    const results: unknown[] = [];
+    let write = Promise.resolve();
+    while (results.length < REQUESTS) {
+      const length = Math.min(random.integer(1, groupMax), REQUESTS - results.length);
+      const indexes = Array.from({ length }, (_, at) => results.length + at + 1);
+      const group = await machine.apply(indexes.map((at) => normalEntry(logId(1, at), 1, codec.encodeRequest(at))));
+      results.push(...group.map((result) => (result instanceof FailedRequest ? result.error : result)));
+      if (random.below(100) < length) {
+        await write;
+        write = machine.snapshot().then((view) => view.close());
+      }
+    }
+    await write;
+    assert.deepEqual(results, expectedResults());
+  });
+}
