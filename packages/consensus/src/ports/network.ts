@@ -130,7 +130,7 @@ export type PeerResponse =
   /** Each request's position in the log, or why it was refused. */
   | { readonly type: 'placed'; readonly places: readonly (LogId | RemoteFailure)[] }
   | { readonly type: 'read-index'; readonly readLogId: LogId }
-  /** The majority's checksum; `null` until a majority is known to agree. */
+  /** The majority's checksum there, or else the last that a majority was known to agree on, if any. */
   | { readonly type: 'state-compared'; readonly majority: StateChecksum | null }
   | { readonly type: 'noted' }
   | { readonly type: 'drain'; readonly isSafe: boolean }

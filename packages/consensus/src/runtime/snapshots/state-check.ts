@@ -35,6 +35,9 @@ export class StateCheck {
   readonly #parts: StateCheckParts;
   /** The newest one of each member, as far as this node was told while it led, and its own. */
   readonly #known = new Map<NodeId, StateChecksum>();
+  /** Whoever asks before there is a majority hears of it with its next question, which is about a newer snapshot. */
+  #lastMajority: StateChecksum | null = null;
+  #ownBefore: StateChecksum | undefined;
   /** Members that said their state is wrong, and in which of this node's terms as leader. */
   readonly #wanting = new Map<NodeId, Term>();
   /** The last position at which this node was part of the majority. */
@@ -57,6 +60,7 @@ export class StateCheck {
 
   /** A snapshot was built after an entry after which all nodes build one. */
   onBuilt(own: StateChecksum): void {
+    this.#ownBefore = this.#known.get(this.#parts.nodeId);
     this.#known.set(this.#parts.nodeId, own);
     this.#goOn();
   }
@@ -64,6 +68,7 @@ export class StateCheck {
   /** The state was replaced by that of a leader. */
   onReplaced(): void {
     this.#known.delete(this.#parts.nodeId);
+    this.#ownBefore = undefined;
     if (this.#wrongSince === null) {
       return;
     }
@@ -96,7 +101,7 @@ export class StateCheck {
     if (majority !== null && own !== undefined) {
       this.#judge(own, majority);
     }
-    return { type: 'state-compared', majority };
+    return { type: 'state-compared', majority: majority ?? this.#lastMajority };
   }
 
   stop(): void {
@@ -144,6 +149,7 @@ export class StateCheck {
       const answer = await line.request({ type, checksum, timeoutMs }, { signal });
       if (answer.type === 'state-compared') {
         this.#judge(checksum, answer.majority);
+        this.#judge(this.#ownBefore ?? checksum, answer.majority);
       }
     } finally {
       release();
@@ -224,6 +230,7 @@ export class StateCheck {
       this.#told = { index: at.index, nodes: differing.size };
       events.emit({ type: 'states-differ', at, checksums: differing });
     }
+    this.#lastMajority = majority ?? this.#lastMajority;
     return majority;
   }
 }

@@ -56,6 +56,25 @@ test('a follower whose state differs is found, is not ready, and gets that of th
   await cluster.close();
 });
 
+test('a wrong follower that always asks before there is a majority is found while writes go on', async () => {
+  const cluster = await formed([1, 2, 3]);
+  const { time } = cluster;
+  const [wrong, slow] = cluster.followers;
+  assert.ok(wrong !== undefined && slow !== undefined);
+  wrong.stateMachine.state[0] = 'bit flip';
+  for (const text of ['a', 'b']) {
+    slow.snapshotStore.gate.hold('create');
+    await writeMany(cluster, text);
+    await time.advance(100);
+    slow.snapshotStore.gate.release();
+    await time.advance(10);
+  }
+  assert.match(wrong.eventsOf('reason-stated')[0]?.reason.message ?? 'not found', /after entry \d+:10 /);
+  await converged(cluster);
+  assert.equal(wrong.stateMachine.state[0], 'a');
+  await cluster.close();
+});
+
 test('reads that must be right wait until a wrong state was replaced', async () => {
   const cluster = await formed([1, 2, 3]);
   const { time } = cluster;
