@@ -8,7 +8,7 @@ import type { Migrations } from './database/migrations.ts';
 import { migrate, START_TIMEOUT_MS } from './database/migrations.ts';
 import { readMigrations } from './database/read-migrations.ts';
 import { importDatabase } from './import/import-database.ts';
-import { checkRestored, RESTORED_NAME } from './import/restored-file.ts';
+import { checkFinished, checkRestored, RESTORED_NAME } from './import/restored-file.ts';
 import { SqliteStateMachine } from './state-machine/sqlite-state-machine.ts';
 import type { DatabaseNode } from './thread/database-node.ts';
 import { startDatabaseNode } from './thread/start-node.ts';
@@ -57,6 +57,7 @@ export async function openDatabase(options: DatabaseOptions): Promise<Database> 
     throw new RangeError('rememberedMax must be positive');
   }
   const migrations = typeof given === 'string' ? readMigrations(given) : given;
+  checkFinished(directory);
   const state = new SqliteStateMachine(join(directory, 'db'));
   const node = await startDatabaseNode(nodeOptions, state);
   state.connect(node);

@@ -1,10 +1,11 @@
 /** Copies databases out of the directories of nodes, and into them. To be called from another process. */
 import { createHash } from 'node:crypto';
-import { createReadStream, existsSync, mkdirSync, readdirSync } from 'node:fs';
+import { createReadStream, existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import { markRestored, RESTORED_NAME } from '../import/restored-file.ts';
+import { markRestored, RESTORED_NAME, UNFINISHED_NAME } from '../import/restored-file.ts';
 import { writeBackup } from '../install-file.ts';
+import { syncDirectoryOf } from '../sync-directory.ts';
 import { FileView } from './file-view.ts';
 
 const CHUNK_PAGES = 256;
@@ -22,15 +23,23 @@ export async function backupFile(source: string, path: string): Promise<void> {
   }
 }
 
-/** Puts a copy of any database where `openDatabase` finds it. The directory must be empty, or not there yet. */
+/**
+ * Puts a copy of any database where `openDatabase` finds it, all or nothing. The directory must be empty but for what an
+ * unfinished call left, or not there yet.
+ */
 export async function restoreFile(source: string, directory: string): Promise<void> {
   mkdirSync(directory, { recursive: true });
-  if (readdirSync(directory).length > 0) {
+  const names = readdirSync(directory);
+  if (names.some((name) => !name.startsWith(UNFINISHED_NAME))) {
     throw new TypeError(`${directory} is not empty: a node has its data there`);
   }
+  const copy = join(directory, UNFINISHED_NAME);
   const database = new DatabaseSync(source, { readOnly: true });
   try {
-    database.prepare('VACUUM INTO ?').run(join(directory, RESTORED_NAME));
+    for (const name of names) {
+      rmSync(join(directory, name));
+    }
+    database.prepare('VACUUM INTO ?').run(copy);
   } finally {
     database.close();
   }
@@ -38,7 +47,9 @@ export async function restoreFile(source: string, directory: string): Promise<vo
   for (const path of [source, `${source}-wal`].filter(existsSync)) {
     await createReadStream(path).forEach((chunk) => void hash.update(chunk));
   }
-  markRestored(join(directory, RESTORED_NAME), hash.digest('hex'));
+  markRestored(copy, hash.digest('hex'));
+  renameSync(copy, join(directory, RESTORED_NAME));
+  syncDirectoryOf(copy);
 }
 
 async function* readChunks(file: FileView): AsyncIterable<Uint8Array> {

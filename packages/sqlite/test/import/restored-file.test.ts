@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { existsSync, renameSync, rmSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import type { TestContext } from 'node:test';
@@ -91,5 +91,20 @@ describe('a node that was restored', () => {
     await first.backup(backup);
     await putRestored(t, backup, restoredOf(open, 3));
     await assert.rejects(open(3), REFUSED);
+  });
+});
+
+describe('a restore that was killed', () => {
+  test('lets no node start with what it left, and can be repeated', async (t) => {
+    const open = await newCluster(t, 1, OPTIONS);
+    const [file, other, directory] = [fileWith(t, 'a'), newPath(t), open.directoryOf(1)];
+    // It has made the copy when it waits for the first time.
+    const restoring = restoreFile(file, other);
+    cpSync(other, directory, { recursive: true });
+    await restoring;
+    await assert.rejects(open(1), { code: 'STORAGE', message: /restore .* did not finish: repeat it/ });
+    await restoreFile(file, directory);
+    assert.deepEqual(readdirSync(directory), ['db-restored']);
+    assert.deepEqual(await textsOf(await open(1)), ['a']);
   });
 });
