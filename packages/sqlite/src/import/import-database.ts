@@ -11,7 +11,7 @@ import { sql } from '../sql/sql.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import { pause } from '../system/pause.ts';
 import type { DatabaseNode } from '../thread/database-node.ts';
-import { ImportedFile } from './imported-file.ts';
+import { ImportedFile, removeCopy } from './imported-file.ts';
 
 export interface ImportOptions {
   /** The existing database. */
@@ -46,6 +46,8 @@ export async function importDatabase(
   { source, copy, signal, logger }: ImportOptions,
 ): Promise<void> {
   const options = { signal, timeoutMs: TIMEOUT_MS };
+  // This node may have been killed while it sent the file, and another one have done that since.
+  removeCopy(copy);
   let isTold = false;
   while (await node.read((view) => view.get(TABLE) === undefined, options)) {
     if (existsSync(source)) {

@@ -21,7 +21,7 @@ export class ImportedFile {
    * @throws TypeError when it has no tables, or its texts are not UTF-8; SQLite's error when it is no database
    */
   static copy(source: string, path: string): ImportedFile {
-    remove(path);
+    removeCopy(path);
     const database = new DatabaseSync(source, { readOnly: true });
     try {
       const { encoding } = database.prepare('PRAGMA encoding').get() ?? {};
@@ -69,12 +69,12 @@ export class ImportedFile {
 
   remove(): void {
     this.#file.close();
-    remove(this.#path);
+    removeCopy(this.#path);
   }
 }
 
-function remove(path: string): void {
-  for (const end of ['', '-wal', '-shm']) {
+export function removeCopy(path: string): void {
+  for (const end of ['', '-journal', '-wal', '-shm']) {
     rmSync(`${path}${end}`, { force: true });
   }
 }

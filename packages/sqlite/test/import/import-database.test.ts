@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import type { TestContext } from 'node:test';
@@ -51,6 +52,17 @@ describe('a cluster that begins with an existing database', () => {
       await database.read(() => checkShop(database));
       assert.deepEqual(database.all(sql`SELECT * FROM sale`), []);
     }
+  });
+
+  test('removes the copy that a node left when it was killed, also if another one has brought the file', async (t) => {
+    const open = await newCluster(t, 1, { ...IN_THIS_THREAD, from: makeShop(t) });
+    await (await open(1)).close();
+    for (const end of ['', '-journal', '-wal', '-shm']) {
+      writeFileSync(join(open.directoryOf(1), `db-import${end}`), '');
+    }
+    await open(1);
+    const left = readdirSync(open.directoryOf(1)).filter((name) => name.startsWith('db-import'));
+    assert.deepEqual(left, []);
   });
 
   test('says that it waits when the file is not there', async (t) => {
