@@ -59,7 +59,9 @@ export type WrappedRequest =
 /** For a request without a session. Most are returned as they are. */
 export function wrapPlain(request: Uint8Array): Uint8Array {
   if (!isWrapped(request)) {
-    return request;
+    // No `Buffer`: other nodes decode a `Uint8Array`, whose `slice` and `toString` do something else.
+    const isPlain = request.constructor === Uint8Array;
+    return isPlain ? request : new Uint8Array(request.buffer, request.byteOffset, request.byteLength);
   }
   return wrapped(new Uint8Array(PLAIN_BYTES + request.byteLength), PLAIN, request);
 }
