@@ -29,7 +29,8 @@ export async function backupFile(source: string, path: string): Promise<void> {
  */
 export async function restoreFile(source: string, directory: string): Promise<void> {
   mkdirSync(directory, { recursive: true });
-  const names = readdirSync(directory);
+  // It may be a mount point.
+  const names = readdirSync(directory).filter((name) => name !== 'lost+found');
   if (names.some((name) => !name.startsWith(UNFINISHED_NAME))) {
     throw new TypeError(`${directory} is not empty: a node has its data there`);
   }

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { cpSync, existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import type { TestContext } from 'node:test';
@@ -107,4 +107,11 @@ describe('a restore that was killed', () => {
     assert.deepEqual(readdirSync(directory), ['db-restored']);
     assert.deepEqual(await textsOf(await open(1)), ['a']);
   });
+});
+
+test('a new volume counts as empty for a restore', async (t) => {
+  const directory = newPath(t);
+  mkdirSync(join(directory, 'lost+found'), { recursive: true });
+  await restoreFile(fileWith(t, 'a'), directory);
+  assert.deepEqual(readdirSync(directory), ['db-restored', 'lost+found']);
 });
