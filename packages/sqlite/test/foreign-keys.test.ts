@@ -69,7 +69,8 @@ describe('PRAGMA foreign_keys = ON in a migration', () => {
     const text = `UPDATE book SET shelf = 2;
       PRAGMA foreign_keys=ON;
       PRAGMA defer_foreign_keys=OFF;
-      CREATE TABLE new_book ("update" TEXT, shelf REFERENCES shelf ON DELETE SET NULL ON UPDATE CASCADE);
+      CREATE TABLE new_book ("update" TEXT, shelf REFERENCES shelf ON DELETE SET NULL ON
+        UPDATE CASCADE);
       INSERT INTO new_book (shelf) SELECT shelf FROM book; DROP TABLE book; ALTER TABLE new_book RENAME TO book;
       PRAGMA foreign_keys=OFF;
       DELETE FROM shelf WHERE id = 1`;

@@ -22,7 +22,7 @@ export const START_TIMEOUT_MS: number = 24 * 3600 * 1000;
 const FOREIGN_KEYS = /^\s*PRAGMA\s+(?:defer_)?foreign_keys\s*=\s*\w+\s*;/gim;
 /** From where they are switched on up to the next switch. */
 const WHILE_ON = /^\s*PRAGMA\s+foreign_keys\s*=\s*(?:on|1|true|yes)\b.*?(?=^\s*PRAGMA\s+foreign_keys|$(?!.))/gims;
-const MAY_CASCADE = /\b(?<!\bON )(?:DELETE|UPDATE|REPLACE)\s/i;
+const MAY_CASCADE = /\b(?<!\bON\s+)(?:DELETE|UPDATE|REPLACE)\s/i;
 
 /**
  * Runs those that the cluster has not run yet, each as a transaction. Others that it has run are left alone: while a new
