@@ -83,13 +83,19 @@ export function readSegmentHeader(bytes: Uint8Array, makeError: MakeError): Foun
   }
   reader.raw(3);
   const [number, storeCrc, firstBatch] = [reader.counter(), reader.u32(), reader.counter()];
-  return { number, storeCrc, firstBatch, crc, successor: readSuccessor(reader, makeError) };
+  return { number, storeCrc, firstBatch, crc, successor: readSuccessor(reader, number, makeError) };
 }
 
-function readSuccessor(reader: ByteReader, makeError: MakeError): number | null {
+function readSuccessor(reader: ByteReader, number: number, makeError: MakeError): number | null {
   const bytes = reader.raw(SUCCESSOR_BYTES);
-  if (bytes.every((byte) => byte === 0)) {
+  const writtenBytes = bytes.findLastIndex((byte) => byte !== 0) + 1;
+  if (writtenBytes === 0) {
     return null;
+  }
+  const next = Math.min(number + 1, Number.MAX_SAFE_INTEGER);
+  // A write that failed may have left its first bytes. It was begun when the next segment was whole.
+  if (Buffer.compare(bytes.subarray(0, writtenBytes), encodeSuccessor(next).subarray(0, writtenBytes)) === 0) {
+    return next;
   }
   const successor = new ByteReader(bytes, makeError);
   const expectedCrc = successor.u32();

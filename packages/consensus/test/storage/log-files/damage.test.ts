@@ -150,6 +150,21 @@ describe('a log in files', () => {
     }
   });
 
+  test('goes on when a write failed in the middle of the link to the next segment, and completes that', async () => {
+    for (let doneBytes = 1; doneBytes <= 4; doneBytes += 1) {
+      const lab = await filled(20);
+      const [path = '', last = ''] = lab.segments.slice(-2);
+      const whole = lab.fileSystem.fileBytes(path);
+      const torn = whole.slice().fill(0, 36 + doneBytes, 48);
+      await lab.put(path, torn);
+      assert.deepEqual((await lab.killAndOpen()).lastLogId, logId(1, 20));
+      assert.deepEqual(lab.fileSystem.fileBytes(path), whole);
+      await lab.put(path, torn);
+      await lab.fileSystem.remove(last);
+      await assert.rejects(lab.killAndOpen(), { code: 'CORRUPTION', message: /is missing, and the end of the log/ });
+    }
+  });
+
   test('takes nothing from the past of a segment that is used again', async () => {
     const lab = await filled(40);
     const term = 7;
