@@ -128,8 +128,10 @@ export class SimCluster {
       }
     };
     add(this.membership());
-    for (const { lastMembership } of this.#nodes.values()) {
+    for (const { lastMembership, disk } of this.#nodes.values()) {
       add(lastMembership);
+      // One that was truncated comes back with a restart, until the disk knows that too.
+      add(disk.entries.findLast(({ membership }) => membership !== null)?.membership ?? null);
     }
     return [...sets.values()];
   }

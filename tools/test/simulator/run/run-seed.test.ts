@@ -36,6 +36,12 @@ test('a state that goes its own way is found and replaced, also when no answer t
   assert.deepEqual([outcome, message], ['ok', null]);
 });
 
+test('no disk is taken away that a membership needs which only the log on another disk still has', async () => {
+  // A leader that removed itself loses that entry, and crashes before the truncation is durable.
+  const { outcome, message } = await runSeed({ seed: 291_828, durationMs: 6000 });
+  assert.deepEqual([outcome, message], ['ok', null]);
+});
+
 test('values that no majority takes are refused, and hold up nothing', async () => {
   const condition = { maxBytes: 1024 };
   const action = { type: 'link', links: { type: 'all' }, condition, forMs: 3000 } as const;
