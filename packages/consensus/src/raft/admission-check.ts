@@ -99,7 +99,9 @@ export async function shakeHands(
     runtime.assertRunning();
     budget.signal?.throwIfAborted();
     if (signal.aborted) {
-      throw new UnreachableError(address, `nobody answered within ${Math.ceil(timeoutMs)} ms`, error);
+      // The limit as it was set, not what was left of it.
+      const limitMs = timeoutMs < config.rpcTimeoutMs ? budget.timeoutMs : config.rpcTimeoutMs;
+      throw new UnreachableError(address, `nobody answered within ${Math.ceil(limitMs)} ms`, error);
     }
     throw error;
   } finally {
