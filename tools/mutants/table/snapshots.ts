@@ -103,8 +103,8 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/group/durable-gate.ts',
-        search: 'if (this.#safeIndex() >= index)',
-        replace: 'if (this.#safeIndex() >= Math.min(index, 0))',
+        search: '|| this.#safeIndex() >= index)',
+        replace: '|| this.#safeIndex() >= Math.min(index, 0))',
       },
     ],
     pinned: [32, 27, 34],

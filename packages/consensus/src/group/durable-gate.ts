@@ -16,6 +16,7 @@ export class DurableGate {
   readonly #safeIndex: () => LogIndex;
   readonly #ask: () => void;
   #waiting: Waiter[] = [];
+  #isStopped = false;
 
   /** `ask` is called when somebody starts to wait, and is to bring about an `advance`. */
   constructor(safeIndex: () => LogIndex, ask: () => void) {
@@ -30,7 +31,7 @@ export class DurableGate {
 
   /** Resolves when everything up to `index` is applied and on the disk of this node's log, or the node stops. */
   async pass(index: LogIndex): Promise<void> {
-    if (this.#safeIndex() >= index) {
+    if (this.#isStopped || this.#safeIndex() >= index) {
       return;
     }
     await new Promise<void>((resolve) => {
@@ -48,6 +49,7 @@ export class DurableGate {
 
   /** The node stops: nobody shall wait any more. */
   stop(): void {
+    this.#isStopped = true;
     this.#release(Number.POSITIVE_INFINITY);
   }
 

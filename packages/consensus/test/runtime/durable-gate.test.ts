@@ -143,3 +143,14 @@ describe('what survives a restart by itself does not get ahead of the log', () =
     assert.equal(gate.isAwaited, false);
   });
 });
+
+test('whoever comes after the node has stopped does not wait for a disk that tells nothing any more', async () => {
+  const gate = new DurableGate(
+    () => 0,
+    () => undefined,
+  );
+  gate.stop();
+  const passing = gate.pass(1);
+  assert.equal(gate.isAwaited, false);
+  await passing;
+});
