@@ -16,8 +16,8 @@ export interface ConsensusConfig {
   readonly heartbeatIntervalMs: number;
   /**
    * Build a snapshot after each entry whose index is a multiple of this; 0 = off. Default 10 000. After a snapshot of
-   * over 1 MiB, the next one waits until the log is about as large. From the default on, about one a second is built
-   * at most, if the log is on a disk.
+   * over 1 MiB, the next one waits until the log is about as large. From the default on, this count gives about one
+   * a second at most, if the log is on a disk.
    */
   readonly snapshotLogsSinceLast: number;
   /**
