@@ -7,6 +7,7 @@ import type { Duplex } from 'node:stream';
 import type { Frame } from '../../codec/peer-frame.ts';
 import { FrameReader } from '../../codec/peer-frame.ts';
 import type { Timers } from '../../ports/clock.ts';
+import { freeBytes } from '../../system/free-bytes.ts';
 
 /** What all streams of a side may take in together in one turn: some 500 small frames, or a few large ones. */
 export const TURN_BYTES: number = 4 * 1024 * 1024;
@@ -20,9 +21,6 @@ const FRAME_COST_BYTES = 8 * 1024;
  */
 const FLOOD_MESSAGES = 256;
 const FLOOD_COST_BYTES = 16 * FRAME_COST_BYTES;
-
-/** Smaller chunks are not worth the call that frees them. */
-const FREED_BYTES_MIN = 8 * 1024;
 
 export interface FrameIntakeOptions {
   readonly maxFrameBytes: number;
@@ -49,8 +47,8 @@ export class FrameIntake {
   constructor(socket: Duplex, options: FrameIntakeOptions) {
     this.#socket = socket;
     this.#options = options;
-    // Another kind of stream may hand on memory that its writer still uses.
-    this.#reader = new FrameReader(socket instanceof Socket ? { ...options, onCopied: free } : options);
+    // A socket gives each read memory of its own. Another kind of stream may hand on memory that its writer still uses.
+    this.#reader = new FrameReader(socket instanceof Socket ? { ...options, onCopied: freeBytes } : options);
     socket.on('drain', () => this.#take());
   }
 
@@ -114,15 +112,5 @@ export class FrameIntake {
         this.#take();
       });
     }
-  }
-}
-
-/**
- * A socket gives each read memory of its own. Left to the garbage collector, that counts against the old generation, and
- * sets off full collections: with large requests they took a quarter of a follower's time.
- */
-function free({ buffer, byteLength }: Uint8Array): void {
-  if (byteLength >= FREED_BYTES_MIN && byteLength === buffer.byteLength && buffer instanceof ArrayBuffer) {
-    buffer.transfer(0);
   }
 }
