@@ -11,7 +11,7 @@ import { BACKFILLED_AT, decodeIndexHeader, INDEX_HEADER_BYTES } from './wal/inde
 
 /** The calls of `node:fs` that are used; a test may stand in for some of them. */
 export interface FileSystemCalls
-  extends Pick<typeof nodeFs, 'openSync' | 'readSync' | 'fdatasyncSync' | 'fstatSync' | 'closeSync'> {
+  extends Pick<typeof nodeFs, 'openSync' | 'readSync' | 'fdatasync' | 'fdatasyncSync' | 'fstatSync' | 'closeSync'> {
   readonly writeSync: (
     descriptor: number,
     bytes: Uint8Array,
@@ -28,6 +28,9 @@ export class OpenFiles {
   readonly #database: number;
   readonly #wal: number;
   readonly #index: number;
+  /** The log once more. Linux tells each descriptor once of a write that failed: this one's may go unheard. */
+  readonly #walAhead: number;
+  #syncing: Promise<void> | null = null;
   readonly #header = new Uint8Array(INDEX_HEADER_BYTES);
 
   /** SQLite must have opened the database in WAL mode before, and read from it. */
@@ -35,6 +38,7 @@ export class OpenFiles {
     this.#fs = fs;
     this.#database = fs.openSync(path, 'r');
     this.#wal = fs.openSync(`${path}-wal`, 'r+');
+    this.#walAhead = fs.openSync(`${path}-wal`, 'r+');
     this.#index = fs.openSync(`${path}-shm`, 'r+');
   }
 
@@ -68,6 +72,13 @@ export class OpenFiles {
     this.#fs.fdatasyncSync(this.#wal);
   }
 
+  /** Lets the disk begin in the background, so that a later sync has less to wait for. Promises nothing. */
+  syncWalAhead(): void {
+    this.#syncing ??= new Promise<unknown>((resolve) => this.#fs.fdatasync(this.#walAhead, resolve)).then(() => {
+      this.#syncing = null;
+    });
+  }
+
   /** The newest commit, or null while the index is invalid. */
   readIndex(): WalEnd | null {
     return decodeIndexHeader(this.#readOrZero(this.#index, 0, this.#header));
@@ -93,6 +104,12 @@ export class OpenFiles {
     }
     for (const descriptor of [this.#index, this.#wal, this.#database]) {
       this.#fs.closeSync(descriptor);
+    }
+    const close = (): void => this.#fs.closeSync(this.#walAhead);
+    if (this.#syncing === null) {
+      close();
+    } else {
+      void this.#syncing.then(close);
     }
   }
 

@@ -45,3 +45,13 @@ export function readGroup(
     replaced: { pages: pagesBefore, pageCount: before.pageCount },
   };
 }
+
+/** A commit that the database has yet to get, with what it will replace there. */
+export function groupOf(
+  database: Pick<PageReader, 'readPage'> & Pick<PageCommit, 'pageCount'>,
+  written: PageCommit,
+): Group {
+  const { pageCount } = database;
+  const known = written.pages.filter(({ number }) => number <= pageCount);
+  return { written, replaced: { pages: known.map(({ number }) => database.readPage(number)), pageCount } };
+}

@@ -25,7 +25,7 @@ import { OpenFiles } from './open-files.ts';
 import { PageReader } from './page-reader.ts';
 import { checkPlatform, currentPlatform } from './platform.ts';
 import type { Group } from './read-group.ts';
-import { readGroup } from './read-group.ts';
+import { groupOf, readGroup } from './read-group.ts';
 import { ReadTransaction } from './read-transaction.ts';
 import { ReusedBytes } from './reused-bytes.ts';
 import { SchemaVersion } from './schema-version.ts';
@@ -219,7 +219,7 @@ export class ReplicaFile {
     // So that it is one commit, which can be taken back after a crash.
     this.#append(this.#pending.replaced);
     const written = { pages: [...all.values()].filter(({ number }) => number <= pageCount), pageCount };
-    const group = { written, replaced: this.#readReplaced(written) };
+    const group = groupOf(this, written);
     this.#append(written);
     this.#pending = group;
     return group;
@@ -261,6 +261,11 @@ export class ReplicaFile {
   /** Puts all that was appended on the disk. */
   sync(): void {
     this.#files.syncWal();
+  }
+
+  /** Begins with that in the background, so that the next checkpoint waits for less. */
+  syncAhead(): void {
+    this.#files.syncWalAhead();
   }
 
   /**
@@ -325,7 +330,7 @@ export class ReplicaFile {
   /** Appends a commit to the log as SQLite does, and lets SQLite find it there. */
   #append(commit: PageCommit): void {
     this.#assertUntouched();
-    this.#frozen.putAside(() => ({ written: commit, replaced: this.#readReplaced(commit) }));
+    this.#frozen.putAside(() => groupOf(this, commit));
     const { frameCount, salt, checksum } = this.#end.frameCount === 0 ? this.#beginLog() : this.#end;
     this.#frames.reuse();
     const frames = encodeCommit(commit, salt, checksum, this.#frames);
@@ -405,13 +410,6 @@ export class ReplicaFile {
     this.#pages.noteFrames(group.frames);
     this.#end = found;
     return group;
-  }
-
-  /** What the database has at the moment of the pages of this commit. */
-  #readReplaced({ pages }: PageCommit): PageCommit {
-    const { pageCount } = this.#end;
-    const known = pages.filter(({ number }) => number <= pageCount);
-    return { pages: known.map(({ number }) => this.readPage(number)), pageCount };
   }
 
   #assertSettled(): void {

@@ -143,6 +143,27 @@ describe('the log', () => {
     file.close();
   });
 
+  test('is synced in the background by a descriptor of its own, which is closed only when that is done', async (t) => {
+    const { promise: closed, resolve } = Promise.withResolvers<void>();
+    const fs = { ...nodeFs };
+    const ahead = t.mock.method(fs, 'fdatasync', () => undefined);
+    const awaited = t.mock.method(fs, 'fdatasyncSync');
+    const { file } = openReplica(t, { fileSystem: fs });
+    file.syncAhead();
+    file.syncAhead();
+    file.sync();
+    assert.equal(ahead.mock.callCount(), 1);
+    const [descriptor = -1, onDone] = ahead.mock.calls[0]?.arguments ?? [];
+    assert.notEqual(descriptor, awaited.mock.calls.at(-1)?.arguments[0]);
+    file.close();
+    nodeFs.fstatSync(descriptor);
+    const close = t.mock.method(fs, 'closeSync', () => resolve());
+    onDone?.(new Error('EIO'));
+    await closed;
+    assert.deepEqual(close.mock.calls[0]?.arguments, [descriptor]);
+    nodeFs.closeSync(descriptor);
+  });
+
   test('that can not be written stops the file, and what was there is there after a restart', (t) => {
     let isFull = false;
     const writeSync: FileSystemCalls['writeSync'] = (...call) => {

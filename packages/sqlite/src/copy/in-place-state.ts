@@ -22,11 +22,13 @@ import type {
   StoreIdentity,
 } from 'zlayer-consensus';
 import { consoleLogger, IN_PLACE_FORMAT, resolveConfig, StoppedError, StorageError } from 'zlayer-consensus';
+import { freeBytes } from 'zlayer-consensus/internal';
 import { isDamage } from '../errors.ts';
 import type { Applied } from '../replica/replica.ts';
 import { NOTHING_APPLIED } from '../state-machine/applied-state-bytes.ts';
 import { appliedAfter, checkGroup } from '../state-machine/group-entries.ts';
 import { nowMs, pause } from '../system/pause.ts';
+import { Onlooker } from '../thread/onlooker.ts';
 import type { RemoteFile } from '../thread/remote-file.ts';
 import type { Wanted } from './fetcher.ts';
 import { Fetcher } from './fetcher.ts';
@@ -47,6 +49,8 @@ const START_ANEW = 'begin a new cluster from the best file, with `zlayer-sqlite 
 export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined> {
   readonly isDurable = true;
   readonly snapshotFormats: readonly string[] = [IN_PLACE_FORMAT];
+  /** To be told of the callers of this node. */
+  readonly onlooker: Onlooker = new Onlooker();
   readonly #file: RemoteFile;
   readonly #options: NodeOptions;
   readonly #logger: Logger;
@@ -86,10 +90,13 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
 
   validate(entry: unknown): void {
     checkGroup(entry);
+    // The library has decoded it for this alone.
+    freeBytes(entry);
   }
 
   async apply(entries: readonly Entry[]): Promise<Results> {
     const applied = entries.reduce(appliedAfter, this.#applied);
+    const startMs = nowMs();
     let results: Results;
     try {
       results = await this.#inTurn(() => this.#applyNew(entries));
@@ -99,6 +106,9 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
       }
       await this.#repair(error, applied);
       results = entries.map(resultOfKnown);
+    }
+    if (results.at(-1) === 'applied') {
+      await this.onlooker.rest(nowMs() - startMs);
     }
     this.#applied = applied;
     return results;

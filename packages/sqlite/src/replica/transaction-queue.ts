@@ -8,6 +8,7 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { IndeterminateError, TimeoutError } from 'zlayer-consensus';
+import { freeBytes } from 'zlayer-consensus/internal';
 import { ReplicaFileError } from '../errors.ts';
 import { ENTRY_BYTES_MAX } from '../group/stored-group.ts';
 import { after, nowMs } from '../system/pause.ts';
@@ -349,6 +350,7 @@ export class TransactionQueue {
     this.#outcomes = outcomes;
     const isBrief = group[0]?.kind.turnMs === 0;
     this.#entry = encodeSent({ sender: this.#turns.ownName, wantsTurn, isBrief, errands, group: entry });
+    freeBytes(entry);
     this.#log.append(this.#entry);
   }
 

@@ -5,7 +5,7 @@ import type { AppliedState, Entry } from 'zlayer-consensus';
 export const SNAPSHOT_CODEC_ID = 'zlayer-sqlite/1';
 
 /** A request of another kind would stop all nodes. */
-export function checkGroup(entry: unknown): void {
+export function checkGroup(entry: unknown): asserts entry is Uint8Array {
   if (entry instanceof Uint8Array) {
     return;
   }

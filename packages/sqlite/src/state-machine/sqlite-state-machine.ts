@@ -336,12 +336,13 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
   }
 
   #limitLog(file: ReplicaFile): void {
-    if (!this.#checkpoints.isDue(file.logFrames) || this.#queue.hasOpen) {
-      return;
+    if (this.#checkpoints.isDue(file.logFrames) && !this.#queue.hasOpen) {
+      this.#replica?.setAside();
+      file.checkpoint();
+      this.#checkpoints.noteCheckpoint(file.logFrames);
+    } else if (this.#checkpoints.takeSync(file.logFrames)) {
+      file.syncAhead();
     }
-    this.#replica?.setAside();
-    file.checkpoint();
-    this.#checkpoints.noteCheckpoint(file.logFrames);
   }
 
   #openFile(): ReplicaFile {

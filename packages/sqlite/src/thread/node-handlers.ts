@@ -10,12 +10,14 @@ import type {
   RemoveMemberOptions,
 } from 'zlayer-consensus';
 import { resolveConfig, startNode } from 'zlayer-consensus';
+import { freeBytes } from 'zlayer-consensus/internal';
 import type { Asker, Question } from '../copy/donor.ts';
 import { Donor } from '../copy/donor.ts';
 import type { NodeOptions } from '../copy/in-place-state.ts';
 import { InPlaceState } from '../copy/in-place-state.ts';
 import type { Applied } from '../replica/replica.ts';
 import type { Handlers } from './calls.ts';
+import type { Onlooker } from './onlooker.ts';
 import type { RemoteFile } from './remote-file.ts';
 import { toSentError } from './sent-error.ts';
 
@@ -39,22 +41,29 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
     } else {
       node.raft.shutdownSignal.addEventListener('abort', onStop);
     }
-    return nodeHandlers(node);
+    return nodeHandlers(node, stateMachine.onlooker);
   } finally {
     options.signal?.removeEventListener('abort', stateMachine.stop);
   }
 }
 
-function nodeHandlers(node: ConsensusNode<Uint8Array, Applied>): Handlers {
+function nodeHandlers(node: ConsensusNode<Uint8Array, Applied>, onlooker: Onlooker): Handlers {
   return {
-    propose: (_signal, entry: Uint8Array) => node.propose(entry),
+    propose(_signal, entry: Uint8Array) {
+      const applied = onlooker.during(() => node.propose(entry));
+      // The node has encoded it by now.
+      freeBytes(entry);
+      return applied;
+    },
     // A lease might be over before the state is read in the other thread.
     waitUntilFresh: (signal, { consistency = 'linearizable', ...options }: ReadOptions) =>
-      node.read(() => undefined, {
-        ...options,
-        signal,
-        consistency: consistency === 'lease' ? 'linearizable' : consistency,
-      }),
+      onlooker.during(() =>
+        node.read(() => undefined, {
+          ...options,
+          signal,
+          consistency: consistency === 'lease' ? 'linearizable' : consistency,
+        }),
+      ),
     health: () => node.health(),
     metrics: () => {
       const metrics = node.metrics();

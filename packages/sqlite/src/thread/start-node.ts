@@ -44,8 +44,12 @@ function callHere(handlers: Handlers): Call {
 async function startInThread({ logger, signal, ...options }: NodeOptions, state: SqliteStateMachine): Promise<Call> {
   const isSource = import.meta.url.endsWith('.ts');
   const module = isSource ? new URL('./node-thread.ts', import.meta.url) : new URL('./node-thread.js', import.meta.url);
-  // The thread would close files of this process at its end.
-  const worker = new Worker(module, { trackUnmanagedFds: false });
+  const worker = new Worker(module, {
+    // The thread would close files of this process at its end.
+    trackUnmanagedFds: false,
+    // It makes few objects and many buffers. With the usual size, only full collections would come in time to free those.
+    resourceLimits: { maxYoungGenerationSizeMb: 6 },
+  });
   // The thread keeps the process alive while its node runs, which counts as one, and while a call waits for it.
   let holdCount = 1;
   const release = (): void => {

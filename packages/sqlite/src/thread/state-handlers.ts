@@ -1,5 +1,6 @@
 /** In the thread of the application: what `RemoteFile` asks of the database. */
 import type { AppliedState, Entry, StateSnapshot, StoreIdentity } from 'zlayer-consensus';
+import { freeBytes } from 'zlayer-consensus/internal';
 import { SNAPSHOT_CODEC_ID } from '../state-machine/group-entries.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { Call, Handlers } from './calls.ts';
@@ -29,7 +30,13 @@ export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
   };
   return {
     open: (_signal, identity: StoreIdentity) => state.open(DECODED, identity),
-    apply: (_signal, entries: readonly Entry[]) => state.apply(entries),
+    apply(_signal, entries: readonly Entry[]) {
+      const results = state.apply(entries);
+      for (const { payload } of entries) {
+        freeBytes(payload);
+      }
+      return results;
+    },
     persist: () => state.persist(),
     condition: () => state.condition,
     readPages: (_signal, first: number, count: number) => state.readPages(first, count),

@@ -12,3 +12,11 @@ test('a checkpoint is due sooner on a node that appends many small groups of oth
   plan.noteCheckpoint(2000);
   assert.equal(plan.isDue(2002), false);
 });
+
+test('the log goes to the disk in steps before a checkpoint, and again after it', () => {
+  const plan = new CheckpointPlan();
+  const stepsAmong = (...logFrames: number[]): number[] => logFrames.filter((frames) => plan.takeSync(frames));
+  assert.deepEqual(stepsAmong(399, 450, 450, 849, 850), [450, 850]);
+  plan.noteCheckpoint(0);
+  assert.deepEqual(stepsAmong(399, 400), [400]);
+});

@@ -5,7 +5,11 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { describe, test } from 'node:test';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { InPlaceState } from '../../src/copy/in-place-state.ts';
+import { ReplicaFile } from '../../src/replica-file.ts';
 import { sql } from '../../src/sql/sql.ts';
+import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
+import { Onlooker } from '../../src/thread/onlooker.ts';
 import { CONFIG, IN_THIS_THREAD, newCluster, openAlone } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';
 
@@ -59,6 +63,34 @@ describe('the node of a database', () => {
     const aborted = node.addLearner(2, '127.0.0.1:1', { signal: controller.signal });
     controller.abort(new Error('enough'));
     await assert.rejects(aborted, { message: 'enough' });
+  });
+
+  test('frees the copies of a large group at once, and gives the disk its log before a checkpoint', async (t) => {
+    const database = await openAlone(t, IN_THIS_THREAD);
+    const apply = t.mock.method(SqliteStateMachine.prototype, 'apply');
+    const validate = t.mock.method(InPlaceState.prototype, 'validate');
+    const syncAhead = t.mock.method(ReplicaFile.prototype, 'syncAhead');
+    await database.run(sql`INSERT INTO item (text) VALUES (hex(randomblob(1000000)))`);
+    assert.deepEqual(database.get(sql`SELECT length(text) AS size FROM item`)?.['size'], 2_000_000);
+    const payloads = apply.mock.calls.flatMap((call) => call.arguments[0].map(({ payload }) => payload));
+    const checked = validate.mock.calls.map((call) => call.arguments[0]);
+    for (const copies of [payloads, checked]) {
+      const sizes = copies.map((bytes) => Object(bytes).byteLength);
+      assert.ok(sizes.includes(0) && Math.max(...sizes) < 8192, `${sizes}`);
+    }
+    assert.ok(syncAhead.mock.callCount() > 0);
+  });
+
+  test('may rest after the groups of others, and hears of each caller who has to wait for it', async (t) => {
+    const open = await newCluster(t, 2, IN_THIS_THREAD);
+    const [first, second] = await Promise.all([open(1), open(2)]);
+    const [rest, during] = [t.mock.method(Onlooker.prototype, 'rest'), t.mock.method(Onlooker.prototype, 'during')];
+    await first.run(sql`CREATE TABLE other (text)`);
+    const writer = during.mock.calls[0]?.this;
+    await second.read(() => undefined);
+    const reader = during.mock.calls.findLast((call) => call.this !== writer)?.this;
+    assert.ok(writer instanceof Onlooker && reader instanceof Onlooker);
+    assert.ok(rest.mock.calls.some((call) => call.this === reader));
   });
 
   test('runs in the thread of the application when it needs functions of it', async (t) => {
