@@ -1,6 +1,6 @@
 /** Compiles the package in the working directory: `npm run build` in it, or at the root for all. */
 import { execFileSync } from 'node:child_process';
-import { globSync, readFileSync, rmSync } from 'node:fs';
+import { globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
@@ -12,6 +12,7 @@ const SHORT_STYLE = ['--indent-style=tab', '--semicolons=as-needed'];
 rmSync('dist', { recursive: true, force: true });
 run('typescript-native/bin/tsc', '-p', 'tsconfig.build.json');
 removeHiddenDeclarations();
+removeTracesOfTypes();
 // Users read what they install.
 run('.bin/biome', 'format', '--write', '--vcs-enabled=false', '--log-level=error', ...SHORT_STYLE, 'dist');
 
@@ -31,6 +32,23 @@ function removeHiddenDeclarations(): void {
   for (const path of globSync('dist/**/*.d.ts')) {
     if (!reached.has(path)) {
       rmSync(path);
+    }
+  }
+}
+
+/** The compiler leaves a module without code for each file of types, and the comments on casts that it took out. */
+function removeTracesOfTypes(): void {
+  const modules = new Map(globSync('dist/**/*.js').map((path) => [path, readFileSync(path, 'utf8')]));
+  const named = new Set(
+    [...modules, ['package.json', readFileSync('package.json', 'utf8')] as const].flatMap(([path, text]) =>
+      [...text.matchAll(/['"](\.[^'"\s]+\.js)['"]/g)].map(([, target = '']) => join(dirname(path), target)),
+    ),
+  );
+  for (const [path, text] of modules) {
+    if (!named.has(path) && text.replaceAll(/\/\*.*?\*\//gs, '').trim() === 'export {};') {
+      rmSync(path);
+    } else {
+      writeFileSync(path, text.replaceAll(/^ *\/\/ A cast[:,] .*\.\n(?! *\/\/)/gm, ''));
     }
   }
 }
