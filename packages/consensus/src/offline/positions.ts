@@ -39,7 +39,7 @@ export function placePositions({ place, isInUse, records, newest, covered, tail 
   if (lastPurged.index > covered.index) {
     add(
       'damage',
-      `missing: ${rangeText(covered.index, lastPurged.index)}: purged, but in no sound snapshot`,
+      `missing: ${rangeText(covered.index, lastPurged.index)}: purged, but in no sound snapshot or state (link a state that is kept elsewhere as state/)`,
       covered.index + 1,
     );
   }

@@ -161,7 +161,6 @@ function planOf(survey: StorageSurvey, options: RecoverQuorumOptions): Omit<Reco
   const { nodeId } = options;
   const { paths, records, end, committed, isLogSuperseded } = survey;
   const identity = checkOwner(survey, options);
-  checkStartable(survey);
   const { membership } = survey.membership.effective;
   const known = membership.nodes.get(nodeId);
   const address = options.address ?? known?.addr;
@@ -191,14 +190,14 @@ function planOf(survey: StorageSurvey, options: RecoverQuorumOptions): Omit<Reco
   };
 }
 
-function checkOwner(
-  { paths, records, membership }: StorageSurvey,
-  { nodeId, skipEntry }: RecoverQuorumOptions,
-): StoreIdentity {
+function checkOwner(survey: StorageSurvey, { nodeId, skipEntry }: RecoverQuorumOptions): StoreIdentity {
+  const { paths, records, membership } = survey;
   const { identity } = records;
   if (identity.nodeId !== nodeId) {
     throw new IdentityError(`${paths.directory} belongs to node ${identity.nodeId}, not to node ${nodeId}`);
   }
+  // The membership may be among what is missing.
+  checkStartable(survey);
   const { configs } = membership.effective.membership;
   if (configs.length === 0) {
     throw new MembershipError(`node ${nodeId} belongs to no cluster: there is nothing to recover; bootstrap it`);

@@ -206,7 +206,8 @@ describe('verifyStorage', () => {
     const directory = await prepareStopped(ground);
     await ground.removeSnapshots(directory);
     const report = await verifyStorage({ directory });
-    assert.deepEqual(damageOf(report), [[1, 'missing: entries 1 to 12: purged, but in no sound snapshot']]);
+    const problem = 'purged, but in no sound snapshot or state (link a state that is kept elsewhere as state/)';
+    assert.deepEqual(damageOf(report), [[1, `missing: entries 1 to 12: ${problem}`]]);
   });
 
   test('finds a log that is damaged where it ends, cut, or no log', async (t) => {
