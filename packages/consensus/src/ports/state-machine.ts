@@ -127,6 +127,11 @@ export interface StateMachine<Request, Response, View = unknown> {
   read?<T>(query: (view: View) => T): T;
   /** Captures the current state, or a later one. Where nodes compare states, applying waits for it. */
   snapshot(): Promise<StateSnapshot>;
+  /**
+   * Lets a durable state do without regular snapshots: the log is purged once this resolves, so all that was applied at
+   * the call must be on the disk by then. Resolves with about the size of a snapshot, bytes. Calls may overlap.
+   */
+  syncInPlace?(): Promise<number>;
   /** The formats (`codecId`) that `restore` reads. Others are refused before the transfer instead of after it. */
   readonly snapshotFormats?: readonly string[];
   /** Replaces the state by that of a snapshot, all or nothing. */

@@ -17,7 +17,7 @@ import type {
   StoreIdentity,
   TakeRecords,
 } from 'zlayer-consensus';
-import { SnapshotError, StorageError } from 'zlayer-consensus';
+import { StorageError } from 'zlayer-consensus';
 import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
 import { checkOptionNames, entryFailure } from 'zlayer-consensus/internal';
 import { applyEntry } from './apply-entry.ts';
@@ -25,7 +25,7 @@ import { ChangeLayer } from './change-layer.ts';
 import type { LmdbStateMachineOptions } from './lmdb-state-options.ts';
 import { LMDB_STATE_MACHINE_OPTIONS } from './lmdb-state-options.ts';
 import { NOWHERE, restoreState } from './restore-state.ts';
-import { LMDB_STATE_CODEC_ID } from './snapshot-format.ts';
+import { checkFormat, LMDB_STATE_CODEC_ID } from './snapshot-format.ts';
 import { StateDirectory } from './state-directory.ts';
 import { RECORDS } from './state-key.ts';
 import { fillsWrite, StateStore } from './state-store.ts';
@@ -79,6 +79,8 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   readonly isDurable = true;
   readonly readsByCodec = true;
   readonly validate?: (request: Request) => void;
+  /** Only with `isSnapshotOnDemand`. */
+  readonly syncInPlace?: () => Promise<number>;
   readonly versions: RequestVersions;
   readonly #options: LmdbStateMachineOptions<Request, Response>;
   #codec: Codec<Request, Response> | null = null;
@@ -101,6 +103,9 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     this.versions = options.versions ?? { min: 1, max: 1 };
     if (options.validate !== undefined) {
       this.validate = options.validate;
+    }
+    if (options.isSnapshotOnDemand === true) {
+      this.syncInPlace = async () => await this.#checkUsable('sync').store.sync();
     }
   }
 
@@ -419,10 +424,4 @@ function checkFollows(entry: LogId, last: LogId): void {
   }
   const what = `entry ${entry.term}:${entry.index}`;
   throw new StorageError(`${what} does not follow the last applied one, ${last.term}:${last.index}`);
-}
-
-function checkFormat(codecId: string): void {
-  if (codecId !== LMDB_STATE_CODEC_ID) {
-    throw new SnapshotError(`the snapshot is in format '${codecId}', this node reads '${LMDB_STATE_CODEC_ID}'`);
-  }
 }

@@ -31,6 +31,12 @@ export interface LmdbStateMachineOptions<Request, Response> {
    * cluster. Default `false`; the same on all nodes.
    */
   readonly isThrowFatal?: boolean;
+  /**
+   * Purge the log as soon as the state is on the disk, and copy the state into a snapshot only for a peer that needs
+   * one, or on request? Then the nodes don't compare their states, a lost `directory` is not rebuilt, and a backup needs
+   * a snapshot first: see the README of this package. Default `false`; the same on all nodes.
+   */
+  readonly isSnapshotOnDemand?: boolean;
 }
 
 export const LMDB_STATE_MACHINE_OPTIONS: OptionNames<LmdbStateMachineOptions<unknown, unknown>> = {
@@ -39,4 +45,5 @@ export const LMDB_STATE_MACHINE_OPTIONS: OptionNames<LmdbStateMachineOptions<unk
   validate: 'synchronous?',
   versions: true,
   isThrowFatal: 'flag?',
+  isSnapshotOnDemand: 'flag?',
 };

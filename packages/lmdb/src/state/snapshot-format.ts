@@ -44,6 +44,13 @@ export type SnapshotFrame =
 export const damagedSnapshot: MakeError = (problem, cause) =>
   new SnapshotError(`the snapshot is damaged: ${problem}`, cause);
 
+/** @throws SnapshotError */
+export function checkFormat(codecId: string): void {
+  if (codecId !== LMDB_STATE_CODEC_ID) {
+    throw new SnapshotError(`the snapshot is in format '${codecId}', this node reads '${LMDB_STATE_CODEC_ID}'`);
+  }
+}
+
 /** What a row takes in a frame. */
 export function frameBytesOf([key, value]: Row): number {
   return ROW_HEAD_BYTES + key.length + value.byteLength;

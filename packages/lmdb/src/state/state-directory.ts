@@ -54,6 +54,8 @@ export class StateDirectory {
       if (identity !== undefined && newest > 0) {
         checkKeptFor(await readKeptFor(join(path, `state-${newest}`)), identity, path);
       }
+      // A run that was killed may have named the newest state without syncing that: soon it is the only one.
+      await syncDirectory(path);
       const left = names.filter(
         (name, i) => BUILDING_NAME.test(name) || (STATE_NAME.test(name) && numbers[i] !== newest),
       );

@@ -40,6 +40,7 @@ interface Untyped {
   getBinaryFast(key: RowKey, options?: { readonly transaction: Transaction }): Buffer | undefined;
   put(key: RowKey, value: Uint8Array): Promise<boolean>;
   putSync(key: RowKey, value: Uint8Array, options: { readonly append: boolean }): boolean;
+  getStats(): { readonly pageSize: number; readonly treeLeafPageCount: number; readonly overflowPages: number };
   sync(callback: (error: unknown) => void): void;
 }
 
@@ -138,6 +139,12 @@ export class StateEnvironment {
     } catch (error) {
       throw lmdbError('read the state', this.place, error);
     }
+  }
+
+  /** Of the pages that hold rows: more than a snapshot of these takes, and without the file's free space. */
+  usedBytes(): number {
+    const { pageSize, treeLeafPageCount, overflowPages } = this.#root.getStats();
+    return pageSize * (treeLeafPageCount + overflowPages);
   }
 
   /** A view that stays as it is. While it is pinned, space that is given up is not used again. */

@@ -30,7 +30,7 @@ const ROOM = Object.freeze({ changes: 4096, bytes: 8 * 1024 * 1024 });
  * ```
  *
  * That is safe because an entry is applied only when this node's log has it on the disk, and the log is cut only up to
- * a snapshot, which is taken of what is written, after waiting for it: what is not written is always in the log.
+ * a snapshot or a `sync`, which both wait for what they cover to be written: what is not written is always in the log.
  *
  * Why not a transaction for every call of `apply`: each would cost two more device writes in the way of every answer,
  * on the disk that the log needs, and a page for every row with a random key (a group shares them). Why not LMDB
@@ -124,6 +124,13 @@ export class StateStore implements StateRows {
       await this.#write;
       this.check();
     }
+  }
+
+  /** As `flush`; resolves with the bytes that the rows take on the disk. */
+  async sync(): Promise<number> {
+    await this.flush();
+    this.check();
+    return this.environment.usedBytes();
   }
 
   /** A view of at least what is applied now, once that is on the disk. */

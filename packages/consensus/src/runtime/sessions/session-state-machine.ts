@@ -67,6 +67,7 @@ export class SessionStateMachine implements AnyStateMachine {
   readonly takesSessions: boolean;
   readonly read?: NonNullable<AnyStateMachine['read']>;
   readonly verify?: NonNullable<AnyStateMachine['verify']>;
+  readonly syncInPlace?: () => Promise<number>;
   readonly snapshotFormats?: readonly string[];
   readonly versions: RequestVersions;
   readonly #inner: AnyStateMachine;
@@ -89,6 +90,9 @@ export class SessionStateMachine implements AnyStateMachine {
     }
     if (inner.verify !== undefined) {
       this.verify = (meta, codecId, chunks) => this.#verify(meta, codecId, chunks);
+    }
+    if (inner.isDurable && inner.syncInPlace !== undefined) {
+      this.syncInPlace = inner.syncInPlace.bind(inner);
     }
     const { snapshotFormats } = inner;
     if (snapshotFormats !== undefined) {

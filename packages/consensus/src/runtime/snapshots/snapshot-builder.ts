@@ -1,10 +1,11 @@
 /** Builds snapshots of this node's state, so that the log can be cut. */
 import type { LogId, LogIndex } from '../../core/ids.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
+import { SnapshotError } from '../../errors.ts';
 import type { Timers } from '../../ports/clock.ts';
 import type { Random } from '../../ports/random.ts';
 import type { StoredSnapshot } from '../../ports/snapshot-store.ts';
-import type { ContentChecksum, StateMachine, StateSnapshot } from '../../ports/state-machine.ts';
+import type { AppliedState, ContentChecksum, StateMachine, StateSnapshot } from '../../ports/state-machine.ts';
 import type { SnapshotSpace } from './fail-stop-snapshots.ts';
 
 export interface SnapshotBuilderParts {
@@ -31,6 +32,17 @@ export interface SnapshotBuilderParts {
   /** `checksum`: of the content of the state, if the state machine has one. */
   readonly onBuilt: (snapshot: StoredSnapshot, checksum: ContentChecksum | null) => void;
   readonly onFailed: (error: unknown) => void;
+  /** Of a state that is only synced when a snapshot is due. */
+  readonly inPlace?: InPlace | undefined;
+}
+
+export interface InPlace {
+  /** See `StateMachine.syncInPlace`. */
+  readonly sync: () => Promise<number>;
+  /** The state's own files hold all up to there: for the log that is as good as a snapshot. */
+  readonly onSynced: (meta: SnapshotMeta) => void;
+  /** Bytes that a snapshot may take on the disk now. */
+  readonly roomBytes: () => Promise<number>;
 }
 
 /** Part of the policy's interval to wait after a failure. */
@@ -64,17 +76,22 @@ export class SnapshotBuilder {
   /** After a failure nothing is built by itself before this many entries are applied. */
   #retryIndex: LogIndex = 0;
   /** Up to here the log was too short for one, or too young. */
-  #passedIndex: LogIndex = 0;
+  #passedIndex: LogIndex;
   /** In which `PACE_MS` of the log's time one was last due. */
   #period: number | null = null;
   #building: Promise<StoredSnapshot | null> | null = null;
   #taking: Promise<void> | null = null;
+  #syncing: Promise<void> | null = null;
+  /** Somebody asked for the last one. */
+  #isWanted = false;
   #isStopped = false;
 
   /** `lastBytes`: the size of the last snapshot. */
   constructor(parts: SnapshotBuilderParts, lastSnapshot: LogId, lastBytes: number) {
     this.#parts = parts;
-    this.#lastIndex = lastSnapshot.index;
+    // In place, the log may begin where no snapshot ends.
+    this.#lastIndex = parts.inPlace !== undefined && lastBytes === 0 ? 0 : lastSnapshot.index;
+    this.#passedIndex = lastSnapshot.index;
     this.#lastBytes = lastBytes;
     this.#triedIndex = lastSnapshot.index;
   }
@@ -102,9 +119,19 @@ export class SnapshotBuilder {
     if (!this.#isDue(appliedIndex) && !this.#isLogLarge(appliedIndex)) {
       return;
     }
-    const { logsSinceLast } = this.#parts;
+    const { logsSinceLast, inPlace } = this.#parts;
+    if (inPlace !== undefined) {
+      this.#passedIndex = appliedIndex;
+      if (this.#syncing !== null || this.#isLogWanted(appliedIndex)) {
+        return;
+      }
+      this.#syncing = this.#sync(inPlace).finally(() => {
+        this.#syncing = null;
+      });
+    }
     this.#triedIndex = appliedIndex;
-    this.build().catch((error: unknown) => {
+    const work = this.#syncing ?? this.build();
+    work.catch((error: unknown) => {
       // Whatever is wrong, it is not put right by trying with every entry.
       this.#retryIndex = appliedIndex + Math.ceil(logsSinceLast * RETRY_AFTER);
       this.#parts.onFailed(error);
@@ -144,11 +171,44 @@ export class SnapshotBuilder {
   /** Starts no further one; resolves when the one being built has ended. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    await this.#building?.catch(() => null);
+    await Promise.allSettled([this.#building, this.#syncing]);
+  }
+
+  async #sync({ sync, onSynced }: InPlace): Promise<void> {
+    // Taken first: what is applied meanwhile need not be on the disk afterwards.
+    const applied = this.#parts.stateMachine.applied();
+    this.#isWanted = false;
+    this.#lastBytes = await sync();
+    await this.#parts.whenDurable(applied.lastApplied.index);
+    if (!this.#isStopped) {
+      onSynced(this.#meta(applied));
+    }
+  }
+
+  /** Whoever asked for a snapshot, a peer or a backup, goes on with the log behind it: that stays until it is large. */
+  #isLogWanted(appliedIndex: LogIndex): boolean {
+    const { logBytes, logBytesSinceLast } = this.#parts;
+    const entries = appliedIndex - this.#lastIndex;
+    const measured = Math.min(entries, MEASURED_ENTRIES);
+    const bytes = (logBytes(appliedIndex - measured, appliedIndex) / measured) * entries;
+    const isShort = entries < INTERVALS_MAX * MEASURED_ENTRIES && bytes < Math.max(logBytesSinceLast, this.#lastBytes);
+    return this.#isWanted && isShort;
+  }
+
+  /** Nobody may have left room for what is so rare, and a full disk would stop one leader after the other. */
+  async #requireRoom({ sync, roomBytes }: InPlace): Promise<void> {
+    const neededBytes = await sync();
+    if (neededBytes > (await roomBytes())) {
+      throw new SnapshotError(`a snapshot needs about ${neededBytes} bytes beside minFreeDiskBytes: make room`);
+    }
   }
 
   async #build(): Promise<StoredSnapshot | null> {
-    const { snapshotStore, stateMachine, mayWrite, isStateWrong, onBuilt, whenDurable } = this.#parts;
+    const { snapshotStore, stateMachine, mayWrite, isStateWrong, onBuilt, whenDurable, inPlace } = this.#parts;
+    if (inPlace !== undefined) {
+      await this.#requireRoom(inPlace);
+      this.#isWanted = true;
+    }
     const isWhole = this.#parts.whenWhole();
     if (isWhole !== null) {
       await isWhole;
@@ -255,11 +315,7 @@ export class SnapshotBuilder {
     return taken;
   }
 
-  #meta({
-    lastApplied,
-    lastTimeMs,
-    membership,
-  }: Awaited<ReturnType<StateMachine<unknown, unknown>['snapshot']>>['applied']): SnapshotMeta {
+  #meta({ lastApplied, lastTimeMs, membership }: AppliedState): SnapshotMeta {
     const id = `${lastApplied.term}-${lastApplied.index}-${this.#parts.random.uniqueId()}`;
     return { id, lastLogId: lastApplied, lastTimeMs, membership };
   }

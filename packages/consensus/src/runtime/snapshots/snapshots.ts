@@ -1,5 +1,6 @@
 /** Building, sending and receiving snapshots, together. */
 import type { LogId, LogIndex, NodeId } from '../../core/ids.ts';
+import type { SnapshotMeta } from '../../core/message.ts';
 import type { InitialState } from '../../core/state.ts';
 import type { SnapshotError } from '../../errors.ts';
 import type { PeerConnection, SnapshotHeader } from '../../ports/network.ts';
@@ -45,6 +46,9 @@ export class Snapshots {
     this.stateCheck = new StateCheck({ ...parts, sender: () => this.sender });
     const isStateWrong = (): boolean => group.applyQueue.isStateWrong;
     const snapshotStore = failStop(parts.snapshotStore, parts.fail);
+    const roomBytes = async (): Promise<number> =>
+      ((await parts.snapshotStore.freeBytes?.()) ?? Number.POSITIVE_INFINITY) - config.minFreeDiskBytes;
+    const sync = parts.stateMachine.syncInPlace?.bind(parts.stateMachine);
     this.builder = new SnapshotBuilder(
       {
         ...parts,
@@ -61,6 +65,7 @@ export class Snapshots {
         isStateWrong,
         onBuilt: (snapshot, checksum) => this.#onBuilt(snapshot, checksum),
         onFailed: (error) => this.#onBuildFailed(error),
+        inPlace: sync && { sync, roomBytes, onSynced: (meta) => this.#onCovered(meta) },
       },
       snapshot,
       snapshotBytes,
@@ -77,8 +82,7 @@ export class Snapshots {
       calls: group.calls,
       snapshotStore,
       onRefused: (header, error) => this.#onRefused(header, error),
-      snapshotRoomBytes: async () =>
-        ((await parts.snapshotStore.freeBytes?.()) ?? Number.POSITIVE_INFINITY) - config.minFreeDiskBytes,
+      snapshotRoomBytes: roomBytes,
       onInstalled: (snapshot, from) => this.#onReplaced(snapshot, from),
       mayReplaceState: (lastLogId) => this.#mayReplaceState(lastLogId),
       onStateReplaced: (snapshot, from) => {
@@ -122,13 +126,19 @@ export class Snapshots {
     await Promise.allSettled([this.receiver.stop(), this.builder.stop()]);
   }
 
-  #onBuilt({ meta, sizeBytes }: StoredSnapshot, checksum: ContentChecksum | null): void {
-    const { config, events, post } = this.#parts;
-    const { lastLogId } = meta;
-    post({ type: 'snapshot-built', meta });
+  /** The log may be cut up to there. */
+  #onCovered(meta: SnapshotMeta): void {
+    this.#parts.post({ type: 'snapshot-built', meta });
     this.#onSnapshot();
+  }
+
+  #onBuilt({ meta, sizeBytes }: StoredSnapshot, checksum: ContentChecksum | null): void {
+    const { config, events, stateMachine } = this.#parts;
+    const { lastLogId } = meta;
+    this.#onCovered(meta);
     events.emit({ type: 'snapshot-built', lastLogId, sizeBytes });
-    const isCommon = lastLogId.index % config.snapshotLogsSinceLast === 0;
+    // In place a state is never compared: a repair would take it back behind what was synced.
+    const isCommon = lastLogId.index % config.snapshotLogsSinceLast === 0 && stateMachine.syncInPlace === undefined;
     if (checksum !== null && isCommon) {
       this.stateCheck.onBuilt({ at: lastLogId, ...checksum });
     }

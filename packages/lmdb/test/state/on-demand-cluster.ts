@@ -1,0 +1,136 @@
+/** Whole nodes with `isSnapshotOnDemand` on real directories, whose states show an entry that is lost or applied twice. */
+import assert from 'node:assert/strict';
+import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { TestContext } from 'node:test';
+import type { ConsensusConfig } from '../../../consensus/src/config.ts';
+import { MemHub } from '../../../consensus/src/network/memory/index.ts';
+import type { ConsensusNode } from '../../../consensus/src/node/consensus-node.ts';
+import { ConsensusNodeBuilder } from '../../../consensus/src/node/consensus-node-builder.ts';
+import type { DurableStorage } from '../../../consensus/src/storage/durable/open-durable-storage.ts';
+import { openDurableStorage } from '../../../consensus/src/storage/durable/open-durable-storage.ts';
+import { LmdbStateMachine } from '../../src/state/lmdb-state-machine.ts';
+
+export interface Member {
+  /** A request adds to a total, and is answered with that. */
+  readonly node: ConsensusNode<number, number>;
+  readonly machine: LmdbStateMachine<number, number>;
+  readonly storage: DurableStorage;
+}
+
+export interface MemberOptions {
+  readonly directory?: string;
+  readonly stateDirectory?: string;
+  readonly isSnapshotOnDemand?: boolean;
+  readonly config?: Partial<ConsensusConfig>;
+  /** Sees the stores before the node does. */
+  readonly prepare?: (storage: DurableStorage) => void;
+}
+
+/** The log is cut after 20 entries, but after a snapshot only when it is about as large as the state. */
+const CONFIG: Partial<ConsensusConfig> = Object.freeze({
+  heartbeatIntervalMs: 50,
+  electionTimeoutMinMs: 1000,
+  electionTimeoutMaxMs: 1500,
+  snapshotLogsSinceLast: 20,
+  snapshotLogBytesSinceLast: 0,
+  maxInSnapshotLogToKeep: 0,
+  snapshotChunkBytes: 256,
+  minFreeDiskBytes: 0,
+});
+
+export class OnDemandCluster {
+  readonly hub: MemHub = new MemHub();
+  readonly #path = mkdtempSync(join(tmpdir(), 'zlayer-on-demand-'));
+  readonly #members: Member[] = [];
+
+  constructor(context: TestContext) {
+    context.after(async () => {
+      await Promise.all(this.#members.map(({ node }) => node.raft.shutdown()));
+      rmSync(this.#path, { recursive: true });
+    });
+  }
+
+  at(name: string): string {
+    return join(this.#path, name);
+  }
+
+  async start(id: number, options: MemberOptions = {}): Promise<Member> {
+    const { directory = this.at(`node-${id}`), stateDirectory, isSnapshotOnDemand = true, config, prepare } = options;
+    const storage = await openDurableStorage({ directory });
+    prepare?.(storage);
+    const machine = new LmdbStateMachine<number, number>({
+      directory: stateDirectory ?? storage.stateDirectory,
+      isSnapshotOnDemand,
+      apply(transaction, add) {
+        const totals = transaction.table<number, number>('totals');
+        const total = (totals.get(0) ?? 0) + add;
+        totals.put(0, total);
+        totals.put(total, total);
+        return total;
+      },
+    });
+    const node = await new ConsensusNodeBuilder<number, number>(id, addressOf(id))
+      .withConfig({ ...CONFIG, ...config })
+      .buildWith(storage, machine, this.hub.network(addressOf(id)));
+    this.#members.push({ node, machine, storage });
+    return { node, machine, storage };
+  }
+
+  async single(options: MemberOptions = {}): Promise<Member> {
+    const member = await this.start(1, options);
+    await member.node.bootstrapIfNeeded({ peers: [member.node.address] });
+    return member;
+  }
+
+  /** Three voters; the first leads. */
+  async three(): Promise<readonly [Member, Member, Member]> {
+    const members = [await this.single(), await this.start(2), await this.start(3)] as const;
+    await members[0].node.addVoter(2, addressOf(2));
+    await members[0].node.addVoter(3, addressOf(3));
+    return members;
+  }
+}
+
+export function addressOf(id: number): string {
+  return `n${id}:1`;
+}
+
+export async function count({ node }: Member, times: number): Promise<void> {
+  await Promise.all(Array.from({ length: times }, () => node.propose(1)));
+}
+
+/** Writes until the logs of all of them have lost what the first has now. Resolves with the total. */
+export async function countUntilCut(writer: Member, ...others: readonly Member[]): Promise<number> {
+  let total = await writer.node.propose(1);
+  const { index } = writer.node.metrics().lastApplied;
+  while ([writer, ...others].some(({ node }) => node.metrics().purged.index <= index)) {
+    total = await writer.node.propose(1);
+  }
+  return total;
+}
+
+/** Writes until `work` is done. Resolves with the total. */
+export async function countDuring({ node }: Member, work: Promise<unknown>): Promise<number> {
+  let isDone = false;
+  const done = work.finally(() => {
+    isDone = true;
+  });
+  const session = node.session();
+  const write = async (): Promise<number> => {
+    const total = await session.propose(1);
+    return isDone ? total : await write();
+  };
+  return (await Promise.all([write(), done]))[0];
+}
+
+/** Its state is that after so many requests to add 1. */
+export async function assertTotal({ node, machine }: Member, total: number): Promise<void> {
+  const rows = await node.read(() => machine.read((transaction) => [...transaction.table('totals').range()]));
+  assert.deepEqual(rows, [[0, total], ...Array.from({ length: total }, (_, i) => [i + 1, i + 1])]);
+}
+
+export function snapshotFiles({ storage }: Member): readonly string[] {
+  return readdirSync(join(storage.directory, 'snapshots'));
+}

@@ -1,0 +1,134 @@
+/** With `isSnapshotOnDemand`: what is on the disk, and what starts and tools make of it. */
+import assert from 'node:assert/strict';
+import { cpSync, rmSync, statSync, symlinkSync } from 'node:fs';
+import type { FileHandle } from 'node:fs/promises';
+import { open } from 'node:fs/promises';
+import { test } from 'node:test';
+import { backupStorage, recoverQuorum, restoreBackup, verifyStorage } from '../../../consensus/src/offline/index.ts';
+import type { DurableStorage } from '../../../consensus/src/storage/durable/open-durable-storage.ts';
+import { openStateReader } from '../../src/internal.ts';
+import { addressOf, assertTotal, count, countUntilCut, OnDemandCluster, snapshotFiles } from './on-demand-cluster.ts';
+import { makeDirectory, namesIn, openMachine } from './state-kit.ts';
+
+test('the log is cut without a snapshot, and never beyond what the file of the state holds', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  const copies: { readonly path: string; readonly purgedIndex: number }[] = [];
+  const prepare = ({ logStore, stateDirectory }: DurableStorage): void => {
+    const purge = logStore.purge.bind(logStore);
+    logStore.purge = (upTo) => {
+      const path = cluster.at(`copy-${upTo.index}`);
+      cpSync(`${stateDirectory}/state-1`, path, { recursive: true, filter: (name) => !name.endsWith('lock.mdb') });
+      copies.push({ path, purgedIndex: upTo.index });
+      return purge(upTo);
+    };
+  };
+  const member = await cluster.single({ prepare });
+  for (let round = 0; round < 3; round += 1) {
+    await countUntilCut(member);
+  }
+  assert.deepEqual(snapshotFiles(member), []);
+  await member.node.shutdown();
+  assert.ok(copies.length >= 3);
+  for (const { path, purgedIndex } of copies) {
+    const reader = await openStateReader(path, { isInUse: false });
+    await reader.close();
+    assert.ok(reader.applied.lastApplied.index >= purgedIndex, `${purgedIndex} was purged too early`);
+  }
+});
+
+test('the name of a state that a killed run put in place is synced before the old state goes', async (context) => {
+  const directory = makeDirectory(context);
+  await (await openMachine(context, directory)).close();
+  cpSync(`${directory}/state-1`, `${directory}/state-2`, { recursive: true });
+  const handle = await open(directory);
+  const prototype: FileHandle = Object.getPrototypeOf(handle);
+  await handle.close();
+  const synced: (readonly string[])[] = [];
+  context.mock.method(prototype, 'sync', async function (this: FileHandle) {
+    if ((await this.stat()).ino === statSync(directory).ino) {
+      synced.push(namesIn(directory));
+    }
+  });
+  await openMachine(context, directory);
+  assert.deepEqual([synced, namesIn(directory)], [[['state-1', 'state-2']], ['state-2']]);
+});
+
+test('a node starts again from its state and the rest of its log', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  const before = await cluster.single();
+  const total = await countUntilCut(before);
+  assert.equal((await verifyStorage({ directory: before.storage.directory })).isSound, true);
+  await before.node.shutdown();
+  await assertTotal(await cluster.single(), total);
+});
+
+test('a state that is lost, or older than the log, is refused with the cure, and can be put back', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  const state = cluster.at('node-1/state');
+  let total = 0;
+  for (const copy of ['older', 'newest']) {
+    const member = await cluster.single();
+    await count(member, 1);
+    // No help: the log will not reach back to it.
+    await member.node.raft.trigger().snapshot();
+    total = await countUntilCut(member);
+    await member.node.shutdown();
+    cpSync(state, cluster.at(copy), { recursive: true });
+  }
+  const message =
+    /no snapshot covers those in between: put the missing data back, or remove this node .* add it as new/;
+  for (const replace of [() => undefined, () => cpSync(cluster.at('older'), state, { recursive: true })]) {
+    rmSync(state, { recursive: true });
+    replace();
+    assert.equal((await verifyStorage({ directory: cluster.at('node-1') })).isSound, false);
+    await assert.rejects(cluster.single(), { code: 'CORRUPTION', message });
+  }
+  rmSync(state, { recursive: true });
+  cpSync(cluster.at('newest'), state, { recursive: true });
+  await assertTotal(await cluster.single(), total);
+});
+
+test('a backup is refused until a snapshot was asked for, and then has what was written since', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  const member = await cluster.single({ config: { snapshotLogBytesSinceLast: 2 ** 26 } });
+  const [directory, file] = [member.storage.directory, cluster.at('backup')];
+  const total = await countUntilCut(member);
+  await member.node.shutdown();
+  await assert.rejects(backupStorage({ directory, file }), { message: /have the node build a snapshot/ });
+
+  const again = await cluster.single({ config: { snapshotLogBytesSinceLast: 2 ** 26 } });
+  await again.node.raft.trigger().snapshot();
+  // Without the snapshot, the log would be cut five times.
+  for (let round = 0; round < 5; round += 1) {
+    await count(again, 20);
+  }
+  await backupStorage({ directory, file });
+  await again.node.shutdown();
+  await restoreBackup({ file, directory: cluster.at('restored'), nodeId: 1, address: addressOf(1) });
+  await assertTotal(await cluster.single({ directory: cluster.at('restored') }), total + 100);
+});
+
+test('a backup never falls back on a snapshot that the log does not reach', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  const member = await cluster.single();
+  await count(member, 1);
+  await member.node.raft.trigger().snapshot();
+  await countUntilCut(member);
+  await member.node.shutdown();
+  const backup = backupStorage({ directory: member.storage.directory, file: cluster.at('backup') });
+  await assert.rejects(backup, { message: /have the node build a snapshot/ });
+});
+
+test('a survivor is recovered from its state; one that is kept elsewhere has to be linked', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  const [directory, stateDirectory] = [cluster.at('node-1'), cluster.at('elsewhere')];
+  const [survivor, lost] = [await cluster.single({ stateDirectory }), await cluster.start(2)];
+  await survivor.node.addVoter(2, addressOf(2));
+  const total = await countUntilCut(survivor);
+  await Promise.all([survivor, lost].map(({ node }) => node.raft.shutdown()));
+
+  await assert.rejects(recoverQuorum({ directory, nodeId: 1 }), { message: /link a state that is kept elsewhere/ });
+  symlinkSync(stateDirectory, cluster.at('node-1/state'));
+  await recoverQuorum({ directory, nodeId: 1 });
+  await assertTotal(await cluster.start(1, { stateDirectory }), total);
+});

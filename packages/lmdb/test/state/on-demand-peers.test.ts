@@ -1,0 +1,158 @@
+/** With `isSnapshotOnDemand`: peers that need more than the log has. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { encodeRegistration, putSessionHead } from '../../../consensus/src/codec/session-bytes.ts';
+import type { DurableStorage } from '../../../consensus/src/storage/durable/open-durable-storage.ts';
+import type { Member } from './on-demand-cluster.ts';
+import {
+  addressOf,
+  assertTotal,
+  count,
+  countDuring,
+  countUntilCut,
+  OnDemandCluster,
+  snapshotFiles,
+} from './on-demand-cluster.ts';
+
+function caughtUp({ node }: Member, leader: Member): Promise<unknown> {
+  return node.wait().appliedIndexAtLeast(leader.node.metrics().lastApplied.index);
+}
+
+test('a new learner gets a snapshot that only the leader builds, while writes go on', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  // Of two voters none falls behind.
+  const [leader, follower] = [await cluster.single(), await cluster.start(2)];
+  await leader.node.addVoter(2, addressOf(2));
+  await countUntilCut(leader, follower);
+  assert.deepEqual([leader, follower].flatMap(snapshotFiles), []);
+
+  const learner = await cluster.start(4);
+  const added = leader.node.addLearner(4, addressOf(4)).then(() => caughtUp(learner, leader));
+  await assertTotal(learner, await countDuring(leader, added));
+  assert.notDeepEqual(snapshotFiles(leader), []);
+  assert.deepEqual(snapshotFiles(follower), []);
+});
+
+test('a follower that is away costs no snapshot, and gets a new one each time that it is back', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  let [leader, , follower] = await cluster.three();
+  for (let round = 0; round < 2; round += 1) {
+    await follower.node.shutdown();
+    const before = snapshotFiles(leader);
+    await countUntilCut(leader);
+    await countUntilCut(leader);
+    await countUntilCut(leader);
+    assert.deepEqual(snapshotFiles(leader), before);
+
+    follower = await cluster.start(3);
+    await assertTotal(follower, await countDuring(leader, caughtUp(follower, leader)));
+  }
+});
+
+test('when the leader is lost in the middle of a transfer, the next one builds its own snapshot', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  const [first, second, third] = await cluster.three();
+  await count(first, 200);
+  const total = await countUntilCut(first, second, third);
+
+  const interrupted = Promise.withResolvers<void>();
+  const prepare = ({ snapshotStore }: DurableStorage): void => {
+    const create = snapshotStore.create.bind(snapshotStore);
+    const once = async (...what: Parameters<typeof create>): ReturnType<typeof create> => {
+      const writer = await create(...what);
+      const write = writer.write.bind(writer);
+      const loseLeader = async (chunk: Uint8Array): Promise<void> => {
+        await write(chunk);
+        cluster.hub.isolate(addressOf(1));
+        interrupted.resolve();
+      };
+      context.mock.method(writer, 'write', loseLeader, { times: 1 });
+      return writer;
+    };
+    context.mock.method(snapshotStore, 'create', once, { times: 1 });
+  };
+  const learner = await cluster.start(4, { prepare });
+  const events = learner.node.events();
+  first.node.addLearner(4, addressOf(4)).catch(() => undefined);
+  await interrupted.promise;
+
+  for await (const event of events) {
+    if (event.type === 'snapshot-installed') {
+      assert.notEqual(event.from, 1);
+      break;
+    }
+  }
+  assert.equal(await second.node.session().propose(1), total + 1);
+  await assertTotal(learner, total + 1);
+});
+
+test('a repeated request is applied once, after a restart and on a node that got the state', async (context) => {
+  const send = ({ node }: Member, sessionId: number): Promise<unknown> => {
+    const payload = node.raft.runtime.host.codec.encodeForSession(1);
+    putSessionHead(payload, sessionId, 1, 0);
+    return node.raft.write(payload, {}, (_logId, response) => response);
+  };
+  const cluster = new OnDemandCluster(context);
+  const before = await cluster.single();
+  await before.node.wait().state('leader');
+  const sessionId = await before.node.raft.write(encodeRegistration(600_000), {}, ({ index }) => index);
+  assert.equal(await send(before, sessionId), 1);
+  const total = await countUntilCut(before);
+  await before.node.shutdown();
+
+  const first = await cluster.single();
+  await first.node.wait().state('leader');
+  const second = await cluster.start(2);
+  await first.node.addVoter(2, addressOf(2));
+  assert.equal(await send(first, sessionId), 1);
+  await assertTotal(first, total);
+  await assertTotal(second, total);
+});
+
+test('a leader without room for a snapshot says so and goes on, and sends one when there is room', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  let freeBytes = 1000;
+  const leader = await cluster.single({
+    prepare: ({ snapshotStore }) => void Object.assign(snapshotStore, { freeBytes: async () => freeBytes }),
+  });
+  const total = await countUntilCut(leader);
+  const learner = await cluster.start(2);
+  const events = leader.node.events();
+  const added = leader.node.addLearner(2, addressOf(2));
+  for await (const event of events) {
+    if (event.type === 'snapshot-failed') {
+      assert.match(event.error.message, /needs about \d+ bytes.*make room/);
+      break;
+    }
+  }
+  assert.deepEqual([await leader.node.propose(1), snapshotFiles(leader)], [total + 1, []]);
+  freeBytes = 2 ** 40;
+  await added;
+  await assertTotal(learner, total + 1);
+});
+
+test('the option can be switched on and off, one node after the other', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  for (const isSnapshotOnDemand of [false, true]) {
+    const member = await cluster.single({ isSnapshotOnDemand });
+    await countUntilCut(member);
+    await member.node.shutdown();
+  }
+  // Its newest snapshot ends before its log begins.
+  const leader = await cluster.single({ isSnapshotOnDemand: false, config: { snapshotLogsSinceLast: 0 } });
+  const total = await leader.node.propose(1);
+  const learner = await cluster.start(2);
+  await leader.node.addLearner(2, addressOf(2));
+  await assertTotal(learner, total);
+});
+
+test('a snapshot that is asked for where nodes compare their states is not compared', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  const member = await cluster.single();
+  const onBuilt = context.mock.method(member.node.raft.runtime.loops.snapshots.stateCheck, 'onBuilt');
+  while (member.node.metrics().lastApplied.index < 20) {
+    await count(member, 1);
+  }
+  assert.equal((await member.node.raft.trigger().snapshot())?.meta.lastLogId.index, 20);
+  assert.equal(onBuilt.mock.callCount(), 0);
+});
