@@ -1,4 +1,5 @@
 /** The process that is killed: `node workload-process.ts '<task as JSON>'`. */
+import type { LedgerKind } from './nodes/ledger.ts';
 import { Reporter } from './support/reporter.ts';
 import type { VictimTask } from './support/victim.ts';
 
@@ -10,16 +11,18 @@ const WORKLOADS: Readonly<Record<string, () => Promise<Workload>>> = {
   snapshots: async () => (await import('./snapshots/snapshot-workload.ts')).runSnapshotWorkload,
   'node-memory': () => nodeWorkload('memory'),
   'node-disk': () => nodeWorkload('disk'),
+  'node-synced': () => nodeWorkload('synced'),
   'install-memory': () => installWorkload('memory'),
   'install-disk': () => installWorkload('disk'),
+  'install-synced': () => installWorkload('synced'),
 };
 
-async function nodeWorkload(state: 'memory' | 'disk'): Promise<Workload> {
+async function nodeWorkload(state: LedgerKind): Promise<Workload> {
   const { runNodeWorkload } = await import('./nodes/node-workload.ts');
   return (task, reporter) => runNodeWorkload(task, reporter, state);
 }
 
-async function installWorkload(state: 'memory' | 'disk'): Promise<Workload> {
+async function installWorkload(state: LedgerKind): Promise<Workload> {
   const { runInstallWorkload } = await import('./nodes/install-workload.ts');
   return (task, reporter) => runInstallWorkload(task, reporter, state);
 }

@@ -14,6 +14,8 @@ export interface SimSettings {
   readonly timeoutFactors: readonly number[];
   /** Does the state machine keep its state on the disk, or is it rebuilt from snapshot and log? */
   readonly isStateDurable: boolean;
+  /** Does a durable state have `syncInPlace`? Never drawn: such nodes don't find the fault `wrong-state`. */
+  readonly isSnapshotOnDemand: boolean;
   readonly latencyMaxMs: number;
   readonly syncMaxMs: number;
   /** How long it takes at most to notice that a connection is broken. */
@@ -67,6 +69,7 @@ export function drawSettings(random: SeededRandom, nodes: number | null): SimSet
     isGrownOneByOne: random.chance(0.3),
     config: { clusterName: 'simulation', ...config, ...drawLimits(random, electionTimeoutMinMs) },
     isStateDurable: random.chance(0.3),
+    isSnapshotOnDemand: false,
     latencyMaxMs: random.pick([1, heartbeatIntervalMs / 10, heartbeatIntervalMs / 4]),
     syncMaxMs: random.pick([0.5, 2, heartbeatIntervalMs / 4, heartbeatIntervalMs]),
     detectionMaxMs: random.pick([heartbeatIntervalMs, electionTimeoutMinMs, 4 * electionTimeoutMinMs]),

@@ -9,6 +9,7 @@ import type { FileSystem } from '../../../packages/consensus/src/ports/file-syst
 import { openDurableStorage } from '../../../packages/consensus/src/storage/durable/open-durable-storage.ts';
 import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshot-files/file-snapshot-store.ts';
 import { systemFileSystem } from '../../../packages/consensus/src/system/system-file-system.ts';
+import type { Reporter } from '../support/reporter.ts';
 import type { LedgerKind, LedgerRequest, LedgerResponse, LedgerRow } from './ledger.ts';
 import { makeLedger } from './ledger.ts';
 
@@ -26,6 +27,8 @@ export interface DurableNodeOptions {
   readonly hub: MemHub;
   /** For snapshots. */
   readonly fileSystem?: FileSystem;
+  /** Hears of the syncs of the state. */
+  readonly reporter?: Reporter;
 }
 
 /** Snapshots are small and frequent, and the log is cut short behind them. */
@@ -39,14 +42,27 @@ const CONFIG: Partial<ConsensusConfig> = Object.freeze({
   snapshotChunkBytes: 4096,
 });
 
+/** So much of the log stays behind a snapshot that was asked for: about 40 entries. */
+const SYNCED_CONFIG: Partial<ConsensusConfig> = Object.freeze({ ...CONFIG, snapshotLogBytesSinceLast: 100_000 });
+
 export async function startDurableNode(options: DurableNodeOptions): Promise<DurableNode> {
-  const { id, directory, kind, hub, fileSystem = systemFileSystem } = options;
+  const { id, directory, kind, hub, reporter, fileSystem = systemFileSystem } = options;
   const storage = await openDurableStorage({ directory });
   const snapshotStore = new FileSnapshotStore({ directory: join(directory, 'snapshots'), fileSystem });
   const ledger = makeLedger(kind, storage.stateDirectory);
+  const { stateMachine } = ledger;
+  const { syncInPlace } = stateMachine;
+  if (syncInPlace !== undefined && reporter !== undefined) {
+    stateMachine.syncInPlace = async () => {
+      reporter.report('state sync', 0);
+      const sizeBytes = await syncInPlace();
+      reporter.report('state sync done', 0);
+      return sizeBytes;
+    };
+  }
   const node = await new ConsensusNodeBuilder<LedgerRequest, LedgerResponse>(id, addressOf(id))
-    .withConfig(CONFIG)
-    .buildWith({ logStore: storage.logStore, snapshotStore }, ledger.stateMachine, hub.network(addressOf(id)));
+    .withConfig(kind === 'synced' ? SYNCED_CONFIG : CONFIG)
+    .buildWith({ logStore: storage.logStore, snapshotStore }, stateMachine, hub.network(addressOf(id)));
   return { node, rows: () => ledger.rows() };
 }
 

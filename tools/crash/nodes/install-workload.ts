@@ -36,7 +36,7 @@ export async function runInstallWorkload(task: VictimTask, reporter: Reporter, k
   reporter.report('leading', 0);
   reportMatch(leader.node, reporter);
   const events = reportEvents(learner.node, reporter);
-  await untilDeposed(runRounds({ hub, leader, learner }, new SeededRandom(seed), reporter));
+  await untilDeposed(runRounds({ kind, hub, leader, learner }, new SeededRandom(seed), reporter));
   await learner.node.shutdown();
   await leader.node.shutdown();
   await events;
@@ -44,13 +44,15 @@ export async function runInstallWorkload(task: VictimTask, reporter: Reporter, k
 }
 
 interface Pair {
+  readonly kind: LedgerKind;
   readonly hub: MemHub;
   readonly leader: DurableNode;
   readonly learner: DurableNode;
 }
 
 /** A few proposals reach the learner as entries, then many as a snapshot. */
-async function runRounds({ hub, leader, learner }: Pair, random: SeededRandom, reporter: Reporter): Promise<void> {
+async function runRounds(pair: Pair, random: SeededRandom, reporter: Reporter): Promise<void> {
+  const { kind, hub, leader, learner } = pair;
   let id = nextIds(leader.rows());
   const propose = async (count: number): Promise<void> => {
     const proposals: Promise<void>[] = [];
@@ -64,7 +66,12 @@ async function runRounds({ hub, leader, learner }: Pair, random: SeededRandom, r
     await propose(random.integer(1, 10));
     hub.isolate(addressOf(2));
     await propose(random.integer(45, 90));
-    await leader.node.raft.trigger().snapshot();
+    if (kind === 'synced') {
+      // Meanwhile the log is cut; the snapshot is built when the learner is back.
+      await propose(random.integer(45, 90));
+    } else {
+      await leader.node.raft.trigger().snapshot();
+    }
     hub.heal();
     await learner.node.wait().appliedIndexAtLeast(leader.node.metrics().committed.index);
     reporter.report('caught up', round);

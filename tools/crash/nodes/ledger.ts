@@ -19,7 +19,8 @@ export interface LedgerRow {
 /** The position in the log. */
 export type LedgerResponse = number;
 
-export type LedgerKind = 'memory' | 'disk';
+/** `synced`: on the disk, and the log is cut without a snapshot. */
+export type LedgerKind = 'memory' | 'disk' | 'synced';
 
 export interface Ledger {
   readonly stateMachine: StateMachine<LedgerRequest, LedgerResponse>;
@@ -44,7 +45,7 @@ export function nextIds(rows: ReadonlyMap<number, LedgerRow>): number {
 
 /** `directory` is for a state on the disk. */
 export function makeLedger(kind: LedgerKind, directory: string): Ledger {
-  return kind === 'memory' ? memoryLedger() : diskLedger(directory);
+  return kind === 'memory' ? memoryLedger() : diskLedger(directory, kind === 'synced');
 }
 
 function memoryLedger(): Ledger {
@@ -58,9 +59,10 @@ function memoryLedger(): Ledger {
   return { stateMachine, rows: () => stateMachine.state };
 }
 
-function diskLedger(directory: string): Ledger {
+function diskLedger(directory: string, isSnapshotOnDemand: boolean): Ledger {
   const stateMachine = new LmdbStateMachine<LedgerRequest, LedgerResponse>({
     directory,
+    isSnapshotOnDemand,
     apply(transaction, request, { logId }) {
       const rows = transaction.table<number, LedgerRow>('rows');
       rows.put(request.id, nextRow(rows.get(request.id), request, logId.index));

@@ -6,12 +6,23 @@ import { startDurableNode, whenLeading } from './durable-node.ts';
 import type { LedgerKind } from './ledger.ts';
 import { LedgerAccount } from './ledger-account.ts';
 
-const KILL_TARGETS: KillTargets = {
+const COMMON_TARGETS: KillTargets = {
   opening: { weight: 1, occurrences: 1 },
   opened: { weight: 2, occurrences: 1 },
   leading: { weight: 1, occurrences: 1 },
   'call propose': { weight: 4, occurrences: 400 },
   'done propose': { weight: 4, occurrences: 400 },
+};
+
+const SYNC_TARGETS: KillTargets = {
+  ...COMMON_TARGETS,
+  'state sync': { weight: 6, occurrences: 8 },
+  'state sync done': { weight: 6, occurrences: 8 },
+  'event log-purged': { weight: 6, occurrences: 8 },
+};
+
+const SNAPSHOT_TARGETS: KillTargets = {
+  ...COMMON_TARGETS,
   'event snapshot-built': { weight: 3, occurrences: 8 },
   'event log-purged': { weight: 4, occurrences: 8 },
   'file open': { weight: 1, occurrences: 8 },
@@ -24,7 +35,8 @@ const KILL_TARGETS: KillTargets = {
 };
 
 export function nodeCrashes(kind: LedgerKind): CrashWorkload {
-  return { name: `node-${kind}`, killTargets: KILL_TARGETS, createChecker: () => new NodeChecker(kind) };
+  const killTargets = kind === 'synced' ? SYNC_TARGETS : SNAPSHOT_TARGETS;
+  return { name: `node-${kind}`, killTargets, createChecker: () => new NodeChecker(kind) };
 }
 
 /** Every acknowledged proposal must be in the state that the node comes back with, once, in order, as it was proposed. */

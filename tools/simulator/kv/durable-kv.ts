@@ -37,12 +37,17 @@ const NOTHING_APPLIED: AppliedState = Object.freeze({
 
 export class DurableKv implements StateMachine<KvRequest, KvResponse> {
   readonly isDurable = true;
+  readonly syncInPlace?: () => Promise<number>;
   readonly #disk: StateDisk<KvState>;
   #state: KvState = new Map();
   #applied: AppliedState = NOTHING_APPLIED;
 
-  constructor(disk: StateDisk<KvState>) {
+  constructor(disk: StateDisk<KvState>, { isSnapshotOnDemand }: { readonly isSnapshotOnDemand: boolean }) {
     this.#disk = disk;
+    if (isSnapshotOnDemand) {
+      // What counts as applied is on the disk already.
+      this.syncInPlace = async () => JSON.stringify([...this.#state]).length;
+    }
   }
 
   get state(): KvState {

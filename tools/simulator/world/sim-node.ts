@@ -47,6 +47,7 @@ export interface SimNodeParts {
   /** The configuration of one life. */
   readonly drawConfig: (random: SeededRandom) => Partial<ConsensusConfig>;
   readonly isStateDurable: boolean;
+  readonly isSnapshotOnDemand: boolean;
   readonly syncMaxMs: number;
   /** Part by which the node's clock may be wrong. */
   readonly driftMax: number;
@@ -282,7 +283,7 @@ export class SimNode implements NodeView {
     const network = new SimNetwork({ fabric, process, nodeId: this.id, addr, maxInFlight });
     const isCurrent = (): boolean => process.isAlive;
     const stateMachine = new WatchedStateMachine({
-      inner: this.#parts.isStateDurable ? new DurableKv(this.#disk.stateDisk) : makeMemKv(process),
+      inner: this.#parts.isStateDurable ? new DurableKv(this.#disk.stateDisk, this.#parts) : makeMemKv(process),
       process,
       groupMax: this.#random.fork(`groups-${this.#life}`).pick(APPLY_GROUPS),
       watcher: {

@@ -60,6 +60,7 @@ export interface KvStateMachine extends StateMachine<KvRequest, KvResponse> {
 export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> {
   readonly isDurable: boolean;
   readonly records?: () => Iterable<StateRecord>;
+  readonly syncInPlace?: () => Promise<number>;
   readonly #process: SimProcess;
   readonly #watcher: StateMachineWatcher;
   readonly #inner: KvStateMachine;
@@ -71,6 +72,9 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
     this.isDurable = inner.isDurable;
     if (inner.records !== undefined) {
       this.records = () => inner.records?.() ?? [];
+    }
+    if (inner.syncInPlace !== undefined) {
+      this.syncInPlace = inner.syncInPlace;
     }
     this.#inner = inner;
     this.#process = process;

@@ -36,8 +36,11 @@ testKills('D-30 a snapshot store that is killed at any moment has the last snaps
   acknowledgedMin: 25,
 });
 
-for (const kind of ['memory', 'disk'] as const) {
-  const where = `with its state ${kind === 'disk' ? 'on' : 'in'} ${kind}`;
+for (const [kind, where] of [
+  ['memory', 'with its state in memory'],
+  ['disk', 'with its state on disk'],
+  ['synced', 'with its state on disk and snapshots on demand'],
+] as const) {
   testKills(`D-30 a node ${where} that is killed at any moment has every acknowledged proposal`, {
     workload: nodeCrashes(kind),
     points: 10,
