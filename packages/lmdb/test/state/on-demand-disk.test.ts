@@ -3,10 +3,15 @@ import assert from 'node:assert/strict';
 import { cpSync, rmSync, statSync, symlinkSync } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
 import { open } from 'node:fs/promises';
+import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
+import { normalEntry } from '../../../consensus/src/core/entry.ts';
+import { logId } from '../../../consensus/src/core/ids.ts';
 import { backupStorage, recoverQuorum, restoreBackup, verifyStorage } from '../../../consensus/src/offline/index.ts';
 import type { DurableStorage } from '../../../consensus/src/storage/durable/open-durable-storage.ts';
 import { openStateReader } from '../../src/internal.ts';
+import { LmdbStateMachine } from '../../src/state/lmdb-state-machine.ts';
 import { addressOf, assertTotal, count, countUntilCut, OnDemandCluster, snapshotFiles } from './on-demand-cluster.ts';
 import { makeDirectory, namesIn, openMachine } from './state-kit.ts';
 
@@ -51,6 +56,27 @@ test('the name of a state that a killed run put in place is synced before the ol
   });
   await openMachine(context, directory);
   assert.deepEqual([synced, namesIn(directory)], [[['state-1', 'state-2']], ['state-2']]);
+});
+
+test('a sync tells no less than the size of a snapshot, with small rows and with large ones', async (context) => {
+  const machine = new LmdbStateMachine<number, void>({
+    directory: makeDirectory(context),
+    isSnapshotOnDemand: true,
+    apply: (transaction, length, { logId }) => transaction.table('rows').put(logId.index, 'x'.repeat(length)),
+  });
+  const codec = msgpackCodec<number, void>();
+  await machine.open(codec);
+  for (const length of [100, 20_000]) {
+    const first = machine.applied().lastApplied.index + 1;
+    const payload = codec.encodeRequest(length);
+    await machine.apply(Array.from({ length: 200 }, (_, i) => normalEntry(logId(1, first + i), 0, payload)));
+    const toldBytes = (await machine.syncInPlace?.()) ?? 0;
+    const view = await machine.snapshot();
+    const { byteLength } = await buffer(view.chunks());
+    await view.close();
+    assert.ok(toldBytes >= byteLength && toldBytes < 3 * byteLength, `${toldBytes} for ${byteLength}`);
+  }
+  await machine.close();
 });
 
 test('a node starts again from its state and the rest of its log', async (context) => {
