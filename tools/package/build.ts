@@ -7,7 +7,13 @@ import { fileURLToPath } from 'node:url';
 const MODULES = fileURLToPath(new URL('../../node_modules/', import.meta.url));
 
 /** The same code and comments in fewer bytes. */
-const SHORT_STYLE = ['--indent-style=tab', '--semicolons=as-needed'];
+const SHORT_STYLE = [
+  '--indent-style=tab',
+  '--semicolons=as-needed',
+  '--trailing-commas=none',
+  '--arrow-parentheses=as-needed',
+  '--bracket-spacing=false',
+];
 
 rmSync('dist', { recursive: true, force: true });
 run('typescript-native/bin/tsc', '-p', 'tsconfig.build.json');
