@@ -1,12 +1,30 @@
 /** Logs, snapshots and states that do not belong together: how they come about, and what a node says. */
 import assert from 'node:assert/strict';
-import { rm } from 'node:fs/promises';
+import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { backupStorage } from '../../src/offline/backup-storage.ts';
 import { restoreBackup } from '../../src/offline/restore-backup.ts';
 import { verifyStorage } from '../../src/offline/verify-storage.ts';
 import { addressOf, compact, Ground, startOnDisk, write } from './durable-cluster.ts';
+
+describe('a node whose log has lost all its files', () => {
+  test('is refused, changes nothing, and has all its writes when they are put back', async (t) => {
+    const ground = await Ground.prepare(t);
+    const [directory, aside] = [ground.directory(1), ground.at('aside')];
+    const log = join(directory, 'log');
+    await ground.stop(await ground.single(5));
+    const refusal = { code: 'CORRUPTION', message: /all files in .*log are missing.*: put them back, or empty/ };
+    await rename(log, aside);
+    await assert.rejects(ground.start(1), refusal);
+    await mkdir(log);
+    await assert.rejects(ground.start(1), refusal);
+    assert.deepEqual(await readdir(log), []);
+    await rename(aside, log);
+    const { node, state } = await ground.start(1);
+    assert.equal(await node.read(() => state().get('k')), 5);
+  });
+});
 
 describe('a node refuses data that was kept beside another log', () => {
   test('its own snapshots, when the log was emptied', async (t) => {
@@ -16,6 +34,7 @@ describe('a node refuses data that was kept beside another log', () => {
     await compact(before.node);
     await ground.stop(before);
     await rm(join(directory, 'log'), { recursive: true });
+    await rm(join(directory, 'begun.json'));
     await assert.rejects(ground.start(1), { code: 'IDENTITY', message: /remove all that this node has and add it/ });
     const { findings } = await verifyStorage({ directory });
     assert.match(findings[0]?.problem ?? '', /was kept for node 1 of cluster 'test', store/);

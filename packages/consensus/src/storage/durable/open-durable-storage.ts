@@ -8,8 +8,8 @@ import { storageFailure } from '../../ports/storage-failure.ts';
 import type { DirectoryLock } from '../../system/directory-lock.ts';
 import { lockDirectory } from '../../system/directory-lock.ts';
 import { systemFileSystem } from '../../system/system-file-system.ts';
-import { FileLogStore } from '../log-files/file-log-store.ts';
 import { FileSnapshotStore } from '../snapshot-files/file-snapshot-store.ts';
+import { MarkedLogStore } from './marked-log-store.ts';
 import { readMovedMembers } from './moved-members-file.ts';
 import { isHalfRestored } from './unfinished-restore.ts';
 
@@ -38,6 +38,7 @@ export interface DurableStorage extends NodeStorage, AsyncDisposable {
  *   directory/log/          log, hard state, identity, in files that are only added to
  *   directory/snapshots/    snapshots, one file each
  *   directory/state/        the state, if it is kept on the disk
+ *   directory/begun.json    tells a log that is lost from one that is new
  *   directory/moved.json    where members are that moved, if an operator said so
  * ```
  *
@@ -73,7 +74,7 @@ export async function openDurableStorage(options: DurableStorageOptions): Promis
       await lock.release();
     },
   };
-  const logStore = new FileLogStore({ directory: join(directory, 'log'), lock: shared });
+  const logStore = new MarkedLogStore(directory, shared);
   const close = (): Promise<void> => logStore.close();
   return {
     directory,

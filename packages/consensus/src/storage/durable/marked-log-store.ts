@@ -1,0 +1,56 @@
+/**
+ * The log of a data directory, with a mark beside it that it was begun. Without that a log of which all files were
+ * removed, by a job that cleans up `*.log` for instance, would pass for a new one.
+ */
+import { join } from 'node:path';
+import { CorruptionError } from '../../errors.ts';
+import type { LogStoreOpenOptions, LogStoreState } from '../../ports/log-store.ts';
+import { DAMAGE_CURE, isMissing, storageFailure } from '../../ports/storage-failure.ts';
+import { storeName } from '../../ports/store-identity.ts';
+import type { DirectoryLock } from '../../system/directory-lock.ts';
+import { systemFileSystem } from '../../system/system-file-system.ts';
+import { FileLogStore } from '../log-files/file-log-store.ts';
+import { segmentNumbers } from '../log-files/segment-names.ts';
+import { writeJsonFile } from './json-file.ts';
+
+const MARK = 'begun.json';
+
+export class MarkedLogStore extends FileLogStore {
+  readonly #directory: string;
+
+  /** `directory`: the data directory. */
+  constructor(directory: string, lock: DirectoryLock) {
+    super({ directory: join(directory, 'log'), lock });
+    this.#directory = directory;
+  }
+
+  override async open(options: LogStoreOpenOptions): Promise<LogStoreState> {
+    const directory = this.#directory;
+    const log = join(directory, 'log');
+    const fail = async (error: unknown): Promise<never> => {
+      await this.close();
+      throw storageFailure('open the storage', directory, error);
+    };
+    const isMarked = (await namesIn(directory).catch(fail)).includes(MARK);
+    if (isMarked && segmentNumbers(await namesIn(log).catch(fail)).length === 0) {
+      const problem = `all files in ${log} are missing, though ${MARK} says that there were some`;
+      await fail(new CorruptionError(`${problem}: put them back, or empty ${directory}, ${DAMAGE_CURE}`));
+    }
+    const state = await super.open(options);
+    if (!isMarked) {
+      await writeJsonFile(directory, MARK, { log: storeName(state.identity) }).catch(fail);
+    }
+    return state;
+  }
+}
+
+async function namesIn(directory: string): Promise<readonly string[]> {
+  try {
+    return await systemFileSystem.list(directory);
+  } catch (error) {
+    if (isMissing(error)) {
+      return [];
+    }
+    throw error;
+  }
+}
