@@ -1,5 +1,6 @@
 /** With `isSnapshotOnDemand`: peers that need more than the log has. */
 import assert from 'node:assert/strict';
+import { rmSync } from 'node:fs';
 import { test } from 'node:test';
 import { encodeRegistration, putSessionHead } from '../../../consensus/src/codec/session-bytes.ts';
 import type { DurableStorage } from '../../../consensus/src/storage/durable/open-durable-storage.ts';
@@ -129,6 +130,27 @@ test('a leader without room for a snapshot says so and goes on, and sends one wh
   freeBytes = 2 ** 40;
   await added;
   await assertTotal(learner, total + 1);
+});
+
+test('a peer gets a snapshot after the old ones were removed to make room', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  const leader = await cluster.single();
+  await count(leader, 1);
+  await leader.node.raft.trigger().snapshot();
+  const total = await countUntilCut(leader);
+  rmSync(cluster.at(`node-1/snapshots/${snapshotFiles(leader)[0]}`));
+  const learner = await cluster.start(2);
+  const events = leader.node.events();
+  const added = leader.node.addLearner(2, addressOf(2));
+  added.catch(() => undefined);
+  for await (const event of events) {
+    assert.notEqual(event.type, 'snapshot-failed');
+    if (event.type === 'snapshot-built') {
+      break;
+    }
+  }
+  await added;
+  await assertTotal(learner, total);
 });
 
 test('the option can be switched on and off, one node after the other', async (context) => {

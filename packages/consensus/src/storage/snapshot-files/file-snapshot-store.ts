@@ -15,6 +15,7 @@ import type {
   SnapshotWriter,
   StoredSnapshot,
 } from '../../ports/snapshot-store.ts';
+import { isMissing } from '../../ports/storage-failure.ts';
 import { checkKeptFor, storeName } from '../../ports/store-identity.ts';
 import { systemFileSystem } from '../../system/system-file-system.ts';
 import { readDirectory } from './directory-state.ts';
@@ -142,13 +143,12 @@ export class FileSnapshotStore implements SnapshotStore {
     });
   }
 
-  /** `null` also when the newest one was found damaged: see `discardLatest`. */
+  /** `null` also when the newest one was found damaged or removed: see `discardLatest`. */
   latest(): Promise<SnapshotReader | null> {
     return this.#exclusive(async () => {
       this.#checkOpen('latest');
       const newest = this.#kept.newest();
-      await newest?.pin();
-      return newest === null ? null : this.#kept.read(newest);
+      return newest !== null && (await tryPin(newest)) ? this.#kept.read(newest) : null;
     });
   }
 
@@ -282,6 +282,20 @@ export class FileSnapshotStore implements SnapshotStore {
     const result = this.#turn.then(run);
     this.#turn = result.catch(() => {});
     return result;
+  }
+}
+
+/** Somebody may have removed the file, to make room: then another one has to be built. */
+async function tryPin(kept: KeptSnapshot): Promise<boolean> {
+  try {
+    await kept.pin();
+    return true;
+  } catch (error) {
+    if (!isMissing(error)) {
+      throw error;
+    }
+    kept.damage = new CorruptionError(`snapshot file '${kept.path}' is gone`, error);
+    return false;
   }
 }
 

@@ -212,6 +212,16 @@ describe('an unfinished snapshot', () => {
   });
 });
 
+test('a file that somebody has removed is as one that was found damaged: the next one replaces it', async () => {
+  const fileSystem = await diskWith(COMPLETE);
+  const store = await openStore(fileSystem);
+  await fileSystem.remove(PATH);
+  assert.equal(await store.latest(), null);
+  await complete(store, smallSample(20));
+  await expectLatest(store, smallSample(20));
+  assert.equal(store.list().length, 1);
+});
+
 test('a file of a later format version is refused, and left as it is', async () => {
   const bytes = COMPLETE.slice();
   bytes[12] = 2;
