@@ -138,6 +138,22 @@ test('the log behind a snapshot that was asked for stays until it is large', asy
   assert.deepEqual(kit.synced, [10, 69, 70, 80]);
 });
 
+test('what came during the build does not count for that, nor as much again: a backup copies it afterwards', async () => {
+  const kit = await makeKit({ logBytesSinceLast: 500 });
+  await kit.applyTo(9);
+  kit.gate.hold('log');
+  const building = kit.builder.build();
+  await kit.time.runTurns();
+  await kit.applyTo(100);
+  kit.gate.release();
+  assert.equal((await drive(kit.time, building))?.meta.lastLogId.index, 9);
+  // 91 entries twice, and the 50 of the limit.
+  await kit.applyTo(240);
+  assert.deepEqual(kit.synced, []);
+  await kit.applyTo(241);
+  assert.deepEqual(kit.synced, [241]);
+});
+
 for (const [what, entryBytes, lastIndex] of [
   ['too many to know the size of each', 10, 200_010],
   ['of unknown size', 0, 10_240_010],

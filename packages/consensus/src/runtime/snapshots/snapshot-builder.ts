@@ -84,6 +84,8 @@ export class SnapshotBuilder {
   #syncing: Promise<void> | null = null;
   /** Somebody asked for the last one. */
   #isWanted = false;
+  /** Of the log that came while the last one was built. */
+  #meanwhileBytes = 0;
   #isStopped = false;
 
   /** `lastBytes`: the size of the last snapshot. */
@@ -185,14 +187,20 @@ export class SnapshotBuilder {
     }
   }
 
-  /** Whoever asked for a snapshot, a peer or a backup, goes on with the log behind it: that stays until it is large. */
+  /**
+   * Whoever asked for a snapshot, a peer or a backup, goes on with the log behind it: that stays until it is large. What
+   * came during the build does not count, nor as much again, which comes while that is copied.
+   */
   #isLogWanted(appliedIndex: LogIndex): boolean {
-    const { logBytes, logBytesSinceLast } = this.#parts;
+    const keptBytes = Math.max(this.#parts.logBytesSinceLast, this.#lastBytes) + 2 * this.#meanwhileBytes;
+    const isFew = appliedIndex - this.#lastIndex < INTERVALS_MAX * MEASURED_ENTRIES;
+    return this.#isWanted && isFew && this.#bytesSinceLast(appliedIndex) < keptBytes;
+  }
+
+  #bytesSinceLast(appliedIndex: LogIndex): number {
     const entries = appliedIndex - this.#lastIndex;
     const measured = Math.min(entries, MEASURED_ENTRIES);
-    const bytes = (logBytes(appliedIndex - measured, appliedIndex) / measured) * entries;
-    const isShort = entries < INTERVALS_MAX * MEASURED_ENTRIES && bytes < Math.max(logBytesSinceLast, this.#lastBytes);
-    return this.#isWanted && isShort;
+    return entries > 0 ? (this.#parts.logBytes(appliedIndex - measured, appliedIndex) / measured) * entries : 0;
   }
 
   /** Nobody may have left room for what is so rare, and a full disk would stop one leader after the other. */
@@ -241,6 +249,7 @@ export class SnapshotBuilder {
         const snapshot = await writer.publish();
         this.#lastIndex = Math.max(this.#lastIndex, lastApplied.index);
         this.#lastBytes = snapshot.sizeBytes;
+        this.#meanwhileBytes = this.#bytesSinceLast(stateMachine.applied().lastApplied.index);
         onBuilt(snapshot, view.checksum?.() ?? null);
         return snapshot;
       } finally {
