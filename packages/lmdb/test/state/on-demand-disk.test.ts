@@ -145,6 +145,21 @@ test('a backup never falls back on a snapshot that the log does not reach', asyn
   await assert.rejects(backup, { message: /have the node build a snapshot/ });
 });
 
+test('with the option off again, a snapshot is built on request though the log has nothing new', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  const [leader, before] = [await cluster.single(), await cluster.start(2)];
+  await leader.node.addVoter(2, addressOf(2));
+  while (leader.node.metrics().lastApplied.index < 20) {
+    await count(leader, 1);
+  }
+  await before.node.wait().purged(leader.node.metrics().lastApplied);
+  await before.node.raft.shutdown();
+
+  const { node, storage } = await cluster.start(2, { isSnapshotOnDemand: false });
+  assert.equal((await node.raft.trigger().snapshot())?.meta.lastLogId.index, 20);
+  await backupStorage({ directory: storage.directory, file: cluster.at('backup') });
+});
+
 test('a survivor is recovered from its state; one that is kept elsewhere has to be linked', async (context) => {
   const cluster = new OnDemandCluster(context);
   const [directory, stateDirectory] = [cluster.at('node-1'), cluster.at('elsewhere')];

@@ -91,8 +91,8 @@ export class SnapshotBuilder {
   /** `lastBytes`: the size of the last snapshot. */
   constructor(parts: SnapshotBuilderParts, lastSnapshot: LogId, lastBytes: number) {
     this.#parts = parts;
-    // In place, the log may begin where no snapshot ends.
-    this.#lastIndex = parts.inPlace !== undefined && lastBytes === 0 ? 0 : lastSnapshot.index;
+    // The log may begin where no snapshot ends, also if it was an earlier run that synced in place.
+    this.#lastIndex = lastBytes === 0 ? 0 : lastSnapshot.index;
     this.#passedIndex = lastSnapshot.index;
     this.#lastBytes = lastBytes;
     this.#triedIndex = lastSnapshot.index;
