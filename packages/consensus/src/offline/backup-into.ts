@@ -31,6 +31,8 @@ export interface BackupIntoOptions extends OfflineOptions, KeepRules {
    * that is read, and it is removed again. Default: the backup is only read again.
    */
   readonly restoreIn?: string | undefined;
+  /** As for `backupStorage`. @internal */
+  readonly enoughIndex?: number | undefined;
 }
 
 /** What the new backup holds, and the names of those that went. */
@@ -47,6 +49,7 @@ const OPTIONS: OptionNames<BackupIntoOptions> = {
   keepCount: 'count?',
   keepMs: 'count?',
   restoreIn: 'text?',
+  enoughIndex: 'count?',
 };
 
 const fileSystem = checkedFileSystem(systemFileSystem);
@@ -57,12 +60,12 @@ const fileSystem = checkedFileSystem(systemFileSystem);
  */
 export async function backupInto(options: BackupIntoOptions): Promise<BackupIntoReport> {
   checkOptionNames('backupInto', options, OPTIONS);
-  const { directory, signal, onProgress } = options;
+  const { directory, enoughIndex, signal, onProgress } = options;
   const folder = resolve(options.folder);
   await fileSystem.makeDirectory(folder);
   const nowMs = systemClock.wallMs();
   const file = join(folder, backupName(nowMs));
-  const report = await backupStorage({ directory, file, signal, onProgress });
+  const report = await backupStorage({ directory, file, enoughIndex, signal, onProgress });
   let untried: StorageError | null = null;
   try {
     await inspectBackup({ file, signal, onProgress });

@@ -19,6 +19,7 @@ import type { SnapshotStatus } from './snapshot-survey.ts';
 import { readSnapshot } from './snapshot-survey.ts';
 import type { StoragePaths } from './storage-paths.ts';
 import { findStorage } from './storage-paths.ts';
+import { recordsOf } from './stored-records.ts';
 import type { StorageSurvey } from './survey.ts';
 import { conclude, readStorage } from './survey.ts';
 import { walkLog } from './walk-log.ts';
@@ -38,6 +39,8 @@ export interface BackupOptions extends OfflineOptions {
   readonly toIndex?: LogIndex | undefined;
   /** Write nothing. Default `false`. */
   readonly isDryRun?: boolean | undefined;
+  /** A snapshot that reaches this entry will do alone, if the log is cut beyond that. @internal */
+  readonly enoughIndex?: LogIndex | undefined;
 }
 
 /** What the backup holds. */
@@ -72,6 +75,7 @@ export async function backupStorage(options: BackupOptions): Promise<BackupRepor
     file: 'text',
     toIndex: 'count?',
     isDryRun: 'flag?',
+    enoughIndex: 'count?',
   });
   const paths = await findStorage(options.directory);
   const file = resolve(options.file);
@@ -119,7 +123,7 @@ class Backup {
   async #makeFrom(view: LogView): ReturnType<Backup['make']> {
     let writer: BackupWriter | null = null;
     try {
-      const survey = conclude(await this.#read(view));
+      const survey = aloneIfCut(conclude(await this.#read(view)), this.#options.enoughIndex);
       this.#snapshot = survey.snapshots[0] ?? null;
       if (this.#snapshot?.snapshot.codecId === IN_PLACE_FORMAT) {
         throw new StorageError(
@@ -157,10 +161,12 @@ class Backup {
   }
 
   async #read(view: LogView): ReturnType<typeof readStorage> {
-    const { toIndex = Number.POSITIVE_INFINITY } = this.#options;
+    const { toIndex = Number.POSITIVE_INFINITY, enoughIndex = Number.POSITIVE_INFINITY } = this.#options;
     const choose = async (found: readonly SnapshotStatus[]): Promise<readonly SnapshotStatus[]> =>
       found.filter(({ path, snapshot }) => !this.#damaged.has(path) && snapshot.meta.lastLogId.index <= toIndex);
-    return await readStorage({ paths: this.#paths, view, work: this.#work, isStateIgnored: true, choose });
+    // What is left of such a log is of no use, and would be gone before it is read.
+    const onlyLast = recordsOf(view).lastPurged.index > enoughIndex && { fromIndex: Number.POSITIVE_INFINITY };
+    return await readStorage({ paths: this.#paths, view, work: this.#work, isStateIgnored: true, choose, ...onlyLast });
   }
 
   /** Resolves with how many bytes that are. */
@@ -206,6 +212,15 @@ class Backup {
     this.#work.end();
     this.#isReadingSnapshot = false;
   }
+}
+
+/** A node that builds snapshots on demand may cut its log faster than that is copied. */
+function aloneIfCut(survey: StorageSurvey, enoughIndex: LogIndex = Number.POSITIVE_INFINITY): StorageSurvey {
+  const { records, covered } = survey;
+  if (covered.index < enoughIndex || records.lastPurged.index <= enoughIndex) {
+    return survey;
+  }
+  return { ...survey, records: { ...records, lastPurged: covered }, committed: covered, findings: [] };
 }
 
 /** @throws RangeError */

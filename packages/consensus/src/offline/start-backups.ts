@@ -2,6 +2,7 @@
 import type { Logger } from '../ports/logger.ts';
 import type { OptionNames } from '../ports/option-names.ts';
 import { checkOptionNames } from '../ports/option-names.ts';
+import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import { systemClock, systemTimers } from '../system/system-ports.ts';
 import type { BackupIntoOptions, BackupIntoReport } from './backup-into.ts';
@@ -13,12 +14,12 @@ export interface BackedUpNode {
   readonly raft: {
     readonly shutdownSignal: AbortSignal;
     readonly runtime: { readonly host: { readonly nodeId: number; readonly logger: Logger } };
-    trigger(): { snapshot(): Promise<unknown> };
+    trigger(): { snapshot(): Promise<StoredSnapshot | null> };
   };
 }
 
 /** Where the data is, where backups go, and how often. */
-export interface BackupsOptions extends Omit<BackupIntoOptions, 'signal' | 'onProgress'> {
+export interface BackupsOptions extends Omit<BackupIntoOptions, 'signal' | 'onProgress' | 'enoughIndex'> {
   /** From one to the next, also over restarts, ms, at least 1000. Default 86,400,000: a day. */
   readonly everyMs?: number | undefined;
   /**
@@ -94,8 +95,8 @@ async function backUp(
   signal: AbortSignal,
 ): Promise<void> {
   const { nodeId, logger } = node.raft.runtime.host;
-  await node.raft.trigger().snapshot();
-  const report = await backupInto({ ...options, signal });
+  const built = await node.raft.trigger().snapshot();
+  const report = await backupInto({ ...options, enoughIndex: built?.meta.lastLogId.index, signal });
   if (report.untried !== null) {
     const reason = `the backup ${report.file} was read, but could not be restored as a proof: ${report.untried.message}`;
     logger.error({ nodeId, file: report.file, error: report.untried }, reason);

@@ -8,7 +8,15 @@ import { test } from 'node:test';
 import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
 import { normalEntry } from '../../../consensus/src/core/entry.ts';
 import { logId } from '../../../consensus/src/core/ids.ts';
-import { backupStorage, recoverQuorum, restoreBackup, verifyStorage } from '../../../consensus/src/offline/index.ts';
+import {
+  backupInto,
+  backupStorage,
+  recoverQuorum,
+  restoreBackup,
+  startBackups,
+  verifyStorage,
+} from '../../../consensus/src/offline/index.ts';
+import type { Trigger } from '../../../consensus/src/raft/trigger.ts';
 import type { DurableStorage } from '../../../consensus/src/storage/durable/open-durable-storage.ts';
 import { openStateReader } from '../../src/internal.ts';
 import { LmdbStateMachine } from '../../src/state/lmdb-state-machine.ts';
@@ -143,6 +151,39 @@ test('a backup never falls back on a snapshot that the log does not reach', asyn
   await member.node.shutdown();
   const backup = backupStorage({ directory: member.storage.directory, file: cluster.at('backup') });
   await assert.rejects(backup, { message: /have the node build a snapshot/ });
+  // As when the one that was just built turns out to be damaged.
+  const enoughIndex = member.node.metrics().lastApplied.index;
+  const scheduled = backupInto({ directory: member.storage.directory, folder: cluster.at('backups'), enoughIndex });
+  await assert.rejects(scheduled, { message: /have the node build a snapshot/ });
+});
+
+test('a scheduled backup is of its snapshot alone when the node is faster, and cuts the log behind it', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  const member = await cluster.single();
+  const total = await countUntilCut(member);
+  const { raft } = member.node;
+  const snapshot = async (): ReturnType<Trigger['snapshot']> => {
+    const built = await raft.trigger().snapshot();
+    await countUntilCut(member);
+    await countUntilCut(member);
+    return built;
+  };
+  const made = Promise.withResolvers<string>();
+  const logger = { ...raft.runtime.host.logger, info: () => undefined, error: made.reject };
+  const runtime = { host: { nodeId: 1, logger } };
+  const end = startBackups(
+    { raft: { shutdownSignal: raft.shutdownSignal, runtime, trigger: () => ({ snapshot }) } },
+    {
+      directory: member.storage.directory,
+      folder: cluster.at('backups'),
+      restoreIn: cluster.at('proof'),
+      send: async ({ file }) => made.resolve(file),
+    },
+  );
+  const file = await made.promise.finally(end);
+  await member.node.shutdown();
+  await restoreBackup({ file, directory: cluster.at('restored'), nodeId: 1, address: addressOf(1) });
+  await assertTotal(await cluster.single({ directory: cluster.at('restored') }), total);
 });
 
 test('with the option off again, a snapshot is built on request though the log has nothing new', async (context) => {
