@@ -40,6 +40,30 @@ export const stateCrashChecks: Checks<World> = {
     }
   },
 
+  'what was applied when `syncInPlace` was called survives a crash, if the machine has that': async (world) => {
+    if (world.subject.machine.syncInPlace === undefined) {
+      return;
+    }
+    const history = world.history();
+    const moments = await Moments.of(world, history);
+    for (const [seed, turns] of CRASH_TURNS.entries()) {
+      await world.inAnother(async ({ subject }) => {
+        await subject.apply(history.slice(0, 20));
+        abandon(syncInPlace(subject));
+        await subject.apply(history.slice(20, 40));
+        await letTurnsPass(turns);
+        // It may overlap with the first, which covers less.
+        const sizeBytes = await syncInPlace(subject);
+        assert.ok(
+          sizeBytes !== undefined && sizeBytes >= 0,
+          `syncInPlace resolved with ${sizeBytes}, which is no size`,
+        );
+        await subject.crashAndReopen(seed);
+        await moments.expect(subject, 40, 40);
+      });
+    }
+  },
+
   'a state is the old one or the restored one after a crash while it is restored': async (world) => {
     await world.subject.apply(world.history());
     const taken = await takeSnapshot(world.subject.machine);
@@ -131,6 +155,10 @@ async function applyAll(subject: Subject, entries: readonly Entry[]): Promise<vo
   for (const batch of cut(entries)) {
     await subject.apply(batch);
   }
+}
+
+async function syncInPlace({ machine }: Subject): Promise<number | undefined> {
+  return await machine.syncInPlace?.();
 }
 
 async function restore({ machine }: Subject, { meta, codecId, bytes }: TakenSnapshot): Promise<void> {

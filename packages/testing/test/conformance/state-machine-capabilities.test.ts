@@ -15,6 +15,7 @@ const CAPABILITIES: readonly PlaceCapability[] = ['crash', 'crash-points', 'faul
 
 const ONE_MOMENT =
   'state, last applied entry and membership are of one moment after a crash, and applies go on from there';
+const SYNCED = 'what was applied when `syncInPlace` was called survives a crash, if the machine has that';
 const RESTORED = 'a state is the old one or the restored one after a crash while it is restored';
 const POINTS = 'a crash at any operation on the disk leaves the state of one moment';
 const POINTS_RESTORED =
@@ -30,6 +31,24 @@ const SECOND = 'refuses to open a place that is open already, and the first mach
 interface Mutant {
   readonly Machine: new (process: PlainProcess) => JournalStateMachine;
   readonly caughtBy: readonly string[];
+}
+
+/** Its journal has what is applied only after `syncInPlace`. */
+class LateJournal extends JournalStateMachine {
+  readonly #waiting: StateRecord[] = [];
+
+  override async persist(record: StateRecord): Promise<void> {
+    this.#waiting.push(record);
+  }
+
+  syncInPlace(): Promise<number> {
+    return this.inTurn(async () => {
+      for (const record of this.#waiting.splice(0)) {
+        await super.persist(record);
+      }
+      return 0;
+    });
+  }
 }
 
 const MUTANTS: Readonly<Record<string, Mutant>> = {
@@ -101,6 +120,15 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
     },
     caughtBy: [REFUSED, NOT_SYNCED, FULL, RESTORE_REFUSED],
   },
+  'answers `syncInPlace` before the disk has it': {
+    Machine: class extends LateJournal {
+      override async syncInPlace(): Promise<number> {
+        super.syncInPlace().catch(() => undefined);
+        return 0;
+      }
+    },
+    caughtBy: [SYNCED],
+  },
   'keeps nobody out': {
     Machine: class extends JournalStateMachine {
       override lock(): void {}
@@ -120,6 +148,12 @@ describe('the state machine suite, where places can crash and fail', () => {
     assert.deepEqual(await failingCases(suiteFor(JournalStateMachine)), []);
   });
 
+  test('passes `syncInPlace` of a machine that writes only then', async () => {
+    const found = suiteFor(LateJournal).cases.find(({ name }) => name === SYNCED);
+    assert.ok(found !== undefined);
+    await found.run();
+  });
+
   for (const [name, { Machine, caughtBy }] of Object.entries(MUTANTS)) {
     test(`catches a machine that ${name}`, () => expectCaught(suiteFor(Machine), caughtBy));
   }
@@ -127,7 +161,7 @@ describe('the state machine suite, where places can crash and fail', () => {
   test('has a broken machine for each case that needs a place that can do something', () => {
     const needy = suiteFor(JournalStateMachine, []).notCovered.map(({ name }) => name);
     const caught = new Set(Object.values(MUTANTS).flatMap(({ caughtBy }) => caughtBy));
-    assert.equal(needy.length, 10);
+    assert.equal(needy.length, 11);
     assert.deepEqual(
       needy.filter((name) => !caught.has(name)),
       [],
