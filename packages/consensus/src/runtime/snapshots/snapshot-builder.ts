@@ -188,8 +188,8 @@ export class SnapshotBuilder {
   }
 
   /**
-   * Whoever asked for a snapshot, a peer or a backup, goes on with the log behind it: that stays until it is large. What
-   * came during the build does not count, nor as much again, which comes while that is copied.
+   * Whoever asked for a snapshot, a peer or a backup, goes on with the log behind it: that stays until it is large.
+   * What came during the build does not count, nor as much again, which comes while that is copied.
    */
   #isLogWanted(appliedIndex: LogIndex): boolean {
     const keptBytes = Math.max(this.#parts.logBytesSinceLast, this.#lastBytes) + 2 * this.#meanwhileBytes;
