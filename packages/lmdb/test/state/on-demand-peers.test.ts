@@ -120,15 +120,19 @@ test('a leader without room for a snapshot says so and goes on, and sends one wh
   const learner = await cluster.start(2);
   const events = leader.node.events();
   const added = leader.node.addLearner(2, addressOf(2));
+  const isFailing = (): boolean => leader.node.health().reasons.some(({ code }) => code === 'SNAPSHOTS_FAIL');
   for await (const event of events) {
     if (event.type === 'snapshot-failed') {
       assert.match(event.error.message, /needs about \d+ bytes.*make room/);
+    }
+    if (isFailing()) {
       break;
     }
   }
   assert.deepEqual([await leader.node.propose(1), snapshotFiles(leader)], [total + 1, []]);
   freeBytes = 2 ** 40;
   await added;
+  assert.equal(isFailing(), false);
   await assertTotal(learner, total + 1);
 });
 

@@ -9,6 +9,7 @@ import type { ContentChecksum } from '../../ports/state-machine.ts';
 import type { Applier } from '../apply/applier.ts';
 import type { Host } from '../host.ts';
 import { failStop } from './fail-stop-snapshots.ts';
+import { Rebuilds } from './rebuilds.ts';
 import { SnapshotBuilder } from './snapshot-builder.ts';
 import { SnapshotReceiver } from './snapshot-receiver.ts';
 import { SnapshotSender } from './snapshot-sender.ts';
@@ -33,6 +34,7 @@ export class Snapshots {
   readonly receiver: SnapshotReceiver;
   readonly stateCheck: StateCheck;
   readonly #parts: SnapshotsParts;
+  readonly #rebuilds: Rebuilds;
   /** How many attempts to build one have failed since the last snapshot. */
   #failedBuilds = 0;
   /** This node needs a snapshot up to here, and can't take it. */
@@ -65,14 +67,20 @@ export class Snapshots {
         isStateWrong,
         onBuilt: (snapshot, checksum) => this.#onBuilt(snapshot, checksum),
         onFailed: (error) => this.#onBuildFailed(error),
-        inPlace: sync && { sync, roomBytes, onSynced: (meta) => this.#onCovered(meta) },
+        inPlace: sync && { sync, roomBytes, onSynced: (meta) => this.#onSynced(meta) },
       },
       snapshot,
       snapshotBytes,
     );
+    this.#rebuilds = new Rebuilds({
+      clock: parts.clock,
+      pauseMinMs: config.electionTimeoutMaxMs,
+      rebuild: () => this.builder.rebuild(),
+      onFailing: (error) => this.#stateFailing(error, 'a peer waits until one succeeds: remove the cause'),
+    });
     this.sender = new SnapshotSender({
       ...parts,
-      rebuild: () => this.builder.rebuild(),
+      rebuild: () => this.#rebuilds.ask(),
       purgedIndex: () => group.status.purged.index,
       isStateWrong,
       onFailed: (peer, error) => this.#onFailed(peer, error),
@@ -127,15 +135,18 @@ export class Snapshots {
   }
 
   /** The log may be cut up to there. */
-  #onCovered(meta: SnapshotMeta): void {
+  #onSynced(meta: SnapshotMeta): void {
     this.#parts.post({ type: 'snapshot-built', meta });
-    this.#onSnapshot();
+    if (!this.#rebuilds.isFailing) {
+      this.#onSnapshot();
+    }
   }
 
   #onBuilt({ meta, sizeBytes }: StoredSnapshot, checksum: ContentChecksum | null): void {
-    const { config, events, stateMachine } = this.#parts;
+    const { config, events, post, stateMachine } = this.#parts;
     const { lastLogId } = meta;
-    this.#onCovered(meta);
+    post({ type: 'snapshot-built', meta });
+    this.#onSnapshot();
     events.emit({ type: 'snapshot-built', lastLogId, sizeBytes });
     // In place a state is never compared: a repair would take it back behind what was synced.
     const isCommon = lastLogId.index % config.snapshotLogsSinceLast === 0 && stateMachine.syncInPlace === undefined;
@@ -184,12 +195,14 @@ export class Snapshots {
   #onBuildFailed(error: unknown): void {
     this.#onFailed(null, error);
     this.#failedBuilds += 1;
-    if (this.#failedBuilds < 2) {
-      return;
+    if (this.#failedBuilds >= 2) {
+      this.#stateFailing(error, 'the log grows until one succeeds: remove the cause before the disk is full');
     }
+  }
+
+  #stateFailing(error: unknown, advice: string): void {
     const { health, nodeId } = this.#parts;
     const cause = error instanceof Error ? error.message : String(error);
-    const advice = 'the log grows until one succeeds: remove the cause before the disk is full';
     health.state('SNAPSHOTS_FAIL', `node ${nodeId} can't build snapshots (${cause}); ${advice}`);
   }
 
