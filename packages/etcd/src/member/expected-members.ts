@@ -5,7 +5,7 @@
 
 import { StatusError } from '../rpc/status.ts';
 import { status } from '../rpc/status-codes.ts';
-import { every } from '../system/timers.ts';
+import { every, pause } from '../system/timers.ts';
 import type { MemberMessage } from '../wire/messages.ts';
 import type { Member } from './member.ts';
 import { announcedIdOf, membersOf } from './member-list.ts';
@@ -65,13 +65,26 @@ export class ExpectedMembers {
         this.#expected.delete(ID);
       }
       if (joined?.isLearner === true && !isLearner) {
-        // If it does not get through, it stays a learner, which `member list` shows, and can be promoted.
-        this.#member.node.addVoter(Number(joined.ID), new URL(url).host).catch(() => undefined);
+        void this.#promote(joined.ID, url);
       }
     }
     if (this.#expected.size === 0) {
       this.#stopLooking?.();
       this.#stopLooking = null;
+    }
+  }
+
+  /** A large state takes longer to arrive than one call may. Not after a removal: the call would add it again. */
+  async #promote(id: bigint, url: string): Promise<void> {
+    const { node } = this.#member;
+    const isWaiting = ({ ID, isLearner }: MemberMessage): boolean => ID === id && isLearner;
+    while (node.metrics().stopped === null && membersOf(node.metrics()).some(isWaiting)) {
+      try {
+        await node.addVoter(Number(id), new URL(url).host);
+        return;
+      } catch {
+        await pause(LOOK_INTERVAL_MS);
+      }
     }
   }
 }

@@ -1,0 +1,41 @@
+import assert from 'node:assert/strict';
+import { rmSync } from 'node:fs';
+import type { TestContext } from 'node:test';
+import { test } from 'node:test';
+import { TimeoutError } from 'zlayer-consensus';
+import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import type { EtcdOptions } from '../src/options.ts';
+import type { Etcd } from '../src/start-etcd.ts';
+import { startEtcd } from '../src/start-etcd.ts';
+import { ApiClient } from './support/api-client.ts';
+import { quickDirectory } from './support/quick-directory.ts';
+
+/** Ends with the test. */
+async function start(t: TestContext, options: EtcdOptions): Promise<Etcd & { readonly client: ApiClient }> {
+  const dataDir = quickDirectory();
+  const etcd = await startEtcd({ dataDir, listenClientUrls: ['http://127.0.0.1:0'], ...options });
+  const client = new ApiClient(etcd.clientAddresses[0] ?? '');
+  t.after(async () => {
+    client.close();
+    await etcd.keys.node.raft.shutdown();
+    await etcd.shutdown();
+    rmSync(dataDir, { recursive: true });
+  });
+  return { ...etcd, client };
+}
+
+async function peerUrls(): Promise<Readonly<Record<'n1' | 'n2' | 'n3', string>>> {
+  const [n1, n2, n3] = await freeAddresses(3);
+  return { n1: `http://${n1}`, n2: `http://${n2}`, n3: `http://${n3}` };
+}
+
+test('a member that was added gets its vote, however long it takes to catch up', async (t) => {
+  const { n1, n2 } = await peerUrls();
+  const { client, keys } = await start(t, { name: 'n1', advertisePeerUrl: n1 });
+  const { mock } = t.mock.method(keys.node, 'addVoter');
+  mock.mockImplementationOnce(() => Promise.reject(new TimeoutError('catching up', 10_000)));
+  await client.ask('Cluster.MemberAdd', { peerURLs: [n2] });
+  await start(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
+  await keys.node.wait().metrics(({ committedMembership }) => committedMembership.membership.configs[0]?.length === 2);
+  assert.equal(mock.callCount(), 2);
+});
