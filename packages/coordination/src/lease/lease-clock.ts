@@ -35,6 +35,8 @@ interface CountedLease {
 
 /** How often a leader looks for leases whose time is over: they end as much later. */
 const LOOK_INTERVAL_MS = 500;
+/** Under way at once; others follow when these are applied. All together would have the leader refuse everybody else. */
+const ENDS_MAX = 256;
 
 export class LeaseClock implements LeaseTracker {
   readonly #parts: LeaseClockParts;
@@ -42,6 +44,9 @@ export class LeaseClock implements LeaseTracker {
   #term: number | null = null;
   /** All there are, on every node; but only a leader's times matter. */
   readonly #counted = new Map<bigint, CountedLease>();
+  #endsUnderWay = 0;
+  /** Some whose time is over were left for later. */
+  #isBehind = false;
 
   /** Counts until the node stops. */
   constructor(parts: LeaseClockParts) {
@@ -102,17 +107,26 @@ export class LeaseClock implements LeaseTracker {
   }
 
   #look(): void {
-    const { node, clock, timers } = this.#parts;
+    const { node, timers } = this.#parts;
     if (node.metrics().stopped !== null) {
       return;
     }
     timers.setTimer(LOOK_INTERVAL_MS, () => this.#look());
+    this.#endThoseOver();
+  }
+
+  #endThoseOver(): void {
+    this.#isBehind = false;
     if (this.#leadingTerm() === null) {
       return;
     }
-    const nowMs = clock.nowMs();
+    const nowMs = this.#parts.clock.nowMs();
     for (const [lease, counted] of this.#counted) {
       if (counted.endsMs <= nowMs && !counted.isProposed) {
+        if (this.#endsUnderWay === ENDS_MAX) {
+          this.#isBehind = true;
+          return;
+        }
         void this.#end(lease, counted);
       }
     }
@@ -134,12 +148,18 @@ export class LeaseClock implements LeaseTracker {
   async #end(lease: bigint, counted: CountedLease): Promise<void> {
     counted.isEnding = true;
     counted.isProposed = true;
+    this.#endsUnderWay += 1;
     try {
       // Never through another leader, who has counted from a later time on.
       await this.#parts.node.propose({ type: 'revoke', lease, period: counted.period }, { forward: false });
     } catch {
-      // Proposed again as long as the lease is there and this node leads.
+      // Proposed again with the next look, as long as the lease is there and this node leads.
+      this.#isBehind = false;
     }
     counted.isProposed = false;
+    this.#endsUnderWay -= 1;
+    if (this.#isBehind && this.#endsUnderWay === 0) {
+      this.#endThoseOver();
+    }
   }
 }

@@ -144,6 +144,23 @@ describe('a lease', () => {
     assert.ok(!isThere());
   });
 
+  test('leaves room for other requests when thousands end with it, and all of them end without another look', async (t) => {
+    const { leader, isThere } = await start(t);
+    const leases = Array.from({ length: 2000 }, (_, index) => BigInt(100 + index));
+    const requests = leases.map((lease) => ({ type: 'grant', lease, ttlMs: TTL_MS }) as const);
+    await Promise.all(requests.map((request) => leader.propose(request, {})));
+    const answering = Promise.withResolvers<void>();
+    leader.answerAfter(answering.promise);
+    leader.entries = 0;
+    await leader.advance(TTL_MS + 2000);
+    assert.equal(leader.entries, 256);
+    answering.resolve();
+    while (leases.some((lease) => isThere(lease))) {
+      await settle();
+    }
+    assert.equal(leader.entries, leases.length + 1);
+  });
+
   test('tells how long it has left, and which keys end with it', async (t) => {
     const { leader, leased } = await start(t);
     // By then it knows that it leads, and counts from that moment.
