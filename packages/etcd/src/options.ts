@@ -42,7 +42,7 @@ export interface EtcdOptions {
   readonly electionTimeoutMs?: number;
   /** Watches that ask for it are told the revision so often, when nothing has happened, ms. Default 600,000. */
   readonly watchProgressIntervalMs?: number;
-  /** So many old revisions stay; the default keeps all until a client compacts. */
+  /** Every five minutes all but so many old revisions are given up. Default: all stay until a client compacts. */
   readonly keptRevisions?: number;
   /** Old revisions stay for so long, ms. Default: until a client compacts. */
   readonly keptRevisionsMs?: number;

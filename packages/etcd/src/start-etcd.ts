@@ -9,7 +9,7 @@ import { coordinate, diskStateMachine, OPERATIONS_MAX } from 'zlayer-coordinatio
 import { httpPages } from './http/http-pages.ts';
 import { inEtcdWords } from './member/etcd-words.ts';
 import { Member } from './member/member.ts';
-import { compactPeriodically } from './member/periodic-compaction.ts';
+import { compactByCount, compactPeriodically } from './member/periodic-compaction.ts';
 import type { EtcdOptions } from './options.ts';
 import { resolveOptions } from './resolve-options.ts';
 import type { ClientPort, ClientPortOptions } from './rpc/client-port.ts';
@@ -45,10 +45,13 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const stateDirectory = join(nodeOptions.directory, 'state');
   const state = diskStateMachine({ directory: stateDirectory });
   const node = await startNode({ ...nodeOptions, stateMachine: state, logger });
-  const keys = coordinate(node, state, { keptRevisions: options.keptRevisions ?? Number.POSITIVE_INFINITY });
+  const keys = coordinate(node, state, { keptRevisions: Number.POSITIVE_INFINITY });
   const member = new Member({ keys, state, stateDirectory, times });
   if (options.keptRevisionsMs !== undefined) {
     node.raft.shutdownSignal.addEventListener('abort', compactPeriodically(member, options.keptRevisionsMs));
+  }
+  if (options.keptRevisions !== undefined) {
+    node.raft.shutdownSignal.addEventListener('abort', compactByCount(member, options.keptRevisions));
   }
   const api = grpcServer(member, options);
   const open: ClientPort[] = [];

@@ -39,3 +39,21 @@ test('a member that was added gets its vote, however long it takes to catch up',
   await keys.node.wait().metrics(({ committedMembership }) => committedMembership.membership.configs[0]?.length === 2);
   assert.equal(mock.callCount(), 2);
 });
+
+test('a number of revisions is cut back to every five minutes, so that a snapshot has time to be read', async (t) => {
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  const { client, keys } = await start(t, { advertisePeerUrl: (await peerUrls()).n1, keptRevisions: 2 });
+  const key = Buffer.from('key');
+  const isKept = async (revision: number) => 'header' in (await client.ask('KV.Range', { key, revision }));
+  const first = await keys.put('key', '');
+  const newest = Math.max(...(await Promise.all(Array.from({ length: 9 }, () => keys.put('key', '')))));
+  // A lease ends when the leader looks at its clock, as it does for compactions of its own.
+  for (const lease of [1n, 2n]) {
+    await keys.node.propose({ type: 'grant', lease, ttlMs: 1 });
+    while ((await keys.leaseLeftMs(lease)) !== null) {}
+  }
+  assert.ok(await isKept(first));
+  t.mock.timers.tick(300_000);
+  while (await isKept(first)) {}
+  assert.deepEqual([await isKept(newest - 3), await isKept(newest - 2)], [false, true]);
+});
