@@ -74,3 +74,25 @@ test('speaks of flags where an error speaks of options', () => {
     'wrong: --listen-peer-urls = "dataDir": see --initial-cluster and addVoter',
   );
 });
+
+test('refuses variables without which it would let others in, or be another cluster', () => {
+  const names = ['CLIENT_CRL_FILE', 'PEER_CERT_ALLOWED_CN', 'TLS_MIN_VERSION', 'CONFIG_FILE', 'DISCOVERY_SRV'];
+  for (const name of [...names, 'FORCE_NEW_CLUSTER']) {
+    assert.throws(() => readFlags([], { [`ETCD_${name}`]: 'true' }), new RegExp(`ETCD_${name} .* unset it`));
+  }
+  const harmless = { ETCD_FORCE_NEW_CLUSTER: 'False', ETCD_PEER_CRL_FILE: '', ETCD_DISCOVERY_FALLBACK: 'proxy' };
+  assert.deepEqual(readFlags([], harmless).withoutEffect, Object.keys(harmless));
+});
+
+test('reads variables as etcd does: switches as Go spells them, and the names of experiments', () => {
+  const environment = {
+    ETCD_CLIENT_CERT_AUTH: 'True',
+    ETCD_ALLOW_UNAUTHENTICATED: '0',
+    ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL: '5s',
+  };
+  assert.deepEqual(readFlags([], environment).options, {
+    clientCertAuth: true,
+    allowUnauthenticated: false,
+    watchProgressIntervalMs: 5000,
+  });
+});

@@ -44,6 +44,17 @@ const SWITCHES_WITHOUT_EFFECT: ReadonlySet<string> = new Set([
   ...['peer-client-cert-auth', 'debug', 'initial-corrupt-check'],
 ]);
 
+/** Flags of etcd that are missing here and decide who gets in, or which cluster this is: no variable may pass for one. */
+const NEVER_IGNORED: ReadonlySet<string> = new Set([
+  ...['client-crl-file', 'peer-crl-file', 'client-cert-allowed-hostname', 'peer-cert-allowed-cn'],
+  ...['peer-cert-allowed-hostname', 'cipher-suites', 'tls-min-version', 'config-file', 'force-new-cluster'],
+  ...['discovery', 'discovery-srv', 'discovery-endpoints'],
+]);
+
+/** As Go reads them. */
+const ON: readonly string[] = ['true', 'True', 'TRUE', 't', 'T', '1'];
+const OFF: readonly string[] = ['false', 'False', 'FALSE', 'f', 'F', '0'];
+
 export interface Flags {
   readonly options: EtcdOptions;
   /** `--help`, `--version` and `--demo`. */
@@ -90,16 +101,24 @@ export function withFlags(message: string): string {
 type Given = readonly [name: string, value: string];
 
 function fromEnvironment(environment: Readonly<Record<string, string | undefined>>): readonly Given[] {
-  return Object.entries(environment).flatMap(([variable, value]) => {
+  return Object.entries(environment).flatMap(([variable, value = '']) => {
+    if (variable.startsWith(PREFIX) && NEVER_IGNORED.has(nameOf(variable)) && value !== '' && !OFF.includes(value)) {
+      throw new TypeError(`${variable} asks for what is not done here: unset it to go on without`);
+    }
     const name = flagOf(variable);
-    return name !== null && value !== undefined && value !== '' ? [[name, value] as const] : [];
+    return name !== null && value !== '' ? [[name, value] as const] : [];
   });
 }
 
 /** One that is not known is no error: others have variables with this beginning, too, as the image of etcd. */
 function flagOf(variable: string): string | null {
-  const name = variable.slice(PREFIX.length).toLowerCase().replaceAll('_', '-');
+  const name = nameOf(variable);
   return variable.startsWith(PREFIX) && (SETTINGS.has(name) || SWITCHES.has(name)) ? name : null;
+}
+
+function nameOf(variable: string): string {
+  const name = variable.slice(PREFIX.length).toLowerCase().replaceAll('_', '-');
+  return name.replace(/^experimental-/, '');
 }
 
 /** As Go has them: one dash or two, and the value after `=` or as the next argument. Some flags began as `experimental-`. */
@@ -143,10 +162,10 @@ function hasNoEffect(name: string): boolean {
 }
 
 function isOn(name: string, value: string): boolean {
-  if (value !== 'true' && value !== 'false') {
+  if (!ON.includes(value) && !OFF.includes(value)) {
     throw new TypeError(`--${name} is true or false, not ${value}`);
   }
-  return value === 'true';
+  return ON.includes(value);
 }
 
 function numberOf(value: string, name: string, unit = 'milliseconds'): number {
