@@ -4,10 +4,13 @@ import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { TimeoutError } from 'zlayer-consensus';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { memberIdOf } from '../src/member/member-id.ts';
 import type { EtcdOptions } from '../src/options.ts';
+import { status } from '../src/rpc/status-codes.ts';
 import type { Etcd } from '../src/start-etcd.ts';
 import { startEtcd } from '../src/start-etcd.ts';
 import { ApiClient } from './support/api-client.ts';
+import { Cluster, OWN_PROGRAM } from './support/cluster.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 
 /** Ends with the test. */
@@ -24,9 +27,9 @@ async function start(t: TestContext, options: EtcdOptions): Promise<Etcd & { rea
   return { ...etcd, client };
 }
 
-async function peerUrls(): Promise<Readonly<Record<'n1' | 'n2' | 'n3', string>>> {
-  const [n1, n2, n3] = await freeAddresses(3);
-  return { n1: `http://${n1}`, n2: `http://${n2}`, n3: `http://${n3}` };
+async function peerUrls(): Promise<Readonly<Record<'n1' | 'n2', string>>> {
+  const [n1, n2] = await freeAddresses(2);
+  return { n1: `http://${n1}`, n2: `http://${n2}` };
 }
 
 test('a member that was added gets its vote, however long it takes to catch up', async (t) => {
@@ -56,4 +59,29 @@ test('a number of revisions is cut back to every five minutes, so that a snapsho
   t.mock.timers.tick(300_000);
   while (await isKept(first)) {}
   assert.deepEqual([await isKept(newest - 3), await isKept(newest - 2)], [false, true]);
+});
+
+test('the lead is not moved to a member that is down, and clients are not invited to try again', async (t) => {
+  const cluster = await Cluster.start(OWN_PROGRAM, { count: 3 });
+  t.after(() => cluster.stop());
+  const leader = await cluster.leader();
+  const client = new ApiClient(cluster.addresses[leader] ?? '');
+  t.after(() => client.close());
+  const gone = (leader + 1) % 3;
+  await cluster.endMember(gone, 'SIGKILL');
+  assert.deepEqual(await client.ask('Maintenance.MoveLeader', { targetID: memberIdOf(`n${gone}`) }), {
+    code: status.UNKNOWN,
+    details: 'etcdserver: request timed out, leader transfer took too long',
+  });
+});
+
+test('a learner that is down is not in sync', async (t) => {
+  const { n1, n2 } = await peerUrls();
+  const { client } = await start(t, { name: 'n1', advertisePeerUrl: n1 });
+  const learner = await start(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
+  await learner.shutdown();
+  assert.deepEqual(await client.ask('Cluster.MemberPromote', { ID: memberIdOf('n2') }), {
+    code: status.FAILED_PRECONDITION,
+    details: 'etcdserver: can only promote a learner member which is in sync with leader',
+  });
 });

@@ -1,5 +1,6 @@
 /** `etcdserverpb.Cluster`: who belongs to the cluster. */
 
+import { ConsensusError } from 'zlayer-consensus';
 import { ExpectedMembers } from '../member/expected-members.ts';
 import type { Member } from '../member/member.ts';
 import { findMember, membersOf } from '../member/member-list.ts';
@@ -42,16 +43,16 @@ export function clusterService(member: Member): Service {
     }),
     MemberPromote: unary(async ({ ID }: MemberChangeMessage) => {
       if (expected.has(ID)) {
-        throw new StatusError(
-          status.FAILED_PRECONDITION,
-          'etcdserver: can only promote a learner member which is in sync with leader',
-        );
+        throw notInSync();
       }
       const { ID: id, peerURLs, isLearner } = findMember(member.metrics(), ID);
       if (!isLearner) {
         throw new StatusError(status.FAILED_PRECONDITION, 'etcdserver: can only promote a learner member');
       }
-      await node.addVoter(Number(id), new URL(peerURLs[0] ?? '').host);
+      await node.addVoter(Number(id), new URL(peerURLs[0] ?? '').host).catch((error: unknown) => {
+        const isLate = ConsensusError.is(error) && (error.code === 'UNREACHABLE' || error.code === 'TIMEOUT');
+        throw isLate && node.leaderId() !== null ? notInSync() : error;
+      });
       return list();
     }),
     MemberList: unary(async ({ linearizable }: { readonly linearizable: boolean }) => {
@@ -61,4 +62,11 @@ export function clusterService(member: Member): Service {
       return list();
     }),
   };
+}
+
+function notInSync(): StatusError {
+  return new StatusError(
+    status.FAILED_PRECONDITION,
+    'etcdserver: can only promote a learner member which is in sync with leader',
+  );
 }

@@ -64,6 +64,9 @@ export function statusOf(error: unknown): StatusError {
       return new StatusError(status.INVALID_ARGUMENT, 'etcdserver: request is too large');
     case 'MEMBERSHIP':
       return new StatusError(status.FAILED_PRECONDITION, error.message);
+    case 'TRANSFER':
+      // Not UNAVAILABLE: Go's client would ask again and again, and writes wait during each attempt.
+      return new StatusError(status.UNKNOWN, `${TIMED_OUT}, leader transfer took too long`);
     case 'STOPPED':
     case 'FATAL':
       return new StatusError(status.UNAVAILABLE, 'etcdserver: server stopped');
