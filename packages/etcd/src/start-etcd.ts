@@ -7,6 +7,7 @@ import { ConfigError, startNode } from 'zlayer-consensus';
 import type { Coordination } from 'zlayer-coordination';
 import { coordinate, diskStateMachine, OPERATIONS_MAX } from 'zlayer-coordination';
 import { httpPages } from './http/http-pages.ts';
+import { checkPeerUrl } from './member/check-peer-url.ts';
 import { inEtcdWords } from './member/etcd-words.ts';
 import { Member } from './member/member.ts';
 import { compactByCount, compactPeriodically } from './member/periodic-compaction.ts';
@@ -45,6 +46,12 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const stateDirectory = join(nodeOptions.directory, 'state');
   const state = diskStateMachine({ directory: stateDirectory });
   const node = await startNode({ ...nodeOptions, stateMachine: state, logger });
+  try {
+    checkPeerUrl(node, options);
+  } catch (error) {
+    await node.shutdown();
+    throw error;
+  }
   const keys = coordinate(node, state, { keptRevisions: Number.POSITIVE_INFINITY });
   const member = new Member({ keys, state, stateDirectory, times });
   if (options.keptRevisionsMs !== undefined) {

@@ -4,6 +4,7 @@ import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { TimeoutError } from 'zlayer-consensus';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { checkPeerUrl } from '../src/member/check-peer-url.ts';
 import { memberIdOf } from '../src/member/member-id.ts';
 import type { EtcdOptions } from '../src/options.ts';
 import { status } from '../src/rpc/status-codes.ts';
@@ -84,4 +85,16 @@ test('a learner that is down is not in sync', async (t) => {
     code: status.FAILED_PRECONDITION,
     details: 'etcdserver: can only promote a learner member which is in sync with leader',
   });
+});
+
+test('a member that others know is told its URL for peers when it is started without', async (t) => {
+  const { n1, n2 } = await peerUrls();
+  const { node } = (await start(t, { name: 'n1', advertisePeerUrl: n1 })).keys;
+  // As it would be after such a start: no test may take that port.
+  const restarted = { nodeId: node.nodeId, address: 'localhost:2380', metrics: () => node.metrics() };
+  checkPeerUrl(restarted, {});
+  await start(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
+  assert.throws(() => checkPeerUrl(restarted, {}), new RegExp(`advertisePeerUrl: is missing.* at ${n1}`));
+  checkPeerUrl(restarted, { advertisePeerUrl: 'http://localhost:2380' });
+  checkPeerUrl(node, {});
 });
