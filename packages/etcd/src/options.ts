@@ -20,8 +20,11 @@ export interface EtcdOptions {
   readonly initialClusterState?: 'new' | 'existing';
   /** Instead of `initialCluster`, for a member alone: where its peers find it. Default `http://localhost:2380`. */
   readonly advertisePeerUrl?: string;
-  /** Only its port matters, and must be that of its URL for peers. */
-  readonly listenPeerUrl?: string;
+  /**
+   * Where peers are served, unless its URL for peers is on loopback; one must have the port of that. Default: at that URL,
+   * or on all interfaces if it has a name.
+   */
+  readonly listenPeerUrls?: readonly string[];
   /** The same for all members, and no other cluster's. Default `'etcd-cluster'`. */
   readonly initialClusterToken?: string;
   /** For clients: files in PEM. With `trustedCaFile` they must show a certificate. */

@@ -26,8 +26,12 @@ const REQUEST_MS = 5000;
 /** As in etcd. The state is on the disk by itself: its snapshots only keep the log short. */
 const SNAPSHOT_ENTRIES = 100_000;
 
+type Place = Pick<ClientPortOptions, 'host' | 'port'>;
+
 export interface ResolvedOptions {
   readonly node: CommonNodeOptions & { readonly directory: string };
+  /** Without any the node listens by itself. */
+  readonly peerPorts: readonly Place[];
   readonly clientPorts: readonly ClientPortOptions[];
   readonly metricsPorts: readonly ClientPortOptions[];
   readonly times: MemberTimes;
@@ -78,13 +82,14 @@ export function resolveOptions(options: EtcdOptions): ResolvedOptions {
       leaseMsMin: 1000 * Math.ceil((1.5 * electionTimeoutMs) / 1000),
       progressMs: progressMsOf(options),
     },
+    peerPorts: peerPortsOf(own, options),
     clientPorts: listenClientUrls.map((url) => clientPort(url, options)),
     metricsPorts: listenMetricsUrls.map((url) => portOf('listenMetricsUrls', url, options)),
   };
 }
 
 function peerUrlsOf(name: string, options: EtcdOptions): { readonly own: URL; readonly all: readonly URL[] } {
-  const { advertisePeerUrl, listenPeerUrl, initialCluster = { [name]: advertisePeerUrl ?? PEER_URL } } = options;
+  const { advertisePeerUrl, initialCluster = { [name]: advertisePeerUrl ?? PEER_URL } } = options;
   const advertised = advertisePeerUrl === undefined ? null : urlOf('advertisePeerUrl', advertisePeerUrl);
   const listed = initialCluster[name];
   if (listed === undefined) {
@@ -94,11 +99,17 @@ function peerUrlsOf(name: string, options: EtcdOptions): { readonly own: URL; re
   if (advertised !== null && advertised.port !== own.port) {
     throw wrong('advertisePeerUrl', advertisePeerUrl, `must be what initialCluster has for ${name}, ${listed}`);
   }
-  if (listenPeerUrl !== undefined && urlOf('listenPeerUrl', listenPeerUrl).port !== own.port) {
-    throw wrong('listenPeerUrl', listenPeerUrl, `must have the port under which peers find this member, ${own.port}`);
-  }
   const all = Object.values(initialCluster).map((url) => urlOf('initialCluster', url));
   return { own, all };
+}
+
+function peerPortsOf(own: URL, { listenPeerUrls = [] }: EtcdOptions): readonly Place[] {
+  const urls = listenPeerUrls.map((url) => urlOf('listenPeerUrls', url));
+  if (urls.length > 0 && !urls.some(({ port }) => port === own.port)) {
+    const rule = `must have the port under which peers find this member, ${own.port}`;
+    throw wrong('listenPeerUrls', listenPeerUrls.join(), rule);
+  }
+  return isLoopback(own.hostname) ? [] : urls.map(placeOf);
 }
 
 /**
@@ -144,9 +155,9 @@ function clientPort(url: string, options: EtcdOptions): ClientPortOptions {
 }
 
 function portOf(field: string, url: string, options: EtcdOptions): ClientPortOptions {
-  const { protocol, hostname, port } = urlOf(field, url);
-  const place = { host: hostname.replace(/^\[|\]$/g, ''), port: Number(port || (protocol === 'http:' ? 80 : 443)) };
-  if (protocol === 'http:') {
+  const parsed = urlOf(field, url);
+  const place = placeOf(parsed);
+  if (parsed.protocol === 'http:') {
     return place;
   }
   const files = filesOf(options, { cert: 'certFile', key: 'keyFile', ca: 'trustedCaFile' });
@@ -155,6 +166,10 @@ function portOf(field: string, url: string, options: EtcdOptions): ClientPortOpt
   }
   const isChecked = files.ca !== undefined;
   return { ...place, tls: { ...files, requestCert: isChecked, rejectUnauthorized: isChecked } };
+}
+
+function placeOf({ protocol, hostname, port }: URL): Place {
+  return { host: hostname.replace(/^\[|\]$/g, ''), port: Number(port || (protocol === 'http:' ? 80 : 443)) };
 }
 
 function isLoopback(hostname: string): boolean {

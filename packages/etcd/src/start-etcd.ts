@@ -3,7 +3,7 @@ import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { JsonValue, Logger } from 'zlayer-consensus';
-import { ConfigError, startNode } from 'zlayer-consensus';
+import { ConfigError } from 'zlayer-consensus';
 import type { Coordination } from 'zlayer-coordination';
 import { coordinate, diskStateMachine, OPERATIONS_MAX } from 'zlayer-coordination';
 import { httpPages } from './http/http-pages.ts';
@@ -11,6 +11,7 @@ import { checkPeerUrl } from './member/check-peer-url.ts';
 import { inEtcdWords } from './member/etcd-words.ts';
 import { Member } from './member/member.ts';
 import { compactByCount, compactPeriodically } from './member/periodic-compaction.ts';
+import { startMemberNode } from './member/start-member-node.ts';
 import type { EtcdOptions } from './options.ts';
 import { resolveOptions } from './resolve-options.ts';
 import type { ClientPort, ClientPortOptions } from './rpc/client-port.ts';
@@ -39,13 +40,14 @@ export interface Etcd {
  * @throws ConfigError, and what `startNode` throws
  */
 export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
-  const { node: nodeOptions, clientPorts, metricsPorts, times } = resolveOptions(options);
+  const resolved = resolveOptions(options);
+  const { node: nodeOptions, clientPorts, metricsPorts, times } = resolved;
   const logger = loggerOf(options);
   // For its owner alone, as etcd's: secrets are kept there. If it can't be made, the node says why.
   await mkdir(nodeOptions.directory, { recursive: true, mode: 0o700 }).catch(() => undefined);
   const stateDirectory = join(nodeOptions.directory, 'state');
   const state = diskStateMachine({ directory: stateDirectory });
-  const node = await startNode({ ...nodeOptions, stateMachine: state, logger });
+  const node = await startMemberNode(resolved, { stateMachine: state, logger });
   try {
     checkPeerUrl(node, options);
   } catch (error) {

@@ -70,7 +70,7 @@ test('takes flags by the names that they had as experiments', () => {
 
 test('speaks of flags where an error speaks of options', () => {
   assert.equal(
-    withFlags('wrong: listenPeerUrl = "dataDir": see initialCluster and addVoter'),
+    withFlags('wrong: listenPeerUrls = "dataDir": see initialCluster and addVoter'),
     'wrong: --listen-peer-urls = "dataDir": see --initial-cluster and addVoter',
   );
 });

@@ -1,9 +1,13 @@
 import assert from 'node:assert/strict';
-import { rmSync } from 'node:fs';
+import { once } from 'node:events';
+import { rmSync, writeFileSync } from 'node:fs';
+import { get } from 'node:https';
+import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { TimeoutError } from 'zlayer-consensus';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
 import { checkPeerUrl } from '../src/member/check-peer-url.ts';
 import { memberIdOf } from '../src/member/member-id.ts';
 import type { EtcdOptions } from '../src/options.ts';
@@ -97,4 +101,31 @@ test('a member that others know is told its URL for peers when it is started wit
   assert.throws(() => checkPeerUrl(restarted, {}), new RegExp(`advertisePeerUrl: is missing.* at ${n1}`));
   checkPeerUrl(restarted, { advertisePeerUrl: 'http://localhost:2380' });
   checkPeerUrl(node, {});
+});
+
+test('peers are served where it was told to listen, although they know it by an address of another machine', async (t) => {
+  const { n1, n2 } = await peerUrls();
+  // Alone it calls nobody, so nothing leaves this machine.
+  const advertisePeerUrl = n2.replace('127.0.0.1', '192.0.2.1');
+  const etcd = await start(t, { advertisePeerUrl, listenPeerUrls: [n1, n2], allowUnauthenticated: true });
+  const ask = (url: string) => fetch(`${url}/raft/metrics`, { headers: { authorization: 'Bearer etcd-cluster' } });
+  assert.deepEqual([(await ask(n1)).status, (await ask(n2)).status], [200, 200]);
+  await etcd.shutdown();
+  await assert.rejects(fetch(n2, { method: 'POST' }));
+});
+
+test('there, too, a peer has to show its certificate', async (t) => {
+  const root = quickDirectory();
+  t.after(() => rmSync(root, { recursive: true }));
+  const { cert, key } = makeCertificate('member');
+  const [peerCertFile, peerKeyFile] = [join(root, 'cert.pem'), join(root, 'key.pem')];
+  writeFileSync(peerCertFile, cert);
+  writeFileSync(peerKeyFile, key);
+  const url = (await peerUrls()).n1.replace('http', 'https');
+  const files = { peerCertFile, peerKeyFile, peerTrustedCaFile: peerCertFile };
+  await start(t, { ...files, advertisePeerUrl: url.replace('127.0.0.1', '192.0.2.1'), listenPeerUrls: [url] });
+  const asked = { ca: cert, headers: { authorization: 'Bearer etcd-cluster' }, agent: false };
+  const [response] = await once(get(`${url}/raft/metrics`, { ...asked, cert, key }), 'response');
+  assert.equal(response.resume().statusCode, 200);
+  await assert.rejects(once(get(`${url}/raft/metrics`, asked), 'response'), /certificate required|ECONNRESET/);
 });

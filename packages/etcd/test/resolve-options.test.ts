@@ -22,7 +22,7 @@ test('refuses what would let strangers in, or can not be right', () => {
     [{ clientCertAuth: true }, /needs a trustedCaFile/],
     [{ listenClientUrls: ['localhost'] }, /must be a URL/],
     [{ name: 'n1', initialCluster: { n2: 'http://b:1' } }, /must have the URL of this member, n1/],
-    [{ listenPeerUrl: 'http://0.0.0.0:1' }, /must have the port under which peers find this member, 2380/],
+    [{ listenPeerUrls: ['http://0.0.0.0:1'] }, /must have the port under which peers find this member, 2380/],
     [{ advertisePeerUrl: 'http://10.0.0.1:2380' }, /lets other machines in/],
     [{ advertisePeerUrl: 'https://10.0.0.1:2380' }, /https with all of peerCertFile/],
     [{ advertisePeerUrl: 'http://a:1', initialCluster: { default: 'http://a:2' } }, /must be what initialCluster has/],

@@ -8,7 +8,7 @@ const SETTINGS = new Map<string, (value: string, name: string, all: ReadonlyMap<
   ['listen-client-urls', (value) => ({ listenClientUrls: value.split(',') })],
   ['advertise-client-urls', (value) => ({ advertiseClientUrls: value.split(',') })],
   ['listen-metrics-urls', (value) => ({ listenMetricsUrls: value.split(',') })],
-  ['listen-peer-urls', (value) => ({ listenPeerUrl: value.replace(/,.*/s, '') })],
+  ['listen-peer-urls', (value) => ({ listenPeerUrls: value.split(',') })],
   ['initial-advertise-peer-urls', (advertisePeerUrl) => ({ advertisePeerUrl })],
   ['initial-cluster', (value) => ({ initialCluster: clusterOf(value) })],
   ['initial-cluster-state', (value) => ({ initialClusterState: clusterStateOf(value) })],
@@ -83,7 +83,6 @@ export function readFlags(args: readonly string[], environment: Readonly<Record<
 
 /** Options whose flags are not just their names with dashes. */
 const FLAGS_OF_OPTIONS = new Map([
-  ['listenPeerUrl', 'listen-peer-urls'],
   ['advertisePeerUrl', 'initial-advertise-peer-urls'],
   ['watchProgressIntervalMs', 'watch-progress-notify-interval'],
   ['heartbeatIntervalMs', 'heartbeat-interval'],

@@ -17,6 +17,7 @@ const HELP = `An etcd on Node.js. Without flags it starts one member for this ma
   --data-dir DIRECTORY                Default: NAME.etcd
   --listen-client-urls URL,URL        Default: http://localhost:2379
   --advertise-client-urls URL,URL     what others tell clients. Default: where it listens
+  --listen-peer-urls URL,URL          Default: its URL for peers; all interfaces if that has a name
   --listen-metrics-urls URL,URL       probes and metrics only
   --initial-cluster NAME=URL,...      all members with their URLs for peers, the same at every start
   --initial-advertise-peer-urls URL   the same for this member alone, without --initial-cluster
