@@ -48,22 +48,24 @@ test('writes are refused before the disks of a majority are full, reads go on, a
   }
 });
 
-test('a message that comes late does not stop the writes again', async () => {
-  const { cluster, free } = await makeCluster();
-  const { time, leader } = cluster;
-  for (const { id } of cluster.followers) {
-    free.set(id, 0);
-  }
-  await time.advance(1000);
-  free.clear();
-  await time.advance(100);
-  for (const { id } of cluster.followers) {
-    leader.runtime.loops.disk.room.onTold(id, { type: 'disk-room', hasRoom: false, timeoutMs: 1 });
-  }
-  await assert.rejects(leader.propose('a'), { code: 'NO_SPACE' });
-  await time.advance(leader.runtime.host.config.electionTimeoutMaxMs);
-  await drive(time, leader.propose('b'));
-});
+for (const lateMs of [100, 3000]) {
+  test(`a message that comes ${lateMs} ms late does not stop the writes again`, async () => {
+    const { cluster, free } = await makeCluster();
+    const { time, leader } = cluster;
+    for (const { id } of cluster.followers) {
+      free.set(id, 0);
+    }
+    await time.advance(1000);
+    free.clear();
+    await time.advance(lateMs);
+    for (const { id } of cluster.followers) {
+      leader.runtime.loops.disk.room.onTold(id, { type: 'disk-room', hasRoom: false, timeoutMs: 1 });
+    }
+    await assert.rejects(leader.propose('a'), { code: 'NO_SPACE' });
+    await time.advance(leader.runtime.host.config.electionTimeoutMaxMs);
+    await drive(time, leader.propose('b'));
+  });
+}
 
 test('a voter that does not answer has no room for anybody', async () => {
   const { cluster, free } = await makeCluster();

@@ -18,6 +18,9 @@ import type { RuntimeParts } from '../runtime-parts.ts';
 /** The sizes of all files are looked at less often than the room that is left. */
 const SIZES_EVERY_MS = 10_000;
 
+/** For so many election timeouts a node says that it has room again. Its leader may have longer ones, and a long memory. */
+const RECALL_TIMEOUTS = 20;
+
 export type RoomRequest = Extract<PeerRequest, { type: 'disk-room' }>;
 
 export interface DiskRoomParts
@@ -160,7 +163,7 @@ export class DiskRoom {
     if (!hasRoom) {
       this.#fullMs = nowMs;
     }
-    const isOver = nowMs - this.#fullMs > this.#forgottenAfterMs;
+    const isOver = nowMs - this.#fullMs > RECALL_TIMEOUTS * config.electionTimeoutMaxMs;
     if (leaderId === null || leaderId === nodeId || isOver) {
       return;
     }
