@@ -16,9 +16,11 @@ const flags = [
   `--test-concurrency=${availableParallelism() + 1}`,
 ];
 
-const given = process.argv.slice(2);
-const hasFiles = given.some((argument) => !argument.startsWith('-'));
-const files = hasFiles ? [] : ['{packages/*/,}test/**/*.test.ts', 'tools/**/*.test.ts'];
+const isFlag = (argument: string): boolean => argument.startsWith('-');
+// Node.js takes what follows the first file for files, or ignores it.
+const given = process.argv.slice(2).filter(isFlag);
+const named = process.argv.slice(2).filter((argument) => !isFlag(argument));
+const files = named.length > 0 ? named : ['{packages/*/,}test/**/*.test.ts', 'tools/**/*.test.ts'];
 if (!given.some((argument) => argument.startsWith('--test-reporter'))) {
   flags.push('--test-reporter=spec');
 }
