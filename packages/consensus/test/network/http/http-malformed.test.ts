@@ -3,7 +3,7 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import * as fc from 'fast-check';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
-import { heartbeat } from '../../../../testing/src/conformance/network-world.ts';
+import { append, heartbeat } from '../../../../testing/src/conformance/network-world.ts';
 import { decodeRemoteFailure, encodePeerRequest } from '../../../src/codec/envelope-bytes.ts';
 import { encodeMessage } from '../../../src/codec/message-bytes.ts';
 import { encodeFrame } from '../../../src/codec/peer-frame.ts';
@@ -26,6 +26,9 @@ import {
 
 const LIMIT = 64 * 1024;
 const GOOD_FRAME = Buffer.concat(encodeFrame({ type: 'message', id: 0, body: encodeMessage(heartbeat(1)) }));
+const GOOD_APPEND = Buffer.concat(
+  encodeFrame({ type: 'message', id: 0, body: encodeMessage(append(1, 3, 200)), isSealed: true }),
+);
 
 interface Started extends Served {
   readonly handler: RecordingHandler;
@@ -149,6 +152,7 @@ describe('malformed streams', () => {
     const bytes = fc.oneof(
       fc.uint8Array({ minLength: 20, maxLength: 200 }),
       damaged(GOOD_FRAME).filter(({ byteLength }) => byteLength === GOOD_FRAME.byteLength),
+      damaged(GOOD_APPEND).filter(({ byteLength }) => byteLength === GOOD_APPEND.byteLength),
       fc.constant(Buffer.concat(encodeFrame({ type: 'message', id: 0, body: [GOOD_FRAME] }))),
     );
     await fc.assert(
@@ -162,7 +166,7 @@ describe('malformed streams', () => {
           assert.equal(decodeRemoteFailure(body).code, 'PROTOCOL');
         }
       }),
-      { numRuns: 100 },
+      { numRuns: 140 },
     );
     assert.equal(service.stats().openStreams, 0);
     await expectUntouched();
