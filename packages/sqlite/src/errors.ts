@@ -16,6 +16,9 @@ export type ReplicaFileErrorCode =
   | 'MALFORMED'
   | 'UNSUPPORTED';
 
+export const LOCKED = 'another process keeps the write lock of the database: end it, then open the file again';
+export const CHANGED = 'another program wrote into the database: it needs a fresh copy';
+
 export class ReplicaFileError extends Error {
   readonly code: ReplicaFileErrorCode;
 

@@ -17,7 +17,7 @@
 import * as nodeFs from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 import type { ReplicaFileErrorCode } from './errors.ts';
-import { ReplicaFileError } from './errors.ts';
+import { CHANGED, LOCKED, ReplicaFileError } from './errors.ts';
 import type { FrozenFile } from './frozen-file.ts';
 import { FrozenFiles } from './frozen-files.ts';
 import type { FileSystemCalls } from './open-files.ts';
@@ -48,9 +48,6 @@ export interface Written<T> {
   /** Null if nothing was changed; there is nothing to keep or undo then. */
   readonly group: Group | null;
 }
-
-const LOCKED = 'another process keeps the write lock of the database: end it, then open the file again';
-const CHANGED = 'another program wrote into the database: it needs a fresh copy';
 
 export class ReplicaFile {
   readonly #files: OpenFiles;
@@ -97,14 +94,17 @@ export class ReplicaFile {
     }
     const lock = new WriteLock(path, busyTimeoutMs);
     let reader: ReadTransaction | null = null;
+    let files: OpenFiles | null = null;
     try {
       lock.useLog();
       reader = new ReadTransaction(path, busyTimeoutMs);
       lock.take();
-      return new ReplicaFile(path, lock, reader, new OpenFiles(path, fileSystem));
+      files = new OpenFiles(path, fileSystem);
+      return new ReplicaFile(path, lock, reader, files);
     } catch (error) {
       reader?.database.close();
       lock.database.close();
+      files?.release();
       throw isBusy(error) ? new ReplicaFileError('LOCKED', LOCKED, error) : error;
     }
   }

@@ -88,6 +88,17 @@ describe('another process that has the file open', () => {
   });
 });
 
+test('a start that fails after the files were opened closes them again', (t) => {
+  const { file, path } = openReplica(t);
+  file.close();
+  const [openSync, closeSync] = [t.mock.fn(nodeFs.openSync), t.mock.fn(nodeFs.closeSync)];
+  const readSync = (): never => {
+    throw new Error('EIO: i/o error');
+  };
+  assert.throws(() => ReplicaFile.open(path, { fileSystem: { ...nodeFs, openSync, closeSync, readSync } }), /EIO/);
+  assert.deepEqual([openSync.mock.callCount(), closeSync.mock.callCount()], [4, 4]);
+});
+
 describe('the locks of this process', () => {
   test('last when the node closes its file while somebody here reads it', async (t) => {
     const { file, path } = openReplica(t);
