@@ -17,6 +17,7 @@ import { BackupWriter, checkFree } from './backup-writer.ts';
 import { findingText } from './finding.ts';
 import type { SnapshotStatus } from './snapshot-survey.ts';
 import { readSnapshot } from './snapshot-survey.ts';
+import { surveyState } from './state-survey.ts';
 import type { StoragePaths } from './storage-paths.ts';
 import { findStorage } from './storage-paths.ts';
 import { recordsOf } from './stored-records.ts';
@@ -84,9 +85,10 @@ export async function backupStorage(options: BackupOptions): Promise<BackupRepor
     throw new StorageError(`can't write to ${dirname(file)}: make that directory first`, error);
   });
   const isInUse = await isDirectoryInUse(paths.directory);
+  const enoughIndex = options.toIndex ?? options.enoughIndex;
   const damaged = new Set<string>();
   for (let attempt = 1; ; attempt++) {
-    const backup = new Backup(paths, { ...options, file, isInUse }, damaged);
+    const backup = new Backup(paths, { ...options, file, isInUse, enoughIndex }, damaged);
     try {
       const made = await backup.make();
       return { directory: paths.directory, isInUse, file, ...made };
@@ -131,6 +133,9 @@ class Backup {
         );
       }
       checkReach(survey, this.#options.toIndex);
+      if (survey.records.lastPurged.index > survey.covered.index) {
+        throw await this.#gapError(survey);
+      }
       const header = headerOf(survey, this.#snapshot?.snapshot ?? null);
       const { lastLogId } = survey;
       if (this.#options.isDryRun === true) {
@@ -146,6 +151,22 @@ class Backup {
     } finally {
       await writer?.discard();
     }
+  }
+
+  async #gapError({ paths, isInUse, records, covered, findings }: StorageSurvey): Promise<Error> {
+    const { identity, lastPurged } = records;
+    const gap = `no sound snapshot in ${paths.snapshots} covers entries ${covered.index + 1} to ${lastPurged.index}, which the log has no more`;
+    const build = 'have the node build a snapshot (zlayer-consensus snapshot, or trigger().snapshot())';
+    const isDamaged =
+      this.#damaged.size > 0 || findings.some(({ severity, file }) => severity === 'damage' && file !== paths.log);
+    const state = isDamaged ? null : await surveyState(paths.state, { identity, isInUse }, () => undefined);
+    if (state === null || state.applied.lastApplied.index < lastPurged.index) {
+      return new CorruptionError(`${gap}: ${build}, or ${CURE}`);
+    }
+    const alone = `; if you just did, writes were faster: --to FILE --to-index ${covered.index} takes that one alone, as startBackups does`;
+    return new StorageError(
+      `${gap}. Only the state has them, as is usual with isSnapshotOnDemand: ${build} first${covered.index > 0 ? alone : ''}`,
+    );
   }
 
   /** Another snapshot may do, or the same one under another name. */
@@ -224,11 +245,13 @@ function aloneIfCut(survey: StorageSurvey, enoughIndex: LogIndex = Number.POSITI
 }
 
 /** @throws RangeError */
-function checkReach({ records, covered, committed, paths }: StorageSurvey, toIndex: LogIndex | undefined): void {
+function checkReach(survey: StorageSurvey, toIndex: LogIndex | undefined): void {
+  const { records, covered, committed, lastLogId, paths } = survey;
   if (toIndex === undefined || (records.lastPurged.index <= covered.index && toIndex <= committed.index)) {
     return;
   }
-  const reach = `the log has entries ${records.lastPurged.index + 1} to ${committed.index}`;
+  const last = records.lastPurged.index > toIndex ? lastLogId : committed;
+  const reach = `the log has entries ${records.lastPurged.index + 1} to ${last.index}`;
   const cure = 'look at the other nodes, or take an older backup';
   throw new RangeError(`${paths.directory} does not reach entry ${toIndex}: ${reach}, and no older snapshot; ${cure}`);
 }
@@ -238,12 +261,7 @@ const CURE = 'back up another node of the cluster';
 /** @throws CorruptionError, StorageError when there is nothing that would make a whole backup */
 function headerOf(survey: StorageSurvey, snapshot: StoredSnapshot | null): BackupHeader {
   const { paths, records, covered, committed, findings } = survey;
-  const { identity: source, hardState, lastPurged } = records;
-  if (lastPurged.index > covered.index) {
-    throw new CorruptionError(
-      `no sound snapshot in ${paths.snapshots} covers entries ${covered.index + 1} to ${lastPurged.index}, which the log has no more: have the node build a snapshot (trigger().snapshot()), or ${CURE}`,
-    );
-  }
+  const { identity: source, hardState } = records;
   const damage = findings.find(
     ({ severity, file, index }) =>
       severity === 'damage' && file === paths.log && (index === null || index <= committed.index),

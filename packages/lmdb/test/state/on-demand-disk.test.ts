@@ -1,10 +1,11 @@
 /** With `isSnapshotOnDemand`: what is on the disk, and what starts and tools make of it. */
 import assert from 'node:assert/strict';
-import { cpSync, rmSync, statSync, symlinkSync } from 'node:fs';
+import { cpSync, rmSync, statSync, symlinkSync, truncateSync } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
 import { open } from 'node:fs/promises';
 import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { runCli } from '../../../consensus/src/cli/run-cli.ts';
 import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
 import { normalEntry } from '../../../consensus/src/core/entry.ts';
 import { logId } from '../../../consensus/src/core/ids.ts';
@@ -18,6 +19,7 @@ import {
 } from '../../../consensus/src/offline/index.ts';
 import type { Trigger } from '../../../consensus/src/raft/trigger.ts';
 import type { DurableStorage } from '../../../consensus/src/storage/durable/open-durable-storage.ts';
+import { fakeTerminal } from '../../../consensus/test/cli/fake-terminal.ts';
 import { openStateReader } from '../../src/internal.ts';
 import { LmdbStateMachine } from '../../src/state/lmdb-state-machine.ts';
 import { addressOf, assertTotal, count, countUntilCut, OnDemandCluster, snapshotFiles } from './on-demand-cluster.ts';
@@ -155,6 +157,53 @@ test('a backup never falls back on a snapshot that the log does not reach', asyn
   const enoughIndex = member.node.metrics().lastApplied.index;
   const scheduled = backupInto({ directory: member.storage.directory, folder: cluster.at('backups'), enoughIndex });
   await assert.rejects(scheduled, { message: /have the node build a snapshot/ });
+});
+
+async function backUp(...args: readonly string[]): Promise<{ readonly code: number; readonly errors: string }> {
+  const terminal = fakeTerminal();
+  const code = await runCli(['backup', ...args], { terminal, signal: new AbortController().signal });
+  return { code, errors: terminal.errors() };
+}
+
+test('the want of a recent snapshot is no damage to `backup`; a lost state or a damaged snapshot is', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  const member = await cluster.single();
+  const args = [member.storage.directory, '--to', cluster.at('backup')];
+  await countUntilCut(member);
+  const { code, errors } = await backUp(...args);
+  assert.equal(code, 1);
+  assert.match(errors, /isSnapshotOnDemand.*zlayer-consensus snapshot/);
+  await member.node.raft.trigger().snapshot();
+  await countUntilCut(member);
+  await member.node.shutdown();
+  assert.equal((await backUp(...args)).code, 1);
+
+  cpSync(member.storage.directory, cluster.at('copy'), { recursive: true });
+  rmSync(cluster.at('copy/state'), { recursive: true });
+  assert.equal((await backUp(cluster.at('copy'), ...args.slice(1))).code, 2);
+  truncateSync(cluster.at(`node-1/snapshots/${snapshotFiles(member)[0]}`), 10);
+  assert.equal((await backUp(...args)).code, 2);
+});
+
+test('where writes have cut the log behind a snapshot, `backup` says how to take that alone', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  const member = await cluster.single();
+  const [directory, file] = [member.storage.directory, cluster.at('backup')];
+  const total = await countUntilCut(member);
+  const index = (await member.node.raft.trigger().snapshot())?.meta.lastLogId.index ?? 0;
+  await countUntilCut(member);
+  await count(member, 5);
+  assert.deepEqual(await backUp(directory, '--to', file, '--to-index', `${index}`), { code: 0, errors: '' });
+  const other = [directory, '--to', cluster.at('other')];
+  assert.match((await backUp(...other)).errors, new RegExp(`--to-index ${index}\\b`));
+  await member.node.shutdown();
+  const { purged, lastLogIndex } = member.node.metrics();
+  const reach = new RegExp(
+    `does not reach entry ${index + 1}: the log has entries ${purged.index + 1} to ${lastLogIndex},`,
+  );
+  assert.match((await backUp(...other, '--to-index', `${index + 1}`)).errors, reach);
+  await restoreBackup({ file, directory: cluster.at('restored'), nodeId: 1, address: addressOf(1) });
+  await assertTotal(await cluster.single({ directory: cluster.at('restored') }), total);
 });
 
 test('a scheduled backup is of its snapshot alone when the node is faster, and cuts the log behind it', async (context) => {
