@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { cpSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
@@ -16,16 +16,20 @@ describe('LmdbStateMachine', () => {
   runSuite(
     stateMachineSuite<Put, number | null>({
       persistent: true,
+      capabilities: ['crash'],
       codec: msgpackCodec(),
       makeRequest: (number) => ({ key: `key ${number % 7000}`, value: number }),
       makeFailingRequest: () => ({ key: 'fail', value: 0 }),
       create: () => {
-        const directory = mkdtempSync(join(tmpdir(), 'zlayer-state-'));
+        const root = mkdtempSync(join(tmpdir(), 'zlayer-state-'));
+        let directory = mkdtempSync(join(root, 'run-'));
         let machine: LmdbStateMachine<Put, number | null>;
         return {
           make: () => {
             machine = new LmdbStateMachine({
               directory,
+              // It only adds `syncInPlace`.
+              isSnapshotOnDemand: true,
               apply(transaction, { key, value }) {
                 const pairs = transaction.table<string, number>('pairs');
                 const before = pairs.get(key) ?? null;
@@ -39,7 +43,17 @@ describe('LmdbStateMachine', () => {
             return machine;
           },
           readState: () => machine.read((transaction) => [...transaction.table('pairs').range()]),
-          remove: () => rmSync(directory, { recursive: true }),
+          // As by `kill -9`: the next machine gets what the files hold now, not what this one writes when it is closed.
+          crash: async () => {
+            const copy = mkdtempSync(join(root, 'run-'));
+            for (const name of readdirSync(directory).filter((each) => each.startsWith('state-'))) {
+              const filter = (path: string): boolean => !path.endsWith('lock.mdb');
+              cpSync(join(directory, name), join(copy, name), { recursive: true, filter });
+            }
+            directory = copy;
+            await machine.close();
+          },
+          remove: () => rmSync(root, { recursive: true }),
         };
       },
     }),
