@@ -98,6 +98,27 @@ test('a node starts again from its state and the rest of its log', async (contex
   await assertTotal(await cluster.single(), total);
 });
 
+test('after a restart `snapshot` is not behind `purged`, and an outdated snapshot is built anew', async (context) => {
+  const cluster = new OnDemandCluster(context);
+  const [leader, first] = [await cluster.single(), await cluster.start(2)];
+  await leader.node.addVoter(2, addressOf(2));
+  await first.node.wait().appliedIndexAtLeast(1);
+  assert.ok(await first.node.raft.trigger().snapshot());
+  // Else it would keep the log behind that snapshot for a while.
+  await first.node.raft.shutdown();
+  const before = await cluster.start(2);
+  while (leader.node.metrics().lastApplied.index < 20) {
+    await count(leader, 1);
+  }
+  await before.node.wait().purged(leader.node.metrics().lastApplied);
+  await before.node.raft.shutdown();
+
+  const { node } = await cluster.start(2);
+  const { snapshot, purged } = node.metrics();
+  assert.deepEqual(snapshot, purged);
+  assert.deepEqual((await node.raft.trigger().snapshot())?.meta.lastLogId, purged);
+});
+
 test('a state that is lost, or older than the log, is refused with the cure, and can be put back', async (context) => {
   const cluster = new OnDemandCluster(context);
   const state = cluster.at('node-1/state');

@@ -76,7 +76,9 @@ export async function loadInitialState(parts: RecoveryParts): Promise<StartState
     last = lastApplied;
   }
   const { snapshot: built, logBytes } = await replayCommitted(parts, last, report);
-  const snapshot = built ?? restored;
+  const newest = built ?? restored;
+  // One that the log does not reach counts as none.
+  const snapshot = newest !== null && newest.meta.lastLogId.index >= purged.index ? newest : null;
   const replayed = parts.stateMachine.applied();
   const tail = await scanTail(parts, replayed.lastApplied.index + 1, last.index);
   return {
