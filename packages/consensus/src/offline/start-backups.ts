@@ -23,8 +23,8 @@ export interface BackupsOptions extends Omit<BackupIntoOptions, 'signal' | 'onPr
   /** From one to the next, also over restarts, ms, at least 1000. Default 86,400,000: a day. */
   readonly everyMs?: number | undefined;
   /**
-   * Takes each backup elsewhere, once it is made and was read again: reads `report.file`. When it fails, the next attempt
-   * makes another one.
+   * Takes each backup elsewhere, once it is made and was read again: reads `report.file`. When it fails, it is
+   * called again, with a newer one once that is due.
    */
   readonly send?: ((report: BackupIntoReport, signal: AbortSignal) => Promise<void>) | undefined;
 }
@@ -42,10 +42,11 @@ const OPTIONS: OptionNames<BackupsOptions> = {
 const DAY_MS = 24 * 60 * 60_000;
 /** After a failure, and for timers, which can't wait for months. */
 const PAUSE_MAX_MS = 60 * 60_000;
+const RETRY_MS = 1000;
 
 /**
  * Makes a backup whenever the newest in the folder is old enough, with all that the node has applied by then, until the
- * node stops. What fails is logged, and tried again within the hour. Returns what ends it.
+ * node stops. What fails is logged, and tried again after 1 s, 2 s, 4 s, up to an hour. Returns what ends it.
  *
  * ```ts
  * startBackups(node, { directory: '/var/lib/orders', folder: '/backups/node-1', keepCount: 14 });
@@ -60,9 +61,11 @@ export function startBackups(node: BackedUpNode, options: BackupsOptions): () =>
 }
 
 async function repeat(node: BackedUpNode, options: BackupsOptions, signal: AbortSignal): Promise<void> {
-  const { everyMs = DAY_MS, folder } = options;
+  const { everyMs = DAY_MS, folder, send } = options;
   const { nodeId, logger } = node.raft.runtime.host;
-  let hasFailed = false;
+  let failures = 0;
+  // Kept, as a new one for each attempt would soon push out all older ones.
+  let unsent: BackupIntoReport | null = null;
   while (!signal.aborted) {
     let pauseMs = Math.min(everyMs, PAUSE_MAX_MS);
     try {
@@ -70,14 +73,20 @@ async function repeat(node: BackedUpNode, options: BackupsOptions, signal: Abort
       const names = await systemFileSystem.list(folder);
       const nowMs = systemClock.wallMs();
       const dueMs = (newestMs(names, nowMs) ?? Number.NEGATIVE_INFINITY) + everyMs - nowMs;
-      if (dueMs <= 0 || hasFailed) {
-        await backUp(node, options, signal);
-        hasFailed = false;
+      if (dueMs <= 0 || (failures > 0 && unsent === null)) {
+        unsent = await backUp(node, options, signal);
       } else {
         pauseMs = Math.min(pauseMs, dueMs);
       }
+      if (unsent !== null) {
+        await send?.(unsent, signal);
+        logger.info({ nodeId, file: unsent.file }, `node ${nodeId} is backed up to ${unsent.file}`);
+      }
+      unsent = null;
+      failures = 0;
     } catch (error) {
-      hasFailed = true;
+      pauseMs = Math.min(pauseMs, RETRY_MS * 2 ** failures);
+      failures += 1;
       if (!signal.aborted) {
         logger.error(
           { nodeId, error },
@@ -91,9 +100,9 @@ async function repeat(node: BackedUpNode, options: BackupsOptions, signal: Abort
 
 async function backUp(
   node: BackedUpNode,
-  { send, everyMs: _everyMs, ...options }: BackupsOptions,
+  { send: _send, everyMs: _everyMs, ...options }: BackupsOptions,
   signal: AbortSignal,
-): Promise<void> {
+): Promise<BackupIntoReport> {
   const { nodeId, logger } = node.raft.runtime.host;
   const built = await node.raft.trigger().snapshot();
   const report = await backupInto({ ...options, enoughIndex: built?.meta.lastLogId.index, signal });
@@ -101,8 +110,7 @@ async function backUp(
     const reason = `the backup ${report.file} was read, but could not be restored as a proof: ${report.untried.message}`;
     logger.error({ nodeId, file: report.file, error: report.untried }, reason);
   }
-  await send?.(report, signal);
-  logger.info({ nodeId, file: report.file }, `node ${nodeId} is backed up to ${report.file}`);
+  return report;
 }
 
 function pause(ms: number, signal: AbortSignal): Promise<void> {

@@ -2,11 +2,13 @@
 import assert from 'node:assert/strict';
 import { mkdir, readdir, unlink, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
+import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import type { BackupIntoReport } from '../../src/offline/backup-into.ts';
 import { backupInto } from '../../src/offline/backup-into.ts';
 import { inspectBackup } from '../../src/offline/inspect-backup.ts';
 import { backupName, newestMs, outdated } from '../../src/offline/kept-backups.ts';
+import type { BackedUpNode, BackupsOptions } from '../../src/offline/start-backups.ts';
 import { startBackups } from '../../src/offline/start-backups.ts';
 import { Ground, write } from './durable-cluster.ts';
 
@@ -53,6 +55,50 @@ test('a running node is backed up with its newest writes, and the oldest backup 
   assert.deepEqual([report.removed, (await readdir(folder)).length], [[old[0]], 2]);
   assert.deepEqual((await inspectBackup({ file: report.file })).header, report.header);
   assert.deepEqual((await readdir(ground.path)).sort(), ['backups', 'node-1'], 'what was restored as a proof is gone');
+});
+
+/** Of a node that has stopped, so that all timers are those of the backups: so many, each of which ends at once. */
+async function pausesOf(
+  t: TestContext,
+  { count, snapshot, ...options }: BackupsOptions & { readonly count: number; snapshot(): Promise<null> },
+): Promise<readonly number[]> {
+  const pauses: number[] = [];
+  const done = Promise.withResolvers<void>();
+  const { mock } = t.mock.method(globalThis, 'setTimeout', (end: () => void, ms: number) => {
+    queueMicrotask(pauses.push(ms) < count ? end : done.resolve);
+  });
+  const ignore = (): void => undefined;
+  const host = { nodeId: 1, logger: { debug: ignore, info: ignore, warn: ignore, error: ignore } };
+  const node: BackedUpNode = {
+    raft: { shutdownSignal: new AbortController().signal, runtime: { host }, trigger: () => ({ snapshot }) },
+  };
+  const stop = startBackups(node, options);
+  await done.promise;
+  stop();
+  mock.restore();
+  return pauses;
+}
+
+test('a backup that failed is tried again after a second, then ever later, up to an hour', async (t) => {
+  const ground = await Ground.prepare(t);
+  await ground.stop(await ground.single(1));
+  const [directory, folder] = [ground.directory(1), ground.at('backups')];
+  let attempts = 0;
+  const snapshot = async (): Promise<null> => (++attempts <= 13 ? assert.fail('not yet') : null);
+  const pauses = await pausesOf(t, { directory, folder, snapshot, count: 15 });
+  const seconds = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 3600, 3600, 3600];
+  assert.deepEqual([pauses.map((ms) => ms / 1000), attempts, (await readdir(folder)).length], [seconds, 14, 1]);
+});
+
+test('a backup that could not be sent is sent again: new ones would push the old ones out', async (t) => {
+  const ground = await Ground.prepare(t);
+  await ground.stop(await ground.single(1));
+  const [directory, folder] = [ground.directory(1), ground.at('backups')];
+  const snapshot = t.mock.fn(async () => null);
+  let attempts = 0;
+  const send = async (): Promise<void> => assert.ok(++attempts > 2);
+  const pauses = await pausesOf(t, { directory, folder, snapshot, send, count: 4 });
+  assert.deepEqual([pauses, attempts, snapshot.mock.callCount()], [[1000, 2000, 3_600_000, 3_600_000], 3, 1]);
 });
 
 test('backups that would follow on each other without a pause are refused', async (t) => {
