@@ -1,5 +1,6 @@
 /** A folder with one backup after the other: each is read again before older ones go. */
 
+import { stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { StorageError } from '../errors.ts';
 import { ConsensusError, CorruptionError } from '../errors.ts';
@@ -52,6 +53,10 @@ const OPTIONS: OptionNames<BackupIntoOptions> = {
   enoughIndex: 'count?',
 };
 
+const PARTIAL = /^backup-\d{8}T\d{6}Z\.[\da-f-]+\.partial$/;
+/** A backup that has written nothing for so long was killed. */
+const ABANDONED_MS = 60 * 60_000;
+
 const fileSystem = checkedFileSystem(systemFileSystem);
 
 /**
@@ -64,6 +69,7 @@ export async function backupInto(options: BackupIntoOptions): Promise<BackupInto
   const folder = resolve(options.folder);
   await fileSystem.makeDirectory(folder);
   const nowMs = systemClock.wallMs();
+  await removeAbandoned(folder, nowMs);
   const file = join(folder, backupName(nowMs));
   const report = await backupStorage({ directory, file, enoughIndex, signal, onProgress });
   let untried: StorageError | null = null;
@@ -81,6 +87,16 @@ export async function backupInto(options: BackupIntoOptions): Promise<BackupInto
     await fileSystem.remove(join(folder, name));
   }
   return { ...report, removed, untried };
+}
+
+async function removeAbandoned(folder: string, nowMs: number): Promise<void> {
+  for (const name of (await fileSystem.list(folder)).filter((each) => PARTIAL.test(each))) {
+    const path = join(folder, name);
+    // One that can't be removed must not prevent backups.
+    await stat(path)
+      .then(({ mtimeMs }) => (nowMs - mtimeMs > ABANDONED_MS ? fileSystem.remove(path) : undefined))
+      .catch(() => undefined);
+  }
 }
 
 /**

@@ -1,6 +1,6 @@
 /** Backups that are made again and again, and how many of them stay. */
 import assert from 'node:assert/strict';
-import { mkdir, readdir, unlink, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, unlink, utimes, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
@@ -99,6 +99,21 @@ test('a backup that could not be sent is sent again: new ones would push the old
   const send = async (): Promise<void> => assert.ok(++attempts > 2);
   const pauses = await pausesOf(t, { directory, folder, snapshot, send, count: 4 });
   assert.deepEqual([pauses, attempts, snapshot.mock.callCount()], [[1000, 2000, 3_600_000, 3_600_000], 3, 1]);
+});
+
+test('what a killed backup left is removed, even by one that fails, but not what may still be written', async (t) => {
+  const ground = await Ground.prepare(t);
+  const folder = ground.at('backups');
+  await mkdir(folder);
+  const [dead, written, other] = [backupName(0), backupName(1000), 'mine'].map((name) => `${name}.1f-2e.partial`);
+  for (const name of [dead, written, other, backupName(0)]) {
+    await writeFile(join(folder, `${name}`), '');
+    if (name !== written) {
+      await utimes(join(folder, `${name}`), 0, 0);
+    }
+  }
+  await assert.rejects(backupInto({ directory: ground.at('nothing'), folder }));
+  assert.deepEqual((await readdir(folder)).sort(), [backupName(0), written, other]);
 });
 
 test('backups that would follow on each other without a pause are refused', async (t) => {
