@@ -9,6 +9,7 @@ import { TimeoutError } from 'zlayer-consensus';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
 import { checkPeerUrl } from '../src/member/check-peer-url.ts';
+import { isRemoved } from '../src/member/is-removed.ts';
 import { memberIdOf } from '../src/member/member-id.ts';
 import type { EtcdOptions } from '../src/options.ts';
 import { status } from '../src/rpc/status-codes.ts';
@@ -35,6 +36,16 @@ async function start(t: TestContext, options: EtcdOptions): Promise<Etcd & { rea
 async function peerUrls(): Promise<Readonly<Record<'n1' | 'n2', string>>> {
   const [n1, n2] = await freeAddresses(2);
   return { n1: `http://${n1}`, n2: `http://${n2}` };
+}
+
+/** As that member knows it; of three. */
+async function whenAllVote(address: string): Promise<void> {
+  const client = new ApiClient(address);
+  let answer: { members?: readonly { isLearner: boolean }[] } = {};
+  while (answer.members?.filter(({ isLearner }) => !isLearner).length !== 3) {
+    answer = await client.ask('Cluster.MemberList', { linearizable: true });
+  }
+  client.close();
 }
 
 test('a member that was added gets its vote, however long it takes to catch up', async (t) => {
@@ -78,6 +89,45 @@ test('the lead is not moved to a member that is down, and clients are not invite
     code: status.UNKNOWN,
     details: 'etcdserver: request timed out, leader transfer took too long',
   });
+});
+
+test('a member that was removed while it was down ends when it is started again', async (t) => {
+  const flags = ['--heartbeat-interval=50', '--election-timeout=500'];
+  const cluster = await Cluster.start(OWN_PROGRAM, { count: 3, flags });
+  t.after(() => cluster.stop());
+  const leader = await cluster.leader();
+  const client = new ApiClient(cluster.addresses[leader] ?? '');
+  t.after(() => client.close());
+  const gone = (leader + 1) % 3;
+  await whenAllVote(cluster.addresses[gone] ?? '');
+  await cluster.endMember(gone, 'SIGTERM');
+  assert.ok('members' in (await client.ask('Cluster.MemberRemove', { ID: memberIdOf(`n${gone}`) })));
+  // The leader that removed it would tell it for a while.
+  await cluster.endMember(leader, 'SIGKILL');
+  await cluster.startMember(leader);
+  await cluster.startMember(gone);
+  assert.deepEqual(await cluster.whenEnded(gone), [0, null]);
+});
+
+test('a member is not removed because it, or a peer that is behind, does not know that it was added', async (t) => {
+  const { n1 } = await peerUrls();
+  const { node } = (await start(t, { name: 'n1', advertisePeerUrl: n1 })).keys;
+  const metrics = node.metrics();
+  const { membership: without } = metrics;
+  /** Member 2, whose log has it added at this index, and no committed membership that names it. */
+  const addedAt = (index: number, reasons: ReturnType<typeof node.health>['reasons']): Promise<boolean> => {
+    const nodes = new Map(
+      [...without.membership.nodes].flatMap(([id, each]) => [[id, each] as const, [2, each] as const]),
+    );
+    const membership = { logId: { term: 1, index }, membership: { ...without.membership, nodes } };
+    const health = () => ({ ready: false, reasons });
+    return isRemoved(
+      { nodeId: 2, address: 'n2:1', metrics: () => ({ ...metrics, membership }), health },
+      { peers: [] },
+    );
+  };
+  const told = [{ code: 'NOT_MEMBER', message: '' }] as const;
+  assert.deepEqual([await addedAt(1, []), await addedAt(1000, told), await addedAt(1, told)], [false, false, true]);
 });
 
 test('a learner that is down is not in sync', async (t) => {

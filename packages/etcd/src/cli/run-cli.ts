@@ -3,7 +3,9 @@
 import { once } from 'node:events';
 import { stopOnSignals } from 'zlayer-consensus';
 import { inEtcdWords } from '../member/etcd-words.ts';
+import { isRemoved } from '../member/is-removed.ts';
 import type { EtcdOptions } from '../options.ts';
+import { resolveOptions } from '../resolve-options.ts';
 import { startEtcd } from '../start-etcd.ts';
 import { every } from '../system/timers.ts';
 import { API_VERSION } from '../version.ts';
@@ -69,15 +71,24 @@ export async function runCli(
 
 /** A member that can't go on ends, as one of etcd does: else its clients would stay, and watch in vain. */
 async function serve(options: EtcdOptions): Promise<void> {
+  const nodeOptions = resolveOptions(options).node;
   const etcd = await startEtcd(options);
   const { node } = etcd.keys;
   stopOnSignals(() => etcd.shutdown());
   print(`ready to serve clients at ${etcd.clientAddresses.join(' and ')}`);
-  const stopLooking = every(LOOK_INTERVAL_MS, () => {
-    if (!node.metrics().committedMembership.membership.nodes.has(node.nodeId)) {
+  let isLooking = false;
+  const endIfRemoved = async (): Promise<void> => {
+    isLooking = true;
+    if (await isRemoved(node, nodeOptions)) {
       stopLooking();
       print('this member was removed from its cluster, and ends');
-      void etcd.shutdown();
+      await etcd.shutdown();
+    }
+    isLooking = false;
+  };
+  const stopLooking = every(LOOK_INTERVAL_MS, () => {
+    if (!isLooking) {
+      void endIfRemoved();
     }
   });
   await once(node.raft.shutdownSignal, 'abort');

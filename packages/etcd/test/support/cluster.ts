@@ -75,6 +75,12 @@ export class Cluster {
     }
   }
 
+  /** Resolves with its exit code and signal. */
+  async whenEnded(index: number): Promise<unknown[]> {
+    const child = this.#children.get(index);
+    return child?.exitCode === null ? await once(child, 'exit') : [child?.exitCode, child?.signalCode];
+  }
+
   /** Of those that run. */
   get processIds(): readonly number[] {
     return [...this.#children.values()].flatMap(({ pid }) => pid ?? []);
