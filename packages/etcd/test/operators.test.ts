@@ -91,6 +91,29 @@ test('the lead is not moved to a member that is down, and clients are not invite
   });
 });
 
+test('a removal that would cost the quorum is refused with the ids and the means of etcdctl', async (t) => {
+  const initialCluster = Object.fromEntries((await freeAddresses(3)).map((peer, at) => [`n${at}`, `http://${peer}`]));
+  const members = await Promise.all(Object.keys(initialCluster).map((name) => start(t, { name, initialCluster })));
+  await Promise.all(members.map(({ clientAddresses: [address = ''] }) => whenAllVote(address)));
+  const leader = members.find(({ keys }) => keys.node.metrics().state === 'leader');
+  const [gone, follower] = members.filter((member) => member !== leader);
+  assert.ok(leader !== undefined && gone !== undefined && follower !== undefined);
+  const goneId = gone.keys.node.nodeId;
+  await gone.keys.node.raft.shutdown();
+  while ((leader.keys.node.metrics().replication?.get(goneId)?.contactAgeMs ?? 0) <= 2000) {
+    await leader.keys.put('key', '');
+  }
+  // A follower has only the words of the leader's error.
+  for (const { client } of [leader, follower]) {
+    const answer: { code?: number; details?: string } = await client.ask('Cluster.MemberRemove', {
+      ID: follower.keys.node.nodeId,
+    });
+    assert.equal(answer.code, status.FAILED_PRECONDITION);
+    assert.match(answer.details ?? '', new RegExp(`First remove or repair ${goneId.toString(16)}$`));
+    assert.doesNotMatch(answer.details ?? '', /\d{13}|force/);
+  }
+});
+
 test('a member that was removed while it was down ends when it is started again', async (t) => {
   const flags = ['--heartbeat-interval=50', '--election-timeout=500'];
   const cluster = await Cluster.start(OWN_PROGRAM, { count: 3, flags });

@@ -3,6 +3,7 @@
 import { ConsensusError } from 'zlayer-consensus';
 import type { CoordinationErrorCode } from 'zlayer-coordination';
 import { CoordinationError } from 'zlayer-coordination';
+import { inEtcdctlWords } from '../member/etcd-words.ts';
 import { status } from './status-codes.ts';
 
 /** Ends a call. */
@@ -63,7 +64,7 @@ export function statusOf(error: unknown): StatusError {
     case 'PAYLOAD_TOO_LARGE':
       return new StatusError(status.INVALID_ARGUMENT, 'etcdserver: request is too large');
     case 'MEMBERSHIP':
-      return new StatusError(status.FAILED_PRECONDITION, error.message);
+      return new StatusError(status.FAILED_PRECONDITION, inEtcdctlWords(error.message));
     case 'TRANSFER':
       // Not UNAVAILABLE: Go's client would ask again and again, and writes wait during each attempt.
       return new StatusError(status.UNKNOWN, `${TIMED_OUT}, leader transfer took too long`);
