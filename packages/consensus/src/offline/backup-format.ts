@@ -18,7 +18,7 @@ import type { MakeError } from '../codec/make-error.ts';
 import { MAX_RECORD_BYTES } from '../codec/record.ts';
 import { beginSealed, openSealed, seal } from '../codec/sealed-bytes.ts';
 import { readStoredSnapshot, writeStoredSnapshot } from '../codec/snapshot-meta-bytes.ts';
-import { readHardState, writeHardState } from '../codec/store-bytes.ts';
+import { readHardState, readStoreIdentity, writeHardState, writeStoreIdentity } from '../codec/store-bytes.ts';
 import type { HardState } from '../core/hard-state.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
@@ -119,10 +119,7 @@ export function decodeFrame(bytes: Uint8Array, makeError: MakeError): BackupFram
 function encodeHeader({ createdMs, source, hardState, lastLogId, snapshot, entryCount }: BackupHeader): Uint8Array {
   const writer = beginSealed('backup header');
   writer.counter(createdMs);
-  writer.nodeId(source.nodeId);
-  writer.string(source.instanceId);
-  writer.optional(source.clusterId, (id) => writer.string(id));
-  writer.string(source.clusterName);
+  writeStoreIdentity(writer, source);
   writeHardState(writer, hardState);
   writer.logId(lastLogId);
   writer.optional(snapshot, (stored) => writeStoredSnapshot(writer, stored));
@@ -134,12 +131,7 @@ function decodeHeader(bytes: Uint8Array, makeError: MakeError): BackupHeader {
   const reader = openSealed('backup header', bytes, makeError);
   const header: BackupHeader = {
     createdMs: reader.counter(),
-    source: {
-      nodeId: reader.nodeId(),
-      instanceId: reader.string(),
-      clusterId: reader.optional(() => reader.string()),
-      clusterName: reader.string(),
-    },
+    source: readStoreIdentity(reader),
     hardState: readHardState(reader),
     lastLogId: reader.logId(),
     snapshot: reader.optional(() => readStoredSnapshot(reader)),

@@ -34,17 +34,4 @@ export class Histogram {
     this.#counts[bucket] = (this.#counts[bucket] ?? 0) + 1;
     this.#sumMs += ms;
   }
-
-  /** The upper end of the bucket that holds this quantile, ms; `null` while empty. */
-  percentileMs(part: number): number | null {
-    let left = Math.ceil(part * this.count);
-    if (left === 0) {
-      return null;
-    }
-    const bucket = this.#counts.findIndex((count) => {
-      left -= count;
-      return left <= 0;
-    });
-    return BUCKET_ENDS_MS[bucket] ?? Number.POSITIVE_INFINITY;
-  }
 }

@@ -16,12 +16,10 @@ test('a value is in the first bucket whose end it does not pass', () => {
   assert.deepEqual([histogram.counts[0], histogram.counts.at(-1), histogram.count], [1, 1, 2]);
 });
 
-test('percentiles are the ends of buckets, and none without values', () => {
+test('values are summed as they are, not by their buckets', () => {
   const histogram = new Histogram();
-  assert.equal(histogram.percentileMs(0.5), null);
   for (const ms of [1, 1, 1, 100]) {
     histogram.add(ms);
   }
-  assert.deepEqual([histogram.percentileMs(0.5), histogram.percentileMs(0.99)], [1, 128]);
   assert.equal(histogram.sumMs, 103);
 });

@@ -22,14 +22,6 @@ export class EntryChunks {
   #firstIndex: LogIndex = 1;
   #nextIndex: LogIndex = 1;
 
-  get firstIndex(): LogIndex {
-    return this.#firstIndex;
-  }
-
-  get nextIndex(): LogIndex {
-    return this.#nextIndex;
-  }
-
   /** The last entry, `null` when there is none. */
   get last(): Entry | null {
     return this.#nextIndex === this.#firstIndex ? null : this.#at(this.#nextIndex - 1);
