@@ -28,6 +28,7 @@ export { checkOptionNames } from './ports/option-names.ts';
 export { DAMAGE_CURE } from './ports/storage-failure.ts';
 export { checkKeptFor, storeName } from './ports/store-identity.ts';
 export { batchesFrom } from './storage/log-files/log-batch.ts';
+/** For the benchmarks, which run from source: no package needs its declarations. @internal */
 export { LogView } from './storage/log-files/log-view.ts';
 export { readSegmentHeader, SEGMENT_HEADER_BYTES } from './storage/log-files/segment-header.ts';
 export type { DirectoryLock } from './system/directory-lock.ts';
