@@ -79,7 +79,7 @@ export class HostilePeer {
   #sendAsStranger(node: SimNode, message: Message): void {
     const { board, fabric } = this.#cluster;
     sendAs(fabric, { from: STRANGER, to: node.id }, message, () => {
-      if (wouldLead(node, message)) {
+      if (wouldLead(node.core, message)) {
         return false;
       }
       board.forged(message);
@@ -127,12 +127,17 @@ export class HostilePeer {
 
 /**
  * Whoever reaches a node with the ids of its cluster may lead it: a new leader can be unknown to one that was away. That
- * is for authentication to prevent, and would end all safety here.
+ * is for authentication to prevent, and would end all safety here. A node that knows no leader may have taken the
+ * stranger for it after a heartbeat.
  */
-function wouldLead({ core }: SimNode, message: Message): boolean {
+export function wouldLead(
+  core: Pick<NonNullable<SimNode['core']>, 'hardState' | 'termLeaderId'> | null,
+  message: Message,
+): boolean {
   const term = core?.hardState.term ?? 0;
-  const isOfKnownLeader = message.term < term || (message.term === term && core?.termLeaderId !== null);
-  return message.type === 'append-request' && !isOfKnownLeader;
+  const isLedByOther = (core?.termLeaderId ?? STRANGER) !== STRANGER;
+  const isRefused = message.term < term || (message.term === term && isLedByOther);
+  return message.type === 'append-request' && !isRefused;
 }
 
 function bytesOf(message: Message): Uint8Array {
