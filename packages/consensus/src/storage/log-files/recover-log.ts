@@ -104,9 +104,11 @@ export class LogRecovery {
         `it was cut short: it has ${bytes.byteLength} bytes, and needs ${sizeBytes} at least`,
       );
     }
+    if (batchNumber === header.firstBatch) {
+      throw this.#damaged(number, `what was written at byte ${offset}, the index of the log, is damaged or missing`);
+    }
     // One batch is written at a time: what comes before one that was begun was whole.
-    const behind = batchNumber === header.firstBatch ? offset : findBatch(bytes, offset, header.crc, batchNumber);
-    if (behind !== null) {
+    if (findBatch(bytes, offset, header.crc, batchNumber) !== null) {
       const nextIndex = image.outline.last.index + 1;
       throw this.#damaged(
         number,

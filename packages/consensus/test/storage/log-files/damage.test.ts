@@ -66,6 +66,17 @@ describe('a log in files', () => {
     });
   });
 
+  test('refuses damage to the index in its last segment, and does not blame its first entry', async () => {
+    const lab = await filled(40);
+    const path = lab.segments.at(-1) ?? '';
+    lab.fileSystem = lab.fileSystem.kill();
+    lab.fileSystem.flipBit(path, 8 * 100);
+    await assert.rejects(lab.open(), {
+      code: 'CORRUPTION',
+      message: /[2-9]\.log: what was written at byte 64, the index of the log, is damaged or missing; /,
+    });
+  });
+
   test('does not take several damaged writes at its end for one that was torn', async () => {
     const lab = await filled(5);
     const [path = ''] = lab.segments;
