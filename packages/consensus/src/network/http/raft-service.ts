@@ -113,6 +113,9 @@ class HttpService {
       throw new HttpRefusal('no-such-endpoint', error, 405, { allow });
     }
     if (route === ROUTES.stream) {
+      if (this.#closing.signal.aborted) {
+        throw notServing();
+      }
       const where = request.headers.upgrade === undefined ? 'something on the way took it out' : 'call attach(server)';
       throw new HttpRefusal('no-such-endpoint', new ProtocolError(`no upgrade arrived here: ${where}`), NO_STREAM);
     }
@@ -141,7 +144,7 @@ class HttpService {
     return (from) => {
       const { inbound = null } = this.#target;
       if (inbound === null || this.#closing.signal.aborted) {
-        throw new ConsensusError('UNREACHABLE', 'the node is starting or stopping; retry later');
+        throw notServing();
       }
       // A client is no node: any certificate of the cluster is good for it.
       const nodeId = from !== null && isClientId(from) ? null : from;
@@ -166,6 +169,10 @@ class HttpService {
     const [path] = url.split('?', 1);
     return Object.values(ROUTES).find((route) => path === this.#config.prefix + route) ?? null;
   }
+}
+
+function notServing(): ConsensusError {
+  return new ConsensusError('UNREACHABLE', 'the node is starting or stopping; retry later');
 }
 
 function send(response: ServerResponse, status: number, headers: HttpHeaders, body: Uint8Array): void {

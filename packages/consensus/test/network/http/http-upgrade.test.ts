@@ -11,6 +11,7 @@ import { heartbeat, RecordingEvents } from '../../../../testing/src/conformance/
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { RaftService } from '../../../src/network/http/raft-service.ts';
 import { raftService } from '../../../src/network/http/raft-service.ts';
+import { ROUTES } from '../../../src/network/http/wire.ts';
 import { closeServer, listen, serve } from './http-world.ts';
 import { sendBytes } from './raw-http.ts';
 import { makeCertificate } from './self-signed.ts';
@@ -68,6 +69,14 @@ describe('upgrades', () => {
     assert.equal(raft.stats().openStreams, 1);
     await raft.close();
     assert.equal(server.listenerCount('upgrade'), 0);
+  });
+
+  test('a stream that comes while the service stops is told so, not that the server is set up wrongly', async (t) => {
+    const { addr, raft } = await startApp(t);
+    await talk(t, addr);
+    await raft.close();
+    const answer = await sendBytes(addr, `GET /raft${ROUTES.stream} HTTP/1.1\r\n${H2C}\r\n`);
+    assert.match(answer, /^HTTP\/1\.1 503 .*the node is starting or stopping/s);
   });
 
   test('upgrades for nobody are served as plain requests, before and after the service listens', async (t) => {
