@@ -4,6 +4,7 @@ import { readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { StorageError } from '../errors.ts';
 import { storageFailure } from '../ports/storage-failure.ts';
+import { checkMark } from '../storage/durable/marked-log-store.ts';
 import { segmentNumbers } from '../storage/log-files/segment-names.ts';
 
 export interface StoragePaths {
@@ -13,7 +14,7 @@ export interface StoragePaths {
   readonly state: string;
 }
 
-/** @throws StorageError when that is no data directory */
+/** @throws StorageError when that is no data directory; CorruptionError when it has lost its whole log */
 export async function findStorage(directory: string): Promise<StoragePaths> {
   const path = resolve(directory);
   const paths = {
@@ -22,10 +23,13 @@ export async function findStorage(directory: string): Promise<StoragePaths> {
     snapshots: join(path, 'snapshots'),
     state: join(path, 'state'),
   };
-  if (((await namesIn(paths.log)) ?? []).length > 0) {
+  const [names, logNames] = [await namesIn(path), await namesIn(paths.log)];
+  if (names !== null) {
+    await checkMark(path);
+  }
+  if ((logNames ?? []).length > 0) {
     return paths;
   }
-  const names = await namesIn(path);
   if (names !== null && segmentNumbers(names).length > 0) {
     throw new StorageError(`${path} is a log itself: name the data directory it is in`);
   }

@@ -43,6 +43,7 @@ export interface VerifyReport {
  * checksums and against each other: is the log without holes, do terms never decrease, does a snapshot cover what was
  * purged? Changes nothing, also while a node runs on the directory.
  * @throws StorageError when the directory is none of a node or can't be read
+ * @throws CorruptionError when all files of its log are gone
  */
 export async function verifyStorage(options: VerifyOptions): Promise<VerifyReport> {
   checkOptionNames('verifyStorage', options, { ...WORK_OPTIONS, directory: 'text' });

@@ -24,6 +24,18 @@ describe('a node whose log has lost all its files', () => {
     const { node, state } = await ground.start(1);
     assert.equal(await node.read(() => state().get('k')), 5);
   });
+
+  test('is damaged for the tools too, and not a wrong path or an empty log', async (t) => {
+    const ground = await Ground.prepare(t);
+    const directory = ground.directory(1);
+    await ground.stop(await ground.single(5));
+    const refusal = { code: 'CORRUPTION', message: /all files in .*log are missing/ };
+    await rename(join(directory, 'log', '0000000001.log'), join(directory, 'log', '0000000001.log.1'));
+    await assert.rejects(verifyStorage({ directory }), refusal);
+    await rm(join(directory, 'log'), { recursive: true });
+    await assert.rejects(verifyStorage({ directory }), refusal);
+    await assert.rejects(backupStorage({ directory, file: ground.at('backup') }), refusal);
+  });
 });
 
 describe('a node refuses data that was kept beside another log', () => {

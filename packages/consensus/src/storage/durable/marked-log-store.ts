@@ -26,22 +26,31 @@ export class MarkedLogStore extends FileLogStore {
 
   override async open(options: LogStoreOpenOptions): Promise<LogStoreState> {
     const directory = this.#directory;
-    const log = join(directory, 'log');
     const fail = async (error: unknown): Promise<never> => {
       await this.close();
       throw storageFailure('open the storage', directory, error);
     };
-    const isMarked = (await namesIn(directory).catch(fail)).includes(MARK);
-    if (isMarked && segmentNumbers(await namesIn(log).catch(fail)).length === 0) {
-      const problem = `all files in ${log} are missing, though ${MARK} says that there were some`;
-      await fail(new CorruptionError(`${problem}: put them back, or empty ${directory}, ${DAMAGE_CURE}`));
-    }
+    const isMarked = await checkMark(directory).catch(fail);
     const state = await super.open(options);
     if (!isMarked) {
       await writeJsonFile(directory, MARK, { log: storeName(state.identity) }).catch(fail);
     }
     return state;
   }
+}
+
+/**
+ * Resolves with whether a log was begun in the data directory.
+ * @throws CorruptionError when it was, and is gone
+ */
+export async function checkMark(directory: string): Promise<boolean> {
+  const log = join(directory, 'log');
+  const isMarked = (await namesIn(directory)).includes(MARK);
+  if (isMarked && segmentNumbers(await namesIn(log)).length === 0) {
+    const problem = `all files in ${log} are missing, though ${MARK} says that there were some`;
+    throw new CorruptionError(`${problem}: put them back, or empty ${directory}, ${DAMAGE_CURE}`);
+  }
+  return isMarked;
 }
 
 async function namesIn(directory: string): Promise<readonly string[]> {
