@@ -1,5 +1,6 @@
 /** Keeps a second process out of a directory, with nothing but what Node.js has. */
 import { randomUUID } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { open, readdir, rm } from 'node:fs/promises';
 import type { Server } from 'node:net';
 import { connect, createServer } from 'node:net';
@@ -120,7 +121,7 @@ class SocketPlace {
   }
 
   static async open(directory: string): Promise<SocketPlace> {
-    if (process.platform !== 'linux') {
+    if (process.platform !== 'linux' || !existsSync('/proc/self/fd')) {
       return new SocketPlace(directory, directory, async () => undefined);
     }
     const handle = await open(directory, 'r');
