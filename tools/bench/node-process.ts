@@ -9,7 +9,7 @@ import { MemStorage } from 'zlayer-consensus/storage/memory';
 import { answerCommands } from '../shared/channel.ts';
 import type { KvRequest, KvResponse } from './support/key-value.ts';
 import { keyOf, kvInMemory, kvOnDisk, requestSource } from './support/key-value.ts';
-import { diskBytes, ownMemoryBytes } from './support/linux-process.ts';
+import { ownMemoryBytes } from './support/linux-process.ts';
 import { runLoad } from './support/load.ts';
 import { liveBytes } from './support/memory.ts';
 import type { NodeCommands, NodeStatus } from './support/node-commands.ts';
@@ -77,7 +77,6 @@ function status(): NodeStatus {
     isLeader: node().isLeader(),
     appliedIndex: node().metrics().lastApplied.index,
     cpuUs: user + system,
-    diskBytes: diskBytes(),
     ownMemoryBytes: ownMemoryBytes(),
   };
 }

@@ -6,6 +6,7 @@ import type { Figure } from '../support/figure.ts';
 import { loadFigure, plainFigure } from '../support/figure.ts';
 import { HttpCluster } from '../support/http-cluster.ts';
 import { HOT_KEYS } from '../support/key-value.ts';
+import { deviceBytes } from '../support/linux-process.ts';
 import type { LoadOptions, LoadResult } from '../support/load.ts';
 import { chosenLevels, measureLoad, repeat } from '../support/measure.ts';
 import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
@@ -59,18 +60,18 @@ interface Writes {
   readonly inFlight: number;
 }
 
-/** Throughput, and what each entry costs the disk of the leader. */
+/** Throughput, and what each entry costs the disk: syncs of the leader, bytes of the average node. */
 async function measureWrites({ settings, cluster, directory, bytes, inFlight }: Writes): Promise<Figure[]> {
   const syncs: number[] = [];
   const written: number[] = [];
   const place = join(directory, 'node-1');
   const run = async (load: LoadOptions): Promise<LoadResult> => {
     const commitsBefore = await commitCount(place);
-    const { diskBytes: bytesBefore } = await cluster.leader.ask('status', null);
+    const bytesBefore = deviceBytes(place);
     const result = await cluster.load(cluster.leader, 'propose', { bytes, keys: HOT_KEYS, load });
-    const { diskBytes: bytesAfter } = await cluster.leader.ask('status', null);
+    const bytesAfter = deviceBytes(place);
     syncs.push(((await commitCount(place)) - commitsBefore) / result.operations);
-    written.push((bytesAfter - bytesBefore) / result.operations);
+    written.push((bytesAfter - bytesBefore) / cluster.nodes.length / result.operations);
     return result;
   };
   const isFloor = bytes === SMALL_BYTES && inFlight === FLOOR_IN_FLIGHT;

@@ -1,9 +1,14 @@
-/** What Linux knows of this process; other systems don't tell. */
-import { readFileSync } from 'node:fs';
+/** What Linux knows of this process and its disk; other systems don't tell. */
+import { readFileSync, statSync } from 'node:fs';
 
-/** Bytes handed to the disk since the process started. */
-export function diskBytes(): number {
-  return numberIn('/proc/self/io', /^write_bytes: (\d+)/m);
+/**
+ * Bytes that the device of this directory has written, for whomever. A process's own `write_bytes` counts each piece of
+ * the page cache that it touches as a whole: 256 KiB for a write of one sector.
+ */
+export function deviceBytes(directory: string): number {
+  const { dev } = statSync(directory);
+  const [major, minor] = [(dev >>> 8) & 0xfff, (dev & 0xff) | ((dev >>> 12) & 0xfff00)];
+  return numberIn(`/sys/dev/block/${major}:${minor}/stat`, /^\s*(?:\d+\s+){6}(\d+)/) * 512;
 }
 
 /** Memory that holds no file: what the process itself has allocated. */

@@ -25,8 +25,6 @@ export interface NodeStatus {
   readonly appliedIndex: number;
   /** User and system time since the process started. */
   readonly cpuUs: number;
-  /** What the process has handed to the disk since it started; 0 where the system does not tell. */
-  readonly diskBytes: number;
   /** Memory of its own, without mapped files; 0 where the system does not tell. */
   readonly ownMemoryBytes: number;
 }
