@@ -1,10 +1,12 @@
 /** Frames one after the other, as a connection has them, cut into chunks anywhere. */
+
+import { decodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
 import type { FrameType } from '../../../packages/consensus/src/codec/peer-frame.ts';
 import { encodeFrame, FRAME_TYPES, FrameReader } from '../../../packages/consensus/src/codec/peer-frame.ts';
 import { ConsensusError } from '../../../packages/consensus/src/errors.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { mutateBytes } from '../mutation/mutate-bytes.ts';
-import { isSealedAt, repairFrames } from '../mutation/repair.ts';
+import { repairFrames } from '../mutation/repair.ts';
 import type { Recording } from '../recording/recording.ts';
 import type { FrameOutcome } from '../run/target.ts';
 import { Finding } from '../run/target.ts';
@@ -19,9 +21,7 @@ export function tryStream(recording: Recording, random: SeededRandom): FrameOutc
   const bodies = recording.of(random.pick(['message', 'peer request', 'peer response', 'envelope']));
   const frames = Array.from({ length: random.integer(1, 4) }, () => {
     const body = random.chance(0.1) ? [] : [random.pick(bodies)];
-    const type = random.pick(TYPES);
-    const isSealed = type === 'message' && random.chance(0.5);
-    return Buffer.concat(encodeFrame({ type, id: random.below(2 ** 32), body, isSealed }));
+    return Buffer.concat(encodeFrame({ type: random.pick(TYPES), id: random.below(2 ** 32), body }));
   });
   const bytes = mutateBytes(Buffer.concat(frames), random, random.pick(frames));
   if (random.chance(0.9)) {
@@ -38,10 +38,12 @@ function readStream(bytes: Uint8Array, random: SeededRandom): FrameOutcome {
     const end = at + random.integer(1, random.pick([1, 30, 5000]));
     try {
       for (const { type, id, body } of reader.push(bytes.slice(at, end))) {
-        const written = Buffer.concat(
-          encodeFrame({ type, id, body: [body], isSealed: isSealedAt(bytes, writtenBytes) }),
-        );
+        const written = Buffer.concat(encodeFrame({ type, id, body: [body] }));
         if (written.compare(bytes, writtenBytes, writtenBytes + written.byteLength) !== 0) {
+          if (type === 'message') {
+            // The payloads of large records are checked here, and not with the frame.
+            decodeMessage(body);
+          }
           throw new Finding(`stream: the frame at byte ${writtenBytes} is read as another one`, bytes);
         }
         writtenBytes += written.byteLength;

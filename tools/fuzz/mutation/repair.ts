@@ -53,15 +53,9 @@ export function repairFrames(bytes: Uint8Array): void {
   while (at + FRAME_HEADER_BYTES <= bytes.byteLength) {
     const end = at + FRAME_HEADER_BYTES + readU32(bytes, at + 8);
     const headCrc = crc32(bytes.subarray(at, at + FRAME_CRC_AT));
-    const coveredEnd = isSealedAt(bytes, at) ? at : end;
-    putCrc(bytes, at + FRAME_CRC_AT, bytes.subarray(at + FRAME_HEADER_BYTES, coveredEnd), headCrc);
+    putCrc(bytes, at + FRAME_CRC_AT, bytes.subarray(at + FRAME_HEADER_BYTES, end), headCrc);
     at = end;
   }
-}
-
-/** Does the frame that begins there leave its body out of its checksum? */
-export function isSealedAt(bytes: Uint8Array, at: number): boolean {
-  return bytes[at + 3] === 1;
 }
 
 /** Writes the checksum of `covered`, counted on from `previous`. */

@@ -45,8 +45,7 @@ function hostileFrame(recording: Recording, random: SeededRandom, isSound: boole
   const body = mutateBytes(random.pick(samples), random, random.pick(samples));
   FORMATS[name].repair(body);
   const isLeftOut = wouldLead(type, body) ?? isSound;
-  const isSealed = type === 'message' && random.chance(0.5);
-  return isLeftOut ? [] : encodeFrame({ type, id: random.below(2 ** 32), body: [body], isSealed });
+  return isLeftOut ? [] : encodeFrame({ type, id: random.below(2 ** 32), body: [body] });
 }
 
 /** In the first term there is a leader, and all who formed the cluster know it. */

@@ -8,10 +8,12 @@ import type { LogId } from '../core/ids.ts';
 import { COUNTER_MAX } from '../core/ids.ts';
 import type { AppendRequest, AppendResponse, Message } from '../core/message.ts';
 import type { ByteReader } from './byte-reader.ts';
+import { u32At } from './byte-reader.ts';
 import type { ByteWriter } from './byte-writer.ts';
+import { crcIn } from './crc.ts';
 import type { MakeError } from './make-error.ts';
 import { protocolErrorIn } from './make-error.ts';
-import { decodeEntries, encodeEntries } from './record.ts';
+import { crcOfRecords, decodeEntries, encodeEntries } from './record.ts';
 import { beginSealed, openSealed, SEAL_BYTES, seal } from './sealed-bytes.ts';
 
 /** A number is never reused. */
@@ -62,6 +64,15 @@ export function decodeMessage(bytes: Uint8Array): Message {
   const message = isAppend ? readAppendRequest(reader, bytes) : readOther(type, reader);
   reader.end();
   return message;
+}
+
+/** As `crcIn`, for bytes that `decodeMessage` accepts. */
+export function crcOfMessage(bytes: Uint8Array, previous: number): number {
+  if (bytes[SEAL_BYTES] !== MESSAGE_TYPES['append-request'] || bytes.length <= APPEND_HEADER_BYTES) {
+    return crcIn(bytes, 0, bytes.length, previous);
+  }
+  const crc = crcIn(bytes, 0, APPEND_HEADER_BYTES, previous);
+  return crcOfRecords(bytes.subarray(APPEND_HEADER_BYTES), u32At(bytes, APPEND_HEADER_BYTES - 8), crc);
 }
 
 /** Everything after the term. */

@@ -2,20 +2,19 @@
  * The unit of the byte stream between two peers:
  *
  * ```text
- *    0  magic : u8 | frame version : u8 | type : u8 | flags : u8
+ *    0  magic : u8 | frame version : u8 | type : u8 | flags : u8 (0)
  *    4  id : u32        tells streams and requests of one connection apart
  *    8  body bytes : u32
  *   12  group : u16 (0) | 0 : u16
  *   16  CRC-32 of the bytes before and of the body : u32
  *   20  body
  * ```
- *
- * The only flag is 1, for a message: it has checksums of its own, so that of the frame leaves the body out.
  */
 import { ProtocolError } from '../errors.ts';
 import { u32At } from './byte-reader.ts';
 import { putU32 } from './byte-writer.ts';
 import { crcIn, crcOf } from './crc.ts';
+import { crcOfMessage } from './message-bytes.ts';
 import { hex } from './sealed-bytes.ts';
 
 /** The network adapter decides who sends which type. A number is never reused. */
@@ -44,15 +43,12 @@ export interface OutgoingFrame {
   readonly id: number;
   /** The body's chunks, in order. */
   readonly body: readonly Uint8Array[];
-  /** For a `message`: `decodeMessage` checks all of its bytes, so the frame need not. */
-  readonly isSealed?: boolean;
 }
 
 export const FRAME_HEADER_BYTES = 20;
 
 const FRAME_MAGIC = 0x5a;
 const FRAME_VERSION = 1;
-const SEALED = 1;
 /** The group is always 0 so far. */
 const GROUP_AT = 12;
 const CRC_AT = 16;
@@ -79,7 +75,7 @@ export function frameBytes(body: readonly Uint8Array[]): number {
 }
 
 /** The chunks to write, in order. Large chunks of the body are among them as they are, and must not change any more. */
-export function encodeFrame({ type, id, body, isSealed = false }: OutgoingFrame): Uint8Array[] {
+export function encodeFrame({ type, id, body }: OutgoingFrame): Uint8Array[] {
   const bodyBytes = body.reduce((sum, chunk) => sum + chunk.byteLength, 0);
   if (!Number.isInteger(id) || id < 0 || id > U32_MAX || bodyBytes > U32_MAX) {
     throw new RangeError(`a frame with id ${id} and a body of ${bodyBytes} bytes`);
@@ -89,7 +85,7 @@ export function encodeFrame({ type, id, body, isSealed = false }: OutgoingFrame)
   head[0] = FRAME_MAGIC;
   head[1] = FRAME_VERSION;
   head[2] = FRAME_TYPES[type];
-  head[3] = isSealed ? SEALED : 0;
+  head[3] = 0;
   putU32(head, 4, id);
   putU32(head, 8, bodyBytes);
   putU32(head, GROUP_AT, 0);
@@ -99,8 +95,7 @@ export function encodeFrame({ type, id, body, isSealed = false }: OutgoingFrame)
     offset += chunk.byteLength;
   }
   const rest = body.slice(joinedChunks);
-  const crc = crcIn(head, 0, CRC_AT);
-  putU32(head, CRC_AT, isSealed ? crc : crcOf(rest, crcIn(head, FRAME_HEADER_BYTES, offset, crc)));
+  putU32(head, CRC_AT, crcOf(rest, crcIn(head, FRAME_HEADER_BYTES, offset, crcIn(head, 0, CRC_AT))));
   return [head, ...rest];
 }
 
@@ -254,8 +249,7 @@ export class FrameReader {
     if (version !== FRAME_VERSION) {
       throw new ProtocolError(`a frame of version ${version}, but this release reads only version ${FRAME_VERSION}`);
     }
-    const isSealed = flags === SEALED && type === FRAME_TYPES.message;
-    if (type === undefined || !typesByNumber.has(type) || (flags !== 0 && !isSealed)) {
+    if (type === undefined || !typesByNumber.has(type) || flags !== 0) {
       throw new ProtocolError(`a frame of unknown type ${type} or with unknown flags ${flags}`);
     }
     const group = u32At(bytes, at + GROUP_AT);
@@ -273,8 +267,10 @@ export class FrameReader {
 /** Its header lies in `bytes`, from `at` on. */
 function toFrame(bytes: Uint8Array, at: number, body: Uint8Array): Frame {
   const expectedCrc = u32At(bytes, at + CRC_AT);
-  const crc = crcIn(body, 0, bytes[at + 3] === SEALED ? 0 : body.length, crcIn(bytes, at, at + CRC_AT));
   const type = typesByNumber.get(bytes[at + 2] ?? 0);
+  const headCrc = crcIn(bytes, at, at + CRC_AT);
+  // Only this checksum ties the records of an append to its head, and to each other.
+  const crc = type === 'message' ? crcOfMessage(body, headCrc) : crcIn(body, 0, body.length, headCrc);
   if (crc !== expectedCrc || type === undefined) {
     throw new ProtocolError(`a damaged frame: the checksum is ${hex(crc)} instead of ${hex(expectedCrc)}`);
   }

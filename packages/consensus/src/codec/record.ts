@@ -117,28 +117,29 @@ export function decodeEntries(bytes: Uint8Array, count: number, makeError: MakeE
   return entries;
 }
 
+/** As `crcIn`, if the `count` records are undamaged: large ones are not read, since each has its own. */
+export function crcOfRecords(bytes: Uint8Array, count: number, previous = 0): number {
+  let crc = previous;
+  let at = 0;
+  for (let left = bytes.length < count * JOINED_BYTES_MIN ? 0 : count; left > 0; left -= 1) {
+    const size = RECORD_HEADER_BYTES + u32At(bytes, at + 8);
+    if (at + size > bytes.length) {
+      break;
+    }
+    crc = joinCrcs(crcIn(bytes, at, at + CRC_BYTES, crc), u32At(bytes, at), size - CRC_BYTES);
+    at += size;
+  }
+  return crcIn(bytes, at, bytes.length, crc);
+}
+
 function knownBytes(entries: Entries): Uint8Array | undefined {
   return entries[ENCODED];
 }
 
 function remember(entries: Entries, bytes: Uint8Array): void {
   Reflect.defineProperty(entries, ENCODED, { value: bytes });
-  noteCrc(bytes, bytes.length < entries.length * JOINED_BYTES_MIN ? crcOfBytes : crcOfRecords);
-}
-
-function crcOfBytes(bytes: Uint8Array): number {
-  return crcIn(bytes, 0, bytes.length);
-}
-
-/** The same without reading a payload: each record has its own. */
-function crcOfRecords(bytes: Uint8Array): number {
-  let crc = 0;
-  for (let at = 0; at < bytes.length; ) {
-    const size = RECORD_HEADER_BYTES + u32At(bytes, at + 8);
-    crc = joinCrcs(crcIn(bytes, at, at + CRC_BYTES, crc), u32At(bytes, at), size - CRC_BYTES);
-    at += size;
-  }
-  return crc;
+  const count = entries.length;
+  noteCrc(bytes, (records) => crcOfRecords(records, count));
 }
 
 /** Memory that lives as long as a batch is on its way; small pieces come from Node's pool. */

@@ -2,11 +2,9 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
-import { decodeMessage, encodeMessage } from '../../src/codec/message-bytes.ts';
 import type { Frame, FrameType } from '../../src/codec/peer-frame.ts';
 import { encodeFrame, FRAME_HEADER_BYTES, FRAME_TYPES, FrameReader } from '../../src/codec/peer-frame.ts';
 import { ProtocolError } from '../../src/errors.ts';
-import { messages } from './arbitraries.ts';
 import { assertFlipsAreRefused, assertRefused, join } from './damage.ts';
 
 const maxFrameBytes = 1024 * 1024;
@@ -108,25 +106,6 @@ describe('frames', () => {
       }),
       { numRuns: 10 },
     );
-  });
-
-  test('that leave the checksum of the body to their message refuse every flipped bit with it', () => {
-    const decode = (bytes: Uint8Array): unknown => readWhole(bytes).map(({ body }) => decodeMessage(body));
-    fc.assert(
-      fc.property(messages, (message) => {
-        const bytes = join(encodeFrame({ type: 'message', id: 0, body: encodeMessage(message), isSealed: true }));
-        assert.equal(Buffer.from(bytes).readUInt32LE(16), crc32(bytes.subarray(0, 16)));
-        assert.deepStrictEqual(decode(bytes), [message]);
-        assertFlipsAreRefused(bytes, { decode, error: ProtocolError });
-      }),
-      { numRuns: 50 },
-    );
-  });
-
-  test('of other types than messages have their body checked, whatever they claim', () => {
-    for (const type of (Object.keys(FRAME_TYPES) as FrameType[]).filter((each) => each !== 'message')) {
-      assert.throws(() => readWhole(join(encodeFrame({ type, id: 1, body: [], isSealed: true }))), /unknown flags 1/);
-    }
   });
 
   test('cut short are never taken for frames', () => {

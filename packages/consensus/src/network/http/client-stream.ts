@@ -101,7 +101,7 @@ export class ClientStream {
       return true;
     }
     this.#silence.onSent();
-    return this.#writer.write(laneOf(message), { type: 'message', id: NO_REQUEST, body, isSealed: true });
+    return this.#writer.write(laneOf(message), { type: 'message', id: NO_REQUEST, body });
   }
 
   /** The stream must be open and the signal not aborted. See `PeerConnection.request` for the errors. */

@@ -26,9 +26,7 @@ import {
 
 const LIMIT = 64 * 1024;
 const GOOD_FRAME = Buffer.concat(encodeFrame({ type: 'message', id: 0, body: encodeMessage(heartbeat(1)) }));
-const GOOD_APPEND = Buffer.concat(
-  encodeFrame({ type: 'message', id: 0, body: encodeMessage(append(1, 3, 200)), isSealed: true }),
-);
+const GOOD_APPEND = Buffer.concat(encodeFrame({ type: 'message', id: 0, body: encodeMessage(append(1, 3, 2000)) }));
 
 interface Started extends Served {
   readonly handler: RecordingHandler;

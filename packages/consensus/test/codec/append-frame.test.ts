@@ -1,0 +1,71 @@
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { crc32 } from 'node:zlib';
+import fc from 'fast-check';
+import { decodeMessage, encodeMessage } from '../../src/codec/message-bytes.ts';
+import { encodeFrame, FRAME_HEADER_BYTES, FrameReader } from '../../src/codec/peer-frame.ts';
+import { RECORD_HEADER_BYTES } from '../../src/codec/record.ts';
+import { normalEntry } from '../../src/core/entry.ts';
+import { logId } from '../../src/core/ids.ts';
+import type { AppendRequest, Message } from '../../src/core/message.ts';
+import { ProtocolError } from '../../src/errors.ts';
+import { assertFlipsAreRefused, assertRefused, join } from './damage.ts';
+
+const maxFrameBytes = 1024 * 1024;
+
+function appendOf(term: number, sizes: readonly number[], fill = term): AppendRequest {
+  const entries = sizes.map((size, i) => normalEntry(logId(term, 5 + i), 1000, new Uint8Array(size).fill(fill)));
+  return { type: 'append-request', term, epoch: 1, round: 1, prevLogId: logId(1, 4), entries, commitIndex: 4 };
+}
+
+function frameOf(message: Message): Uint8Array {
+  return join(encodeFrame({ type: 'message', id: 0, body: encodeMessage(message) }));
+}
+
+/** The zeros are for a frame that was made longer, and waits for more. */
+function decode(bytes: Uint8Array): Message[] {
+  const reader = new FrameReader({ maxFrameBytes });
+  const frames = reader.push(bytes);
+  return (frames.length > 0 ? frames : reader.push(new Uint8Array(maxFrameBytes))).map(({ body }) =>
+    decodeMessage(body),
+  );
+}
+
+describe('the frame of an append', () => {
+  for (const size of [10, 5000]) {
+    test(`refuses whole records of ${size} bytes that belong to another append`, () => {
+      const own = frameOf(appendOf(4, [size, size]));
+      const recordBytes = RECORD_HEADER_BYTES + size;
+      const first = own.length - 2 * recordBytes;
+      const others = { 'an earlier term': appendOf(2, [size, size]), 'another cluster': appendOf(4, [size, size], 9) };
+      for (const [whose, other] of Object.entries(others)) {
+        for (const count of [1, 2]) {
+          const spliced = own.slice();
+          spliced.set(frameOf(other).subarray(first, first + count * recordBytes), first);
+          assertRefused(spliced, { decode, error: ProtocolError }, `${count} records of ${whose}`);
+        }
+      }
+    });
+  }
+
+  test('has the checksum of all its bytes, and refuses flipped bits', () => {
+    fc.assert(
+      fc.property(fc.array(fc.nat(6000), { maxLength: 5 }), (sizes) => {
+        const message = appendOf(4, sizes);
+        const bytes = frameOf(message);
+        const crc = crc32(bytes.subarray(FRAME_HEADER_BYTES), crc32(bytes.subarray(0, 16)));
+        assert.equal(Buffer.from(bytes).readUInt32LE(16), crc);
+        assert.deepStrictEqual(decode(bytes), [message]);
+        assertFlipsAreRefused(bytes, { decode, error: ProtocolError });
+      }),
+      { numRuns: 30 },
+    );
+  });
+
+  test('leaves it to a large record to read its payload', () => {
+    const bytes = frameOf(appendOf(4, [4096, 4096]));
+    bytes[bytes.length - 1] = 0;
+    assert.equal(new FrameReader({ maxFrameBytes }).push(bytes).length, 1);
+    assert.throws(() => decode(bytes), /invalid entries of an append: at byte 4132: the checksum/);
+  });
+});
