@@ -250,8 +250,9 @@ export const PROTOCOL_MIN = 1;
  * 2: the requests `call` and `drain`; `versions` of an introduction
  * 3: the request `place`
  * 4: the request `drained`
+ * 5: the check in the header of a frame
  */
-export const PROTOCOL_MAX = 4;
+export const PROTOCOL_MAX = 5;
 
 /** The envelope that `own` sends to a peer first. */
 export function envelopeTo(peer: Peer, own: LocalIdentity): Envelope {

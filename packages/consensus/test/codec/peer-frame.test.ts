@@ -39,7 +39,7 @@ function expected(sent: readonly Sent[]): Frame[] {
 }
 
 function streamOf(sent: readonly Sent[]): Uint8Array {
-  return join(sent.flatMap(encodeFrame));
+  return join(sent.flatMap((frame) => encodeFrame(frame)));
 }
 
 /** Complete and nothing else, or it counts as refused. */
@@ -106,6 +106,22 @@ describe('frames', () => {
       }),
       { numRuns: 10 },
     );
+  });
+
+  test('of protocol 5 are refused for any flipped bit in the header, without waiting for the body', () => {
+    const decode = (bytes: Uint8Array): Frame[] => new FrameReader({ maxFrameBytes }).push(bytes);
+    const sent: Sent = { type: 'response', id: 7, body: [new Uint8Array(50)] };
+    const bytes = join(encodeFrame(sent, 5));
+    assert.deepStrictEqual(decode(bytes), expected([sent]));
+    for (let bit = 0; bit < 8 * 16; bit += 1) {
+      const header = bytes.slice(0, FRAME_HEADER_BYTES);
+      header[bit >>> 3] = (header[bit >>> 3] ?? 0) ^ (1 << (bit & 7));
+      assertRefused(header, { decode, error: ProtocolError }, `bit ${bit} flipped`);
+    }
+  });
+
+  test('for a peer of protocol 4 have no check in the header, which it would take for a group', () => {
+    assert.equal(Buffer.concat(encodeFrame({ type: 'hello', id: 0, body: [] }, 4)).readUInt32LE(12), 0);
   });
 
   test('cut short are never taken for frames', () => {

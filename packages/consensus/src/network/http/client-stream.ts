@@ -68,7 +68,7 @@ export class ClientStream {
     this.#line = line;
     this.#opened = opened;
     this.#onLost = onLost;
-    this.#writer = new FrameWriter(socket, config);
+    this.#writer = new FrameWriter(socket, config, opened.protocolMax);
     this.#silence = new Silence({
       ...config,
       onProbe: () => this.#sendHello(),

@@ -49,7 +49,7 @@ describe('admission of peers', () => {
       ['no version (BUG-13)', without(good, 'x-zlayer-protocol'), 426, 426],
       ['the version before', { ...good, 'x-zlayer-protocol': '1-1' }, 200, 101],
       ['an overlapping range', { ...good, 'x-zlayer-protocol': '1-9' }, 200, 101],
-      ['a later version', { ...good, 'x-zlayer-protocol': '5-9' }, 426, 426],
+      ['a later version', { ...good, 'x-zlayer-protocol': '6-7' }, 426, 426],
       ['no range', { ...good, 'x-zlayer-protocol': '1' }, 426, 426],
       // A handshake asks whoever is there.
       ['another cluster', { ...good, 'x-zlayer-cluster': 'cluster-b' }, 200, 409],
@@ -83,7 +83,7 @@ describe('admission of peers', () => {
     const answer = await call(addr, { headers: { ...GOOD_HEADERS, 'x-zlayer-protocol': '7-9' } });
     const { code, message } = JSON.parse(answer.body.toString());
     assert.equal(code, 'PEER_REFUSED');
-    assert.match(message, /protocol version mismatch.*7-9.*supported are 1-4/);
+    assert.match(message, /protocol version mismatch.*7-9.*supported are 1-5/);
     // A peer of another release answers the client like this.
     const other = createServer((_request, response) => {
       response.writeHead(426, { 'x-zlayer-protocol': '7-9' });

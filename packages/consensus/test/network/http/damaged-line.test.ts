@@ -1,0 +1,71 @@
+/** Two real ends, and between them something that changes what it carries. */
+import assert from 'node:assert/strict';
+import type { Socket } from 'node:net';
+import { connect, createServer } from 'node:net';
+import type { TestContext } from 'node:test';
+import { test } from 'node:test';
+import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
+import { heartbeat, heartbeatAnswer, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
+import { HttpNetwork } from '../../../src/network/http/http-network.ts';
+import type { PeerConnection } from '../../../src/ports/network.ts';
+import { listen, serve } from './http-world.ts';
+import { ManualTime } from './manual-time.ts';
+
+const DIRECTIONS = ['out', 'back'] as const;
+
+/** What happens to each chunk, by direction. */
+type Changes = Record<(typeof DIRECTIONS)[number], (chunk: Buffer) => Buffer>;
+
+interface Line {
+  readonly handler: RecordingHandler;
+  readonly events: RecordingEvents;
+  readonly connection: PeerConnection;
+  readonly changes: Changes;
+}
+
+/** No time passes on it, so no time limit helps. */
+async function openLine(t: TestContext): Promise<Line> {
+  const time = new ManualTime();
+  const handler = new RecordingHandler(2);
+  handler.onMessage = ({ reply }) => reply(heartbeatAnswer(1));
+  const served = await serve(handler, { clock: time, timers: time });
+  const changes: Changes = { out: (chunk) => chunk, back: (chunk) => chunk };
+  const pass = (from: Socket, to: Socket, direction: keyof Changes): void => {
+    from.on('data', (chunk: Buffer) => to.write(changes[direction](chunk)));
+    from.on('error', () => from.destroy()).on('close', () => to.end());
+  };
+  const proxy = createServer((near) => {
+    const far = connect(Number(served.addr.split(':')[1]), '127.0.0.1');
+    pass(near, far, 'out');
+    pass(far, near, 'back');
+  });
+  const addr = await listen(proxy);
+  const network = new HttpNetwork({ clock: time, timers: time });
+  t.after(async () => {
+    await network.close();
+    await served.close();
+    proxy.close();
+  });
+  await network.open(new RecordingHandler(1));
+  const events = new RecordingEvents();
+  const connection = network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events);
+  connection.send(heartbeat(1));
+  await events.messages.first();
+  return { handler, events, connection, changes };
+}
+
+function flipping(at: number): (chunk: Buffer) => Buffer {
+  return (chunk) => {
+    chunk[at] = (chunk[at] ?? 0) ^ 0x80;
+    return chunk;
+  };
+}
+
+for (const direction of DIRECTIONS) {
+  test(`a frame that was made 8 MiB longer on its way ${direction} ends the stream at once`, async (t) => {
+    const { events, connection, changes } = await openLine(t);
+    changes[direction] = flipping(10);
+    connection.send(heartbeat(2));
+    assert.match((await events.unreachable.first()).message, /a damaged frame: its header/);
+  });
+}
