@@ -20,9 +20,11 @@ const REASONS: Readonly<Record<string, string>> = {
 
 const TLS_CODE = /^(ERR_TLS|ERR_SSL|CERT_|DEPTH_ZERO|SELF_SIGNED|UNABLE_TO_)/;
 
-/** @returns `error` itself when it is one of the library's already */
+/** An error of the library stays as it is, unless it is for damaged bytes: the next connection may work. */
 export function toUnreachable(addr: string, error: unknown): ConsensusError {
-  return ConsensusError.is(error) ? error : new UnreachableError(addr, reasonOf(error), error);
+  return ConsensusError.is(error) && error.code !== 'PROTOCOL'
+    ? error
+    : new UnreachableError(addr, reasonOf(error), error);
 }
 
 /** Says what happened, and what to look at. */

@@ -5,7 +5,12 @@ import { connect, createServer } from 'node:net';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
-import { heartbeat, heartbeatAnswer, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
+import {
+  heartbeat,
+  heartbeatAnswer,
+  neverAborted,
+  RecordingEvents,
+} from '../../../../testing/src/conformance/network-world.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { PeerConnection } from '../../../src/ports/network.ts';
 import { listen, serve } from './http-world.ts';
@@ -67,5 +72,18 @@ for (const direction of DIRECTIONS) {
     changes[direction] = flipping(10);
     connection.send(heartbeat(2));
     assert.match((await events.unreachable.first()).message, /a damaged frame: its header/);
+  });
+}
+
+const WRITE = { type: 'propose', payload: Uint8Array.of(1), timeoutMs: 1000 } as const;
+
+for (const direction of DIRECTIONS) {
+  test(`after damage on the way ${direction}, a request that is not sent may be made again`, async (t) => {
+    const { events, connection, changes } = await openLine(t);
+    changes[direction] = flipping(30);
+    connection.send(heartbeat(2));
+    await events.unreachable.first();
+    const asked = connection.request(WRITE, { signal: neverAborted() });
+    await assert.rejects(asked, { code: 'UNREACHABLE', retry: 'safe', message: /a damaged frame/ });
   });
 }
