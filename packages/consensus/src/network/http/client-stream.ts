@@ -29,14 +29,11 @@ import { BusyError, IndeterminateError, PayloadTooLargeError, PeerRefusedError, 
 import type { PeerRequest, PeerResponse } from '../../ports/network.ts';
 import { envelopeTo } from '../../ports/network.ts';
 import { FrameIntake, TURN_BYTES } from './frame-intake.ts';
-import { FrameWriter, laneOf } from './frame-writer.ts';
+import { FrameWriter, LARGE, laneOf } from './frame-writer.ts';
 import type { LineParts, OpenedStream } from './open-stream.ts';
 import { toUnreachable } from './reach-error.ts';
 import { Silence } from './silence.ts';
 import { NO_REQUEST } from './wire.ts';
-
-/** These requests may have any size. Heartbeats must not wait behind them. */
-const LARGE: ReadonlySet<PeerRequest['type']> = new Set(['propose', 'place', 'snapshot', 'call']);
 
 /** A request without an answer. Thousands wait at a time, so each keeps little. */
 interface Asked {

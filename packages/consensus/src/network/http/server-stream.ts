@@ -19,7 +19,7 @@ import type { Envelope, InboundHandler, PeerRequest, PeerResponse } from '../../
 import { isRead } from '../../ports/network.ts';
 import { isRevoked } from './bearer-token.ts';
 import { FrameIntake } from './frame-intake.ts';
-import { FrameWriter } from './frame-writer.ts';
+import { FrameWriter, LARGE } from './frame-writer.ts';
 import type { PeerStream, PeerStreams } from './peer-streams.ts';
 import { LOOK_INTERVAL_MS } from './peer-streams.ts';
 import { maxFrameBytesOf, NO_REQUEST, requireProtocol } from './wire.ts';
@@ -35,6 +35,9 @@ const PROGRESS_BYTES = 4096;
 
 /** Answers above this size wait for the socket, and need room. */
 const LARGE_ANSWER_BYTES = 64 * 1024;
+
+/** Ids go round: one that is further back than this is new again. */
+const PAST_IDS = 65_536;
 
 export interface ServerStreamOptions {
   readonly streams: PeerStreams;
@@ -55,6 +58,8 @@ export class ServerStream implements PeerStream {
   /** The requests that the peer still waits for, by id. */
   readonly #answering = new Map<number, AbortController>();
   readonly #reply = (message: Message): void => this.#write('message-reply', encodeMessage(message));
+  /** Requests of one lane come in order, so a write that the line repeats is known by its id. */
+  #lastLargeId: number | null = null;
   #isOpen = true;
   /** For how long no frame was taken although the peer has something to finish. */
   #stuckMs = 0;
@@ -184,10 +189,13 @@ export class ServerStream implements PeerStream {
 
   /** What the node throws is the answer. Rejects for any other failure, which ends the stream. */
   async #answer(id: number, request: PeerRequest): Promise<void> {
-    if (this.#answering.has(id) || id === NO_REQUEST) {
-      this.refuse(new ProtocolError(`the request id ${id} is in use`));
+    const isLarge = LARGE.has(request.type);
+    const isPast = isLarge && this.#lastLargeId !== null && (this.#lastLargeId - id) >>> 0 < PAST_IDS;
+    if (this.#answering.has(id) || id === NO_REQUEST || isPast) {
+      this.refuse(new ProtocolError(`the request id ${id} is in use, or out of order`));
       return;
     }
+    this.#lastLargeId = isLarge ? id : this.#lastLargeId;
     const { inbound, from, streams } = this.#options;
     const abort = new AbortController();
     this.#answering.set(id, abort);

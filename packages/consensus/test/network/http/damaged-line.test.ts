@@ -87,3 +87,16 @@ for (const direction of DIRECTIONS) {
     await assert.rejects(asked, { code: 'UNREACHABLE', retry: 'safe', message: /a damaged frame/ });
   });
 }
+
+test('a write whose frame comes again after it was answered does not reach the node twice', async (t) => {
+  const { handler, connection, changes } = await openLine(t);
+  handler.onRequest = ({ respond }) => respond({ type: 'placed', places: [] });
+  const carried: Buffer[] = [];
+  changes.out = (chunk) => {
+    carried.push(chunk);
+    return Buffer.concat(carried);
+  };
+  await connection.request(WRITE, { signal: neverAborted() });
+  await assert.rejects(connection.request(WRITE, { signal: neverAborted() }), /request id 1 .* out of order/);
+  assert.equal(handler.requests.items.length, 1);
+});

@@ -168,7 +168,8 @@ test('what other streams keep takes the room for further large answers: they are
   const askThree = async (): Promise<readonly unknown[]> => {
     const before = responses.items.length;
     for (const [position, request] of [read, read, write].entries()) {
-      asking.write(Buffer.concat(encodeFrame({ type: 'request', id: position + 1, body: encodePeerRequest(request) })));
+      const id = before + position + 1;
+      asking.write(Buffer.concat(encodeFrame({ type: 'request', id, body: encodePeerRequest(request) })));
     }
     for (const { respond } of (await handler.requests.reach(before + 3)).slice(before)) {
       respond({ type: 'answered', leader: null, logId, payload: new Uint8Array(200 * KIB) });
