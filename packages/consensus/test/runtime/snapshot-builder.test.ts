@@ -24,6 +24,7 @@ async function makeKit(options: KitOptions = {}) {
   const store = new FakeSnapshotStore();
   await store.open();
   const kit = { time, machine, store, built: [] as StoredSnapshot[], failures: [] as unknown[], mayWrite: true };
+  const stream = { isBegun: false };
   const builder = new SnapshotBuilder(
     {
       stateMachine: machine,
@@ -37,6 +38,7 @@ async function makeKit(options: KitOptions = {}) {
       whenWhole: () => null,
       whenDurable: async () => undefined,
       mayWrite: () => kit.mayWrite,
+      hasGivenWay: () => stream.isBegun,
       isStateWrong: () => false,
       onBuilt: (snapshot) => kit.built.push(snapshot),
       onFailed: (error) => kit.failures.push(error),
@@ -48,7 +50,7 @@ async function makeKit(options: KitOptions = {}) {
     void machine.apply(entries(1, machine.applied().lastApplied.index + 1, toIndex + 1));
     builder.onApplied(toIndex);
   };
-  return Object.assign(kit, { builder, apply });
+  return Object.assign(kit, { builder, apply, stream });
 }
 
 function builtIndexes({ built }: { readonly built: readonly StoredSnapshot[] }): number[] {
@@ -260,6 +262,21 @@ test("nothing is written while a leader's snapshot waits to be installed", async
   await kit.time.runTurns();
   assert.equal(kit.store.gate.count('create'), 0);
   assert.deepEqual([kit.machine.openViews, kit.failures], [0, []]);
+});
+
+test("one whose place in the store a leader's snapshot takes has not failed", async () => {
+  const kit = await makeKit();
+  kit.machine.gate.hold('chunk');
+  kit.apply(10);
+  await kit.time.runTurns();
+  const { lastTimeMs, membership } = kit.machine.applied();
+  const writer = await kit.store.create({ id: 'leader', lastLogId: logId(1, 50), lastTimeMs, membership }, 'any');
+  kit.stream.isBegun = true;
+  kit.machine.gate.releaseOne();
+  await kit.time.runTurns();
+  await writer.close({ keep: false });
+  assert.deepEqual([kit.builder.isBuilding, kit.built, kit.failures], [false, [], []]);
+  assert.deepEqual([kit.machine.openViews, kit.store.openWriters], [0, 0]);
 });
 
 test('two snapshots of one position have different ids', async () => {

@@ -284,6 +284,12 @@ test('while one waits to be installed no other stream, and no own snapshot, take
   assert.deepEqual([kit.machine.state, kit.receiver.tryYield()], [['x', 'y'], true]);
 });
 
+test('the place in the store is known to be of a stream until an own snapshot takes it', async () => {
+  const kit = await makeKit();
+  await accepted(kit, await headerOf('s', 20));
+  assert.deepEqual([kit.receiver.hasPlace, kit.receiver.tryYield(), kit.receiver.hasPlace], [true, true, false]);
+});
+
 test('a stream whose place in the store was taken is refused at its end, instead of failing the installation', async () => {
   const kit = await makeKit();
   const header = await headerOf('s', 20);

@@ -25,6 +25,8 @@ export interface SnapshotBuilderParts {
   readonly whenDurable: (index: LogIndex) => Promise<void>;
   /** May a snapshot be written now? Not while one of the leader's is about to be installed. */
   readonly mayWrite: () => boolean;
+  /** Has one of the leader's begun to arrive since? */
+  readonly hasGivenWay?: () => boolean;
   /** Nothing may be made of this state. */
   readonly isStateWrong: () => boolean;
   /** A log in memory costs more while it is kept than a snapshot does. */
@@ -252,6 +254,11 @@ export class SnapshotBuilder {
         this.#meanwhileBytes = this.#bytesSinceLast(stateMachine.applied().lastApplied.index);
         onBuilt(snapshot, view.checksum?.() ?? null);
         return snapshot;
+      } catch (error) {
+        if (this.#parts.hasGivenWay?.() === true) {
+          return null;
+        }
+        throw error;
       } finally {
         await writer.close({ keep: false });
       }

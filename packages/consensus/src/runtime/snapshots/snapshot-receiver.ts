@@ -68,6 +68,11 @@ export class SnapshotReceiver {
     this.#inbox = new SnapshotInbox({ timers: parts.timers, receive: (from, header) => this.receive(from, header) });
   }
 
+  /** Has a stream begun since the last `tryYield`? */
+  get hasPlace(): boolean {
+    return this.#stream !== null;
+  }
+
   /** The next piece of a snapshot from a peer. */
   async take(from: NodeId, request: Extract<PeerRequest, { type: 'snapshot' }>): Promise<SnapshotAnswer> {
     return await this.#inbox.take(from, request);

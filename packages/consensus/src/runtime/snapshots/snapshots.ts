@@ -64,6 +64,7 @@ export class Snapshots {
         logBytes: (afterIndex, index) =>
           (afterIndex < applied.index ? replayedBytes : 0) + group.core.logBytesBetween(afterIndex + 1, index + 1),
         mayWrite: () => this.receiver.tryYield(),
+        hasGivenWay: () => this.receiver.hasPlace,
         isStateWrong,
         onBuilt: (snapshot, checksum) => this.#onBuilt(snapshot, checksum),
         onFailed: (error) => this.#onBuildFailed(error),
