@@ -30,6 +30,7 @@ export const FRAME_TYPES = {
 
 export type FrameType = keyof typeof FRAME_TYPES;
 
+/** @internal */
 export interface Frame {
   readonly type: FrameType;
   readonly id: number;
@@ -77,7 +78,7 @@ export function frameBytes(body: readonly Uint8Array[]): number {
 
 /** The chunks to write, in order. Large chunks of the body are among them as they are, and must not change any more. */
 export function encodeFrame({ type, id, body }: OutgoingFrame, protocolMax = 1): Uint8Array[] {
-  const bodyBytes = body.reduce((sum, chunk) => sum + chunk.byteLength, 0);
+  const bodyBytes = frameBytes(body) - FRAME_HEADER_BYTES;
   if (!Number.isInteger(id) || id < 0 || id > U32_MAX || bodyBytes > U32_MAX) {
     throw new RangeError(`a frame with id ${id} and a body of ${bodyBytes} bytes`);
   }
@@ -121,6 +122,7 @@ function countJoined(body: readonly Uint8Array[]): { joinedChunks: number; joine
   return { joinedChunks, joinedBytes };
 }
 
+/** @internal */
 export interface FrameReaderOptions {
   /** Header and body; a longer frame is refused as soon as it is announced. */
   readonly maxFrameBytes: number;
@@ -128,7 +130,10 @@ export interface FrameReaderOptions {
   readonly onCopied?: (chunk: Uint8Array) => void;
 }
 
-/** Makes frames of a stream of bytes, however these are cut into chunks. One per connection. */
+/**
+ * Makes frames of a stream of bytes, however these are cut into chunks. One per connection.
+ * @internal
+ */
 export class FrameReader {
   readonly #maxFrameBytes: number;
   readonly #onCopied: FrameReaderOptions['onCopied'];

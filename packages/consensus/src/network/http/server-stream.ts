@@ -59,7 +59,7 @@ export class ServerStream implements PeerStream {
   readonly #answering = new Map<number, AbortController>();
   readonly #reply = (message: Message): void => this.#write('message-reply', encodeMessage(message));
   /** Requests of one lane come in order, so a write that the line repeats is known by its id. */
-  #lastLargeId: number | null = null;
+  #lastLargeId = NO_REQUEST;
   #isOpen = true;
   /** For how long no frame was taken although the peer has something to finish. */
   #stuckMs = 0;
@@ -190,7 +190,7 @@ export class ServerStream implements PeerStream {
   /** What the node throws is the answer. Rejects for any other failure, which ends the stream. */
   async #answer(id: number, request: PeerRequest): Promise<void> {
     const isLarge = LARGE.has(request.type);
-    const isPast = isLarge && this.#lastLargeId !== null && (this.#lastLargeId - id) >>> 0 < PAST_IDS;
+    const isPast = isLarge && (this.#lastLargeId - id) >>> 0 < PAST_IDS;
     if (this.#answering.has(id) || id === NO_REQUEST || isPast) {
       this.refuse(new ProtocolError(`the request id ${id} is in use, or out of order`));
       return;
