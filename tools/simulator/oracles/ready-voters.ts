@@ -67,9 +67,8 @@ export class ReadyVoters implements Oracle {
   #note(entries: readonly Entry[]): void {
     for (const { membership, logId } of entries) {
       for (const { instanceId } of membership?.nodes.values() ?? []) {
-        if (!this.#addedAt.has(instanceId)) {
-          this.#addedAt.set(instanceId, logId.index);
-        }
+        // One further ahead was not committed: this entry is in its place, or before it.
+        this.#addedAt.set(instanceId, Math.min(this.#addedAt.get(instanceId) ?? logId.index, logId.index));
       }
     }
   }

@@ -191,13 +191,19 @@ describe('membership safety', () => {
 });
 
 describe('new voters have caught up', () => {
-  function promote(matchIndex: number): () => void {
+  function promote(matchIndex: number, lostIndex: number | null = null): () => void {
     const oracle = new ReadyVoters();
     const before = { ...membershipAt(2, 2, [1, 2]), membership: membershipAt(2, 2, [1, 2, 3], [1, 2]).membership };
     const learner = { ...before, membership: { ...before.membership, configs: [[1, 2]] } };
     const joint = membershipAt(2, 3, [1, 2], [1, 2, 3]);
     const progress = new Map([[3, { epoch: 1, matchIndex }]]);
     const leader = { role: 'leader', term: 2, terms: [2, 2, 2], progress } as const;
+    if (lostIndex !== null) {
+      oracle.issued(viewOf(), {
+        type: 'append',
+        entries: [membershipEntryOf({ ...learner, logId: logId(1, lostIndex) })],
+      });
+    }
     oracle.issued(viewOf(), { type: 'append', entries: [membershipEntryOf(learner)] });
     oracle.settled(viewOf({ ...leader, committed: learner }));
     return () => oracle.settled(viewOf({ ...leader, committed: learner, effective: joint }));
@@ -205,6 +211,11 @@ describe('new voters have caught up', () => {
 
   test('a learner that holds what was there when it was added may vote', () => {
     assert.doesNotThrow(promote(2));
+  });
+
+  test('an earlier leader has added it further ahead, and that entry was lost', () => {
+    assert.doesNotThrow(promote(2, 9));
+    assertViolates('new voters have caught up', promote(1, 9));
   });
 
   test('a learner that gets a vote with less', () => {
