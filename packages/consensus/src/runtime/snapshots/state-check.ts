@@ -193,6 +193,8 @@ export class StateCheck {
     const { nodeId, term, membership } = this.#parts.group.status;
     const own = this.#known.get(nodeId);
     if (own !== undefined && isSameLogId(own.at, at) && own.method === method) {
+      // Remembered for others, whose states went wrong earlier: the majority may not be heard again.
+      this.#agreedAt = own.value === value ? at : this.#agreedAt;
       return own.value === value;
     }
     const isWanting = (id: NodeId): boolean => this.#wanting.get(id) === term;

@@ -165,6 +165,29 @@ for (const [why, restart] of Object.entries({
   });
 }
 
+test('a leader that one wrong node has shown to be right repairs another, too (simulator seed 314867)', async (t) => {
+  const cluster = await wrongBesideRestartedLeader({ ids: FIVE, hasSnapshot: false });
+  const { stateCheck } = cluster.leader.runtime.loops.snapshots;
+  const asked = t.mock.method(stateCheck, 'answer');
+  const late = [4, 5].map((id) => cluster.node(id).snapshotStore.gate);
+  for (const gate of late) {
+    gate.hold('create');
+  }
+  await writeMany(cluster, 'b');
+  await cluster.time.advance(2000);
+  assert.deepEqual(codes(cluster.node(2)), ['STATE_DIVERGED']);
+  const right = asked.mock.calls.findLast(({ arguments: [from] }) => from === 3)?.arguments[1];
+  assert.equal(right?.checksum.at.index, 20);
+  // As from a node that an earlier leader told what the majority had.
+  stateCheck.answer(3, { ...right, type: 'want-state' });
+  await cluster.time.until(() => codes(cluster.node(2)).length === 0);
+  for (const gate of late) {
+    gate.release();
+  }
+  await converged(cluster);
+  await cluster.close();
+});
+
 test('a restarted leader whose snapshot is not that of the majority gives its state to nobody', async () => {
   const cluster = await wrongBesideRestartedLeader({ ids: FIVE, hasSnapshot: true, isWrong: true });
   await cluster.time.advance(10_000);
