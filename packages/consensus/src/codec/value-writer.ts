@@ -9,8 +9,8 @@ import { describePath } from './value-path.ts';
 /** A text of so many characters is written character by character: that is faster than a call of a native function. */
 const SHORT_TEXT = 24;
 
-/** Longer strings are measured, instead of reserving their worst-case size. */
-const MEASURED_TEXT = 4096;
+/** Longer strings are measured, instead of reserving their worst-case size. That takes longer than writing them. */
+const MEASURED_TEXT = 256 * 1024;
 
 const EXT_32_HEAD_BYTES = 6;
 

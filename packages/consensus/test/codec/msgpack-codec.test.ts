@@ -76,6 +76,7 @@ describe('the msgpack codec', () => {
       new Set(numbered(70_000, (i) => i)),
       numbered(70_000, (i) => -i - 1),
       'é漢😀'.repeat(30_000),
+      'é漢😀'.repeat(70_000),
       new Uint8Array(200_000).fill(7),
     ];
     for (const value of [...values, values]) {
