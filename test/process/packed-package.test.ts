@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, globSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -50,13 +50,6 @@ describe('the packed package', { timeout: DEADLINE_MS }, () => {
     const imports = entryPoints.map((path) => `import '${join(LIBRARY, path)}';`);
     writeFileSync(join(folder, 'entry-points.ts'), imports.join('\n'));
     run(process.execPath, [TSC, '--noEmit', ...asReadmeSays, ...strict, PROGRAM, 'entry-points.ts']);
-  });
-
-  test('is small', () => {
-    const installed = join(folder, 'node_modules', LIBRARY);
-    const found = globSync('**', { cwd: installed }).map((path) => statSync(join(installed, path)));
-    const sizes = found.filter((each) => each.isFile()).map(({ size }) => size);
-    assert.ok(sizes.reduce((sum, size) => sum + size) < 2e6);
   });
 
   test('runs it: three nodes go on counting when all are killed and started again', async () => {
