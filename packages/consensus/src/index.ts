@@ -126,5 +126,6 @@ export type { CommonNodeOptions, NodeOptions, StateElsewhere, StateInMemory } fr
 export { startNode } from './start-node.ts';
 export type { DurableStorage, DurableStorageOptions } from './storage/durable/open-durable-storage.ts';
 export { openDurableStorage } from './storage/durable/open-durable-storage.ts';
+export type { LockOptions } from './system/directory-lock.ts';
 export { consoleLogger } from './system/console-logger.ts';
 export { stopOnSignals } from './system/stop-on-signals.ts';

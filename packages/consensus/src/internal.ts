@@ -32,7 +32,7 @@ export { batchesFrom } from './storage/log-files/log-batch.ts';
 export { LogView } from './storage/log-files/log-view.ts';
 export { readSegmentHeader, SEGMENT_HEADER_BYTES } from './storage/log-files/segment-header.ts';
 export type { DirectoryLock } from './system/directory-lock.ts';
-export { lockDirectory } from './system/directory-lock.ts';
+export { LOCK_OPTIONS, lockDirectory } from './system/directory-lock.ts';
 export { freeBytes } from './system/free-bytes.ts';
 export { systemFileSystem } from './system/system-file-system.ts';
 export { backgroundTimers } from './system/system-ports.ts';

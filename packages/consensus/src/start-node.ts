@@ -17,6 +17,7 @@ import type { OperationsOptions } from './operations/operations-service.ts';
 import { mountedWith, operationsService } from './operations/operations-service.ts';
 import { SecondServer } from './operations/second-server.ts';
 import type { Logger } from './ports/logger.ts';
+import type { NodeStorage } from './ports/node-storage.ts';
 import type { OptionNames } from './ports/option-names.ts';
 import { checkOptionNames } from './ports/option-names.ts';
 import type { StateMachine } from './ports/state-machine.ts';
@@ -24,6 +25,8 @@ import { openDurableStorage } from './storage/durable/open-durable-storage.ts';
 import type { MemStateMachineOptions } from './storage/memory/index.ts';
 import { MemStateMachine, MemStorage } from './storage/memory/index.ts';
 import { consoleLogger } from './system/console-logger.ts';
+import type { LockOptions } from './system/directory-lock.ts';
+import { LOCK_OPTIONS } from './system/directory-lock.ts';
 import { stopOnSignals } from './system/stop-on-signals.ts';
 
 /** The state is given by `initialState` and `apply`, or by a `stateMachine`. */
@@ -41,7 +44,7 @@ export interface StateElsewhere<State, Request, Response> {
 }
 
 /** The options of `startNode` that don't depend on the kind of state. */
-export interface CommonNodeOptions {
+export interface CommonNodeOptions extends LockOptions {
   /** A positive whole number that no other node of the cluster has, the same at every start. */
   readonly id: NodeId;
   /** The `host:port` at which the other nodes reach this one. */
@@ -77,7 +80,8 @@ export interface CommonNodeOptions {
   readonly operationsAddress?: string | undefined;
   /**
    * Mounts the service in your own server, which must be reachable at `address`. Called once, before the node looks for
-   * its peers. By default the node starts a server there, on all interfaces if the host is a name.
+   * its peers. By default the node starts a server there, on all interfaces if the host is a name. In a
+   * `node:cluster` worker, listen with `exclusive: true`, so that no other worker receives this node's connections.
    */
   readonly listen?: ((service: RaftService) => unknown) | undefined;
   /**
@@ -101,6 +105,7 @@ const COMMON: OptionNames<CommonNodeOptions> = {
   join: 'flag?',
   autopilot: true,
   directory: 'text?',
+  ...LOCK_OPTIONS,
   authToken: true,
   tls: true,
   readToken: true,
@@ -159,9 +164,12 @@ export async function startNode<State, Request, Response>(
   const { operationsAddress } = options;
   let started: ConsensusNode<Request, Response, State> | null = null;
   const operations = operationsService(() => started, watchersOf(options));
-  const second = operationsAddress === undefined ? null : await SecondServer.open(operations, operationsAddress);
+  // The lock comes first: a process that still holds it also holds the ports.
+  const storage = await openStorage(options);
+  let second: SecondServer | null = null;
   try {
-    const node = await buildNode(options);
+    second = operationsAddress === undefined ? null : await SecondServer.open(operations, operationsAddress);
+    const node = await buildNode(options, storage);
     started = node;
     if (options.autopilot !== undefined) {
       startAutopilot(node, options.autopilot);
@@ -178,7 +186,7 @@ export async function startNode<State, Request, Response>(
     return node;
   } catch (error) {
     second?.close();
-    await started?.shutdown();
+    await (started === null ? storage.logStore.close() : started.shutdown());
     throw error;
   }
 }
@@ -190,8 +198,16 @@ function noteFailure(node: ConsensusNode<unknown, unknown>): void {
   }
 }
 
+async function openStorage(options: CommonNodeOptions): Promise<NodeStorage> {
+  const { directory, lockTimeoutMs, allowUnlocked, signal } = options;
+  return directory === undefined
+    ? new MemStorage()
+    : await openDurableStorage({ directory, lockTimeoutMs, allowUnlocked, signal });
+}
+
 async function buildNode<State, Request, Response>(
   options: NodeOptions<State, Request, Response>,
+  storage: NodeStorage,
 ): Promise<ConsensusNode<Request, Response, State>> {
   const { id, address, directory, tls, config = {}, logger = consoleLogger } = options;
   const network = new HttpNetwork({ ...credentialsOf(options), ...(tls && { tls }) });
@@ -199,16 +215,10 @@ async function buildNode<State, Request, Response>(
   if (directory === undefined) {
     logger.warn({}, `node ${id} has no directory: it forgets all when it stops, and has to be replaced then`);
   }
-  const storage = directory === undefined ? new MemStorage() : await openDurableStorage({ directory });
-  try {
-    return await new ConsensusNodeBuilder(id, address)
-      .withConfig(config)
-      .withLogger(logger)
-      .buildWith(storage, stateMachine, network);
-  } catch (error) {
-    await storage.logStore.close();
-    throw error;
-  }
+  return await new ConsensusNodeBuilder(id, address)
+    .withConfig(config)
+    .withLogger(logger)
+    .buildWith(storage, stateMachine, network);
 }
 
 /** Serves peers and monitors. */

@@ -27,9 +27,11 @@ export interface StartOptions extends CommonNodeOptions, Pick<CoordinateOptions,
  */
 export async function startCoordination(options: StartOptions): Promise<Coordination> {
   const { keptRevisions, stopOnSignals: isStoppedBySignals = false, ...nodeOptions } = options;
-  const { directory } = options;
+  const { directory, lockTimeoutMs, allowUnlocked } = options;
   const state =
-    directory === undefined ? memoryStateMachine() : diskStateMachine({ directory: join(directory, 'state') });
+    directory === undefined
+      ? memoryStateMachine()
+      : diskStateMachine({ directory: join(directory, 'state'), lockTimeoutMs, allowUnlocked });
   const node = await startNode({ ...nodeOptions, stateMachine: state });
   const keys = coordinate(node, state, { keptRevisions });
   if (isStoppedBySignals) {

@@ -1,6 +1,7 @@
 /** What a member is started with: etcd's own flags, by their names in camel case. */
+import type { LockOptions } from 'zlayer-consensus';
 
-export interface EtcdOptions {
+export interface EtcdOptions extends LockOptions {
   /** Of this member, and unique. Its id is derived from it. Default `'default'`. */
   readonly name?: string;
   /** Where it keeps its data; made if need be. Default: the name with `.etcd`, where the process runs. */

@@ -64,6 +64,8 @@ export function resolveOptions(options: EtcdOptions): ResolvedOptions {
       address: own.host,
       peers: all.map(({ host }) => host),
       directory: dataDir,
+      lockTimeoutMs: options.lockTimeoutMs,
+      allowUnlocked: options.allowUnlocked,
       join: options.initialClusterState === 'existing',
       metadata: metadataOf({ name, clientUrls: advertiseClientUrls, peerScheme: own.protocol.slice(0, -1) }),
       ...peerCredentials(all, options),

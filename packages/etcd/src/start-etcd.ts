@@ -46,7 +46,8 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   // For its owner alone, as etcd's: secrets are kept there. If it can't be made, the node says why.
   await mkdir(nodeOptions.directory, { recursive: true, mode: 0o700 }).catch(() => undefined);
   const stateDirectory = join(nodeOptions.directory, 'state');
-  const state = diskStateMachine({ directory: stateDirectory });
+  const { lockTimeoutMs, allowUnlocked } = options;
+  const state = diskStateMachine({ directory: stateDirectory, lockTimeoutMs, allowUnlocked });
   const node = await startMemberNode(resolved, { stateMachine: state, logger });
   try {
     checkPeerUrl(node, options);

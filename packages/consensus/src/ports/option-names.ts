@@ -4,8 +4,8 @@ import { describeValue } from '../errors.ts';
 
 /**
  * All names of an options type; the compiler sees that none is missing. The value says what the option may be, with `?`
- * if it can be left out: `'flag?'`, `'count?'`, `'function'`, `'synchronous'`, `'id'`, `'signal?'`, `'text'`; a
- * count may have a minimum, as `'count>=100?'`. Any other value: it is checked elsewhere.
+ * if it can be left out: `'flag?'`, `'count?'`, `'duration?'`, `'function'`, `'synchronous'`, `'id'`, `'signal?'`,
+ * `'text'`; a count may have a minimum, as `'count>=100?'`. Any other value: it is checked elsewhere.
  */
 export type OptionNames<Options> = { readonly [Name in keyof Options]-?: unknown };
 
@@ -25,6 +25,7 @@ const KINDS: { readonly [kind: string]: OptionRule } = {
   // Either would return at once, and do its work later or not at all.
   synchronous: { rule: 'must be a function that is neither async nor a generator', fits: isPlainFunction },
   count: { rule: 'must be a whole number', fits: isCounter },
+  duration: { rule: 'must be 0 or more milliseconds', fits: (value) => typeof value === 'number' && value >= 0 },
   id: { rule: 'must be a positive safe integer', fits: isNodeId },
   // Avoids `instanceof`: test environments have their own class.
   signal: { rule: 'must be an AbortSignal', fits: (value) => typeof Object(value).throwIfAborted === 'function' },

@@ -1,197 +1,284 @@
-/** Keeps a second process out of a directory, with nothing but what Node.js has. */
-import { randomUUID } from 'node:crypto';
+/**
+ * An exclusive lock on a directory. Node.js has no `flock`, so the lock is a listening socket, which the kernel also
+ * releases however its owner ends.
+ *
+ * Each contender listens on a Unix socket of its own in the directory, and then connects to all other sockets there. Of
+ * two concurrent contenders at least one sees the other and backs off. A socket that refuses connections belongs to a
+ * process that has ended, and is removed. Because the sockets are files, the lock works across network, PID and mount
+ * namespaces, but only between processes that share a kernel.
+ *
+ * On Windows the lock is one named pipe per directory, which only one server can create. That variant is untested.
+ */
+import { createHash, randomBytes } from 'node:crypto';
+import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { open, readdir, rm } from 'node:fs/promises';
-import type { Server } from 'node:net';
+import { open, readdir, realpath, rm, stat } from 'node:fs/promises';
+import type { Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { join, resolve } from 'node:path';
 import { StorageError } from '../errors.ts';
-import { storageFailure } from '../ports/storage-failure.ts';
+import type { OptionNames } from '../ports/option-names.ts';
+import { isMissing, storageFailure } from '../ports/storage-failure.ts';
 import { checkLocalDisk } from './local-disk.ts';
 import { systemFileSystem } from './system-file-system.ts';
-import { systemTimers } from './system-ports.ts';
+import { systemClock, systemRandom, systemTimers } from './system-ports.ts';
 
 const PREFIX = 'lock.';
-const ATTEMPTS = 3;
-/** Somebody may only have looked whether the directory is free. */
-const RETRY_MS = 50;
 
-/** Nothing else could be written there either. */
-const UNWRITABLE: readonly unknown[] = ['EACCES', 'EROFS', 'ENOSPC', 'EDQUOT'];
+/** Concurrent contenders may all back off, so each makes this many attempts, after random delays of up to `RETRY_MS`. */
+const ATTEMPTS_MIN = 3;
+const RETRY_MS = 100;
 
-/** The directory is ours until it is released, or the process ends, however it ends. */
+/** The longest socket path on macOS and the BSDs; Linux allows 107 bytes. Node.js may silently truncate longer ones. */
+const SOCKET_PATH_BYTES_MAX = 103;
+
+/** Errors of `listen` that do not mean that the file system lacks sockets, so `allowUnlocked` does not apply. */
+const ORDINARY_ERRORS: readonly unknown[] = ['EACCES', 'EROFS', 'ENOSPC', 'EDQUOT', 'EMFILE', 'ENFILE', 'ENOMEM'];
+
+/** How a data directory is locked against other processes, `node:cluster` workers, worker threads and containers. */
+export interface LockOptions {
+  /**
+   * How long to wait for another owner to release the directory, in milliseconds; `Infinity` waits without limit. Set
+   * it if a new process starts before the old one stops, as in `pm2 reload`. After the timeout the call rejects with a
+   * `StorageError`. Default 0.
+   */
+  readonly lockTimeoutMs?: number | undefined;
+  /**
+   * Continues without a lock if the file system cannot hold one (a Unix socket). You must then ensure that only one
+   * process uses the directory: two corrupt the data. A directory that is locked is still rejected. Default `false`.
+   */
+  readonly allowUnlocked?: boolean | undefined;
+}
+
+export const LOCK_OPTIONS: OptionNames<LockOptions> = { lockTimeoutMs: 'duration?', allowUnlocked: 'flag?' };
+
+/** Held until it is released or its thread ends. */
 export interface DirectoryLock {
-  /** Why nothing keeps others out; absent when something does. */
+  /** Why there is no real lock; set only with `allowUnlocked`. */
   readonly warning?: string;
+  /** @throws StorageError if the lock no longer protects the path, because it or the directory was removed or replaced */
+  check(): Promise<void>;
   /** Safe to call twice. */
   release(): Promise<void>;
 }
 
 /**
- * Makes the directory if need be. Each process listens on a socket of its own in it, and then looks whether another one
- * answers: of two that come at the same time at least one sees the other. The system closes the socket of a process that
- * ended; what is left of it is removed by the next one.
- *
- * It holds between all stores and processes of one machine, containers that share the directory included.
- * @throws StorageError when somebody else has the directory, it can't be written, or is on a network file system
+ * Creates the directory if it is missing, and locks it. `signal` aborts the wait; the call rejects with its reason.
+ * @throws StorageError if the directory is in use, cannot be locked or written, or is on a network file system
  */
-export async function lockDirectory(path: string): Promise<DirectoryLock> {
-  // As whoever joins names to it does: the system would follow links before it goes up.
+export async function lockDirectory(
+  path: string,
+  options: LockOptions & { readonly signal?: AbortSignal | undefined } = {},
+): Promise<DirectoryLock> {
+  const { lockTimeoutMs = 0, allowUnlocked = false, signal } = options;
+  // `join` removes `..` lexically, whereas the kernel would follow symbolic links first.
   const directory = resolve(path);
-  let lock: DirectoryLock | null;
+  const deadlineMs = systemClock.nowMs() + lockTimeoutMs;
   try {
     await systemFileSystem.makeDirectory(directory);
     await checkLocalDisk(directory);
-    lock = await tryLock(directory);
+    for (let attempt = 1; ; attempt += 1) {
+      signal?.throwIfAborted();
+      const lock = await tryLock(directory, allowUnlocked);
+      if (lock !== null) {
+        return lock;
+      }
+      const waitMs = deadlineMs - systemClock.nowMs();
+      if (waitMs > 0) {
+        await hasOwner(directory, { waitMs, signal });
+      } else if (attempt >= ATTEMPTS_MIN) {
+        break;
+      }
+      await new Promise<void>((done) => systemTimers.setTimer(RETRY_MS * systemRandom.next(), done));
+    }
   } catch (error) {
+    signal?.throwIfAborted();
     throw storageFailure('lock the directory', directory, error);
   }
-  if (lock !== null) {
-    return lock;
-  }
   throw new StorageError(
-    `${directory} is in use by another process, or by another store of this one: stop that first; every node needs a directory of its own`,
+    `${directory} is in use by another process, or by another store of this one (lockTimeoutMs is ${lockTimeoutMs}): ` +
+      'stop that first; every node needs a directory of its own',
   );
 }
 
-/** Does somebody have the directory? Changes nothing, and keeps nobody out. */
+/** True if the directory is locked. Changes nothing, and does not take the lock. */
 export async function isDirectoryInUse(path: string): Promise<boolean> {
   const directory = resolve(path);
   try {
-    const place = await SocketPlace.open(directory);
-    try {
-      return await place.isAnswering();
-    } finally {
-      await place.close();
-    }
+    return await hasOwner(directory);
   } catch (error) {
-    throw storageFailure('look who uses it', directory, error);
+    throw storageFailure('check its lock', directory, error);
   }
 }
 
-async function tryLock(directory: string): Promise<DirectoryLock | null> {
-  for (let attempt = 1; attempt <= ATTEMPTS; attempt += 1) {
-    const place = await SocketPlace.open(directory);
-    const own = await place.listen(`${PREFIX}${randomUUID()}`);
-    if (typeof own === 'string') {
-      await place.close();
-      const warning = `nothing keeps a second process out of ${directory}, see to it that there is none: ${own}`;
-      return { warning, release: async () => undefined };
+/** Resolves with `null` if the directory has another owner or contender. */
+async function tryLock(directory: string, allowUnlocked: boolean): Promise<DirectoryLock | null> {
+  const name = `${PREFIX}${randomBytes(8).toString('hex')}`;
+  let release: () => Promise<void>;
+  try {
+    release = await listen(await addressOf(directory, name));
+  } catch (error) {
+    const { code, message } = error as NodeJS.ErrnoException;
+    if (ORDINARY_ERRORS.includes(code)) {
+      throw error;
     }
-    if (await place.isOnlyFor(own.name)) {
-      return new HeldLock(place, own.server);
+    if (code === 'EADDRINUSE' || (await hasOwner(directory))) {
+      return null;
     }
-    await new HeldLock(place, own.server).release();
-    if (attempt < ATTEMPTS) {
-      await new Promise<void>((resolve) => systemTimers.setTimer(RETRY_MS * attempt, resolve));
+    const problem = `cannot lock ${directory} (${message})`;
+    if (!allowUnlocked) {
+      const remedy = 'use another directory, or set allowUnlocked if no second process can ever use this one';
+      throw new StorageError(`${problem}: ${remedy}`, error);
+    }
+    const warning = `${problem}; allowUnlocked is set, so make sure that no other process uses it`;
+    return { warning, check: async () => undefined, release: async () => undefined };
+  }
+  if (process.platform === 'win32') {
+    return { check: async () => undefined, release };
+  }
+  let lock: DirectoryLock | null = null;
+  try {
+    const path = join(directory, name);
+    // A contender that connected between our bind and listen calls has removed our socket as stale.
+    const id = (await removeOtherSockets(directory, name)) ? await fileId(path) : null;
+    lock = id === null ? null : { check: () => checkSocket(path, id), release };
+    return lock;
+  } finally {
+    if (lock === null) {
+      await release();
     }
   }
-  return null;
 }
 
-class HeldLock implements DirectoryLock {
-  readonly #place: SocketPlace;
-  readonly #server: Server;
-  #released: Promise<void> | null = null;
-
-  constructor(place: SocketPlace, server: Server) {
-    this.#place = place;
-    this.#server = server;
-  }
-
-  release(): Promise<void> {
-    // Closing removes the socket, too.
-    this.#released ??= new Promise<void>((resolve) => this.#server.close(() => resolve())).then(() =>
-      this.#place.close(),
-    );
-    return this.#released;
-  }
-}
-
-/** The sockets in a directory. Their paths have at most about 100 bytes; on Linux a descriptor stands for the directory. */
-class SocketPlace {
-  readonly #directory: string;
-  readonly #short: string;
-  readonly #close: () => Promise<void>;
-
-  private constructor(directory: string, short: string, close: () => Promise<void>) {
-    this.#directory = directory;
-    this.#short = short;
-    this.#close = close;
-  }
-
-  static async open(directory: string): Promise<SocketPlace> {
-    if (process.platform !== 'linux' || !existsSync('/proc/self/fd')) {
-      return new SocketPlace(directory, directory, async () => undefined);
-    }
-    const handle = await open(directory, 'r');
-    return new SocketPlace(directory, `/proc/self/fd/${handle.fd}`, () => handle.close());
-  }
-
-  async close(): Promise<void> {
-    await this.#close();
-  }
-
-  /** The server, or why there can be none. */
-  async listen(name: string): Promise<{ readonly name: string; readonly server: Server } | string> {
-    if (process.platform === 'win32') {
-      return 'this system has no sockets in directories';
-    }
-    const server = createServer((socket) => socket.destroy());
-    server.unref();
-    return await new Promise((resolve, reject) => {
-      server.once('error', (error: NodeJS.ErrnoException) =>
-        UNWRITABLE.includes(error.code) ? reject(error) : resolve(error.message),
-      );
-      server.listen(join(this.#short, name), () => resolve({ name, server }));
-    });
-  }
-
-  /** Does anybody answer? */
-  async isAnswering(): Promise<boolean> {
-    for (const name of await this.#names()) {
-      if (!isDead(await this.#ask(name))) {
-        return true;
-      }
-    }
-    return false;
-  }
-
-  /** Does nobody else answer? Removes what is left of processes that ended. */
-  async isOnlyFor(own: string): Promise<boolean> {
-    for (const name of await this.#names()) {
-      if (name === own) {
-        continue;
-      }
-      const failure = await this.#ask(name);
-      if (failure?.code === 'EACCES') {
-        throw failure;
-      }
-      if (!isDead(failure)) {
+/** Removes the sockets of processes that have ended. Resolves with `false` if one of them is still listening. */
+async function removeOtherSockets(directory: string, ownName: string): Promise<boolean> {
+  for (const name of await socketNames(directory)) {
+    if (name !== ownName) {
+      if (await isListening(await addressOf(directory, name))) {
         return false;
       }
-      await rm(join(this.#directory, name), { force: true });
+      await rm(join(directory, name), { force: true });
     }
-    // A process that looked before this one listened took it for a process that ended.
-    return (await this.#names()).includes(own);
   }
+  return true;
+}
 
-  async #names(): Promise<readonly string[]> {
-    return (await readdir(this.#directory)).filter((name) => name.startsWith(PREFIX));
-  }
-
-  /** Resolves with why nobody answered, or `null`. */
-  async #ask(name: string): Promise<NodeJS.ErrnoException | null> {
-    return await new Promise((resolved) => {
-      const socket = connect(join(this.#short, name), () => {
-        socket.destroy();
-        resolved(null);
-      });
-      socket.once('error', resolved);
-    });
+async function checkSocket(path: string, id: string): Promise<void> {
+  if ((await fileId(path)) !== id) {
+    throw new StorageError(`lost the lock ${path}: it or its directory was removed or replaced while in use`);
   }
 }
 
-function isDead(failure: NodeJS.ErrnoException | null): boolean {
-  return failure?.code === 'ECONNREFUSED' || failure?.code === 'ENOENT';
+/** Identifies the file at `path`, so that a copy can be told from the original. `null` if there is none. */
+async function fileId(path: string): Promise<string | null> {
+  try {
+    const { dev, ino } = await stat(path, { bigint: true });
+    return `${dev}:${ino}`;
+  } catch (error) {
+    if (isMissing(error)) {
+      return null;
+    }
+    throw error;
+  }
+}
+
+/** Delays the result of a probe until the owner releases the lock, `waitMs` have passed, or `signal` aborts. */
+interface Wait {
+  readonly waitMs: number;
+  readonly signal?: AbortSignal | undefined;
+}
+
+async function hasOwner(directory: string, wait?: Wait): Promise<boolean> {
+  for (const name of await socketNames(directory)) {
+    if (await isListening(await addressOf(directory, name), wait)) {
+      return true;
+    }
+  }
+  return false;
+}
+
+async function socketNames(directory: string): Promise<readonly string[]> {
+  return process.platform === 'win32' ? [PREFIX] : (await readdir(directory)).filter((name) => name.startsWith(PREFIX));
+}
+
+/** A path for `listen` and `connect`, valid until `close` is called. */
+interface SocketAddress {
+  readonly path: string;
+  close(): Promise<void>;
+}
+
+async function addressOf(directory: string, name: string): Promise<SocketAddress> {
+  const close = async (): Promise<void> => undefined;
+  if (process.platform === 'win32') {
+    const hash = createHash('sha256').update((await realpath(directory)).toLowerCase());
+    return { path: `\\\\.\\pipe\\zlayer-lock-${hash.digest('hex')}`, close };
+  }
+  const path = join(directory, name);
+  if (Buffer.byteLength(path) <= SOCKET_PATH_BYTES_MAX) {
+    return { path, close };
+  }
+  if (process.platform !== 'linux' || !existsSync('/proc/self/fd')) {
+    throw new Error(`the path of its socket exceeds ${SOCKET_PATH_BYTES_MAX} bytes; a shorter symbolic link works`);
+  }
+  const handle = await open(directory, 'r');
+  return { path: `/proc/self/fd/${handle.fd}/${name}`, close: () => handle.close() };
+}
+
+/** Resolves with a function that stops listening and removes the socket. Takes ownership of `address`. */
+async function listen(address: SocketAddress): Promise<() => Promise<void>> {
+  const waiters = new Set<Socket>();
+  const server = createServer((socket) => {
+    waiters.add(socket);
+    socket.on('close', () => waiters.delete(socket));
+    socket.on('error', () => socket.destroy());
+    socket.unref().resume();
+  }).unref();
+  try {
+    // Without `exclusive`, a `node:cluster` worker asks the primary process to bind the socket.
+    await once(server.listen({ path: address.path, exclusive: true }), 'listening');
+  } catch (error) {
+    await address.close();
+    throw error;
+  }
+  // A failed `accept` does not affect the lock.
+  server.on('error', () => undefined);
+  let released: Promise<void> | null = null;
+  return () => {
+    released ??= new Promise((closed) => server.close(closed)).then(() => address.close());
+    for (const socket of waiters) {
+      socket.destroy();
+    }
+    return released;
+  };
+}
+
+/**
+ * True if a server listened at `address` when the call began. Takes ownership of `address`.
+ *
+ * A waiter keeps one connection open instead of polling. Polling would fill the backlog of an owner that is paused, and
+ * macOS then refuses connections as if the owner had ended.
+ */
+async function isListening(address: SocketAddress, wait?: Wait): Promise<boolean> {
+  const socket = connect({ path: address.path, ...(wait?.signal && { signal: wait.signal }) });
+  try {
+    await once(socket, 'connect');
+    if (wait !== undefined) {
+      const timer = systemTimers.setTimer(wait.waitMs, () => socket.destroy());
+      await once(socket.resume(), 'close').finally(() => timer.cancel());
+    }
+    return true;
+  } catch (error) {
+    const { code = '' } = error as NodeJS.ErrnoException;
+    if (['ECONNREFUSED', 'ENOENT'].includes(code)) {
+      return false;
+    }
+    // The owner's backlog is full, or it has just released the lock.
+    if (['EAGAIN', 'ECONNRESET', 'EPIPE'].includes(code)) {
+      return true;
+    }
+    throw error;
+  } finally {
+    socket.destroy();
+    await address.close();
+  }
 }

@@ -1,12 +1,14 @@
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
-import { fork } from 'node:child_process';
+import { fork, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { Worker } from 'node:worker_threads';
 import { SOURCE_FLAGS } from '../../../../tools/shared/source-flags.ts';
 import { isDirectoryInUse, lockDirectory } from '../../src/system/directory-lock.ts';
 
@@ -80,4 +82,64 @@ test('a path that goes up behind a link is the one that names are joined to', as
   const lock = await lockDirectory(`${root}/link/../data`);
   await assert.rejects(lockDirectory(join(root, 'data')), IN_USE);
   await lock.release();
+});
+
+test('a waiter acquires the lock when the owner is killed', async (t) => {
+  const directory = newDirectory(t);
+  const holder = await startHolder(t, directory);
+  const waiting = lockDirectory(directory, { lockTimeoutMs: Number.POSITIVE_INFINITY });
+  await assert.rejects(lockDirectory(directory, { lockTimeoutMs: 200 }), /is in use .*lockTimeoutMs is 200/);
+  holder.kill('SIGKILL');
+  await (await waiting).release();
+});
+
+test('concurrent waiters acquire the lock one at a time', async (t) => {
+  const directory = newDirectory(t);
+  let owners = 0;
+  const use = async (): Promise<void> => {
+    const lock = await lockDirectory(directory, { lockTimeoutMs: 30_000 });
+    owners += 1;
+    assert.equal(await isDirectoryInUse(directory), true);
+    assert.equal(owners, 1);
+    owners -= 1;
+    await lock.release();
+  };
+  await Promise.all(Array.from({ length: 8 }, use));
+  assert.deepEqual(readdirSync(directory), []);
+});
+
+test('a signal aborts the wait for the lock', async (t) => {
+  const directory = newDirectory(t);
+  const lock = await lockDirectory(directory);
+  const options = { lockTimeoutMs: Number.POSITIVE_INFINITY, signal: AbortSignal.timeout(100) };
+  await assert.rejects(lockDirectory(directory, options), (error) => error === options.signal.reason);
+  await lock.release();
+});
+
+test('a worker thread holds the lock until it is terminated', async (t) => {
+  const directory = newDirectory(t);
+  const worker = new Worker(HOLDER, { argv: [directory] });
+  t.after(() => worker.terminate());
+  await once(worker, 'message');
+  await assert.rejects(lockDirectory(directory), IN_USE);
+  await worker.terminate();
+  await (await lockDirectory(directory)).release();
+});
+
+const CONTAINER = ['--map-root-user', '--net', '--pid', '--mount', '--mount-proc', '--kill-child'];
+
+test('a container that mounts the directory at another path holds the lock until it is killed', {
+  skip: spawnSync('unshare', [...CONTAINER, 'mount', '--bind', '/tmp', '/mnt']).status !== 0,
+}, async (t) => {
+  const directory = newDirectory(t);
+  const script = 'mount --bind "$0" /mnt && exec "$@" /mnt';
+  const holder = [process.execPath, ...SOURCE_FLAGS, fileURLToPath(HOLDER)];
+  const command = [...CONTAINER, 'sh', '-c', script, directory, ...holder];
+  const container = spawn('unshare', command, { stdio: ['ignore', 'ignore', 'inherit', 'ipc'] });
+  t.after(() => container.kill('SIGKILL'));
+  await once(container, 'message');
+  await assert.rejects(lockDirectory(directory), IN_USE);
+  assert.match(spawnSync('unshare', command).stderr.toString(), IN_USE.message);
+  container.kill('SIGKILL');
+  await (await lockDirectory(directory, { lockTimeoutMs: 30_000 })).release();
 });

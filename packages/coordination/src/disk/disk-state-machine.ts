@@ -1,18 +1,19 @@
 /** The state on the disk, where it may be larger than memory. Needs the packages `lmdb` and `fs-native-extensions`. */
+import type { LockOptions } from 'zlayer-consensus';
 import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
 import type { Request, Response } from '../core/requests.ts';
 import type { ReadTables } from '../core/tables.ts';
 import type { Apply, TablesMachine } from '../state-machine/coordination-state-machine.ts';
 import { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
 
-export interface DiskStateOptions {
+export interface DiskStateOptions extends LockOptions {
   /** Of this state alone; made if need be. On a local disk. */
   readonly directory: string;
 }
 
 class DiskMachine extends LmdbStateMachine<Request, Response> implements TablesMachine {
-  constructor({ directory }: DiskStateOptions, apply: Apply) {
-    super({ directory, apply });
+  constructor({ directory, lockTimeoutMs, allowUnlocked }: DiskStateOptions, apply: Apply) {
+    super({ directory, lockTimeoutMs, allowUnlocked, apply });
   }
 
   readTables<T>(read: (tables: ReadTables) => T): T {

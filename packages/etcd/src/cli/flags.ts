@@ -5,6 +5,7 @@ import type { EtcdOptions } from '../options.ts';
 const SETTINGS = new Map<string, (value: string, name: string, all: ReadonlyMap<string, string>) => EtcdOptions>([
   ['name', (name) => ({ name })],
   ['data-dir', (dataDir) => ({ dataDir })],
+  ['lock-timeout', (value, name) => ({ lockTimeoutMs: durationOf(value, name) })],
   ['listen-client-urls', (value) => ({ listenClientUrls: value.split(',') })],
   ['advertise-client-urls', (value) => ({ advertiseClientUrls: value.split(',') })],
   ['listen-metrics-urls', (value) => ({ listenMetricsUrls: value.split(',') })],
@@ -32,6 +33,7 @@ const SETTINGS = new Map<string, (value: string, name: string, all: ReadonlyMap<
 const SWITCHES = new Map<string, (isOn: boolean) => EtcdOptions>([
   ['client-cert-auth', (clientCertAuth) => ({ clientCertAuth })],
   ['allow-unauthenticated', (allowUnauthenticated) => ({ allowUnauthenticated })],
+  ['allow-unlocked', (allowUnlocked) => ({ allowUnlocked })],
 ]);
 
 /** Flags of etcd that many command lines have, and that have nothing to set here. */
@@ -87,6 +89,7 @@ const FLAGS_OF_OPTIONS = new Map([
   ['watchProgressIntervalMs', 'watch-progress-notify-interval'],
   ['heartbeatIntervalMs', 'heartbeat-interval'],
   ['electionTimeoutMs', 'election-timeout'],
+  ['lockTimeoutMs', 'lock-timeout'],
 ]);
 
 /** A message about options, for somebody who has given flags. */

@@ -17,6 +17,8 @@ const HELP = `An etcd on Node.js. Without flags it starts one member for this ma
   --demo                              three members on this machine, in demo.etcd, and nothing else
   --name NAME                         of this member; its id is derived from it. Default: default
   --data-dir DIRECTORY                Default: NAME.etcd
+  --lock-timeout TIME                 how long to wait if another process uses the directory. Default: 0s
+  --allow-unlocked                    starts even if the file system cannot lock the directory
   --listen-client-urls URL,URL        Default: http://localhost:2379
   --advertise-client-urls URL,URL     what others tell clients. Default: where it listens
   --listen-peer-urls URL,URL          Default: its URL for peers; all interfaces if that has a name

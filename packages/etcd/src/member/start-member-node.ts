@@ -21,7 +21,7 @@ export async function startMemberNode(
           : createSecureServer({ ...options.tls, requestCert: true, rejectUnauthorized: true }, service);
       service.attach(server);
       // To Go 0.0.0.0 is all interfaces, also those of IPv6.
-      server.listen({ port, signal: over.signal, ...(host !== '0.0.0.0' && { host }) });
+      server.listen({ port, exclusive: true, signal: over.signal, ...(host !== '0.0.0.0' && { host }) });
       await once(server, 'listening').catch((error: unknown) => {
         const rule = `must be an address of this machine that is free (${String(error)})`;
         throw new ConfigError([{ field: 'listenPeerUrls', value: `${host}:${port}`, rule }]);

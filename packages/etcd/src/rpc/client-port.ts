@@ -89,7 +89,7 @@ export async function openClientPort(
     tls === undefined
       ? createServer(SOCKET_OPTIONS, serve)
       : createSecureServer({ ...tls, ...SOCKET_OPTIONS, ALPNCallback: chooseProtocol }, serve);
-  await once(server.listen({ host, port }), 'listening');
+  await once(server.listen({ host, port, exclusive: true }), 'listening');
   const bound = server.address();
   const boundPort = typeof bound === 'object' && bound !== null ? bound.port : port;
   return {

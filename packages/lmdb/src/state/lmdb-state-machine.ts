@@ -215,7 +215,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
 
   async #open(identity?: StoreIdentity): Promise<AppliedState> {
     try {
-      const directory = await StateDirectory.open(this.#options.directory, identity);
+      const directory = await StateDirectory.open(this.#options.directory, identity, this.#options);
       try {
         if (directory.isEmpty) {
           const built = await directory.build((environment) => environment.write([], NOTHING_APPLIED));

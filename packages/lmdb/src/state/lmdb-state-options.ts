@@ -1,11 +1,12 @@
 /** What an `LmdbStateMachine` is made of. */
-import type { RequestVersions } from 'zlayer-consensus';
+import type { LockOptions, RequestVersions } from 'zlayer-consensus';
 import type { OptionNames } from 'zlayer-consensus/internal';
+import { LOCK_OPTIONS } from 'zlayer-consensus/internal';
 import type { ApplyContext, Synchronous } from 'zlayer-consensus/storage/memory';
 import type { StateTransaction } from './state-transaction.ts';
 
 /** Where the state is, and what a request does to it. */
-export interface LmdbStateMachineOptions<Request, Response> {
+export interface LmdbStateMachineOptions<Request, Response> extends LockOptions {
   /** Of this state machine alone; made if need be. On a local disk. */
   readonly directory: string;
   /**
@@ -41,6 +42,7 @@ export interface LmdbStateMachineOptions<Request, Response> {
 
 export const LMDB_STATE_MACHINE_OPTIONS: OptionNames<LmdbStateMachineOptions<unknown, unknown>> = {
   directory: 'text',
+  ...LOCK_OPTIONS,
   apply: 'synchronous',
   validate: 'synchronous?',
   versions: true,

@@ -12,7 +12,7 @@
  * whole state: after a crash at any instant it is the old one or the new one. What is left over goes at the next start.
  */
 import { join } from 'node:path';
-import type { StoreIdentity } from 'zlayer-consensus';
+import type { LockOptions, StoreIdentity } from 'zlayer-consensus';
 import type { DirectoryLock } from 'zlayer-consensus/internal';
 import { checkKeptFor, lockDirectory, storeName, systemFileSystem } from 'zlayer-consensus/internal';
 import { lmdbError } from '../lmdb-errors.ts';
@@ -45,8 +45,8 @@ export class StateDirectory {
    * @throws IdentityError when the state was kept beside another log
    * @throws StorageError when somebody else has it, or it can't be written
    */
-  static async open(path: string, identity?: StoreIdentity): Promise<StateDirectory> {
-    const lock = await lockDirectory(path);
+  static async open(path: string, identity?: StoreIdentity, options?: LockOptions): Promise<StateDirectory> {
+    const lock = await lockDirectory(path, options);
     try {
       const names = await list(path);
       const numbers = names.map((name) => Number(STATE_NAME.exec(name)?.[1] ?? 0));

@@ -45,7 +45,11 @@ export async function listenAt(
   const { host, port } = parsed;
   const isOwn = isIP(host) !== 0 || host === 'localhost';
   try {
-    await once(server.listen({ port, ...(signal && { signal }), ...(isOwn && { host }) }), 'listening');
+    // Without `exclusive`, `node:cluster` workers share the port, and each would get some of the peers' connections.
+    await once(
+      server.listen({ port, exclusive: true, ...(signal && { signal }), ...(isOwn && { host }) }),
+      'listening',
+    );
   } catch (error) {
     const rule =
       codeOf(error) === 'EADDRNOTAVAIL'

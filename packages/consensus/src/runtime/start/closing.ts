@@ -11,7 +11,9 @@ export async function closeRunning(parts: RuntimeParts, loops: readonly Loop[]):
   const { network, stateMachine, snapshotStore, logStore } = parts;
   await closeWithin(parts, async () => {
     await Promise.allSettled([network.close(), ...loops.map((loop) => loop.stop())]);
-    await Promise.allSettled([stateMachine.close(), snapshotStore.close(), logStore.close()]);
+    await Promise.allSettled([stateMachine.close(), snapshotStore.close()]);
+    // The log store holds the directory lock. A process that waits for the lock must find everything else closed.
+    await Promise.allSettled([logStore.close()]);
   });
 }
 
@@ -33,8 +35,5 @@ async function closeWithin(
 
 /** What was opened for a node that could not be started. */
 export async function closeOpened(parts: RuntimeParts): Promise<void> {
-  const { network, stateMachine, snapshotStore, logStore } = parts;
-  await closeWithin(parts, async () => {
-    await Promise.allSettled([network.close(), stateMachine.close(), snapshotStore.close(), logStore.close()]);
-  });
+  await closeRunning(parts, []);
 }

@@ -5,8 +5,8 @@ import { StorageError } from '../../errors.ts';
 import type { NodeStorage } from '../../ports/node-storage.ts';
 import { checkOptionNames } from '../../ports/option-names.ts';
 import { storageFailure } from '../../ports/storage-failure.ts';
-import type { DirectoryLock } from '../../system/directory-lock.ts';
-import { lockDirectory } from '../../system/directory-lock.ts';
+import type { DirectoryLock, LockOptions } from '../../system/directory-lock.ts';
+import { LOCK_OPTIONS, lockDirectory } from '../../system/directory-lock.ts';
 import { systemFileSystem } from '../../system/system-file-system.ts';
 import { FileSnapshotStore } from '../snapshot-files/file-snapshot-store.ts';
 import { MarkedLogStore } from './marked-log-store.ts';
@@ -14,11 +14,13 @@ import { readMovedMembers } from './moved-members-file.ts';
 import { isHalfRestored } from './unfinished-restore.ts';
 
 /** Where the data is, and how much of the past is kept. */
-export interface DurableStorageOptions {
+export interface DurableStorageOptions extends LockOptions {
   /** A directory on a local disk, for this node only; created if missing. */
   readonly directory: string;
   /** Snapshots kept besides the newest one, to fall back on when that is damaged. Default 1. */
   readonly olderSnapshots?: number;
+  /** Aborts the wait for the lock; the call rejects with the signal's reason. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** The storage of one node. Pass it to the node whole; the node closes it. */
@@ -49,12 +51,13 @@ export interface DurableStorage extends NodeStorage, AsyncDisposable {
  * ```
  *
  * Ownership is checked when a node is built with it: another node's or cluster's data is refused.
- * @throws StorageError when the directory can't be written, is in use, or is on a network file system
+ * @throws StorageError when the directory can't be written or locked, is in use, or is on a network file system
  */
 export async function openDurableStorage(options: DurableStorageOptions): Promise<DurableStorage> {
-  checkOptionNames('openDurableStorage', options, { directory: 'text', olderSnapshots: 'count?' });
+  const names = { ...LOCK_OPTIONS, directory: 'text', olderSnapshots: 'count?', signal: 'signal?' };
+  checkOptionNames('openDurableStorage', options, names);
   const { directory, olderSnapshots = 1 } = options;
-  const lock = await lockDirectory(directory);
+  const lock = await lockDirectory(directory, options);
   let knownAddresses: readonly string[];
   try {
     if (isHalfRestored(await systemFileSystem.list(resolve(directory)))) {
