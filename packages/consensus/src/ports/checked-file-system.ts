@@ -25,6 +25,7 @@ function checked(path: string, inner: OpenFile): OpenFile {
     write: (position, bytes) => attempt('write it', path, () => inner.write(position, bytes)),
     truncate: (sizeBytes) => attempt('truncate it', path, () => inner.truncate(sizeBytes)),
     sync: () => attempt('sync it', path, () => inner.sync()),
+    isAt: (other) => attempt('check it', path, async () => (await inner.isAt?.(other)) ?? true),
     close: () => attempt('close it', path, () => inner.close()),
   };
 }

@@ -16,6 +16,8 @@ export interface OpenFile {
   truncate(sizeBytes: number): Promise<void>;
   /** Content and size are on the disk when it resolves. The file's name is not: see `syncDirectory`. */
   sync(): Promise<void>;
+  /** False if this file, while open, is no longer at `path`: it was removed, moved or replaced. Optional. */
+  isAt?(path: string): Promise<boolean>;
   /** Does not make anything durable. Safe to call twice. */
   close(): Promise<void>;
 }

@@ -73,6 +73,11 @@ export interface LogStore {
    * range holds any. Indexes outside the log are left out.
    */
   read(fromIndex: LogIndex, toIndex: LogIndex, maxBytes: number): Promise<readonly Entry[]>;
+  /**
+   * Rejects if a restart would not find what is written now, because the store's files were removed or replaced. Writes
+   * to such files still succeed, so the node calls this every heartbeat interval, and stops if it rejects.
+   */
+  checkFiles?(): Promise<void>;
   /** Free bytes on the disk, if there is one. A node refuses writes before it is full. */
   freeBytes?(): Promise<number>;
   /** How many bytes it takes on the disk. */

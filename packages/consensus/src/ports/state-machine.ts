@@ -132,6 +132,8 @@ export interface StateMachine<Request, Response, View = unknown> {
    * the call must be on the disk by then. Resolves with about the size of a snapshot, bytes. Calls may overlap.
    */
   syncInPlace?(): Promise<number>;
+  /** Rejects if a durable state's files were removed or replaced, which stops the node. See `LogStore.checkFiles`. */
+  checkFiles?(): Promise<void>;
   /** The formats (`codecId`) that `restore` reads. Others are refused before the transfer instead of after it. */
   readonly snapshotFormats?: readonly string[];
   /** Replaces the state by that of a snapshot, all or nothing. */

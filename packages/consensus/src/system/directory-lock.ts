@@ -12,14 +12,15 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { open, readdir, realpath, rm, stat } from 'node:fs/promises';
+import { open, readdir, realpath, rm } from 'node:fs/promises';
 import type { Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { join, resolve } from 'node:path';
 import { StorageError } from '../errors.ts';
 import type { OptionNames } from '../ports/option-names.ts';
-import { isMissing, storageFailure } from '../ports/storage-failure.ts';
+import { storageFailure } from '../ports/storage-failure.ts';
 import { checkLocalDisk } from './local-disk.ts';
+import { fileId } from './system-file.ts';
 import { systemFileSystem } from './system-file-system.ts';
 import { systemClock, systemRandom, systemTimers } from './system-ports.ts';
 
@@ -166,19 +167,6 @@ async function removeOtherSockets(directory: string, ownName: string): Promise<b
 async function checkSocket(path: string, id: string): Promise<void> {
   if ((await fileId(path)) !== id) {
     throw new StorageError(`lost the lock ${path}: it or its directory was removed or replaced while in use`);
-  }
-}
-
-/** Identifies the file at `path`, so that a copy can be told from the original. `null` if there is none. */
-async function fileId(path: string): Promise<string | null> {
-  try {
-    const { dev, ino } = await stat(path, { bigint: true });
-    return `${dev}:${ino}`;
-  } catch (error) {
-    if (isMissing(error)) {
-      return null;
-    }
-    throw error;
   }
 }
 

@@ -1,6 +1,8 @@
 /** A file of the real file system, open. */
 import type { FileHandle } from 'node:fs/promises';
+import { stat } from 'node:fs/promises';
 import type { OpenFile } from '../ports/file-system.ts';
+import { isMissing } from '../ports/storage-failure.ts';
 
 /** Closing waits for calls under way: no other file can get the descriptor while one of them uses it. */
 export class SystemFile implements OpenFile {
@@ -53,7 +55,28 @@ export class SystemFile implements OpenFile {
     await this.#handle.datasync();
   }
 
+  async isAt(path: string): Promise<boolean> {
+    if (this.#handle.fd < 0) {
+      return true;
+    }
+    const { dev, ino } = await this.#handle.stat({ bigint: true });
+    return (await fileId(path)) === `${dev}:${ino}`;
+  }
+
   async close(): Promise<void> {
     await this.#handle.close();
+  }
+}
+
+/** Identifies the file at `path`, so that a copy can be told from the original. `null` if there is none. */
+export async function fileId(path: string): Promise<string | null> {
+  try {
+    const { dev, ino } = await stat(path, { bigint: true });
+    return `${dev}:${ino}`;
+  } catch (error) {
+    if (isMissing(error)) {
+      return null;
+    }
+    throw error;
   }
 }

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { mock, test } from 'node:test';
 import type { NodeId } from '../../src/core/ids.ts';
 import { NoSpaceError } from '../../src/errors.ts';
 import { drive, FakeCluster, watch } from '../support/fake-node.ts';
@@ -116,4 +116,18 @@ test('what the stores take on the disk is told, a while after the start', async 
   assert.equal(leader.runtime.metrics().usedDiskBytes, null);
   await time.advance(11_000);
   assert.equal(leader.runtime.metrics().usedDiskBytes, 7);
+});
+
+test('logs once, and reports free space as unknown, while the disk cannot be measured', async () => {
+  const { cluster } = await makeCluster();
+  const { time, leader } = cluster;
+  await time.advance(1000);
+  const warn = mock.method(leader.runtime.host.logger, 'warn');
+  leader.logStore.freeBytes = () => Promise.reject(new Error('EIO'));
+  await time.advance(1000);
+  assert.deepEqual(
+    warn.mock.calls.map((call) => call.arguments[1]),
+    [`node ${leader.id} cannot measure its disk space: Error: EIO`],
+  );
+  assert.equal(leader.runtime.loops.disk.room.freeBytes, null);
 });

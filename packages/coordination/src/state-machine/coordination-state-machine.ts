@@ -166,6 +166,10 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
     return applied;
   }
 
+  async checkFiles(): Promise<void> {
+    await this.#machine.checkFiles?.();
+  }
+
   applied(): AppliedState {
     return this.#machine.applied();
   }

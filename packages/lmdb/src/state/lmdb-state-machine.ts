@@ -130,6 +130,11 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     this.#version = version;
   }
 
+  /** @throws StorageError if the directory or its lock was removed or replaced */
+  async checkFiles(): Promise<void> {
+    await this.#opened?.directory.checkLock();
+  }
+
   applied(): AppliedState {
     return this.#opened?.store.applied ?? this.#applied;
   }

@@ -121,6 +121,10 @@ export class StateDirectory {
     await this.#attempt('remove an old state', () => remove(environment.place));
   }
 
+  async checkLock(): Promise<void> {
+    await this.#lock.check();
+  }
+
   async close(): Promise<void> {
     await this.#lock.release();
   }

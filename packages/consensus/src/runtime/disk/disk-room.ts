@@ -24,7 +24,7 @@ const RECALL_TIMEOUTS = 20;
 export type RoomRequest = Extract<PeerRequest, { type: 'disk-room' }>;
 
 export interface DiskRoomParts
-  extends Pick<RuntimeParts, 'nodeId' | 'config' | 'clock' | 'timers' | 'logStore' | 'snapshotStore'> {
+  extends Pick<RuntimeParts, 'nodeId' | 'config' | 'clock' | 'timers' | 'logger' | 'logStore' | 'snapshotStore'> {
   readonly group: Group;
   readonly health: Health;
   readonly connection: (peer: NodeId) => PeerConnection | null;
@@ -40,6 +40,7 @@ export class DiskRoom {
   #sizesDueMs: number;
   #hasRoom = true;
   #isLooking = false;
+  #hasFailed = false;
   /** Until when others are taken to have no room, unless they say so again. */
   readonly #fullUntilMs = new Map<NodeId, number>();
   /** What the leader was told last, and when. */
@@ -72,7 +73,7 @@ export class DiskRoom {
     }
     this.#isLooking = true;
     this.#look()
-      .catch(() => undefined)
+      .catch((error: unknown) => this.#onFailure(error))
       .finally(() => {
         this.#isLooking = false;
       });
@@ -109,6 +110,17 @@ export class DiskRoom {
       const sizes = used.filter((bytes) => bytes !== undefined);
       this.usedBytes = sizes.length === 0 ? null : sizes.reduce((sum, bytes) => sum + bytes);
     }
+    this.#hasFailed = false;
+  }
+
+  /** Reports the first of consecutive failures. Writes continue: on a full disk they fail, and that stops the node. */
+  #onFailure(error: unknown): void {
+    const { nodeId, logger } = this.#parts;
+    this.freeBytes = null;
+    if (!this.#hasFailed) {
+      logger.warn({ nodeId, error }, `node ${nodeId} cannot measure its disk space: ${String(error)}`);
+    }
+    this.#hasFailed = true;
   }
 
   #judge(): void {

@@ -22,6 +22,7 @@ function patientLog(store: LogStore, parts: PatienceParts): LogStore {
     truncate: (fromIndex) => answered(parts, 'cut the log', store.truncate(fromIndex), FOR_ALL_DATA),
     purge: (upTo) => answered(parts, 'cut the log', store.purge(upTo), FOR_ALL_DATA),
     read: (fromIndex, toIndex, maxBytes) => answered(parts, 'read the log', store.read(fromIndex, toIndex, maxBytes)),
+    checkFiles: async () => await store.checkFiles?.(),
     freeBytes: async () => (await store.freeBytes?.()) ?? Number.POSITIVE_INFINITY,
     ...(store.usedBytes !== undefined && { usedBytes: store.usedBytes.bind(store) }),
     close: () => store.close(),

@@ -111,6 +111,10 @@ export class SessionStateMachine implements AnyStateMachine {
     return applied;
   }
 
+  async checkFiles(): Promise<void> {
+    await this.#inner.checkFiles?.();
+  }
+
   applied(): AppliedState {
     return this.#inner.applied();
   }

@@ -30,6 +30,7 @@ export function watchLoop(host: Host, peers: PeerLoop, disk: DiskLoop, builder: 
     new LeaderLine({ ...host, forwarder: peers.forwarder }),
     peers.moved,
     disk.room,
+    filesCheck(host),
     peers.drains,
   ];
   return new Watchdog({
@@ -45,4 +46,19 @@ export function watchLoop(host: Host, peers: PeerLoop, disk: DiskLoop, builder: 
     onDiskHang: () => group.giveUpLeading(),
     onDiskLost: (ms) => host.fail(lostError('write the log', ms)),
   });
+}
+
+/** Stops the node if its files were removed or replaced. At most one check is in flight. */
+function filesCheck({ logStore, stateMachine, fail }: Host): { look(): void } {
+  let isChecking = false;
+  return {
+    look: () => {
+      if (!isChecking) {
+        isChecking = true;
+        Promise.all([logStore.checkFiles?.(), stateMachine.checkFiles()]).then(() => {
+          isChecking = false;
+        }, fail);
+      }
+    },
+  };
 }

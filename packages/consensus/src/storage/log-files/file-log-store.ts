@@ -192,6 +192,14 @@ export class FileLogStore implements LogStore {
     return await log.read({ fromIndex, toIndex }, maxBytes);
   }
 
+  /** @throws StorageError if the current segment or the directory lock was removed or replaced */
+  async checkFiles(): Promise<void> {
+    if ((await this.#log?.isInPlace()) === false) {
+      throw new StorageError(`the log in ${this.#directory} was removed or replaced while in use`);
+    }
+    await this.#lock?.check();
+  }
+
   async freeBytes(): Promise<number> {
     return await this.#fileSystem.freeBytes(this.#directory);
   }

@@ -125,6 +125,8 @@ export class LogReader {
     const file = this.#files.get(number) ?? this.#fileSystem.openForReading(path);
     this.#files.delete(number);
     this.#files.set(number, file);
+    // The caller gets the error. A cached failure would make the segment unreadable until the next restart.
+    file.catch(() => this.#files.get(number) === file && this.#files.delete(number));
     const [oldest] = this.#files.keys();
     if (this.#files.size > OPEN_FILES_MAX && oldest !== undefined) {
       this.forget(oldest).catch(() => undefined);

@@ -79,6 +79,11 @@ export class OpenedLog {
     return await this.read({ fromIndex, toIndex }, maxBytes);
   }
 
+  /** False if the segment that is being written was removed or replaced. */
+  isInPlace(): Promise<boolean> {
+    return this.#segments.isInPlace();
+  }
+
   /** Drops empty segments. A failed removal is retried at the next start. */
   dropPurged(): void {
     const firstNeeded = this.image.places.all[0]?.segment ?? this.#segments.number;

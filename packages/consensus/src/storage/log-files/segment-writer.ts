@@ -72,6 +72,14 @@ export class SegmentWriter {
     this.#batchNumber = batchNumber;
   }
 
+  /** False if the segment that is being written was removed or replaced. */
+  async isInPlace(): Promise<boolean> {
+    const current = this.#current;
+    const isAt = await current?.file?.isAt?.(join(this.#parts.directory, segmentName(current.number)));
+    // A segment that was completed during the check may already have been recycled.
+    return isAt !== false || current !== this.#current;
+  }
+
   hasRoomFor(frames: readonly Uint8Array[]): boolean {
     const { sizeBytes = 0 } = this.#current ?? {};
     return this.#offset + batchBytes(frames) + CLOSING_BYTES <= sizeBytes;

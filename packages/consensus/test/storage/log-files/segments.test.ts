@@ -228,6 +228,15 @@ describe('a log in files', () => {
     assert.throws(() => new FileLogStore({ directory: '' }), TypeError);
   });
 
+  test('opens a segment again after a read failed to open it', async (t) => {
+    const lab = new LogLab();
+    await lab.open();
+    await lab.store.append([sampleEntry(1, 1, 200)]);
+    t.mock.method(lab.fileSystem, 'openForReading', () => Promise.reject(new Error('EMFILE')), { times: 1 });
+    await assert.rejects(lab.readAll(), /EMFILE/);
+    assert.equal((await lab.readAll()).length, 1);
+  });
+
   test('makes another spare file when somebody has removed the one that there was', async () => {
     const lab = new LogLab();
     await lab.open();
