@@ -28,7 +28,7 @@ export class SessionModel {
       this.#sessions.set(logId.index, { ttlMs, usedMs: timeMs, answeredUpTo: 0, applied: new Set() });
       return blankEntry(logId, timeMs);
     }
-    if (wrapped.type === 'activation') {
+    if (wrapped.type === 'activation' || wrapped.type === 'recovery') {
       return blankEntry(logId, timeMs);
     }
     if (wrapped.type === 'plain') {

@@ -11,6 +11,19 @@ const WIDTH = 100;
 /** Of a request that is left out. */
 const PAYLOAD_CHARACTERS = 500;
 
+/** Shared by `restore` and `recover-quorum`. */
+export const BUMP_INDEX_OPTION = {
+  name: 'bump-index',
+  value: 'INDEX',
+  text: 'continue the log after it (the time in microseconds)',
+} as const;
+
+export function bumpText(bumpIndex: number): string {
+  return bumpIndex === 0
+    ? 'not bumped, so positions and fencing tokens will repeat'
+    : `bumped to ${bumpIndex} at the first start; earlier positions are compacted`;
+}
+
 export function recoveryText(plan: RecoveryPlan, outcome: 'done' | 'dry-run' | 'declined'): string {
   const { directory, nodeId, before, after } = plan;
   if (outcome === 'declined') {
@@ -45,7 +58,8 @@ function changesText({ nodeId, before, after }: RecoveryPlan): string {
 }
 
 /** What may be lost, what may come back, who is shut out, and what to do next. */
-function meaning({ nodeId, after, resurrected, lostMembers, isLogDiscarded, skipped }: RecoveryPlan): string {
+function meaning(plan: RecoveryPlan): string {
+  const { nodeId, before, after, bumpIndex, resurrected, lostMembers, isLogDiscarded, skipped } = plan;
   const lost = nodesText(lostMembers);
   const isAlone = lostMembers.length === 0;
   const points = [
@@ -59,7 +73,8 @@ function meaning({ nodeId, after, resurrected, lostMembers, isLogDiscarded, skip
       : [
           `Shut out: ${lost}. They and this node refuse each other. Stop them, should they come back: a majority of them goes on as a cluster of its own, and says so in its log and health(). Remove their data before they join again.`,
         ]),
-    `Changed in the log, in one write: identity, hard state and committed position; appended: entry ${positionText(after.lastLogId)}.${isLogDiscarded ? ' Removed: the entries, which a snapshot was about to replace.' : ` ${skipped === null ? 'No' : 'No other'} entry is changed or removed.`}`,
+    `Changed in the log, in one write: identity, hard state and committed position; appended: ${entriesText(before.lastLogId.index + 1, after.lastLogId.index + 1)}.${isLogDiscarded ? ' Removed: the entries, which a snapshot was about to replace.' : ` ${skipped === null ? 'No' : 'No other'} entry is changed or removed.`}`,
+    `Log index: ${bumpText(bumpIndex)}.`,
     `Next: start node ${nodeId}, check what it serves, and add further nodes with empty directories and ids that were never used.`,
   ];
   return points.map((point) => wrapped(`- ${point}`, WIDTH).replaceAll('\n', '\n  ')).join('\n');

@@ -5,6 +5,7 @@
  *   in a session  = mark | 1 : u8 | session : u64 | number : u64 | unanswered : u16 | request
  *   registration  = mark | 2 : u8 | ttl in ms : u64
  *   activation    = mark | 3 : u8 | version : u32           requests are of this version from here on
+ *   recovery      = mark | 4 : u8 | bump index : u64        the log continues after this index; see `bump-index.ts`
  *   in none       = request
  *                 | mark | 0 : u8 | request        where the request itself begins with the mark
  * ```
@@ -26,6 +27,7 @@ const PLAIN = 0;
 const IN_SESSION = 1;
 const REGISTRATION = 2;
 const ACTIVATION = 3;
+const RECOVERY = 4;
 
 const TYPE_OFFSET = 4;
 const SESSION_ID_OFFSET = 5;
@@ -34,6 +36,7 @@ const UNANSWERED_OFFSET = 21;
 const PLAIN_BYTES = 5;
 const REGISTRATION_BYTES = 13;
 const ACTIVATION_BYTES = 9;
+const RECOVERY_BYTES = 13;
 
 /** What a session adds to each request. */
 const SESSION_HEAD_BYTES = 23;
@@ -54,7 +57,8 @@ export type WrappedRequest =
   | { readonly type: 'plain'; readonly request: Uint8Array }
   | (RequestNumber & { readonly type: 'in-session'; readonly request: Uint8Array })
   | { readonly type: 'registration'; readonly ttlMs: number }
-  | { readonly type: 'activation'; readonly version: number };
+  | { readonly type: 'activation'; readonly version: number }
+  | { readonly type: 'recovery'; readonly bumpIndex: number };
 
 /** For a request without a session. Most are returned as they are. */
 export function wrapPlain(request: Uint8Array): Uint8Array {
@@ -162,6 +166,18 @@ export function isActivation(payload: Uint8Array): boolean {
   return isWrapped(payload) && payload[TYPE_OFFSET] === ACTIVATION;
 }
 
+export function encodeRecovery(bumpIndex: number): Uint8Array {
+  const bytes = wrapped(new Uint8Array(RECOVERY_BYTES), RECOVERY, new Uint8Array(0));
+  putCounter(bytes, PLAIN_BYTES, bumpIndex);
+  return bytes;
+}
+
+/** The index in a recovery entry; `null` for any other payload. Only the offline tools create such entries. */
+export function bumpIndexIn(payload: Uint8Array): number | null {
+  const request = isWrapped(payload) && payload[TYPE_OFFSET] === RECOVERY ? unwrap(payload) : null;
+  return request?.type === 'recovery' ? request.bumpIndex : null;
+}
+
 export function isWrapped(payload: Uint8Array): boolean {
   return payload[0] === MARK_0 && payload[1] === MARK_1 && payload[2] === MARK_2 && payload[3] === MARK_3;
 }
@@ -186,6 +202,11 @@ export function unwrap(payload: Uint8Array): WrappedRequest {
     const version = reader.u32();
     reader.end();
     return { type: 'activation', version };
+  }
+  if (type === RECOVERY) {
+    const bumpIndex = reader.counter();
+    reader.end();
+    return { type: 'recovery', bumpIndex };
   }
   if (type !== IN_SESSION) {
     throw makeError(`it is of type ${type}`);

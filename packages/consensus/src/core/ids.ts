@@ -20,9 +20,9 @@ export const NO_LOG_ID: LogId = Object.freeze({ term: 0, index: 0 });
 
 /**
  * The largest term, index, time or size that a peer may send: far enough below 2^53 that arithmetic on it stays exact.
- * Checked when a message is decoded.
+ * Checked when a message is decoded. A recovery sets the index to the time in microseconds, which fits until 2112.
  */
-export const COUNTER_MAX: number = 2 ** 48;
+export const COUNTER_MAX: number = 2 ** 52;
 
 /** Makes a LogId with the one shape all LogIds share. */
 export function logId(term: Term, index: LogIndex): LogId {

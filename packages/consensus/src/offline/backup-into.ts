@@ -108,7 +108,7 @@ async function tryRestore(parent: string, { file, ...work }: InspectBackupOption
   try {
     await fileSystem.makeDirectory(place);
     const directory = join(place, 'data');
-    await restoreBackup({ file, directory, nodeId: 1, address: 'nowhere:1', ...work });
+    await restoreBackup({ file, directory, nodeId: 1, address: 'nowhere:1', bumpIndex: 0, ...work });
     const { isSound, findings } = await verifyStorage({ directory, ...work });
     if (!isSound) {
       throw new CorruptionError(`${file} can't be restored: ${findings.map(findingText).join('; ')}`);

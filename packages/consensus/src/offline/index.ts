@@ -16,6 +16,7 @@ export { inspectBackup } from './inspect-backup.ts';
 export type { InspectedEntry, InspectOptions, LogStatus, StorageReport } from './inspect-storage.ts';
 export { inspectStorage } from './inspect-storage.ts';
 export type { KeepRules } from './kept-backups.ts';
+export type { BumpOptions } from './new-owner.ts';
 export type { RecoverQuorumOptions, RecoveryPlan, RecoveryReport, RecoveryState } from './recover-quorum.ts';
 export { recoverQuorum } from './recover-quorum.ts';
 export type { RecoveryNote } from './recovery-note.ts';

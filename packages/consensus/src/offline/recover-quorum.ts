@@ -1,6 +1,5 @@
 /** Makes a survivor go on alone, after a majority of the voters is lost for good. */
 
-import { membershipEntry } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import { COUNTER_MAX } from '../core/ids.ts';
@@ -16,7 +15,8 @@ import { isDirectoryInUse, lockDirectory } from '../system/directory-lock.ts';
 import { systemClock } from '../system/system-ports.ts';
 import type { Finding } from './finding.ts';
 import { findingText } from './finding.ts';
-import { checkNode, membershipOf, newClusterId, nextLogId } from './new-owner.ts';
+import type { BumpOptions } from './new-owner.ts';
+import { checkNode, membershipOf, newClusterId, recoveredEnd, recoveryEntries } from './new-owner.ts';
 import { writeRecoveryNote } from './recovery-note.ts';
 import type { SkippedEntry } from './skipped-entry.ts';
 import { planSkip } from './skipped-entry.ts';
@@ -30,7 +30,7 @@ import type { OfflineOptions } from './work.ts';
 import { WORK_OPTIONS, Work } from './work.ts';
 
 /** Which survivor goes on alone. */
-export interface RecoverQuorumOptions extends OfflineOptions {
+export interface RecoverQuorumOptions extends OfflineOptions, BumpOptions {
   /** The survivor's, as for `openDurableStorage`. No node may run on it. */
   readonly directory: string;
   /** Whose directory it is: for safety, the id has to be said. */
@@ -54,6 +54,7 @@ const RECOVER_OPTIONS: OptionNames<RecoverQuorumOptions> = {
   nodeId: 'id',
   address: 'text?',
   skipEntry: 'count?',
+  bumpIndex: 'count?',
   confirm: 'function?',
   isDryRun: 'flag?',
 };
@@ -64,6 +65,8 @@ export interface RecoveryPlan {
   readonly nodeId: NodeId;
   readonly before: RecoveryState;
   readonly after: RecoveryState;
+  /** The index after which the log continues once the node has started; 0 if it continues after `after.lastLogId`. */
+  readonly bumpIndex: LogIndex;
   /** Entries of unknown fate that become committed, `[fromIndex, toIndex)`; `null` when there are none. */
   readonly resurrected: { readonly fromIndex: LogIndex; readonly toIndex: LogIndex } | null;
   /** Members of the cluster as it was: what they hold beyond this node's log is lost, and they are shut out. */
@@ -93,7 +96,8 @@ export interface RecoveryReport {
 /**
  * Appends an entry that makes the node the only voter, in a new term, and gives the store a new cluster id. Members of
  * the old cluster and this node refuse each other from then on. All of it happens in one commit. Nothing that was in
- * the log is changed, except for the entry that is to be left out; everything in it counts as committed.
+ * the log is changed, except for the entry that is to be left out; everything in it counts as committed. At its first
+ * start the node moves its log to `bumpIndex`, so that no position or fencing token of the old cluster is used again.
  *
  * Of several survivors, take the one that `compareStorages` names: it has every write that was acknowledged by a majority
  * which included one of them.
@@ -101,7 +105,7 @@ export interface RecoveryReport {
  * @throws CorruptionError when the node could not start from what is there
  * @throws IdentityError when it is another node's
  * @throws MembershipError when there is nothing to recover from
- * @throws RangeError when the entry that is to be left out is none that could be
+ * @throws RangeError when the entry that is to be left out is none that could be, or `bumpIndex` is out of range
  */
 export async function recoverQuorum(options: RecoverQuorumOptions): Promise<RecoveryReport> {
   checkOptionNames('recoverQuorum', options, RECOVER_OPTIONS);
@@ -168,7 +172,7 @@ function planOf(survey: StorageSurvey, options: RecoverQuorumOptions): Omit<Reco
     throw new MembershipError(`node ${nodeId} is no member of the last membership that it knows: say its address`);
   }
   checkNode(nodeId, address);
-  const lastLogId = nextLogId(end, records.hardState.term);
+  const { lastLogId, bumpIndex } = recoveredEnd(end, records.hardState.term, options);
   if (lastLogId.term >= COUNTER_MAX) {
     throw new CorruptionError(NO_TERM);
   }
@@ -184,6 +188,7 @@ function planOf(survey: StorageSurvey, options: RecoverQuorumOptions): Omit<Reco
       committed: lastLogId,
       membership: membershipOf({ nodeId, address, instanceId, metadata: known?.metadata ?? null }),
     },
+    bumpIndex,
     resurrected: end.index > committed.index ? { fromIndex: committed.index + 1, toIndex: end.index + 1 } : null,
     lostMembers: [...membership.nodes.keys()].filter((id) => id !== nodeId),
     isLogDiscarded: isLogSuperseded,
@@ -222,10 +227,10 @@ export function checkStartable({ paths, findings, records, covered }: StorageSur
 }
 
 function writesOf(
-  { before, after, isLogDiscarded }: RecoveryPlan,
+  { before, after, bumpIndex, isLogDiscarded }: RecoveryPlan,
   { records, lastTimeMs }: StorageSurvey,
 ): readonly LogWrite[] {
-  const entry = membershipEntry(after.lastLogId, Math.max(systemClock.wallMs(), lastTimeMs), after.membership);
+  const entries = recoveryEntries({ lastLogId: after.lastLogId, bumpIndex }, after.membership, lastTimeMs);
   const discard: readonly LogWrite[] = [
     { type: 'truncate', fromIndex: records.lastPurged.index + 1 },
     { type: 'purge', upTo: before.lastLogId },
@@ -234,7 +239,7 @@ function writesOf(
     ...(isLogDiscarded ? discard : []),
     { type: 'identity', identity: after.identity },
     { type: 'hard-state', hardState: after.hardState },
-    { type: 'append', entries: [entry] },
+    { type: 'append', entries },
     { type: 'committed', committed: after.committed },
   ];
 }

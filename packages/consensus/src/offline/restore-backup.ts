@@ -2,7 +2,7 @@
 
 import { resolve } from 'node:path';
 import type { Entry } from '../core/entry.ts';
-import { blankEntry, membershipEntry } from '../core/entry.ts';
+import { blankEntry } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import { IdentityError } from '../errors.ts';
@@ -12,17 +12,18 @@ import { checkOptionNames } from '../ports/option-names.ts';
 import type { SnapshotStore } from '../ports/snapshot-store.ts';
 import { openDurableStorage } from '../storage/durable/open-durable-storage.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
-import { systemClock, systemRandom } from '../system/system-ports.ts';
+import { systemRandom } from '../system/system-ports.ts';
 import type { BackupHeader } from './backup-format.ts';
 import type { BackupPart } from './backup-reader.ts';
 import { BackupReader } from './backup-reader.ts';
 import { checkEmpty, fillDirectory } from './fill-directory.ts';
-import { checkNode, membershipOf, newClusterId, nextLogId, ownLogId } from './new-owner.ts';
+import type { BumpOptions, RecoveredEnd } from './new-owner.ts';
+import { checkNode, membershipOf, newClusterId, ownLogId, recoveredEnd, recoveryEntries } from './new-owner.ts';
 import type { OfflineOptions } from './work.ts';
 import { WORK_OPTIONS, Work } from './work.ts';
 
 /** What to restore, and whose data it becomes. */
-export interface RestoreOptions extends OfflineOptions {
+export interface RestoreOptions extends OfflineOptions, BumpOptions {
   /** The backup. */
   readonly file: string;
   /** Where the data goes: not there yet, or empty. */
@@ -47,6 +48,7 @@ const RESTORE_OPTIONS: OptionNames<RestoreOptions> = {
   address: 'text',
   clusterName: 'text?',
   toIndex: 'count?',
+  bumpIndex: 'count?',
   isDryRun: 'flag?',
 };
 
@@ -59,8 +61,10 @@ export interface RestoreReport {
   readonly identity: StoreIdentity;
   readonly address: string;
   readonly hardState: HardState;
-  /** The entry with the new membership. */
+  /** The last entry that the restore appended. */
   readonly lastLogId: LogId;
+  /** The index after which the log continues once the node has started; 0 if it continues after `lastLogId`. */
+  readonly bumpIndex: LogIndex;
   /** Entries that held a membership of the old cluster, and are blank now. */
   readonly blankedIndexes: readonly LogIndex[];
 }
@@ -68,11 +72,12 @@ export interface RestoreReport {
 /**
  * The state is that of the backup: its snapshot, and its entries at their old positions. Memberships of the old cluster
  * are taken out, and a last entry makes the node the only voter. The cluster id is new, so that nodes of the old cluster
- * and of this one refuse each other. Further nodes join as new ones.
+ * and of this one refuse each other. Further nodes join as new ones. At its first start the node moves its log to
+ * `bumpIndex`, so that no position or fencing token of the old cluster is used again.
  *
  * No node starts on the directory until all of it is on the disk.
  * @throws CorruptionError when the backup is damaged
- * @throws RangeError when the backup does not reach to `toIndex`, or begins behind it
+ * @throws RangeError when the backup does not reach to `toIndex`, or begins behind it; when `bumpIndex` is out of range
  * @throws StorageError when something can't be read or written, or the directory is not empty
  */
 export async function restoreBackup(options: RestoreOptions): Promise<RestoreReport> {
@@ -90,7 +95,9 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRep
     const instanceId = systemRandom.uniqueId();
     const identity = { nodeId, instanceId, clusterId: newClusterId(instanceId, reader.header.source), clusterName };
     const lastIndex = lastIndexOf(reader.header, options.toIndex);
-    const restore = new Restore(reader, { identity, address, lastIndex, work: new Work(options) });
+    const { lastLogId, hardState } = reader.header;
+    const end = recoveredEnd({ ...ownLogId(lastLogId), index: lastIndex }, hardState.term, options);
+    const restore = new Restore(reader, { identity, address, lastIndex, end, work: new Work(options) });
     if (options.isDryRun === true) {
       await restore.into(null);
     } else {
@@ -118,6 +125,7 @@ interface NewOwner {
   readonly identity: StoreIdentity;
   readonly address: string;
   readonly lastIndex: LogIndex;
+  readonly end: RecoveredEnd;
   readonly work: Work;
 }
 
@@ -130,14 +138,12 @@ class Restore {
   readonly #reader: BackupReader;
   readonly #owner: NewOwner;
   readonly #blanked: LogIndex[] = [];
-  readonly #lastLogId: LogId;
   #lastTimeMs: number;
 
   constructor(reader: BackupReader, owner: NewOwner) {
-    const { hardState, lastLogId, snapshot } = reader.header;
+    const { snapshot } = reader.header;
     this.#reader = reader;
     this.#owner = owner;
-    this.#lastLogId = nextLogId({ ...ownLogId(lastLogId), index: owner.lastIndex }, hardState.term);
     this.#lastTimeMs = snapshot?.meta.lastTimeMs ?? 0;
   }
 
@@ -148,7 +154,7 @@ class Restore {
       identity,
       address,
       hardState: this.#hardState,
-      lastLogId: this.#lastLogId,
+      ...this.#owner.end,
       blankedIndexes: this.#blanked,
     };
   }
@@ -181,14 +187,18 @@ class Restore {
     if (stores === null) {
       return;
     }
-    await stores.logStore.append([this.#finalEntry()]);
-    await stores.logStore.saveCommitted(this.#lastLogId);
+    await stores.logStore.append(recoveryEntries(this.#owner.end, this.#membership(), this.#lastTimeMs));
+    await stores.logStore.saveCommitted(this.#owner.end.lastLogId);
     await stores.logStore.close();
     await stores.snapshotStore.close();
   }
 
   get #hardState(): HardState {
-    return { term: this.#lastLogId.term, votedFor: this.#owner.identity.nodeId, promiseMs: 0 };
+    return {
+      term: this.#owner.end.lastLogId.term,
+      votedFor: this.#owner.identity.nodeId,
+      promiseMs: 0,
+    };
   }
 
   async #begin({ logStore, snapshotStore }: Stores): Promise<void> {
@@ -233,10 +243,6 @@ class Restore {
     }
     this.#blanked.push(logId.index);
     return blankEntry(logId, entry.timeMs);
-  }
-
-  #finalEntry(): Entry {
-    return membershipEntry(this.#lastLogId, Math.max(this.#lastTimeMs, systemClock.wallMs()), this.#membership());
   }
 
   #membership(): ReturnType<typeof membershipOf> {

@@ -1,6 +1,6 @@
 /** The application's replicated state. */
 import type { Entry } from '../core/entry.ts';
-import type { LogId } from '../core/ids.ts';
+import type { LogId, LogIndex } from '../core/ids.ts';
 import type { StoredMembership } from '../core/membership/membership.ts';
 import type { SnapshotMeta } from '../core/message.ts';
 import type { Codec } from './codec.ts';
@@ -64,6 +64,11 @@ export type StateRecord = readonly [name: string, bytes: Uint8Array | null];
 /** Returns each record that changed with the entries passed to `keep`, once. */
 export type TakeRecords = () => Iterable<StateRecord>;
 
+/** Whether `entry` may be applied next. Only a blank entry may skip indexes, which it does after a recovery. */
+export function followsApplied({ logId, kind }: Entry, lastApplied: LogId): boolean {
+  return kind === 'blank' ? logId.index > lastApplied.index : logId.index === lastApplied.index + 1;
+}
+
 /**
  * Applies committed entries in order, each exactly once. The last applied LogId and the last membership are part of the
  * state: they change together with it, and a snapshot holds them.
@@ -101,8 +106,15 @@ export interface StateMachine<Request, Response, View = unknown> {
    */
   validate?(request: Request): void;
   /**
-   * Applies the entries, which follow the last applied one. One result per entry. Must depend on nothing but state and
-   * entries. `keep` need not be used.
+   * For a state with counters of its own that outside systems remember, such as revisions or fencing tokens. After
+   * `restoreBackup` or `recoverQuorum`, the returned request is encoded and applied before any new one; it should raise
+   * those counters to `bumpIndex`, and must not fail. `bumpIndex` is the time of the recovery in microseconds since 1970, so it
+   * exceeds every counter that grows by less than a million per second. Counters that are log indexes need no help.
+   */
+  recoveryRequest?(bumpIndex: LogIndex): unknown;
+  /**
+   * Applies the entries, which follow the last applied one; after a recovery, a blank entry skips indexes. One result per
+   * entry. Must depend on nothing but state and entries. `keep` need not be used.
    *
    * A state machine with `records` gives `keep` the result of every entry, `undefined` too, in order. Before storing
    * changes, it calls `takeRecords`, and stores those records in the same transaction.

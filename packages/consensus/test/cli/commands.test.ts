@@ -114,7 +114,7 @@ describe('backup and restore', () => {
   test('say what they did, or would do', async (t) => {
     const ground = await Ground.prepare(t);
     const [directory, file, restored] = [await prepareStopped(ground), ground.at('backup'), ground.at('restored')];
-    const restore = ['restore', file, '--to', restored, '--node-id', '4', '--address', 'd:1'];
+    const restore = ['restore', file, '--to', restored, '--node-id', '4', '--address', 'd:1', '--bump-index', '500'];
     const dryBackup = await run(['backup', directory, '--to', file, '--dry-run']);
     assert.match(dryBackup.terminal.output(), /^Would write .*backup, about \d/);
     assert.deepEqual(await readdir(ground.path), ['node-1']);
@@ -124,7 +124,7 @@ describe('backup and restore', () => {
     assert.deepEqual((await readdir(ground.path)).sort(), ['backup', 'node-1']);
     const { code, stdout } = await runProgram(restore);
     assert.equal(code, 0);
-    assert.match(stdout, /^Made .*restored\n {2}node .* 4 at d:1, the only voter\n.*Start node 4/s);
+    assert.match(stdout, /^Made .*restored\n {2}node .* 4 at d:1, the only voter\n.*bumped to 500 .*Start node 4/s);
     const { terminal } = await run(['inspect', restored]);
     assert.match(terminal.output(), /Members since 2:18, committed\n.*\n {2}4 {3}voter {2}d:1 /);
     assert.equal((await run(restore)).code, 1);

@@ -47,7 +47,7 @@ describe('backupStorage and restoreBackup', () => {
         assert.deepEqual(payload, entry.payload);
       }
     }
-    assert.deepEqual(after.entries.at(-1)?.membership, after.membership.committed.membership);
+    assert.deepEqual(after.entries.at(-2)?.membership, after.membership.committed.membership);
     assert.equal(after.hardState.term, after.log.lastLogId.term);
 
     const { node, state } = await ground.start(1, { directory: restored });
@@ -138,7 +138,7 @@ describe('backupStorage and restoreBackup', () => {
     await assert.rejects(backupStorage({ directory, file, toIndex: 10_000 }), /does not reach entry 10000/);
     await backupStorage({ directory, file, toIndex });
     const { lastLogId } = await restoreBackup({ file, ...to });
-    assert.equal(lastLogId.index, toIndex + 1);
+    assert.equal(lastLogId.index, toIndex + 2);
     await node.raft.shutdown();
     assert.deepEqual((await verifyStorage({ directory: to.directory })).findings, []);
     const restored = await ground.start(1, { directory: to.directory });
@@ -222,7 +222,7 @@ describe('backupStorage and restoreBackup', () => {
     assert.deepEqual(await contentOf(directory), before);
     const restored = ground.at('restored');
     const dry = await restoreBackup({ file, directory: restored, ...NEW, isDryRun: true });
-    assert.equal(dry.lastLogId.index, made.header.lastLogId.index + 1);
+    assert.equal(dry.lastLogId.index, made.header.lastLogId.index + 2);
     assert.deepEqual((await readdir(ground.path)).sort(), ['backup', 'node-1']);
   });
 

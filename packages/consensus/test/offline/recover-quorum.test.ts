@@ -34,10 +34,10 @@ describe('recoverQuorum', () => {
     assert.equal(isDone, true);
     assert.deepEqual(plan.lostMembers, [1, 2]);
     assert.notEqual(plan.after.identity.clusterId, clusterId);
-    assert.equal(plan.after.hardState.term, plan.before.hardState.term + 1);
+    assert.ok(plan.after.hardState.term > plan.before.hardState.term);
 
     const after = await inspectStorage({ directory: ground.directory(3), fromIndex: 1, limit: 1000 });
-    assert.deepEqual(after.entries.slice(0, -1), before.entries);
+    assert.deepEqual(after.entries.slice(0, -2), before.entries);
     assert.deepEqual(after.log.lastLogId, plan.after.lastLogId);
     assert.deepEqual(after.membership.committed, after.membership.effective);
     assert.equal(after.recovery?.clusterId, clusterId);
@@ -123,7 +123,7 @@ describe('recoverQuorum', () => {
     const directory = ground.directory(2);
     const before = await contentOf(directory);
     const dry = await recoverQuorum({ directory, nodeId: 2, isDryRun: true });
-    assert.deepEqual([dry.isDone, dry.plan.after.lastLogId.index], [false, dry.plan.before.lastLogId.index + 1]);
+    assert.deepEqual([dry.isDone, dry.plan.after.lastLogId.index], [false, dry.plan.before.lastLogId.index + 2]);
     const asked: unknown[] = [];
     const declined = await recoverQuorum({
       directory,

@@ -40,7 +40,7 @@ test('a node whose terms have come to an end says what to do, and that mends it'
     return error instanceof CorruptionError && /term 9007199254740991, after which.*recover-quorum/.test(error.message);
   });
   const { plan } = await recoverQuorum({ directory: ground.directory(1), nodeId: 1 });
-  assert.equal(plan.after.hardState.term, plan.before.lastLogId.term + 1);
+  assert.equal(plan.after.hardState.term, plan.bumpIndex / 1000 + 1);
   await assertServes(await ground.start(1));
 });
 

@@ -34,6 +34,14 @@ export function applyRequests(
   return responses;
 }
 
+/** Like etcd's `--bump-revision --mark-compacted`. Returns the new revision. */
+export function applyRecovery(tables: Tables, revision: number): number {
+  const state = new StateWriter(tables);
+  state.bumpRevision(revision);
+  state.close();
+  return state.revision;
+}
+
 /** What is refused has changed nothing: all that can be wrong is found before the first change. */
 function applyRequest(state: StateWriter, request: SingleRequest): SingleResponse {
   let response: SingleResponse;

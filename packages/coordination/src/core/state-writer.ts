@@ -96,6 +96,13 @@ export class StateWriter extends StateReader {
     this.counters = [newest, revision, sweptRevision, period];
   }
 
+  /** Skips to at least `revision`, and compacts everything before it. */
+  bumpRevision(revision: number): void {
+    const [newest, , sweptRevision, period] = this.counters;
+    const bumped = Math.max(revision, newest + 1);
+    this.counters = [bumped, bumped, sweptRevision, period];
+  }
+
   /** What is changed from now on is another revision. */
   endRevision(): void {
     this.#changeCount = 0;
@@ -136,16 +143,24 @@ export class StateWriter extends StateReader {
   /** Removes more revisions than a request adds, so that it gets to an end. */
   #sweep(): void {
     const [revision, compactRevision, sweptRevision, period] = this.counters;
-    const until = Math.min(compactRevision, sweptRevision + SWEPT_PER_REQUEST);
-    if (sweptRevision === until) {
+    if (sweptRevision === compactRevision) {
       return;
     }
-    for (let swept = sweptRevision; swept < until; swept += 1) {
-      for (const [place, change] of this.changesBy(swept).entries()) {
+    let swept = sweptRevision;
+    for (let count = 0; count < SWEPT_PER_REQUEST && swept < compactRevision; count += 1) {
+      const changes = this.changesBy(swept);
+      for (const [place, change] of changes.entries()) {
         this.#sweepChange(change, [swept, place]);
       }
+      swept = changes.length > 0 ? swept + 1 : Math.min(this.#nextChangedRevision(swept), compactRevision);
     }
-    this.counters = [revision, compactRevision, until, period];
+    this.counters = [revision, compactRevision, swept, period];
+  }
+
+  /** A recovery leaves a gap in the revisions that is too wide to step through. */
+  #nextChangedRevision(afterRevision: number): number {
+    const [next] = this.#changes.range({ from: [afterRevision + 1, 0], limit: 1 });
+    return next?.[0][0] ?? Number.POSITIVE_INFINITY;
   }
 
   /** A put stays for its value, until the change that replaced it is swept. */

@@ -10,7 +10,7 @@ import type {
 } from 'zlayer-consensus';
 import { StorageError } from 'zlayer-consensus';
 import type { OnApplied } from '../core/apply-request.ts';
-import { applyRequests } from '../core/apply-request.ts';
+import { applyRecovery, applyRequests } from '../core/apply-request.ts';
 import { checkRequest } from '../core/check-request.ts';
 import type {
   RangeRequest,
@@ -70,6 +70,8 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
   readonly #machine: TablesMachine;
   readonly #feed: ChangeFeed;
   #leaseTracker: LeaseTracker | null = null;
+  /** Set while a recovery is applied: only then may a compaction name a future revision, which it skips to. */
+  #bumpRevision: number | undefined;
 
   constructor(makeMachine: (apply: Apply) => TablesMachine, { timers }: Pick<Ports, 'timers'> = SYSTEM_PORTS) {
     this.#feed = new ChangeFeed({ timers, readState: (read) => this.#read(read) });
@@ -80,6 +82,12 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
       }
     };
     this.#machine = makeMachine((tables, request) => {
+      if (this.#bumpRevision !== undefined && request.type === 'compact' && request.revision === this.#bumpRevision) {
+        this.#bumpRevision = undefined;
+        const revision = applyRecovery(tables, request.revision);
+        this.#feed.interrupt();
+        return { type: 'done', revision };
+      }
       if (request.type === 'batch') {
         return { type: 'batch', responses: applyRequests(tables, request.requests, onApplied) };
       }
@@ -172,6 +180,12 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
 
   applied(): AppliedState {
     return this.#machine.applied();
+  }
+
+  /** Revisions are fencing tokens and watch positions, so they must keep increasing across a recovery. */
+  recoveryRequest(bumpIndex: number): Request {
+    this.#bumpRevision = bumpIndex;
+    return { type: 'compact', revision: bumpIndex };
   }
 
   apply(...call: Parameters<TablesMachine['apply']>): ReturnType<TablesMachine['apply']> {

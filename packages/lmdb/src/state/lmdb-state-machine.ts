@@ -19,7 +19,7 @@ import type {
 } from 'zlayer-consensus';
 import { StorageError } from 'zlayer-consensus';
 import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
-import { checkOptionNames, entryFailure } from 'zlayer-consensus/internal';
+import { checkOptionNames, entryFailure, followsApplied } from 'zlayer-consensus/internal';
 import { applyEntry } from './apply-entry.ts';
 import { ChangeLayer } from './change-layer.ts';
 import type { LmdbStateMachineOptions } from './lmdb-state-options.ts';
@@ -297,7 +297,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
         if (fillsWrite(changes)) {
           break;
         }
-        checkFollows(entry.logId, lastApplied);
+        checkFollows(entry, lastApplied);
         const response = applyEntry({ store, changes, codec, version: this.#version, apply, isThrowFatal }, entry);
         // A caller that keeps a response gets back what it kept.
         responses.push(keep(entry.logId, response) as ApplyResult<Response>);
@@ -423,8 +423,8 @@ interface UsableState<Request, Response> extends OpenState {
   readonly codec: Codec<Request, Response>;
 }
 
-function checkFollows(entry: LogId, last: LogId): void {
-  if (entry.index === last.index + 1) {
+function checkFollows(entry: Entry, last: LogId): void {
+  if (followsApplied(entry, last)) {
     return;
   }
   const what = `entry ${entry.term}:${entry.index}`;

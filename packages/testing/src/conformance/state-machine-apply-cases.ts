@@ -35,6 +35,16 @@ export const applyChecks: Checks<World> = {
     expectApplied(world.subject.machine.applied(), appliedOf(entries));
   },
 
+  'a blank entry may skip indexes, as it does after a recovery': async (world) => {
+    const index = 2 ** 51;
+    const entries = [world.membership(1, 1, [1]), { ...world.blank(2, 2), logId: { term: 2, index } }];
+    await world.subject.apply(entries);
+    expectApplied(world.subject.machine.applied(), appliedOf(entries));
+    const next = { ...world.request(2, 3), logId: { term: 2, index: index + 1 } };
+    await world.subject.apply([next]);
+    expectApplied(world.subject.machine.applied(), appliedOf([...entries, next]));
+  },
+
   'D-27 a blank and a membership entry each have one result, which is nothing': async (world) => {
     const [blank, membership] = [world.blank(1, 1), world.membership(2, 2, [1, 2])];
     assert.deepEqual(await world.subject.apply([blank]), [undefined]);

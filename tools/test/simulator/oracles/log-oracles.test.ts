@@ -116,8 +116,8 @@ test('a claim may lift the term, but not to its end', () => {
   const enters = (term: number): void =>
     oracle.issued(viewOf({}), { type: 'hard-state', hardState: { term, votedFor: null, promiseMs: 0 } });
   oracle.forged({ type: 'timeout-now', term: Number.MAX_SAFE_INTEGER });
-  enters(0.75 * 2 ** 48);
-  assertViolates('terms begin with a candidate', () => enters(0.75 * 2 ** 48 + 1));
+  enters(0.75 * 2 ** 52);
+  assertViolates('terms begin with a candidate', () => enters(0.75 * 2 ** 52 + 1));
 });
 
 describe('kept promises', () => {

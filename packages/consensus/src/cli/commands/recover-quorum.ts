@@ -5,7 +5,7 @@ import { recoverQuorum } from '../../offline/recover-quorum.ts';
 import { checkAddress, UsageError } from '../arguments.ts';
 import type { Call, Command } from '../command.ts';
 import { EXIT_CODES } from '../command.ts';
-import { recoveryText } from '../recovery-text.ts';
+import { BUMP_INDEX_OPTION, recoveryText } from '../recovery-text.ts';
 import type { Terminal } from '../terminal.ts';
 
 export const recoverQuorumCommand: Command = {
@@ -16,13 +16,14 @@ export const recoverQuorumCommand: Command = {
     'The last resort, for when so many voters are gone for ever that no majority can come back. Makes the stopped survivor the only voter of a new cluster. Restart or repair the lost nodes instead, if that is possible in any way.',
     'Writes that were acknowledged but never reached this node are lost. Entries that it has but that were never committed take effect. Of several survivors, recover only the one that `compare` names.',
     'When no node can apply an entry, all of them stop at it, again after each restart: `--skip-entry` leaves it out. Its request is lost, with all that it would have done.',
-    'Appends a membership entry in a new term and gives the directory a new cluster id; nothing else in the log is changed. Nodes of the old cluster and this one refuse each other from then on. Start it, then add further nodes, with empty directories and ids that were never used.',
+    'Appends a membership entry in a new term and gives the directory a new cluster id. At its first start the node bumps its log index and compacts the log, so that positions and fencing tokens keep increasing. Nodes of the old cluster and this one refuse each other from then on. Start it, then add further nodes, with empty directories and ids that were never used.',
     'Copy the directory first. Asks before it changes anything.',
   ],
   options: [
     { name: 'node-id', value: 'ID', text: 'the id of the survivor whose directory it is' },
     { name: 'address', value: 'HOST:PORT', text: 'where others reach it (where they did so far)' },
     { name: 'skip-entry', value: 'INDEX', text: 'leave out the request that no node can apply' },
+    BUMP_INDEX_OPTION,
     { name: 'yes', value: null, text: 'do not ask' },
     { name: 'dry-run', value: null, text: 'say what would be changed, and change nothing' },
   ],
@@ -49,6 +50,7 @@ async function run({ args, terminal, work, print }: Call): Promise<number> {
     nodeId,
     address,
     skipEntry,
+    bumpIndex: args.integer('bump-index', 0),
     isDryRun,
     confirm,
     ...work,

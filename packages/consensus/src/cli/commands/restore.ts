@@ -6,6 +6,7 @@ import { checkAddress, UsageError } from '../arguments.ts';
 import type { Call, Command } from '../command.ts';
 import { EXIT_CODES } from '../command.ts';
 import { indented, table, wrapped } from '../layout.ts';
+import { BUMP_INDEX_OPTION, bumpText } from '../recovery-text.ts';
 import { positionText, sizeText, timeText } from '../values.ts';
 
 export const restoreCommand: Command = {
@@ -22,6 +23,7 @@ export const restoreCommand: Command = {
     { name: 'address', value: 'HOST:PORT', text: 'where others reach it' },
     { name: 'cluster-name', value: 'NAME', text: "as in the node's configuration (that of the backup)" },
     { name: 'to-index', value: 'INDEX', text: 'the last entry that is wanted (all)' },
+    BUMP_INDEX_OPTION,
     { name: 'dry-run', value: null, text: 'check the backup and write nothing' },
   ],
   run,
@@ -46,6 +48,7 @@ async function run({ args, work, print }: Call): Promise<number> {
     address,
     clusterName,
     toIndex,
+    bumpIndex: args.integer('bump-index', 0),
     isDryRun,
     ...work,
   });
@@ -65,7 +68,8 @@ function reportText(report: RestoreReport, isDryRun: boolean): string {
       snapshot === null ? 'none' : `${positionText(snapshot.meta.lastLogId)}, ${sizeText(snapshot.sizeBytes)}`,
     ],
     ['entries', `${entryCount}, of which ${blankedIndexes.length} with old memberships became blank`],
-    ['last entry', `${positionText(lastLogId)}, the new membership`],
+    ['last entry', positionText(lastLogId)],
+    ['log index', bumpText(report.bumpIndex)],
   ];
   const next = `${isDryRun ? 'Then start' : 'Start'} node ${identity.nodeId} on it with clusterName '${identity.clusterName}', and call addVoter for each further node, with an empty directory.`;
   return `${isDryRun ? 'Would make' : 'Made'} ${directory}\n${indented(table(rows))}\n\n${wrapped(next, 100)}`;

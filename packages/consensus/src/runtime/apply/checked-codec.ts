@@ -54,6 +54,9 @@ export class CheckedCodec implements Codec<unknown, unknown> {
       this.#check(payload, true);
     } else {
       const wrapped = unwrap(payload);
+      if (wrapped.type === 'recovery') {
+        throw new SerializationError('the request was not appended: only an offline recovery writes a recovery entry');
+      }
       if ('request' in wrapped) {
         this.#check(wrapped.request);
       }
@@ -103,6 +106,11 @@ export class CheckedCodec implements Codec<unknown, unknown> {
    */
   encodeRequest(request: unknown): Uint8Array {
     return this.#encode(request, encodePlain);
+  }
+
+  /** Encodes a request that goes straight to the state machine: the inverse of `decodeRequest`. */
+  encodeForApply(request: unknown): Uint8Array {
+    return this.readsWrapped ? encodePlain(this.#inner, request) : this.#inner.encodeRequest(request);
   }
 
   /** As `encodeRequest`, with room for the head of a session. */

@@ -313,10 +313,21 @@ export class SessionStateMachine implements AnyStateMachine {
           // Later entries are of another version.
           break;
         }
-        add(run, this.#codec.readsWrapped ? entry : normalEntry(logId, timeMs, wrapped.request), null);
+        if (wrapped.type === 'recovery') {
+          add(run, this.#recoveryEntry(entry, wrapped.bumpIndex), null);
+        } else {
+          add(run, this.#codec.readsWrapped ? entry : normalEntry(logId, timeMs, wrapped.request), null);
+        }
       }
     }
     return run;
+  }
+
+  /** What the state machine gets in place of a recovery entry. */
+  #recoveryEntry({ logId, timeMs }: Entry, bumpIndex: number): Entry {
+    return this.#inner.recoveryRequest === undefined
+      ? blankEntry(logId, timeMs)
+      : normalEntry(logId, timeMs, this.#codec.encodeForApply(this.#inner.recoveryRequest(bumpIndex)));
   }
 
   /** Returns whether it could be done: what an earlier entry of the run does to the same session is not known yet. */

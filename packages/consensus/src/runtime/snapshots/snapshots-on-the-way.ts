@@ -80,6 +80,11 @@ export class SnapshotsOnTheWay {
     );
   }
 
+  /** Builds one now. Resolves with `null` if nothing was applied. */
+  build(): Promise<StoredSnapshot | null> {
+    return this.#builder.build();
+  }
+
   /** One that is being built is given up. */
   async stop(): Promise<void> {
     await this.#builder.stop();

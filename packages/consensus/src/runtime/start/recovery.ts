@@ -14,6 +14,7 @@ import { DAMAGE_CURE } from '../../ports/storage-failure.ts';
 import { restored } from '../disk/patience.ts';
 import type { FoundSnapshot } from '../snapshots/snapshots.ts';
 import type { OnTheWayParts } from '../snapshots/snapshots-on-the-way.ts';
+import { bumpIndexAfterRecovery } from './bump-index.ts';
 import type { Replayed } from './replay.ts';
 import { replay } from './replay.ts';
 import type { StartReportParts } from './start-progress.ts';
@@ -39,6 +40,7 @@ export type StartState = InitialState & FoundSnapshot;
  * Brings log, snapshot and state machine in line:
  * - a state behind the snapshot (an in-memory one is empty) is restored from it;
  * - a snapshot that is damaged gives way to the one before it, or to the log alone, if the log reaches back so far;
+ * - a log that ends with a recovery entry continues at the index in that entry;
  * - a log that ends before the snapshot that was put in place of the state is purged up to it: that was interrupted;
  * - a log that ends before any other state on the disk is an older copy, which has lost votes and entries;
  * - a log that says something else at the position of the snapshot was about to be discarded for it, and is now;
@@ -47,11 +49,13 @@ export type StartState = InitialState & FoundSnapshot;
  * @throws CorruptionError
  */
 export async function loadInitialState(parts: RecoveryParts): Promise<StartState> {
-  const { logStore, logState } = parts;
-  checkTerm(Math.max(logState.hardState.term, logState.lastLogId.term));
+  const { logStore } = parts;
+  checkTerm(Math.max(parts.logState.hardState.term, parts.logState.lastLogId.term));
   const report = new StartReport(parts);
-  const { applied, snapshot: restored, damage } = await restoreIfBehind(parts, report);
-  const { lastApplied } = applied;
+  const { snapshot: intact, damage } = await restoreIfBehind(parts, report);
+  const stored = { logState: parts.logState, snapshot: intact };
+  const { logState, snapshot: restored } = await bumpIndexAfterRecovery({ ...parts, report }, stored);
+  const { lastApplied } = parts.stateMachine.applied();
   let { lastPurged: purged, lastLogId: last } = logState;
   if (purged.index > lastApplied.index) {
     throw missingEntries(lastApplied, purged, { ...parts, damage });
@@ -123,7 +127,6 @@ async function replayCommitted(parts: RecoveryParts, last: LogId, report: StartR
 }
 
 interface Restored {
-  readonly applied: AppliedState;
   /** The newest snapshot that is not known to be damaged. */
   readonly snapshot: StoredSnapshot | null;
   /** What was found wrong with newer ones. */
@@ -131,13 +134,13 @@ interface Restored {
 }
 
 async function restoreIfBehind(parts: RecoveryParts, report: StartReport): Promise<Restored> {
-  const { stateMachine, snapshotStore, logState, applied } = parts;
+  const { snapshotStore, logState, applied } = parts;
   let { snapshot } = parts;
   let damage: unknown = null;
   while (snapshot !== null && fillsGap(snapshot.meta.lastLogId.index, applied.lastApplied, logState.lastPurged)) {
     try {
       await restore(parts, snapshot, report);
-      return { applied: stateMachine.applied(), snapshot, damage };
+      return { snapshot, damage };
     } catch (error) {
       if (!isDamage(error) || snapshotStore.discardLatest === undefined) {
         throw error;
@@ -146,7 +149,7 @@ async function restoreIfBehind(parts: RecoveryParts, report: StartReport): Promi
       snapshot = await snapshotStore.discardLatest(error);
     }
   }
-  return { applied, snapshot, damage };
+  return { snapshot, damage };
 }
 
 /** Is a state at this index further than the applied one, and does the log go on from it? */

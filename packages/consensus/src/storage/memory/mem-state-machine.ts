@@ -25,7 +25,7 @@ import type {
   StateMachine,
   StateSnapshot,
 } from '../../ports/state-machine.ts';
-import { FIRST_VERSION } from '../../ports/state-machine.ts';
+import { FIRST_VERSION, followsApplied } from '../../ports/state-machine.ts';
 import { systemClock, systemTimers } from '../../system/system-ports.ts';
 import { HeldApplies } from './held-applies.ts';
 import { contentChecksum, MemStateSnapshot } from './mem-state-snapshot.ts';
@@ -286,8 +286,9 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     return responses;
   }
 
-  #applyOne({ logId, kind, timeMs, payload }: Entry, codec: Codec<Request, Response>): ApplyResult<Response> {
-    if (logId.index !== this.#lastApplied.index + 1) {
+  #applyOne(entry: Entry, codec: Codec<Request, Response>): ApplyResult<Response> {
+    const { logId, kind, timeMs, payload } = entry;
+    if (!followsApplied(entry, this.#lastApplied)) {
       const { term, index } = this.#lastApplied;
       throw new StorageError(
         `entry ${logId.term}:${logId.index} does not follow the last applied one, ${term}:${index}`,

@@ -73,7 +73,7 @@ describe('a message from far ahead', () => {
   });
 
   test('comes to no end of the terms, however often it is sent', () => {
-    const high = 2 ** 47;
+    const high = COUNTER_MAX / 2;
     const core = makeCore({ voters: [1, 2, 3], hardState: { term: high, votedFor: null } });
     core.step({ type: 'message', from: 99, message: heartbeatRequest(FAR), replyId: 0 }, at(0));
     assert.equal(core.state.hardState.term, high + 1024);

@@ -1,0 +1,69 @@
+import assert from 'node:assert/strict';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { backupStorage, restoreBackup } from 'zlayer-consensus/offline';
+import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { applyRecovery, applyRequests } from '../src/core/apply-request.ts';
+import { CompactedError, KeysClient, startCoordination } from '../src/index.ts';
+import { MemoryTables } from '../src/memory/memory-tables.ts';
+
+const logger = { debug() {}, info() {}, warn() {}, error() {} };
+
+test('after each restore of one backup, tokens increase, watches fail with COMPACTED, and config follows', async (t) => {
+  const folder = await mkdtemp(join(tmpdir(), 'zlayer-recovery-'));
+  const [address = ''] = await freeAddresses(1);
+  const file = join(folder, 'backup');
+  const start = (name: string) =>
+    startCoordination({ id: 1, address, peers: [address], directory: join(folder, name), logger });
+  let keys = await start('original');
+  const client = new KeysClient({ endpoints: [address] });
+  t.after(async () => {
+    await client.close();
+    await keys.shutdown();
+    await rm(folder, { recursive: true });
+  });
+  await keys.put('mode', 'at the backup');
+  await keys.node.raft.trigger().snapshot();
+  await backupStorage({ directory: join(folder, 'original'), file });
+  const config = await client.config('mode', String);
+  const watch = client.watch('mode', { fromRevision: await keys.put('mode', 'lost') })[Symbol.asyncIterator]();
+  await watch.next();
+
+  let token = 0;
+  for (const name of ['first', 'second']) {
+    for (let count = 0; count < 5; count += 1) {
+      token = await keys.lock('report', {}, (held) => held.token);
+    }
+    const revision = await keys.put('other', 'lost');
+    await keys.shutdown();
+    await restoreBackup({ file, directory: join(folder, name), nodeId: 1, address });
+    keys = await start(name);
+    // Before anything is written.
+    assert.throws(() => keys.watch('', { fromRevision: revision + 1 }), CompactedError);
+    assert.equal(String((await keys.get('mode'))?.value), 'at the backup');
+    assert.ok((await keys.lock('report', {}, (held) => held.token)) > token, `the token after the ${name} restore`);
+    if (name === 'first') {
+      await assert.rejects(watch.next(), CompactedError);
+      await t.waitFor(() => assert.equal(config.value, 'at the backup'), { timeout: 20_000 });
+    }
+  }
+  const response = await keys.node.propose({ type: 'compact', revision: 2 ** 52 });
+  assert.equal(response.type === 'refused' && response.code, 'FUTURE_REVISION');
+});
+
+test('compacted history is removed on both sides of the gap in the revisions', () => {
+  const tables = new MemoryTables();
+  const put = { type: 'put', key: Buffer.from('k'), value: Buffer.from('v') } as const;
+  const puts = Array.from({ length: 10 }, () => put);
+  applyRequests(tables, puts);
+  const revision = applyRecovery(tables, 2 ** 50);
+  applyRequests(tables, [...puts, { type: 'compact', revision: revision + 10 }]);
+  applyRequests(
+    tables,
+    puts.map(({ key }) => ({ type: 'range', key })),
+  );
+  const kept = Array.from(tables.table<[number, number], unknown>('changes').range(), ([[changedAt]]) => changedAt);
+  assert.deepEqual(kept, [revision + 9, revision + 10]);
+});

@@ -1,0 +1,44 @@
+import assert from 'node:assert/strict';
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { backupStorage, restoreBackup } from 'zlayer-consensus/offline';
+import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { startEtcd } from '../src/start-etcd.ts';
+import { quickDirectory } from './support/quick-directory.ts';
+
+test('after a restore, revisions continue above all earlier ones, which are compacted', async (t) => {
+  const folder = quickDirectory();
+  const [address = ''] = await freeAddresses(1);
+  const peerUrls = [`http://${address}`];
+  const start = (name: string) =>
+    startEtcd({
+      dataDir: join(folder, name),
+      listenClientUrls: ['http://127.0.0.1:0'],
+      listenPeerUrls: peerUrls,
+      initialAdvertisePeerUrls: peerUrls,
+    });
+  let etcd = await start('original');
+  t.after(async () => {
+    await etcd.shutdown();
+    rmSync(folder, { recursive: true });
+  });
+  const post = async (path: string, body: object) => {
+    const request = { method: 'POST', body: JSON.stringify(body) };
+    return JSON.parse(await (await fetch(`http://${etcd.clientAddresses[0]}/v3/kv/${path}`, request)).text());
+  };
+  const [key, file] = [btoa('k'), join(folder, 'backup')];
+  await etcd.keys.node.raft.trigger().snapshot();
+  await backupStorage({ directory: join(folder, 'original'), file });
+  const lost = (await post('put', { key, value: btoa('lost') })).header;
+  const { nodeId } = etcd.keys.node;
+  await etcd.shutdown();
+
+  const { bumpIndex } = await restoreBackup({ file, directory: join(folder, 'restored'), nodeId, address });
+  etcd = await start('restored');
+  const { header } = await post('put', { key, value: btoa('new') });
+  assert.equal(header.revision, String(bumpIndex + 1));
+  assert.ok(BigInt(header.raft_term) > BigInt(lost.raft_term));
+  assert.equal((await post('range', { key, revision: header.revision })).kvs[0].mod_revision, header.revision);
+  assert.match((await post('range', { key, revision: lost.revision })).message, /has been compacted/);
+});
