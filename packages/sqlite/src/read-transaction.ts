@@ -30,7 +30,7 @@ export class ReadTransaction {
 
   /** Sees nothing until `renew`, and holds up no checkpoint. */
   release(): void {
-    this.connection.endRows();
+    this.connection.release();
     if (this.database.isTransaction) {
       this.#end.run();
     }

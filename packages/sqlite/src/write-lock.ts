@@ -1,10 +1,12 @@
 /** The connection that writes. It keeps SQLite's write lock by staying in a write transaction, also without changes. */
 import type { StatementSync } from 'node:sqlite';
 import { DatabaseSync } from 'node:sqlite';
+import { Connection } from './sql/connection.ts';
 import type { WalSalt } from './wal/wal-format.ts';
 
 export class WriteLock {
   readonly database: DatabaseSync;
+  readonly #connection: Connection;
   readonly #busyTimeoutMs: number;
   readonly #begin: StatementSync;
   readonly #commit: StatementSync;
@@ -13,6 +15,7 @@ export class WriteLock {
   constructor(path: string, busyTimeoutMs: number) {
     this.#busyTimeoutMs = busyTimeoutMs;
     this.database = new DatabaseSync(path, { timeout: busyTimeoutMs });
+    this.#connection = Connection.of(this.database);
     this.#begin = this.database.prepare('BEGIN IMMEDIATE');
     this.#commit = this.database.prepare('COMMIT');
     this.#rollBack = this.database.prepare('ROLLBACK');
@@ -25,6 +28,7 @@ export class WriteLock {
     this.database.exec('PRAGMA journal_mode = wal; PRAGMA synchronous = normal; PRAGMA wal_autocheckpoint = 0');
     // With SQLite's 2 MB, a group of 256 random writes pushes out what the next one needs.
     this.database.exec('PRAGMA cache_size = -16384');
+    this.#connection.counters.enableReset();
   }
 
   readPageBytes(): number {
@@ -37,19 +41,22 @@ export class WriteLock {
     return { salt1: Number(drawn?.['salt1']), salt2: Number(drawn?.['salt2']) };
   }
 
+  /** Here and below `get`, because `run` of Node.js 26 throws if the last inserted row id exceeds 2^53. */
   take(): void {
-    this.#begin.run();
+    this.#begin.get();
   }
 
   /** Commits what was changed and lets go of the lock. */
   commit(): void {
-    this.#commit.run();
+    this.#connection.release();
+    this.#commit.get();
   }
 
   /** SQLite may have rolled back by itself, on a full disk for instance. */
   rollBack(): void {
+    this.#connection.release();
     if (this.database.isTransaction) {
-      this.#rollBack.run();
+      this.#rollBack.get();
     }
   }
 

@@ -1,7 +1,7 @@
 /** A transaction that goes on over several turns of the event loop, while all others of the cluster wait. */
 import type { CallOptions } from 'zlayer-consensus';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
-import { Connection, connectionWithin } from '../sql/connection.ts';
+import { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
 import { settleInTime } from '../state-machine/settle-in-time.ts';
 import { checkForeignKeys, Transaction } from './transaction.ts';
@@ -17,22 +17,23 @@ export interface AsyncTransactionOptions extends CallOptions {
   readonly enforcesForeignKeys?: boolean | undefined;
 }
 
-/** To be ended by `commit` or `rollBack`. */
+/** To be ended by `commit` or `rollBack`. After that, or after a failed commit or a timeout, every statement throws. */
 export class AsyncTransaction extends Transaction {
   readonly #open: OpenTransaction;
-  readonly #connection: Connection;
+  readonly #connection: () => Connection;
   readonly #before: View;
   readonly #options: AsyncTransactionOptions;
   /** `null` if SQLite sees to the foreign keys. */
   readonly #changesBefore: string | null;
 
   constructor(open: OpenTransaction, before: View, options: AsyncTransactionOptions) {
-    const connection = Connection.of(open.writer);
-    super(() => {
-      // It throws when the transaction has ended.
+    const acquired = Connection.of(open.writer).acquire({ allowsSavepoints: true });
+    const connection = (): Connection => {
+      // Once the transaction has ended, this throws the reason, such as a timeout.
       void open.writer;
-      return connectionWithin(connection);
-    });
+      return acquired();
+    };
+    super(connection);
     this.#open = open;
     this.#connection = connection;
     this.#before = before;
@@ -51,23 +52,28 @@ export class AsyncTransaction extends Transaction {
       if (this.#changesBefore !== null && this.#changesBefore !== this.#changes()) {
         checkForeignKeys(this, this.#before, 'the transaction');
       }
+      this.#connection().release();
+      await settleInTime(() => this.#open.commit(), this.#options);
     } catch (error) {
       this.rollBack();
       throw error;
     }
-    this.#connection.endRows();
-    await settleInTime(() => this.#open.commit(), this.#options);
+  }
+
+  /** Throws what a statement would throw if the transaction has ended. */
+  assertOpen(): void {
+    this.#connection();
   }
 
   /** Does nothing if it has ended. */
   rollBack(): void {
-    this.#connection.endRows();
     this.#open.rollBack();
   }
 
   /** Tells whether rows or the schema were changed between two calls. */
   #changes(): string {
-    return JSON.stringify(this.get(sql`SELECT total_changes(), schema_version FROM pragma_schema_version`));
+    const version = this.get(sql`SELECT schema_version FROM pragma_schema_version`)?.['schema_version'];
+    return `${this.#connection().counters.total()} ${version}`;
   }
 
   /** Calls `run`, and commits if its promise resolves. */

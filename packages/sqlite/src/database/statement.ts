@@ -3,6 +3,7 @@ import type { Connection } from '../sql/connection.ts';
 import type { Sql } from '../sql/sql.ts';
 import type { Remembering } from './run-once.ts';
 import { runOnce } from './run-once.ts';
+import type { Transaction } from './transaction.ts';
 import { runTransaction } from './transaction.ts';
 
 export interface Statement {
@@ -15,8 +16,7 @@ export interface Statement {
 
 /** Within the transaction that `connection` is in. */
 export function runStatement(connection: Connection, { method, query, remembering }: Statement): unknown {
-  const run = (): unknown => connection[method](query);
-  return remembering === null
-    ? run()
-    : runTransaction(connection, (transaction) => runOnce(transaction, run, remembering));
+  const run = (transaction: Transaction): unknown => transaction[method](query);
+  const runCounted = remembering === null ? run : (transaction: Transaction) => runOnce(transaction, run, remembering);
+  return runTransaction(connection, runCounted, { allowsSavepoints: false });
 }

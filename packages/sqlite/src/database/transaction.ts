@@ -1,12 +1,11 @@
 /** What the function of a transaction gets: reads that see its own writes, and writes. */
 import type { StatementResultingChanges } from 'node:sqlite';
-import type { Connection } from '../sql/connection.ts';
-import { connectionWithin } from '../sql/connection.ts';
+import type { AcquireOptions, Connection } from '../sql/connection.ts';
 import type { Sql } from '../sql/sql.ts';
 import { sql } from '../sql/sql.ts';
 import { View } from './view.ts';
 
-/** How many rows were changed, and the row id of the last one that was inserted. */
+/** How many rows were changed, and the row id that the same transaction inserted last; 0 if it has inserted none. */
 export type Changes = StatementResultingChanges;
 
 /** Numbered, since rows may have no id. The number of a foreign key changes when its table is made anew. */
@@ -32,19 +31,16 @@ export class Transaction extends View {
 }
 
 /** Calls `run` within the transaction that `connection` is in. What it was given does nothing any more after that. */
-export function runTransaction<T>(connection: Connection, run: (transaction: Transaction) => T): T {
-  let isOver = false;
-  const transaction = new Transaction(() => {
-    if (isOver) {
-      throw new TypeError('the transaction is over: its function must do all of its work before it returns');
-    }
-    return connectionWithin(connection);
-  });
+export function runTransaction<T>(
+  connection: Connection,
+  run: (transaction: Transaction) => T,
+  options: AcquireOptions = { allowsSavepoints: true },
+): T {
+  const transaction = new Transaction(connection.acquire(options));
   try {
     return callSynchronously(run, transaction);
   } finally {
-    isOver = true;
-    connection.endRows();
+    connection.release();
   }
 }
 

@@ -8,15 +8,15 @@
  */
 import type { DrizzleConfig } from 'drizzle-orm';
 import type { MigrationConfig } from 'drizzle-orm/migrator';
-import type { AsyncRemoteCallback, SqliteRemoteDatabase } from 'drizzle-orm/sqlite-proxy';
-import { drizzle as connect } from 'drizzle-orm/sqlite-proxy';
+import type { AsyncBatchRemoteCallback, AsyncRemoteCallback, SqliteRemoteDatabase } from 'drizzle-orm/sqlite-proxy';
+import { drizzle as connect, SQLiteProxyTransaction } from 'drizzle-orm/sqlite-proxy';
 import { migrate as migrateWith } from 'drizzle-orm/sqlite-proxy/migrator';
 import type { Database } from '../database/database.ts';
 import { leaveOutForeignKeys } from '../database/migrations.ts';
 import type { StatementResult } from '../sql/connection.ts';
 import type { SqlValue } from '../sql/sql.ts';
 import { copySql } from '../sql/sql.ts';
-import type { OrmOptions } from './session.ts';
+import type { Executor, OrmOptions, SessionTransaction } from './session.ts';
 import { Session } from './session.ts';
 
 export type { OrmOptions } from './session.ts';
@@ -26,30 +26,47 @@ type Method = Parameters<AsyncRemoteCallback>[2];
 /** How long migrations may take, ms. */
 const MIGRATION_MS = 600_000;
 
-/** Results of `db.run` have `changes` and `lastInsertRowid`. A `batch` is one transaction. */
+/** What Drizzle builds a transaction from. Its types hide the first two. */
+interface DrizzleInternals {
+  readonly dialect: ConstructorParameters<typeof SQLiteProxyTransaction>[1];
+  readonly session: ConstructorParameters<typeof SQLiteProxyTransaction>[2];
+  readonly _: ConstructorParameters<typeof SQLiteProxyTransaction>[3];
+}
+
+/**
+ * Results of `db.run` have `changes` and `lastInsertRowid`. A `batch` is one transaction. A `tx`, nested or not, rejects
+ * every query once its callback has settled. Nested transactions of one `tx` must run one after the other.
+ */
 export function drizzle<Schema extends Record<string, unknown> = Record<string, never>>(
   database: Database,
   config: DrizzleConfig<Schema> & OrmOptions = {},
 ): SqliteRemoteDatabase<Schema> {
-  const open = (): SqliteRemoteDatabase<Schema> => {
-    const session = new Session(database, config);
-    return connect(
-      async (text, values, method) => toRemote(await session.execute(text, values), method),
-      async (batch) => {
-        const copies = batch.map(({ sql: text, params: values, method }) => ({
-          query: copySql({ text, values, readsBigInts: false }),
-          method,
-        }));
-        return await database.transaction((transaction) =>
-          copies.map(({ query, method }) => toRemote(transaction.execute(query), method)),
-        );
-      },
+  type Db = SqliteRemoteDatabase<Schema>;
+  type Tx = Parameters<Parameters<Db['transaction']>[0]>[0];
+  const open = (executor: Executor): Db =>
+    connect(
+      async (text, values, method) => toRemote(await executor.execute(text, values), method),
+      (batch) => runBatch(database, batch),
       config,
     );
+  // Drizzle's own transactions send BEGIN and SAVEPOINT through one callback, which can't tell whose query it gets.
+  const complete = async <T>(handle: SessionTransaction, run: (tx: Tx) => Promise<T>): Promise<T> => {
+    try {
+      // Casts: see `DrizzleInternals`; the schema is that of `config`.
+      const { dialect, session, _: schema } = open(handle) as unknown as DrizzleInternals;
+      const tx = new SQLiteProxyTransaction('async', dialect, session, schema) as unknown as Tx;
+      tx.transaction = async (nested) => await complete(handle.nest(), nested);
+      const result = await run(tx);
+      await handle.commit();
+      return result;
+    } catch (error) {
+      handle.rollBack();
+      throw error;
+    }
   };
-  const db = open();
-  // In a session of its own, so that other queries are not taken for parts of it.
-  db.transaction = (run, options) => open().transaction(run, options);
+  const shared = new Session(database, config);
+  const db = open(shared);
+  db.transaction = async (run) => await complete(await shared.begin(), run);
   return db;
 }
 
@@ -68,6 +85,19 @@ export async function migrate(database: Database, config: MigrationConfig): Prom
       await migrateWith(db, run, config);
     },
     { limitMs: MIGRATION_MS, timeoutMs: MIGRATION_MS, enforcesForeignKeys: false },
+  );
+}
+
+async function runBatch(
+  database: Database,
+  batch: Parameters<AsyncBatchRemoteCallback>[0],
+): ReturnType<AsyncBatchRemoteCallback> {
+  const copies = batch.map(({ sql: text, params: values, method }) => ({
+    query: copySql({ text, values, readsBigInts: false }),
+    method,
+  }));
+  return await database.transaction((transaction) =>
+    copies.map(({ query, method }) => toRemote(transaction.execute(query), method)),
   );
 }
 

@@ -9,7 +9,7 @@ import { createRequire } from 'node:module';
 import type { Knex } from 'knex';
 import type { Database } from '../database/database.ts';
 import type { OrmOptions } from './session.ts';
-import { checkOrmOptions, Session, toObjects } from './session.ts';
+import { checkOrmOptions, ExclusiveSession, toObjects } from './session.ts';
 
 export type { OrmOptions } from './session.ts';
 
@@ -19,10 +19,18 @@ const Dialect: typeof Knex.Client = createRequire(import.meta.url)('knex/lib/dia
 /** What Knex notes of a query, as far as it is used here. */
 interface KnexQuery {
   readonly sql: string;
+  /** Such as 'select' or 'raw'. The statements that control Knex's own transactions have none. */
+  readonly method?: string;
   readonly bindings?: readonly unknown[];
   response?: unknown;
   context?: { readonly lastID: number | bigint; readonly changes: number | bigint };
 }
+
+const TRANSACTION_CONTROL: ReadonlyMap<string, 'begin' | 'commit' | 'rollBack'> = new Map([
+  ['BEGIN;', 'begin'],
+  ['COMMIT;', 'commit'],
+  ['ROLLBACK', 'rollBack'],
+]);
 
 /** To be spread into a configuration that has more, such as `migrations`. */
 export function knexConfig(database: Database, options: OrmOptions = {}): Knex.Config {
@@ -32,19 +40,19 @@ export function knexConfig(database: Database, options: OrmOptions = {}): Knex.C
       return null;
     }
 
-    override async acquireRawConnection(): Promise<Session> {
-      return new Session(database, options, true);
+    override async acquireRawConnection(): Promise<ExclusiveSession> {
+      return new ExclusiveSession(database, options);
     }
 
-    override async releaseConnection(session: Session): Promise<void> {
+    override async releaseConnection(session: ExclusiveSession): Promise<void> {
       try {
-        session.giveBack();
+        session.release();
       } finally {
         await super.releaseConnection(session);
       }
     }
 
-    override async destroyRawConnection(session: Session): Promise<void> {
+    override async destroyRawConnection(session: ExclusiveSession): Promise<void> {
       session.rollBack();
     }
 
@@ -53,7 +61,12 @@ export function knexConfig(database: Database, options: OrmOptions = {}): Knex.C
       return { ...super.poolDefaults(), min: 0, max: 1000 };
     }
 
-    async _query(session: Session, query: KnexQuery): Promise<KnexQuery> {
+    async _query(session: ExclusiveSession, query: KnexQuery): Promise<KnexQuery> {
+      const control = query.method === undefined ? TRANSACTION_CONTROL.get(query.sql) : undefined;
+      if (control !== undefined) {
+        await session[control]();
+        return query;
+      }
       const result = await session.execute(query.sql, query.bindings?.map(toValue));
       query.response = toObjects(result);
       if (result.changes !== null) {

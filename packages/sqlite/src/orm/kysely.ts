@@ -19,7 +19,7 @@ import type {
 import { SqliteAdapter, SqliteDriver, SqliteIntrospector, SqliteQueryCompiler, sql } from 'kysely';
 import type { Database } from '../database/database.ts';
 import type { OrmOptions } from './session.ts';
-import { checkOrmOptions, Session, toObjects } from './session.ts';
+import { checkOrmOptions, ExclusiveSession, toObjects } from './session.ts';
 
 export type { OrmOptions } from './session.ts';
 
@@ -38,7 +38,7 @@ export class ReplicatedDialect implements Dialect {
   }
 
   createDriver(): Driver {
-    return new ReplicatedDriver(() => new Session(this.#database, this.#options, true));
+    return new ReplicatedDriver(() => new ExclusiveSession(this.#database, this.#options));
   }
 
   createQueryCompiler(): QueryCompiler {
@@ -71,11 +71,11 @@ class ReplicatedAdapter extends SqliteAdapter {
   }
 }
 
-/** Begins, commits and savepoints are those of Kysely's own driver: statements. */
+/** Savepoints are those of Kysely's own driver: statements. */
 class ReplicatedDriver extends SqliteDriver {
-  readonly #open: () => Session;
+  readonly #open: () => ExclusiveSession;
 
-  constructor(open: () => Session) {
+  constructor(open: () => ExclusiveSession) {
     super({ database: () => Promise.reject(new TypeError('the database is open already')) });
     this.#open = open;
   }
@@ -86,10 +86,20 @@ class ReplicatedDriver extends SqliteDriver {
     return new ReplicatedConnection(this.#open());
   }
 
+  override async beginTransaction(connection: DatabaseConnection): Promise<void> {
+    await sessionOf(connection).begin();
+  }
+
+  override async commitTransaction(connection: DatabaseConnection): Promise<void> {
+    await sessionOf(connection).commit();
+  }
+
+  override async rollbackTransaction(connection: DatabaseConnection): Promise<void> {
+    sessionOf(connection).rollBack();
+  }
+
   override async releaseConnection(connection?: DatabaseConnection): Promise<void> {
-    if (connection instanceof ReplicatedConnection) {
-      connection.session.giveBack();
-    }
+    sessionOf(connection).release();
   }
 
   /** The database is closed by whoever opened it. */
@@ -97,9 +107,9 @@ class ReplicatedDriver extends SqliteDriver {
 }
 
 class ReplicatedConnection implements DatabaseConnection {
-  readonly session: Session;
+  readonly session: ExclusiveSession;
 
-  constructor(session: Session) {
+  constructor(session: ExclusiveSession) {
     this.session = session;
   }
 
@@ -117,4 +127,11 @@ class ReplicatedConnection implements DatabaseConnection {
   async *streamQuery<Row>(query: CompiledQuery): AsyncIterableIterator<QueryResult<Row>> {
     yield await this.executeQuery(query);
   }
+}
+
+function sessionOf(connection: DatabaseConnection | undefined): ExclusiveSession {
+  if (!(connection instanceof ReplicatedConnection)) {
+    throw new TypeError('the connection does not belong to this dialect');
+  }
+  return connection.session;
 }

@@ -19,7 +19,7 @@ import { DriverAdapterError } from '@prisma/driver-adapter-utils';
 import type { Database } from '../database/database.ts';
 import { toPrismaError } from './prisma-errors.ts';
 import { toResultSet, toSqlValue } from './prisma-values.ts';
-import type { OrmOptions } from './session.ts';
+import type { Executor, OrmOptions, SessionTransaction } from './session.ts';
 import { checkOrmOptions, Session } from './session.ts';
 
 export type { OrmOptions } from './session.ts';
@@ -39,16 +39,16 @@ export class PrismaReplicated implements SqlDriverAdapterFactory {
   }
 
   async connect(): Promise<SqlDriverAdapter> {
-    return new Adapter(() => new Session(this.#database, this.#options));
+    return new Adapter(new Session(this.#database, this.#options));
   }
 }
 
-class Queryable implements SqlQueryable {
+class Queryable<Kind extends Executor> implements SqlQueryable {
   readonly provider = 'sqlite';
   readonly adapterName: string = NAME;
-  protected readonly session: Session;
+  protected readonly session: Kind;
 
-  constructor(session: Session) {
+  constructor(session: Kind) {
     this.session = session;
   }
 
@@ -64,14 +64,7 @@ class Queryable implements SqlQueryable {
   }
 }
 
-class Adapter extends Queryable implements SqlDriverAdapter {
-  readonly #open: () => Session;
-
-  constructor(open: () => Session) {
-    super(open());
-    this.#open = open;
-  }
-
+class Adapter extends Queryable<Session> implements SqlDriverAdapter {
   async executeScript(script: string): Promise<void> {
     await mapped(() => this.session.executeScript(script));
   }
@@ -80,16 +73,14 @@ class Adapter extends Queryable implements SqlDriverAdapter {
     if (isolationLevel !== 'SERIALIZABLE') {
       throw new DriverAdapterError({ kind: 'InvalidIsolationLevel', level: isolationLevel });
     }
-    const session = this.#open();
-    await mapped(() => session.begin());
-    return new OpenTransaction(session);
+    return new OpenTransaction(await mapped(() => this.session.begin()));
   }
 
   /** The database is closed by whoever opened it. */
   async dispose(): Promise<void> {}
 }
 
-class OpenTransaction extends Queryable implements Transaction {
+class OpenTransaction extends Queryable<SessionTransaction> implements Transaction {
   /** Prisma is not to send BEGIN and COMMIT itself. */
   readonly options = { usePhantomQuery: true };
 

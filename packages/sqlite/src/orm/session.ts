@@ -1,6 +1,11 @@
 /**
- * A connection as ORMs want one: a statement at a time, of which nobody says whether it reads or writes, with BEGIN and
- * COMMIT among them.
+ * The database as ORMs use it: one statement at a time, without saying whether it reads or writes.
+ *
+ * - `Session` has no state, so any number of callers can share it.
+ * - `SessionTransaction` is bound to one transaction permanently.
+ * - `ExclusiveSession` is a connection for ORMs that give each caller its own and release it afterwards.
+ *
+ * None of them decides which statements are allowed. That is done for all callers in sql/connection.ts.
  */
 import type { ReadConsistency } from 'zlayer-consensus';
 import type { OptionNames } from 'zlayer-consensus/internal';
@@ -26,15 +31,16 @@ export interface ExecuteOptions {
   readonly readsBigInts?: boolean;
 }
 
-/** ROLLBACK TO is left to SQLite. */
-const COMMAND = /^\s*(begin|commit|end|rollback)\b(?!.*\bto\b)/is;
-const FOREIGN_KEYS = /^\s*pragma\s+foreign_keys\s*(?:=\s*(\w+)\s*)?;?\s*$/i;
+/** What all three classes do. */
+export interface Executor {
+  execute(text: string, values?: readonly unknown[], options?: ExecuteOptions): Promise<StatementResult>;
+}
+
+/** A spelling that these two do not match reaches the connection, which rejects it. */
+const COMMAND = /^\s*(begin|commit|end|rollback)(?:\s+(?:deferred|immediate|exclusive))?(?:\s+transaction)?\s*;?\s*$/i;
+const FOREIGN_KEYS = /^\s*pragma\s+foreign_keys\s*(?:=\s*(?:(on|1|true|yes)|(off|0|false|no))\s*)?;?\s*$/i;
 /** Others are tried as reads first. */
 const WRITE = /^\s*(?:insert|update|delete|replace|create|alter|drop|analyze|reindex)\b/i;
-
-/** Outside of a transaction each statement has a connection that others use, too. */
-const OF_A_CONNECTION =
-  /^\s*(?:savepoint|release)\b|^(?!\s*create\b).*\b(?:last_insert_rowid|(?:total_)?changes)\s*\(/is;
 
 const NOTHING: StatementResult = { columns: [], rows: [], changes: null };
 
@@ -47,121 +53,51 @@ export function checkOrmOptions(owner: string, options: OrmOptions): void {
   checkOptionNames(owner, options, ORM_OPTIONS);
 }
 
-export class Session {
+/** Runs each statement as a transaction of its own. */
+export class Session implements Executor {
   readonly #database: Database;
   readonly #options: OrmOptions;
-  #transaction: AsyncTransaction | null = null;
-  #enforcesForeignKeys = true;
-  /** Were they switched off, and nothing was run since? */
-  #hasUnusedSwitch = false;
-  readonly #isLent: boolean;
+  readonly #enforcesForeignKeys: boolean;
 
-  /** `isLent`: does the ORM let one caller have it for several statements and transactions, and call `giveBack`? */
-  constructor(database: Database, options: OrmOptions, isLent: boolean = false) {
-    this.#isLent = isLent;
+  constructor(database: Database, options: OrmOptions, enforcesForeignKeys: boolean = true) {
     this.#database = database;
     this.#options = options;
+    this.#enforcesForeignKeys = enforcesForeignKeys;
   }
 
-  async execute(
-    text: string,
-    values: readonly unknown[] = [],
-    { readsBigInts = false }: ExecuteOptions = {},
-  ): Promise<StatementResult> {
-    const command = COMMAND.exec(text)?.[1]?.toLowerCase();
-    const foreignKeys = FOREIGN_KEYS.exec(text);
-    if (command !== undefined && /;\s*\S/.test(text)) {
-      throw new TypeError(`more than one statement, of which SQLite would run the first only: ${text}`);
-    }
-    if (foreignKeys !== null) {
-      return this.#switchForeignKeys(foreignKeys[1]?.toLowerCase());
-    }
-    this.#hasUnusedSwitch = false;
-    if (command === 'begin') {
-      await this.begin();
-    } else if (command === 'rollback') {
-      this.rollBack();
-    } else if (command !== undefined) {
-      await this.commit();
-    }
-    // A cast: what no column holds is refused when the statement is run.
-    else {
-      return await this.#run({ text, values: values as readonly SqlValue[], readsBigInts });
-    }
-    return NOTHING;
+  async execute(text: string, values?: readonly unknown[], options?: ExecuteOptions): Promise<StatementResult> {
+    return (
+      answerForeignKeys(text, this.#enforcesForeignKeys) ?? (await this.#run(copySql(toSql(text, values, options))))
+    );
   }
 
-  /** All statements of a text, as a transaction unless one is open. */
+  /** Runs all statements of a text as one transaction. */
   async executeScript(text: string): Promise<void> {
     const script = leaveOutForeignKeys(text);
     const run = (transaction: Transaction): void => transaction.exec(script);
-    if (this.#transaction !== null) {
-      this.#switchForeignKeys(script === text ? 'on' : 'off');
-      run(this.#transaction);
-    } else if (script === text && this.#enforcesForeignKeys) {
-      await this.#database.transaction(run);
-    } else {
-      await this.#withoutForeignKeys(run);
-    }
+    await (script === text && this.#enforcesForeignKeys
+      ? this.#database.transaction(run)
+      : this.#withoutForeignKeys(run));
   }
 
-  /** @throws TypeError when its user relies on a transaction or a pragma that ends here, and would lose rows */
-  giveBack(): void {
-    const hasTransaction = this.#transaction !== null;
-    this.rollBack();
-    const hasUnusedSwitch = this.#hasUnusedSwitch;
-    this.#switchForeignKeys('on');
-    if (hasTransaction) {
-      throw new TypeError("BEGIN holds for one connection, which is not the next query's: use the ORM's transactions");
-    }
-    if (hasUnusedSwitch) {
-      throw new TypeError(`PRAGMA foreign_keys holds for one connection, which is not the next query's: ${CURE}`);
-    }
-  }
-
-  async begin(): Promise<void> {
-    if (this.#transaction !== null) {
-      throw new TypeError('a transaction is open already');
-    }
-    const { limitMs } = this.#options;
-    this.#transaction = await this.#database.begin({ limitMs, enforcesForeignKeys: this.#enforcesForeignKeys });
-  }
-
-  async commit(): Promise<void> {
-    const transaction = this.#transaction;
-    if (transaction === null) {
-      throw new TypeError('no transaction is open: one whose commit has failed is rolled back');
-    }
-    this.#transaction = null;
-    await transaction.commit();
-  }
-
-  /** Does nothing without a transaction. */
-  rollBack(): void {
-    this.#transaction?.rollBack();
-    this.#transaction = null;
+  async begin(): Promise<SessionTransaction> {
+    const options = { limitMs: this.#options.limitMs, enforcesForeignKeys: this.#enforcesForeignKeys };
+    return new SessionTransaction(await this.#database.begin(options), this.#enforcesForeignKeys);
   }
 
   async #run(query: Sql): Promise<StatementResult> {
-    if (this.#transaction !== null) {
-      return this.#transaction.execute(query);
-    }
-    if (OF_A_CONNECTION.test(query.text)) {
-      throw new TypeError(`savepoints, last_insert_rowid() and changes() need a transaction here: ${query.text}`);
-    }
     if (WRITE.test(query.text)) {
-      return await this.#write(copySql(query));
+      return await this.#write(query);
     }
     const { consistency } = this.#options;
-    const copy = copySql(query);
     try {
-      return await this.#database.read((view) => view.execute(copy), consistency && { consistency });
+      return await this.#database.read((view) => view.execute(query), consistency && { consistency });
     } catch (error) {
       if (!isRefusedWrite(error)) {
         throw error;
       }
     }
-    return await this.#write(copy);
+    return await this.#write(query);
   }
 
   #write(query: Sql): Promise<StatementResult> {
@@ -175,31 +111,178 @@ export class Session {
     const options = { limitMs: this.#options.limitMs, enforcesForeignKeys: false };
     return this.#database.transactionAsync(async (transaction) => run(transaction), options);
   }
+}
 
-  /**
-   * It holds for what this session does next. Within a transaction SQLite would ignore it, and a table that is made anew
-   * would take the rows with it that refer to it.
-   */
-  #switchForeignKeys(value: string | undefined): StatementResult {
-    if (value === undefined) {
-      return {
-        ...NOTHING,
-        columns: [{ name: 'foreign_keys', type: null }],
-        rows: [[this.#enforcesForeignKeys ? 1 : 0]],
-      };
+/** A transaction, or a savepoint in one. It rejects every statement once it or an enclosing one has ended. */
+export class SessionTransaction implements Executor {
+  readonly #transaction: AsyncTransaction;
+  readonly #enforcesForeignKeys: boolean;
+  readonly #parent: SessionTransaction | null;
+  /** The nested transaction that is open. */
+  #child: SessionTransaction | null = null;
+
+  constructor(transaction: AsyncTransaction, enforcesForeignKeys: boolean, parent: SessionTransaction | null = null) {
+    this.#transaction = transaction;
+    this.#enforcesForeignKeys = enforcesForeignKeys;
+    this.#parent = parent;
+  }
+
+  async execute(text: string, values?: readonly unknown[], options?: ExecuteOptions): Promise<StatementResult> {
+    this.#assertOpen();
+    return (
+      answerForeignKeys(text, this.#enforcesForeignKeys) ?? this.#transaction.execute(toSql(text, values, options))
+    );
+  }
+
+  /** @throws TypeError while another nested transaction is open: savepoints form a stack, so one would undo the other */
+  nest(): SessionTransaction {
+    this.#assertOpen();
+    if (this.#child !== null) {
+      throw new TypeError('nested transactions cannot run concurrently: await one before starting the next');
     }
-    const isOn = ['on', '1', 'true', 'yes'].includes(value);
-    if (this.#transaction === null && (isOn || this.#isLent)) {
-      this.#enforcesForeignKeys = isOn;
-      this.#hasUnusedSwitch = !isOn;
-    } else if (!isOn && this.#enforcesForeignKeys) {
-      throw new TypeError(`foreign keys can't be switched off within a transaction, nor for the next ones: ${CURE}`);
+    this.#transaction.exec('SAVEPOINT nested');
+    this.#child = new SessionTransaction(this.#transaction, this.#enforcesForeignKeys, this);
+    return this.#child;
+  }
+
+  /** A nested transaction that is still open is rolled back, since only a part of it has run. */
+  async commit(): Promise<void> {
+    this.#assertOpen();
+    this.#child?.rollBack();
+    if (this.#parent === null) {
+      await this.#transaction.commit();
+    } else {
+      this.#transaction.exec('RELEASE nested');
+      this.#parent.#child = null;
+    }
+  }
+
+  /** Does nothing if it has ended. */
+  rollBack(): void {
+    this.#child?.rollBack();
+    if (this.#parent === null) {
+      this.#transaction.rollBack();
+    } else if (this.#parent.#child === this) {
+      this.#parent.#child = null;
+      try {
+        this.#transaction.exec('ROLLBACK TO nested; RELEASE nested');
+      } catch {
+        // The savepoint can't be undone alone, so everything is. The enclosing transaction's next call reports that.
+        this.#transaction.rollBack();
+      }
+    }
+  }
+
+  #assertOpen(): void {
+    this.#transaction.assertOpen();
+    if (this.#parent !== null && this.#parent.#child !== this) {
+      throw new TypeError('the nested transaction has ended');
+    }
+  }
+}
+
+/** One caller has it until `release`. Meanwhile BEGIN and PRAGMA foreign_keys hold for that caller's next statements. */
+export class ExclusiveSession implements Executor {
+  readonly #database: Database;
+  readonly #options: OrmOptions;
+  #session: Session;
+  /** `isRaw`: it was started by the statement BEGIN, not by the ORM. */
+  #open: { readonly executor: SessionTransaction; readonly isRaw: boolean } | null = null;
+  /** Were foreign keys switched off, and nothing was run since? */
+  #hasUnusedSwitch = false;
+
+  constructor(database: Database, options: OrmOptions) {
+    this.#database = database;
+    this.#options = options;
+    this.#session = new Session(database, options);
+  }
+
+  async execute(text: string, values?: readonly unknown[]): Promise<StatementResult> {
+    const [pragma, on, off] = FOREIGN_KEYS.exec(text) ?? [];
+    if (this.#open === null && (on ?? off) !== undefined) {
+      this.#switchForeignKeys(on !== undefined);
+      return NOTHING;
+    }
+    this.#hasUnusedSwitch &&= pragma !== undefined;
+    // Only the ORM may end its transaction: it would not notice, and the statements that follow would commit one by one.
+    const command = this.#open?.isRaw === false ? undefined : COMMAND.exec(text)?.[1]?.toLowerCase();
+    if (command === undefined) {
+      return await (this.#open?.executor ?? this.#session).execute(text, values);
+    }
+    if (command === 'begin') {
+      await this.begin({ isRaw: true });
+    } else if (command === 'rollback') {
+      this.rollBack();
+    } else {
+      await this.commit();
     }
     return NOTHING;
+  }
+
+  async begin({ isRaw = false }: { readonly isRaw?: boolean } = {}): Promise<void> {
+    if (this.#open !== null) {
+      throw new TypeError('a transaction is open already');
+    }
+    this.#hasUnusedSwitch = false;
+    this.#open = { executor: await this.#session.begin(), isRaw };
+  }
+
+  async commit(): Promise<void> {
+    const open = this.#open;
+    if (open === null) {
+      throw new TypeError('no transaction is open: one whose commit has failed is rolled back');
+    }
+    this.#open = null;
+    await open.executor.commit();
+  }
+
+  /** Does nothing without a transaction. */
+  rollBack(): void {
+    this.#open?.executor.rollBack();
+    this.#open = null;
+  }
+
+  /** @throws TypeError when its user relies on a transaction or a pragma that ends here, and would lose rows */
+  release(): void {
+    const [hasTransaction, hasUnusedSwitch] = [this.#open !== null, this.#hasUnusedSwitch];
+    this.rollBack();
+    this.#switchForeignKeys(true);
+    if (hasTransaction) {
+      throw new TypeError("BEGIN holds for one connection, which is not the next query's: use the ORM's transactions");
+    }
+    if (hasUnusedSwitch) {
+      throw new TypeError(`PRAGMA foreign_keys holds for one connection, which is not the next query's: ${CURE}`);
+    }
+  }
+
+  #switchForeignKeys(isOn: boolean): void {
+    this.#session = new Session(this.#database, this.#options, isOn);
+    this.#hasUnusedSwitch = !isOn;
   }
 }
 
 /** The rows as objects, by the names of their columns. */
 export function toObjects({ columns, rows }: StatementResult): Record<string, SqlValue>[] {
   return rows.map((row) => Object.fromEntries(columns.map(({ name }, index) => [name, row[index] ?? null])));
+}
+
+function toSql(text: string, values: readonly unknown[] = [], { readsBigInts = false }: ExecuteOptions = {}): Sql {
+  // A cast: what no column holds is refused when the statement is run.
+  return { text, values: values as readonly SqlValue[], readsBigInts };
+}
+
+/**
+ * The result of PRAGMA foreign_keys where it can't change the setting; null for any other statement. SQLite would ignore
+ * OFF, and a table that is then dropped and recreated would take the rows that refer to it along.
+ */
+function answerForeignKeys(text: string, isEnforced: boolean): StatementResult | null {
+  const [pragma, on, off] = FOREIGN_KEYS.exec(text) ?? [];
+  if (pragma === undefined) {
+    return null;
+  }
+  if (off !== undefined && isEnforced) {
+    throw new TypeError(`foreign keys can't be switched off within a transaction, nor for the next ones: ${CURE}`);
+  }
+  const columns = [{ name: 'foreign_keys', type: null }];
+  return (on ?? off) === undefined ? { ...NOTHING, columns, rows: [[isEnforced ? 1 : 0]] } : NOTHING;
 }

@@ -1,114 +1,260 @@
-/** Refuses statements that would do something else than they say in a replicated database. */
-import type { DatabaseSync } from 'node:sqlite';
+/**
+ * Rejects statements that would change or read the state of a connection, which all callers of a node share.
+ *
+ * SQLite's authorizer reports what a statement does while it is prepared. Node.js exposes it since 24.10. On older
+ * versions the same actions are recognized in the statement's text. Both feed the same rules, `reasonToReject`.
+ */
+import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { prepareFirst } from './prepare-first.ts';
 
-/** Before a statement: white space, comments, and the ends of statements before it. */
-const GAP = /^(?:[\s;]+|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$))*/;
-const KEYWORD = /^\w+/;
-/** A word or a sign, after white space and comments. */
-const TOKEN = /(?:\s|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$))*(\w+|\S|$)/gy;
-/** Enough for the longest beginning that is looked at. */
-const HEAD_TOKENS = 10;
+/** What a statement does, as far as a rule depends on it. Names are in lower case. */
+type Action =
+  | { readonly type: 'transaction' | 'attach' | 'temporary' | 'total-changes' }
+  | { readonly type: 'savepoint'; readonly name: string }
+  | { readonly type: 'pragma'; readonly name: string; readonly value: string | null };
 
-/** SQLite sets most pragmas while it prepares them, also if they are only to be explained. */
-const EXPLAIN = /^explain (?:query plan )?/;
-const PRAGMA = /^pragma (?:\w+ \. )?(\w+)/;
-/** Parts of a transaction, as ORMs mark them; the package has one of its own. */
-const SAVEPOINT =
-  /^(?:savepoint|release(?: savepoint)?|rollback(?: transaction)? to(?: savepoint)?) (?!savepoint\b|(?:["'[`] )?zlayer)/;
+type AuthorizerArguments = [code: number, first: string | null, second: string | null, schema: string | null];
 
-/** Only these can be the first to write into the temporary database. */
-const MAY_MAKE_TEMPORARY = /^(?:create|analyze|pragma)\b/i;
-/** Its number among the databases of a connection. */
-const TEMPORARY_DATABASE = 1;
+interface Authorizable {
+  readonly setAuthorizer?: (authorize: (...call: AuthorizerArguments) => number) => void;
+}
 
-const TRANSACTION = 'each call of `transaction` is one transaction, which ends with its function';
-const OTHER_FILES = 'only one file is replicated';
+export interface CheckedStatement {
+  readonly statement: StatementSync;
+  /** Only some callers may run such a statement, so it must not be cached for the next one. */
+  readonly isSavepoint: boolean;
+}
 
-const REFUSED: ReadonlyMap<string, string> = new Map([
-  ...['BEGIN', 'COMMIT', 'END', 'ROLLBACK', 'SAVEPOINT', 'RELEASE'].map((keyword) => [keyword, TRANSACTION] as const),
-  ['ATTACH', OTHER_FILES],
-  ['DETACH', OTHER_FILES],
-  ['VACUUM', 'all of the file would go through the log; `exec` PRAGMA incremental_vacuum in a transaction'],
-]);
+/** https://sqlite.org/c3ref/c_alter_table.html */
+const SQLITE = {
+  OK: 0,
+  DENY: 1,
+  INSERT: 18,
+  PRAGMA: 19,
+  TRANSACTION: 22,
+  ATTACH: 24,
+  DETACH: 25,
+  FUNCTION: 31,
+  SAVEPOINT: 32,
+};
 
-/** The first words of all that may be refused. */
-const SUSPECT: ReadonlySet<string> = new Set(['EXPLAIN', 'PRAGMA', ...REFUSED.keys()]);
-
-/** Those that tell something, or set what is in the file. Others would hold for this node's connection only. */
-const PRAGMAS: ReadonlySet<string> = new Set([
-  'application_id',
+/** These only report something. */
+const REPORTING_PRAGMAS: ReadonlySet<string> = new Set([
   'collation_list',
   'compile_options',
   'database_list',
-  'encoding',
   'foreign_key_check',
   'foreign_key_list',
   'freelist_count',
   'function_list',
-  'incremental_vacuum',
   'index_info',
   'index_list',
   'index_xinfo',
   'integrity_check',
   'page_count',
-  'page_size',
   'quick_check',
   'table_info',
   'table_list',
   'table_xinfo',
-  'user_version',
 ]);
+/** These change the file, which is replicated. */
+const FILE_PRAGMAS: ReadonlySet<string> = new Set(['application_id', 'incremental_vacuum', 'user_version']);
+/** These are fixed in the file, to this value. Setting another one would affect the connection only. */
+const FIXED_PRAGMAS: ReadonlyMap<string, string> = new Map([
+  ['encoding', 'utf8'],
+  ['page_size', '4096'],
+]);
+
+/** Before a statement: white space, comments, and the ends of statements before it. */
+const GAP = /^(?:[\s;]+|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$))*/;
+/** A string, a quoted name or a comment. */
+const QUOTED = /'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)/g;
+
+/** Prepares the statements of callers on one connection. The package's own statements bypass it. */
+export class StatementChecker {
+  readonly #database: DatabaseSync;
+  readonly #hasAuthorizer: boolean;
+  /** Null unless a caller's statement is being prepared. */
+  #preparing: { readonly allowsSavepoints: boolean; isSavepoint: boolean; reason: string | null } | null = null;
+
+  constructor(database: DatabaseSync & Authorizable) {
+    this.#database = database;
+    this.#hasAuthorizer = database.setAuthorizer !== undefined;
+    // It stays installed, because installing an authorizer expires all prepared statements.
+    database.setAuthorizer?.((...call) =>
+      this.#preparing === null || this.#allows(actionOfCall(...call)) ? SQLITE.OK : SQLITE.DENY,
+    );
+  }
+
+  /**
+   * Prepares the first statement of `text`, which must begin with it.
+   * @throws TypeError that says why the statement is not allowed; SQLite's error if it is invalid
+   */
+  prepare(text: string, allowsSavepoints: boolean): CheckedStatement {
+    // The authorizer does not report VACUUM. It would fail anyway, since both connections are always in a transaction.
+    if (/^vacuum\b/i.test(text)) {
+      throw new TypeError(
+        unusable(
+          'VACUUM',
+          'all of the file would go through the log; `exec` PRAGMA incremental_vacuum in a transaction',
+        ),
+      );
+    }
+    const preparing = { allowsSavepoints, isSavepoint: false, reason: null };
+    this.#preparing = preparing;
+    try {
+      const statement = this.#hasAuthorizer ? prepareFirst(this.#database, text) : this.#prepareByText(text);
+      // The authorizer sees the body of a view or a trigger only when it is used, and a column's default never.
+      this.#require(callsTotalChanges(statement.sourceSQL) ? { type: 'total-changes' } : null);
+      return { statement, isSavepoint: preparing.isSavepoint };
+    } catch (error) {
+      const isDenied = error instanceof Error && error.message.startsWith('not authorized');
+      throw isDenied && preparing.reason !== null ? new TypeError(preparing.reason) : error;
+    } finally {
+      this.#preparing = null;
+    }
+  }
+
+  #prepareByText(text: string): StatementSync {
+    // First, because SQLite sets most pragmas while it prepares them, even under EXPLAIN.
+    this.#require(actionOfKeywords(text));
+    const statement = prepareFirst(this.#database, text);
+    this.#require(writesTemporary(this.#database, statement.sourceSQL) ? { type: 'temporary' } : null);
+    return statement;
+  }
+
+  /** Fails as SQLite does when the authorizer denies an action. */
+  #require(action: Action | null): void {
+    if (!this.#allows(action)) {
+      throw new Error('not authorized');
+    }
+  }
+
+  #allows(action: Action | null): boolean {
+    if (action === null || this.#preparing === null) {
+      return true;
+    }
+    this.#preparing.isSavepoint ||= action.type === 'savepoint';
+    const reason = reasonToReject(action, this.#preparing.allowsSavepoints);
+    this.#preparing.reason = reason ?? this.#preparing.reason;
+    return reason === null;
+  }
+}
 
 /** The text from its first statement on; empty if there is none. */
 export function skipGap(text: string): string {
   return text.slice(GAP.exec(text)?.[0].length);
 }
 
-/**
- * `text` must begin with the statement.
- * @throws TypeError saying why it can't be run
- */
-export function checkStatement(text: string): void {
-  const first = KEYWORD.exec(text)?.[0].toUpperCase();
-  // `headOf` knows no strings: from a `/*` in one it would read on through all of a script.
-  if (first !== undefined && !SUSPECT.has(first)) {
-    return;
-  }
-  const head = headOf(text).replace(EXPLAIN, '');
-  const keyword = (KEYWORD.exec(head)?.[0] ?? '').toUpperCase();
-  if (SAVEPOINT.test(head)) {
-    return;
-  }
-  const pragma = PRAGMA.exec(head)?.[1];
-  if (keyword === 'PRAGMA' && !PRAGMAS.has(pragma ?? '')) {
-    throw new TypeError(`PRAGMA ${pragma} can't be used in a replicated database: it would hold for one node only`);
-  }
-  const reason = REFUSED.get(keyword);
-  if (reason !== undefined) {
-    throw new TypeError(`${keyword} can't be used in a replicated database: ${reason}`);
+function reasonToReject(action: Action, allowsSavepoints: boolean): string | null {
+  switch (action.type) {
+    case 'transaction':
+      return unusable(
+        'BEGIN, COMMIT or ROLLBACK',
+        "callers share a connection; use `transaction` or the ORM's transactions",
+      );
+    case 'savepoint':
+      if (action.name.startsWith('zlayer')) {
+        return unusable('a savepoint whose name begins with zlayer', 'the name is reserved');
+      }
+      return allowsSavepoints ? null : 'savepoints need a transaction: outside of one, callers share a connection';
+    case 'attach':
+      return unusable('ATTACH or DETACH', 'only one file is replicated');
+    case 'temporary':
+      return unusable('a temporary object', 'it would exist on one node only; use an ordinary table, or WITH');
+    case 'total-changes':
+      return unusable('total_changes()', 'it counts the changes of other callers; add up `changes` of the results');
+    case 'pragma':
+      return reasonToRejectPragma(action.name, action.value);
   }
 }
 
-/**
- * Asks SQLite which databases one statement would write to, since there are many ways to spell the temporary one:
- * https://sqlite.org/opcode.html#Transaction
- * @throws TypeError when that is among them
- */
-export function checkNotTemporary(database: DatabaseSync, text: string): void {
-  if (!MAY_MAKE_TEMPORARY.test(text)) {
-    return;
+function reasonToRejectPragma(name: string, value: string | null): string | null {
+  const fixed = FIXED_PRAGMAS.get(name);
+  if (fixed !== undefined) {
+    const isSame = value === null || value.replace(/\W/g, '') === fixed;
+    return isSame ? null : unusable(`setting PRAGMA ${name}`, `it is always ${fixed}`);
   }
-  const steps = database.prepare(`EXPLAIN ${text}`).all();
-  if (steps.some(({ opcode, p1, p2 }) => opcode === 'Transaction' && p1 === TEMPORARY_DATABASE && p2 !== 0)) {
-    const reason = 'it would be there on one node only; use an ordinary table, or WITH';
-    throw new TypeError(`what is temporary can't be used in a replicated database: ${reason}`);
+  const isAllowed = REPORTING_PRAGMAS.has(name) || FILE_PRAGMAS.has(name);
+  return isAllowed ? null : unusable(`PRAGMA ${name}`, 'it would hold for one node only');
+}
+
+function unusable(subject: string, reason: string): string {
+  return `${subject} can't be used in a replicated database: ${reason}`;
+}
+
+function actionOfCall(...[code, first, second, schema]: AuthorizerArguments): Action | null {
+  switch (code) {
+    case SQLITE.TRANSACTION:
+      return { type: 'transaction' };
+    case SQLITE.SAVEPOINT:
+      return { type: 'savepoint', name: second?.toLowerCase() ?? '' };
+    case SQLITE.ATTACH:
+    case SQLITE.DETACH:
+      return { type: 'attach' };
+    case SQLITE.FUNCTION:
+      return second === 'total_changes' ? { type: 'total-changes' } : null;
+    case SQLITE.INSERT:
+      // Every way to create a temporary object inserts a row into the schema table of `temp`.
+      return schema === 'temp' ? { type: 'temporary' } : null;
+    case SQLITE.PRAGMA: {
+      const name = first?.toLowerCase() ?? '';
+      const isTemporary = schema === 'temp' && FILE_PRAGMAS.has(name);
+      return isTemporary ? { type: 'temporary' } : { type: 'pragma', name, value: second?.toLowerCase() ?? null };
+    }
+    default:
+      return null;
   }
 }
 
-/** The first words and signs in lower case, with one space between them and no comments. */
-function headOf(text: string): string {
+/** `text` is one valid statement. */
+function callsTotalChanges(text: string): boolean {
+  if (!/total_changes/i.test(text)) {
+    return false;
+  }
+  const bare = text.replace(QUOTED, (quoted) => (/^["`[]total_changes.$/i.test(quoted) ? ' total_changes' : ' '));
+  return /\btotal_changes\s*\(\s*\*?\s*\)/i.test(bare);
+}
+
+// The rest of this file stands in for the authorizer where Node.js lacks it. In doubt it rejects.
+
+/** The first words of all statements in which `actionOfKeywords` finds something. */
+const CONTROL = /^(?:explain|pragma|begin|commit|end|rollback|savepoint|release|attach|detach)\b/i;
+/** A word or a sign, after white space and comments. */
+const TOKEN = /(?:\s|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$))*(\w+|\S|$)/gy;
+/** Enough for the longest beginning that is examined. */
+const HEAD_TOKENS = 14;
+const EXPLAIN = /^explain (?:query plan )?/;
+const PRAGMA = /^pragma (?:\w+ \. )?(\w*)(?: [=(]([^;]*))?/;
+const SAVEPOINT = /^(?:savepoint|release(?: savepoint)?|rollback(?: transaction)? to(?: savepoint)?) (?:["'[`] )?(\w*)/;
+/** Only these can be the first to write into the temporary database. */
+const MAY_MAKE_TEMPORARY = /^(?:create|analyze|pragma)\b/i;
+/** Its number among the databases of a connection. */
+const TEMPORARY_DATABASE = 1;
+
+function actionOfKeywords(text: string): Action | null {
+  // Tokens know no strings: from a `/*` in one, they would be read on through all of a script.
+  if (!CONTROL.test(text)) {
+    return null;
+  }
   const tokens = text.matchAll(TOKEN);
-  return Array.from({ length: HEAD_TOKENS }, () => tokens.next().value?.[1] ?? '')
-    .join(' ')
-    .toLowerCase();
+  const words = Array.from({ length: HEAD_TOKENS }, () => tokens.next().value?.[1] ?? '');
+  const head = words.join(' ').toLowerCase().replace(EXPLAIN, '');
+  const [savepoint, pragma] = [SAVEPOINT.exec(head), PRAGMA.exec(head)];
+  if (savepoint !== null) {
+    return { type: 'savepoint', name: savepoint[1] ?? '' };
+  }
+  if (pragma !== null) {
+    return { type: 'pragma', name: pragma[1] ?? '', value: pragma[2] ?? null };
+  }
+  if (/^(?:attach|detach)\b/.test(head)) {
+    return { type: 'attach' };
+  }
+  return CONTROL.test(head) ? { type: 'transaction' } : null;
+}
+
+/** There are many ways to spell the temporary database, so SQLite is asked: https://sqlite.org/opcode.html#Transaction */
+function writesTemporary(database: DatabaseSync, text: string): boolean {
+  const steps = MAY_MAKE_TEMPORARY.test(text) ? database.prepare(`EXPLAIN ${text}`).all() : [];
+  return steps.some(({ opcode, p1, p2 }) => opcode === 'Transaction' && p1 === TEMPORARY_DATABASE && p2 !== 0);
 }

@@ -1,9 +1,15 @@
-/** A connection of SQLite as this package uses it: statements are checked, and prepared once for each text. */
+/**
+ * A connection of SQLite as this package uses it: statements are checked, and prepared once for each text.
+ *
+ * Every statement of the plain API and of the ORM adapters runs here, so this is where callers are isolated from each
+ * other: see `acquire`, check-statement.ts and change-counters.ts.
+ */
 import type { DatabaseSync, StatementResultingChanges, StatementSync } from 'node:sqlite';
 import { allRows } from './all-rows.ts';
-import { checkNotTemporary, checkStatement, skipGap } from './check-statement.ts';
+import { ChangeCounters } from './change-counters.ts';
+import type { CheckedStatement } from './check-statement.ts';
+import { StatementChecker, skipGap } from './check-statement.ts';
 import { OpenRows } from './open-rows.ts';
-import { prepareFirst } from './prepare-first.ts';
 import { PreparedStatements } from './prepared-statements.ts';
 import type { Sql, SqlValue } from './sql.ts';
 import { checkSql } from './sql.ts';
@@ -24,6 +30,11 @@ export interface StatementResult {
   readonly changes: StatementResultingChanges | null;
 }
 
+export interface AcquireOptions {
+  /** False for a single statement, whose savepoint would end before the caller could use it. */
+  readonly allowsSavepoints: boolean;
+}
+
 /** The result code of SQLite for a write on a connection that only reads. */
 const SQLITE_READONLY = 8;
 
@@ -34,15 +45,43 @@ export class Connection {
   readonly #prepared = new PreparedStatements();
   readonly #own = new Map<string, StatementSync>();
   readonly #rows = new OpenRows();
+  readonly #checker: StatementChecker;
+  readonly counters: ChangeCounters;
+  /** The transaction that has acquired the connection. */
+  #owner: AcquireOptions | null = null;
 
   private constructor(database: DatabaseSync) {
     connections.set(database, this);
     this.database = database;
+    this.#checker = new StatementChecker(database);
+    this.counters = new ChangeCounters(database);
   }
 
   /** Always the same one for a database, so that its statements stay prepared. */
   static of(database: DatabaseSync): Connection {
     return connections.get(database) ?? new Connection(database);
+  }
+
+  /**
+   * Gives the connection to one caller's transaction, without any state of the previous one. The returned function is the
+   * transaction's only access to it, and throws a TypeError once the transaction has ended.
+   */
+  acquire({ allowsSavepoints }: AcquireOptions): () => Connection {
+    this.counters.reset();
+    const owner = { allowsSavepoints };
+    this.#owner = owner;
+    return () => {
+      if (this.#owner !== owner) {
+        throw new TypeError('the transaction is over: its function must do all of its work before it returns');
+      }
+      return connectionWithin(this);
+    };
+  }
+
+  /** Ends the access of the current transaction, if any, and all open iterators, which would pin the current state. */
+  release(): void {
+    this.#owner = null;
+    this.#rows.end();
   }
 
   get(query: Sql): unknown {
@@ -54,13 +93,13 @@ export class Connection {
   }
 
   run(query: Sql): StatementResultingChanges {
-    return this.#run(query, (statement) => runForChanges(statement, query));
+    return this.#run(query, (statement) => this.#runForChanges(statement, query));
   }
 
   execute(query: Sql): StatementResult {
     return this.#run(query, (statement) => {
       if (statement.columns().length === 0) {
-        return { columns: [], rows: [], changes: runForChanges(statement, query) };
+        return { columns: [], rows: [], changes: this.#runForChanges(statement, query) };
       }
       statement.setReturnArrays(true);
       try {
@@ -77,7 +116,7 @@ export class Connection {
   /** With a statement of its own, because the same text may be read again before the last row. */
   iterate(query: Sql): IterableIterator<unknown> {
     checkSql(query);
-    const statement = this.#prepare(query);
+    const { statement } = this.#prepare(query);
     statement.setReadBigInts(query.readsBigInts);
     return withStatement(query.text, () => this.#rows.follow(statement.iterate(...query.values)));
   }
@@ -95,46 +134,49 @@ export class Connection {
   /** Runs all statements of a text. */
   exec(text: string): void {
     for (let rest = skipGap(text); rest !== ''; ) {
-      const { sourceSQL } = this.#prepareFirst(rest);
+      const { sourceSQL } = this.#prepareFirst(rest).statement;
       withStatement(sourceSQL, () => this.database.exec(sourceSQL));
       rest = skipGap(rest.slice(sourceSQL.length));
     }
   }
 
-  /** To be called before the connection goes on to another state: as long as rows are open, it can't. */
-  endRows(): void {
-    this.#rows.end();
-  }
-
   #run<T>(query: Sql, action: (statement: StatementSync) => T): T {
     checkSql(query);
-    let statement = this.#prepared.get(query.text);
-    if (statement === undefined) {
-      statement = this.#prepare(query);
-      this.#prepared.offer(query.text, statement);
-    }
-    const prepared = statement;
-    prepared.setReadBigInts(query.readsBigInts);
-    return withStatement(query.text, () => action(prepared));
+    const statement = this.#prepared.get(query.text) ?? this.#prepareAndCache(query);
+    statement.setReadBigInts(query.readsBigInts);
+    return withStatement(query.text, () => action(statement));
   }
 
-  #prepare({ text }: Sql): StatementSync {
-    const own = skipGap(text);
-    const statement = this.#prepareFirst(own);
-    if (skipGap(own.slice(statement.sourceSQL.length)) !== '') {
-      throw new TypeError(`more than one statement, of which SQLite would run the first only: ${text}`);
+  #runForChanges(statement: StatementSync, { values, readsBigInts }: Sql): StatementResultingChanges {
+    // Of a row id that no number can hold, Node.js 24 makes another one; Node.js 26 throws, though the row is written.
+    statement.setReadBigInts(true);
+    const { changes, lastInsertRowid } = this.counters.ownOf(statement.run(...values));
+    if (readsBigInts) {
+      return { changes, lastInsertRowid };
+    }
+    return { changes: Number(changes), lastInsertRowid: numberIfSafe(lastInsertRowid) };
+  }
+
+  #prepareAndCache(query: Sql): StatementSync {
+    const { statement, isSavepoint } = this.#prepare(query);
+    if (!isSavepoint) {
+      this.#prepared.offer(query.text, statement);
     }
     return statement;
   }
 
+  #prepare({ text }: Sql): CheckedStatement {
+    const own = skipGap(text);
+    const checked = this.#prepareFirst(own);
+    if (skipGap(own.slice(checked.statement.sourceSQL.length)) !== '') {
+      throw new TypeError(`more than one statement, of which SQLite would run the first only: ${text}`);
+    }
+    return checked;
+  }
+
   /** SQLite reads up to the end of the first statement, which `sourceSQL` is then. */
-  #prepareFirst(text: string): StatementSync {
-    checkStatement(text);
-    return withStatement(text, () => {
-      const statement = prepareFirst(this.database, text);
-      checkNotTemporary(this.database, statement.sourceSQL);
-      return statement;
-    });
+  #prepareFirst(text: string): CheckedStatement {
+    return withStatement(text, () => this.#checker.prepare(text, this.#owner?.allowsSavepoints === true));
   }
 }
 
@@ -144,16 +186,6 @@ export function connectionWithin(connection: Connection): Connection {
     throw new TypeError('SQLite has rolled the transaction back');
   }
   return connection;
-}
-
-function runForChanges(statement: StatementSync, { values, readsBigInts }: Sql): StatementResultingChanges {
-  // Of a row id that no number can hold, Node.js 24 makes another one; Node.js 26 throws, though the row is written.
-  statement.setReadBigInts(true);
-  const { changes, lastInsertRowid } = statement.run(...values);
-  if (readsBigInts) {
-    return { changes, lastInsertRowid };
-  }
-  return { changes: Number(changes), lastInsertRowid: numberIfSafe(lastInsertRowid) };
 }
 
 /** Lets SQLite's own errors tell the statement, as their field `sql`. */

@@ -6,8 +6,9 @@ import type { DatabaseSync, StatementSync } from 'node:sqlite';
 
 /** Of the first beginning that is tried. */
 export const BEGINNING_LENGTH_MIN = 256;
-/** The result code of SQLite for wrong SQL. After others it may have rolled the transaction back. */
+/** SQLite's result codes for invalid SQL and for a denial by the authorizer. After others it may have rolled back. */
 const SQLITE_ERROR = 1;
+const SQLITE_AUTH = 23;
 
 /** Returns and throws what `database.prepare(text)` would. */
 export function prepareFirst(database: DatabaseSync, text: string): StatementSync {
@@ -32,7 +33,11 @@ function tryBeginning(database: DatabaseSync, beginning: string): StatementSync 
     const statement = database.prepare(beginning);
     return statement.sourceSQL.length < beginning.length ? statement : null;
   } catch (error) {
-    if (error instanceof Error && 'errcode' in error && error.errcode === SQLITE_ERROR) {
+    if (
+      error instanceof Error &&
+      'errcode' in error &&
+      (error.errcode === SQLITE_ERROR || error.errcode === SQLITE_AUTH)
+    ) {
       return null;
     }
     throw error;

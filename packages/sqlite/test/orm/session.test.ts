@@ -4,7 +4,7 @@ import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import knex from 'knex';
 import { knexConfig } from '../../src/orm/knex.ts';
-import { Session } from '../../src/orm/session.ts';
+import { ExclusiveSession, Session } from '../../src/orm/session.ts';
 import { sql } from '../../src/sql/sql.ts';
 import { IN_THIS_THREAD, newCluster } from '../support/databases.ts';
 
@@ -27,7 +27,7 @@ test('a transaction that SQLite has rolled back is not committed, and the node g
 });
 
 test('a second COMMIT does not pass for the one that has failed', async (t) => {
-  const { session } = await openSession(t);
+  const session = new ExclusiveSession((await openSession(t)).database, {});
   await session.execute('BEGIN');
   await session.execute('INSERT INTO item VALUES (1)');
   await assert.rejects(session.execute('COMMIT'), /FOREIGN KEY/);
@@ -36,9 +36,9 @@ test('a second COMMIT does not pass for the one that has failed', async (t) => {
 
 test('what would be lost with the connection is refused', async (t) => {
   const { database, session } = await openSession(t);
-  await assert.rejects(session.execute('BEGIN; INSERT INTO shelf VALUES (1); COMMIT'), /more than one statement/);
+  await assert.rejects(session.execute('BEGIN; INSERT INTO shelf VALUES (1); COMMIT'), /can't be used/);
   for (const text of ['SAVEPOINT a', 'SELECT last_insert_rowid()', 'INSERT INTO shelf VALUES (changes())']) {
-    await assert.rejects(session.execute(text), /need a transaction/);
+    await assert.rejects(session.execute(text), /need a transaction|in the same transaction/);
   }
   await assert.rejects(session.execute('PRAGMA foreign_keys = OFF'), /can't be switched off/);
   const db = knex(knexConfig(database));

@@ -1,11 +1,81 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
-import { checkStatement } from '../../src/sql/check-statement.ts';
+import { DatabaseSync } from 'node:sqlite';
+import type { TestContext } from 'node:test';
+import { describe, test } from 'node:test';
+import { StatementChecker } from '../../src/sql/check-statement.ts';
+
+const REJECTED = [
+  ...['BEGIN', 'begin immediate', 'COMMIT', 'END', 'ROLLBACK', 'ROLLBACK TRANSACTION', 'EXPLAIN COMMIT'],
+  ...['SAVEPOINT zlayer', 'RELEASE "ZLayer"', 'ROLLBACK TRANSACTION TO SAVEPOINT /* a */ [zlayer]'],
+  ...["ATTACH ':memory:' AS other", 'DETACH other', 'VACUUM'],
+  ...['PRAGMA foreign_keys = off', 'PRAGMA main."foreign_keys"(0)', 'EXPLAIN QUERY PLAN PRAGMA foreign_keys = off'],
+  ...['PRAGMA defer_foreign_keys = on', 'PRAGMA case_sensitive_like = on', 'PRAGMA query_only = off'],
+  ...["PRAGMA encoding = 'UTF-16'", 'PRAGMA page_size = 512', 'PRAGMA TEMP.user_version = 1'],
+  ...['CREATE TEMP TABLE a (b)', "CREATE TABLE'temp'.a (b)", 'CREATE TEMP VIEW a AS SELECT 1', 'ANALYZE temp'],
+  ...['CREATE TRIGGER temp.a AFTER INSERT ON item BEGIN SELECT 1; END', 'CREATE VIRTUAL TABLE temp.a USING fts5 (b)'],
+  ...['SELECT TOTAL_CHANGES ( )', 'SELECT "total_changes"/**/()', 'CREATE VIEW a AS SELECT total_changes()'],
+];
+
+const ALLOWED = [
+  ...['SAVEPOINT a', 'RELEASE SAVEPOINT a', 'ROLLBACK TO "a"', 'PRAGMA TABLE_INFO(item)', 'PRAGMA user_version = 1'],
+  ...['PRAGMA encoding', 'PRAGMA main.encoding = "UTF-8"; SELECT 1', 'PRAGMA page_size = 4096', 'ANALYZE'],
+  ...[
+    'ALTER TABLE item RENAME TO temp',
+    'CREATE TABLE total_changes (a)',
+    "SELECT 'total_changes()' -- total_changes()",
+  ],
+];
+
+function open(t: TestContext, hasAuthorizer: boolean) {
+  const database = new DatabaseSync(':memory:');
+  t.after(() => database.close());
+  database.exec('CREATE TABLE item (text)');
+  if (!hasAuthorizer) {
+    Object.assign(database, { setAuthorizer: undefined });
+  }
+  return { database, checker: new StatementChecker(database) };
+}
+
+const HAS_AUTHORIZER = 'setAuthorizer' in DatabaseSync.prototype;
+
+for (const hasAuthorizer of HAS_AUTHORIZER ? [true, false] : [false]) {
+  describe(hasAuthorizer ? 'with the authorizer' : 'without the authorizer', () => {
+    test('rejects statements that use the state of the connection, before they take effect', (t) => {
+      const { database, checker } = open(t, hasAuthorizer);
+      for (const text of REJECTED) {
+        assert.throws(() => checker.prepare(text, true), { name: 'TypeError', message: /can't be used/ }, text);
+      }
+      assert.equal(database.prepare('PRAGMA foreign_keys').get()?.['foreign_keys'], 1);
+    });
+
+    test('accepts statements that only resemble them', (t) => {
+      const { checker } = open(t, hasAuthorizer);
+      assert.deepEqual(
+        ALLOWED.filter((text) => checker.prepare(text, true).isSavepoint),
+        ALLOWED.slice(0, 3),
+      );
+    });
+
+    test('rejects savepoints where the caller has no transaction', (t) => {
+      const { checker } = open(t, hasAuthorizer);
+      for (const text of ALLOWED.slice(0, 3)) {
+        assert.throws(() => checker.prepare(text, false), /need a transaction/, text);
+      }
+    });
+  });
+}
+
+test('the authorizer rejects total_changes() in a view that exists already', { skip: !HAS_AUTHORIZER }, (t) => {
+  const { database, checker } = open(t, true);
+  database.exec('CREATE VIEW imported AS SELECT total_changes()');
+  assert.throws(() => checker.prepare('SELECT * FROM imported', true), /total_changes\(\) can't be used/);
+});
 
 test('the check of an ordinary statement does not search the rest of its script for the end of a comment', (t) => {
-  const script = "INSERT INTO route VALUES ('/api/*');".repeat(1000);
+  const { checker } = open(t, false);
+  const script = "INSERT INTO item VALUES ('/api/*');".repeat(1000);
   const { mock } = t.mock.method(RegExp.prototype, 'exec');
-  checkStatement(script);
+  checker.prepare(script, false);
   mock.restore();
   const readLength = mock.calls.reduce((sum, { result }) => sum + (result?.[0].length ?? 0), 0);
   assert.ok(readLength < 100, `${readLength}`);

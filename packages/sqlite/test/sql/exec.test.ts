@@ -10,8 +10,8 @@ const INSERT = "INSERT INTO item VALUES ('a');\n";
 function open(t: TestContext): Connection {
   const database = new DatabaseSync(':memory:');
   t.after(() => database.close());
-  database.exec('CREATE TABLE item (text)');
-  return Connection.of(database);
+  database.exec('CREATE TABLE item (text); BEGIN');
+  return Connection.of(database).acquire({ allowsSavepoints: true })();
 }
 
 /** The statement with spaces after its first word, so that each of its signs is once where a script is cut first. */

@@ -1,0 +1,81 @@
+/**
+ * Makes `last_insert_rowid()` and `changes()` private to one transaction.
+ *
+ * SQLite keeps both values per connection, and the transactions of all callers run on one connection. It offers no call
+ * to clear them, so `reset` replaces a row of a temporary table, which leaves values that can be recognized. Both SQL
+ * functions are overridden by ones that fail while those values are there. Unlike a check of the statement, this also
+ * covers views, triggers and column defaults, on every version of Node.js.
+ */
+import type { DatabaseSync, StatementResultingChanges, StatementSync } from 'node:sqlite';
+
+/** The row id that `reset` inserts. */
+const NO_ROW_ID = -(2n ** 63n) + 1n;
+
+export class ChangeCounters {
+  readonly #database: DatabaseSync;
+  /** `get` returns `total_changes()`. As with any statement, `run` returns the other two values. */
+  readonly #probe: StatementSync;
+  /** Null on a connection that only reads. */
+  #reset: StatementSync | null = null;
+  #totalAtReset = 0n;
+
+  constructor(database: DatabaseSync) {
+    this.#database = database;
+    database.function('last_insert_rowid', () => this.#lastInsertRowid());
+    database.function('changes', () => this.#changes());
+    this.#probe = database.prepare('SELECT total_changes() AS total');
+    this.#probe.setReadBigInts(true);
+  }
+
+  /** To be called once on the connection that writes, outside of a transaction. */
+  enableReset(): void {
+    this.#database.exec('CREATE TEMP TABLE zlayer_counters (id INTEGER PRIMARY KEY)');
+    this.#reset = this.#database.prepare(`REPLACE INTO temp.zlayer_counters VALUES (${NO_ROW_ID})`);
+  }
+
+  /** To be called before the first statement of each transaction. */
+  reset(): void {
+    this.#reset?.get();
+    this.#totalAtReset = this.total();
+  }
+
+  /** SQLite's `total_changes()`: the rows that all callers have changed on this connection. */
+  total(): bigint {
+    // A cast: integers are read as bigint.
+    return this.#probe.get()?.['total'] as bigint;
+  }
+
+  /** The result of `StatementSync.run`, read as bigint, with 0 for a value that this transaction has not set. */
+  ownOf({ changes, lastInsertRowid }: StatementResultingChanges): StatementResultingChanges {
+    const hasInserted = lastInsertRowid !== NO_ROW_ID;
+    return {
+      changes: hasInserted || this.#isOwnCount(changes) ? changes : 0n,
+      lastInsertRowid: hasInserted ? lastInsertRowid : 0n,
+    };
+  }
+
+  /** `reset` leaves a count of 1. A later statement that counts 1 as well has increased the total. */
+  #isOwnCount(changes: number | bigint): boolean {
+    return this.#reset !== null && (changes !== 1n || this.total() !== this.#totalAtReset);
+  }
+
+  #lastInsertRowid(): number | bigint {
+    const { lastInsertRowid } = this.#probe.run();
+    if (this.#reset === null || lastInsertRowid === NO_ROW_ID) {
+      throw new TypeError(
+        'last_insert_rowid() needs an earlier INSERT in the same transaction: use `lastInsertRowid` of the result, or RETURNING',
+      );
+    }
+    return lastInsertRowid;
+  }
+
+  #changes(): number | bigint {
+    const { changes } = this.#probe.run();
+    if (!this.#isOwnCount(changes)) {
+      throw new TypeError(
+        'changes() needs an earlier INSERT, UPDATE or DELETE in the same transaction: use `changes` of the result',
+      );
+    }
+    return changes;
+  }
+}
