@@ -10,13 +10,12 @@ import { quickDirectory } from './support/quick-directory.ts';
 test('after a restore, revisions continue above all earlier ones, which are compacted', async (t) => {
   const folder = quickDirectory();
   const [address = ''] = await freeAddresses(1);
-  const peerUrls = [`http://${address}`];
   const start = (name: string) =>
     startEtcd({
       dataDir: join(folder, name),
       listenClientUrls: ['http://127.0.0.1:0'],
-      listenPeerUrls: peerUrls,
-      initialAdvertisePeerUrls: peerUrls,
+      listenPeerUrls: [`http://${address}`],
+      advertisePeerUrl: `http://${address}`,
     });
   let etcd = await start('original');
   t.after(async () => {

@@ -104,9 +104,10 @@ describe('after a recovery', () => {
     await assert.rejects(node.changes({ from: position.index + 1 }).next(), { code: 'COMPACTED' });
   });
 
-  for (const [step, prototype, method] of [
-    ['the snapshot', FileSnapshotStore.prototype, 'create'],
-    ['the purge', FileLogStore.prototype, 'purge'],
+  const interrupt = (): Promise<never> => Promise.reject(new Error('interrupted'));
+  for (const [step, inject] of [
+    ['the snapshot', (t: TestContext) => t.mock.method(FileSnapshotStore.prototype, 'create', interrupt)],
+    ['the purge', (t: TestContext) => t.mock.method(FileLogStore.prototype, 'purge', interrupt)],
   ] as const) {
     for (const home of ['memory', 'disk']) {
       test(`a first start that fails at ${step} is completed by the next one, with the state in ${home}`, async (t) => {
@@ -124,14 +125,7 @@ describe('after a recovery', () => {
         await old.node.raft.shutdown();
         await backupStorage({ directory: ground.directory(1), file: ground.at('backup') });
         const directory = await restore(ground, 'restored', { bumpIndex: 5000 });
-        // A cast: each prototype has the method that is listed with it.
-        const failing = t.mock.method(
-          prototype as never,
-          method as never,
-          (async () => {
-            throw new Error('interrupted');
-          }) as never,
-        );
+        const failing = inject(t);
         await assert.rejects(start(directory), /interrupted/);
         failing.mock.restore();
         for (const index of [5002, 5004]) {

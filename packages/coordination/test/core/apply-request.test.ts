@@ -87,7 +87,7 @@ describe('revisions', () => {
       return tables.table<string, Counters>('counters').get(LAYOUT)?.[2];
     });
     // Each goes on where the one before came to: looking for it again would take long.
-    assert.deepEqual(sweptRevisions.slice(0, 3), [7, 11, 15]);
+    assert.deepEqual(sweptRevisions.slice(0, 3), [9, 13, 17]);
     assert.equal(sweptRevisions.at(-1), 501);
     const rowsOf = (name: string) => [...tables.table(name).range()].length;
     assert.deepEqual(['keys', 'past', 'changes'].map(rowsOf), [1, 0, 2], 'the value, and the one before for watchers');

@@ -427,6 +427,6 @@ function checkFollows(entry: Entry, last: LogId): void {
   if (followsApplied(entry, last)) {
     return;
   }
-  const what = `entry ${entry.term}:${entry.index}`;
+  const what = `entry ${entry.logId.term}:${entry.logId.index}`;
   throw new StorageError(`${what} does not follow the last applied one, ${last.term}:${last.index}`);
 }
