@@ -55,7 +55,10 @@ export interface ConsensusConfig {
   readonly rpcTimeoutMs: number;
   /** A snapshot transfer that stalls for this long is abandoned. Default 60 000. */
   readonly snapshotTimeoutMs: number;
-  /** The node stops if a store is silent for this long; shutdown waits no longer. Default 30 000. */
+  /**
+   * The node stops if a store is silent, or out of file descriptors or memory, for this long; shutdown waits no longer.
+   * Default 30 000.
+   */
   readonly storageTimeoutMs: number;
   /**
    * Writes fail with `NO_SPACE` unless a majority of the voters has this much free disk space; reads continue. 0 = off:

@@ -65,7 +65,7 @@ export type { ReadConsistency, ReadOptions } from './node/reader.ts';
 export type { Clock, TimerHandle, Timers } from './ports/clock.ts';
 export type { Codec } from './ports/codec.ts';
 export { FailedRequest } from './ports/failed-request.ts';
-export type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity } from './ports/log-store.ts';
+export type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity, StoreOptions } from './ports/log-store.ts';
 export type { Logger } from './ports/logger.ts';
 export type {
   Envelope,
@@ -126,6 +126,6 @@ export type { CommonNodeOptions, NodeOptions, StateElsewhere, StateInMemory } fr
 export { startNode } from './start-node.ts';
 export type { DurableStorage, DurableStorageOptions } from './storage/durable/open-durable-storage.ts';
 export { openDurableStorage } from './storage/durable/open-durable-storage.ts';
-export type { LockOptions } from './system/directory-lock.ts';
 export { consoleLogger } from './system/console-logger.ts';
+export type { LockOptions } from './system/directory-lock.ts';
 export { stopOnSignals } from './system/stop-on-signals.ts';

@@ -36,5 +36,7 @@ export { readSegmentHeader, SEGMENT_HEADER_BYTES } from './storage/log-files/seg
 export type { DirectoryLock } from './system/directory-lock.ts';
 export { LOCK_OPTIONS, lockDirectory } from './system/directory-lock.ts';
 export { freeBytes } from './system/free-bytes.ts';
-export { systemFileSystem } from './system/system-file-system.ts';
+export type { Retry } from './system/retry-transient.ts';
+export { retryTransient } from './system/retry-transient.ts';
+export { systemFileSystem, systemFileSystemWith } from './system/system-file-system.ts';
 export { backgroundTimers } from './system/system-ports.ts';

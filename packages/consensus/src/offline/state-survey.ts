@@ -1,11 +1,12 @@
 /** A look at the state of an `LmdbStateMachine`, if there is one in the directory. */
-import { readdir } from 'node:fs/promises';
+
 import { join } from 'node:path';
 import { CorruptionError } from '../errors.ts';
 import { loadStateReader } from '../load-lmdb.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
 import type { AppliedState } from '../ports/state-machine.ts';
 import { storageFailure } from '../ports/storage-failure.ts';
+import { systemFileSystem } from '../system/system-file-system.ts';
 import type { Finding } from './finding.ts';
 import { isKeptFor } from './snapshot-survey.ts';
 import type { Work } from './work.ts';
@@ -54,7 +55,7 @@ export async function verifyState(path: string, work: Work, onFinding: (finding:
 
 async function findState(directory: string): Promise<string | null> {
   try {
-    const numbers = (await readdir(directory)).flatMap((name) => Number(STATE_NAME.exec(name)?.[1] ?? 0));
+    const numbers = (await systemFileSystem.list(directory)).flatMap((name) => Number(STATE_NAME.exec(name)?.[1] ?? 0));
     const newest = Math.max(0, ...numbers);
     return newest === 0 ? null : join(directory, `state-${newest}`);
   } catch (error) {

@@ -1,11 +1,11 @@
 /** Where the parts of a node's data are, as `openDurableStorage` lays them out. */
 
-import { readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { StorageError } from '../errors.ts';
 import { storageFailure } from '../ports/storage-failure.ts';
 import { checkMark } from '../storage/durable/marked-log-store.ts';
 import { segmentNumbers } from '../storage/log-files/segment-names.ts';
+import { systemFileSystem } from '../system/system-file-system.ts';
 
 export interface StoragePaths {
   readonly directory: string;
@@ -40,7 +40,7 @@ export async function findStorage(directory: string): Promise<StoragePaths> {
 /** `null` when there is no such directory. */
 async function namesIn(path: string): Promise<readonly string[] | null> {
   try {
-    return await readdir(path);
+    return await systemFileSystem.list(path);
   } catch (error) {
     if (['ENOENT', 'ENOTDIR'].includes(String((error as NodeJS.ErrnoException).code))) {
       return null;

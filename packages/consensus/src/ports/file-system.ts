@@ -24,6 +24,7 @@ export interface OpenFile {
 
 /**
  * The part of a file system that stores use. Errors are those of the platform, with their `code` (`ENOENT`, `ENOSPC`, ...).
+ * Stores treat every error as final, so an implementation retries transient ones (`EMFILE`) itself.
  */
 export interface FileSystem {
   /** Makes the directory and those above it that are missing. Their names are on the disk when it resolves. */

@@ -14,8 +14,14 @@ export interface StoreIdentity {
   readonly clusterName: string;
 }
 
+/** What a node passes to each of its stores when it opens them. */
+export interface StoreOptions {
+  /** The node stops if a call takes this many milliseconds. Until then a store may retry a failure that wrote nothing. */
+  readonly storageTimeoutMs?: number | undefined;
+}
+
 /** The node that opens the store. A store that belongs to another node or cluster refuses. */
-export interface LogStoreOpenOptions {
+export interface LogStoreOpenOptions extends StoreOptions {
   readonly nodeId: NodeId;
   readonly clusterName: string;
   /** The instance id to record if this store is new. */

@@ -1,6 +1,6 @@
 /** Where snapshots live: streams of bytes with metadata, complete and verified or not there at all. */
 import type { SnapshotMeta } from '../core/message.ts';
-import type { StoreIdentity } from './log-store.ts';
+import type { StoreIdentity, StoreOptions } from './log-store.ts';
 
 /** Describes a snapshot whose bytes are complete. */
 export interface StoredSnapshot {
@@ -53,7 +53,7 @@ export interface SnapshotStore {
    * of the node's log; a durable store records it with each snapshot.
    * @throws IdentityError when a snapshot belongs to another log
    */
-  open(identity: StoreIdentity): Promise<StoredSnapshot | null>;
+  open(identity: StoreIdentity, options?: StoreOptions): Promise<StoredSnapshot | null>;
   /** Starts writing, or resumes the unfinished one with the same meta id; another unfinished one is removed. */
   create(meta: SnapshotMeta, codecId: string): Promise<SnapshotWriter>;
   /** Opens the newest snapshot, `null` when there is none, or when it was found damaged since the store was opened. */

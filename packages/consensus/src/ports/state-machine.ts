@@ -5,7 +5,7 @@ import type { StoredMembership } from '../core/membership/membership.ts';
 import type { SnapshotMeta } from '../core/message.ts';
 import type { Codec } from './codec.ts';
 import type { FailedRequest } from './failed-request.ts';
-import type { StoreIdentity } from './log-store.ts';
+import type { StoreIdentity, StoreOptions } from './log-store.ts';
 
 /** The position that a state machine has reached. */
 export interface AppliedState {
@@ -89,7 +89,7 @@ export interface StateMachine<Request, Response, View = unknown> {
    * after each restore.
    * @throws IdentityError when the state belongs to another log
    */
-  open(codec: Codec<Request, Response>, identity: StoreIdentity): Promise<AppliedState>;
+  open(codec: Codec<Request, Response>, identity: StoreIdentity, options?: StoreOptions): Promise<AppliedState>;
   /** The current position. */
   applied(): AppliedState;
   /**

@@ -14,6 +14,7 @@ const CURES = new Map<unknown, string>([
   ['EROFS', 'the file system is read-only (EROFS): mount it for writing'],
   ['EDQUOT', 'the quota is used up (EDQUOT): raise it, then try again'],
   ['EMFILE', 'the process has too many files open (EMFILE): raise its limit'],
+  ['ENFILE', 'the machine has too many files open (ENFILE): raise fs.file-max'],
   ['ENOTDIR', 'there is a file where the directory should be (ENOTDIR)'],
 ]);
 

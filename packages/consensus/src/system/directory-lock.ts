@@ -20,6 +20,7 @@ import { StorageError } from '../errors.ts';
 import type { OptionNames } from '../ports/option-names.ts';
 import { storageFailure } from '../ports/storage-failure.ts';
 import { checkLocalDisk } from './local-disk.ts';
+import { isTransient, retryTransient } from './retry-transient.ts';
 import { fileId } from './system-file.ts';
 import { systemFileSystem } from './system-file-system.ts';
 import { systemClock, systemRandom, systemTimers } from './system-ports.ts';
@@ -34,7 +35,7 @@ const RETRY_MS = 100;
 const SOCKET_PATH_BYTES_MAX = 103;
 
 /** Errors of `listen` that do not mean that the file system lacks sockets, so `allowUnlocked` does not apply. */
-const ORDINARY_ERRORS: readonly unknown[] = ['EACCES', 'EROFS', 'ENOSPC', 'EDQUOT', 'EMFILE', 'ENFILE', 'ENOMEM'];
+const UNWRITABLE: readonly unknown[] = ['EACCES', 'EROFS', 'ENOSPC', 'EDQUOT'];
 
 /** How a data directory is locked against other processes, `node:cluster` workers, worker threads and containers. */
 export interface LockOptions {
@@ -80,13 +81,13 @@ export async function lockDirectory(
     await checkLocalDisk(directory);
     for (let attempt = 1; ; attempt += 1) {
       signal?.throwIfAborted();
-      const lock = await tryLock(directory, allowUnlocked);
+      const lock = await retryTransient(() => tryLock(directory, allowUnlocked));
       if (lock !== null) {
         return lock;
       }
       const waitMs = deadlineMs - systemClock.nowMs();
       if (waitMs > 0) {
-        await hasOwner(directory, { waitMs, signal });
+        await retryTransient(() => hasOwner(directory, { waitMs, signal }));
       } else if (attempt >= ATTEMPTS_MIN) {
         break;
       }
@@ -106,7 +107,7 @@ export async function lockDirectory(
 export async function isDirectoryInUse(path: string): Promise<boolean> {
   const directory = resolve(path);
   try {
-    return await hasOwner(directory);
+    return await retryTransient(() => hasOwner(directory));
   } catch (error) {
     throw storageFailure('check its lock', directory, error);
   }
@@ -120,7 +121,7 @@ async function tryLock(directory: string, allowUnlocked: boolean): Promise<Direc
     release = await listen(await addressOf(directory, name));
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
-    if (ORDINARY_ERRORS.includes(code)) {
+    if (UNWRITABLE.includes(code) || isTransient(error)) {
       throw error;
     }
     if (code === 'EADDRINUSE' || (await hasOwner(directory))) {
@@ -165,7 +166,7 @@ async function removeOtherSockets(directory: string, ownName: string): Promise<b
 }
 
 async function checkSocket(path: string, id: string): Promise<void> {
-  if ((await fileId(path)) !== id) {
+  if ((await retryTransient(() => fileId(path))) !== id) {
     throw new StorageError(`lost the lock ${path}: it or its directory was removed or replaced while in use`);
   }
 }

@@ -3,6 +3,7 @@ import { fdatasync, write } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
 import { constants, open } from 'node:fs/promises';
 import type { OpenFile } from '../ports/file-system.ts';
+import type { Retry } from './retry-transient.ts';
 import { SystemFile } from './system-file.ts';
 
 /**
@@ -11,8 +12,8 @@ import { SystemFile } from './system-file.ts';
  */
 const DURABLE_FLAG = process.platform === 'linux' ? constants.O_DSYNC : null;
 
-export async function openForDurableWriting(path: string): Promise<OpenFile> {
-  return new DurableFile(await open(path, constants.O_RDWR | (DURABLE_FLAG ?? 0)));
+export async function openForDurableWriting(path: string, retry: Retry): Promise<OpenFile> {
+  return new DurableFile(await retry(() => open(path, constants.O_RDWR | (DURABLE_FLAG ?? 0))), retry);
 }
 
 /** Plain calls of Node.js for what is called all the time: they take less processor time than those with promises. */
@@ -21,8 +22,8 @@ class DurableFile extends SystemFile {
   /** Closing waits for it: no other file can get the descriptor meanwhile. */
   #lastWrite: Promise<void> = Promise.resolve();
 
-  constructor(handle: FileHandle) {
-    super(handle);
+  constructor(handle: FileHandle, retry: Retry) {
+    super(handle, retry);
     this.#handle = handle;
   }
 

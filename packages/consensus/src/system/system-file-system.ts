@@ -3,6 +3,8 @@ import { constants, mkdir, open, readdir, rename, rm, stat, statfs } from 'node:
 import { dirname, resolve } from 'node:path';
 import type { FileSystem, OpenFile } from '../ports/file-system.ts';
 import { openForDurableWriting } from './durable-file.ts';
+import type { Retry } from './retry-transient.ts';
+import { retryTransient } from './retry-transient.ts';
 import { SystemFile } from './system-file.ts';
 
 /**
@@ -11,39 +13,42 @@ import { SystemFile } from './system-file.ts';
  * On Windows a directory can't be synced: `syncDirectory` does nothing there, and whether a rename outlives a power
  * failure is up to the file system (NTFS journals it).
  */
-export const systemFileSystem: FileSystem = Object.freeze({
-  makeDirectory: (path: string) => makeDirectory(resolve(path)),
-  list: async (path: string) => (await readdir(path)).sort(),
-  openForReading: async (path: string) => new SystemFile(await open(path, 'r')),
-  openForWriting: (path: string) => openForWriting(path),
-  openForDurableWriting: (path: string) => openForDurableWriting(path),
-  rename: (from: string, to: string) => rename(from, to),
-  remove: (path: string) => rm(path, { recursive: true, force: true }),
-  freeBytes: (path: string) => freeBytes(path),
-  syncDirectory: (path: string) => syncDirectory(path),
-});
+export const systemFileSystem: FileSystem = systemFileSystemWith(retryTransient);
 
-/** With what the file holds; makes it when there is none. */
-async function openForWriting(path: string): Promise<OpenFile> {
-  return new SystemFile(await open(path, constants.O_RDWR | constants.O_CREAT, 0o666));
+/** `retry` wraps every call that changes nothing if it fails, and no write or sync. */
+export function systemFileSystemWith(retry: Retry): FileSystem {
+  const openFile = async (path: string, flags: number): Promise<OpenFile> =>
+    new SystemFile(await retry(() => open(path, flags, 0o666)), retry);
+  return Object.freeze({
+    makeDirectory: (path: string) => makeDirectory(resolve(path), retry),
+    list: async (path: string) => (await retry(() => readdir(path))).sort(),
+    openForReading: (path: string) => openFile(path, constants.O_RDONLY),
+    openForWriting: (path: string) => openFile(path, constants.O_RDWR | constants.O_CREAT),
+    openForDurableWriting: (path: string) => openForDurableWriting(path, retry),
+    rename: (from: string, to: string) => retry(() => rename(from, to)),
+    remove: (path: string) => retry(() => rm(path, { recursive: true, force: true })),
+    freeBytes: (path: string) => retry(() => freeBytes(path)),
+    syncDirectory: (path: string) => syncDirectory(path, retry),
+  });
 }
 
 /**
  * One level after the other, each durable before the next is made: so whatever directory exists has its parents on the
  * disk, and only its own name may still have to be brought there.
  */
-async function makeDirectory(path: string): Promise<void> {
+async function makeDirectory(path: string, retry: Retry): Promise<void> {
   const parent = dirname(path);
-  if (await tryMakeOne(path)) {
-    await syncDirectory(parent);
-  } else if (await isDirectory(path)) {
-    await syncNameOfOther(parent);
+  if (await retry(() => tryMakeOne(path))) {
+    await syncDirectory(parent, retry);
+  } else if (await retry(() => isDirectory(path))) {
+    await syncNameOfOther(parent, retry);
   } else {
     if (parent !== path) {
-      await makeDirectory(parent);
+      await makeDirectory(parent, retry);
     }
-    await mkdir(path);
-    await syncDirectory(parent);
+    // Another process that is about to contend for the lock may have created it by now.
+    await retry(() => mkdir(path, { recursive: true }));
+    await syncDirectory(parent, retry);
   }
 }
 
@@ -75,9 +80,9 @@ async function isDirectory(path: string): Promise<boolean> {
 }
 
 /** The maker of a directory in a place that this process may not look at has seen to its name. */
-async function syncNameOfOther(parent: string): Promise<void> {
+async function syncNameOfOther(parent: string, retry: Retry): Promise<void> {
   try {
-    await syncDirectory(parent);
+    await syncDirectory(parent, retry);
   } catch (error) {
     if (!['EACCES', 'EPERM'].includes(codeOf(error))) {
       throw error;
@@ -91,9 +96,9 @@ async function freeBytes(path: string): Promise<number> {
   return bavail * bsize;
 }
 
-async function syncDirectory(path: string): Promise<void> {
+async function syncDirectory(path: string, retry: Retry): Promise<void> {
   try {
-    const handle = await open(path, 'r');
+    const handle = await retry(() => open(path, 'r'));
     try {
       await handle.sync();
     } finally {

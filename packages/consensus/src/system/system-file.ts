@@ -3,17 +3,20 @@ import type { FileHandle } from 'node:fs/promises';
 import { stat } from 'node:fs/promises';
 import type { OpenFile } from '../ports/file-system.ts';
 import { isMissing } from '../ports/storage-failure.ts';
+import type { Retry } from './retry-transient.ts';
 
 /** Closing waits for calls under way: no other file can get the descriptor while one of them uses it. */
 export class SystemFile implements OpenFile {
   readonly #handle: FileHandle;
+  readonly #retry: Retry;
 
-  constructor(handle: FileHandle) {
+  constructor(handle: FileHandle, retry: Retry) {
     this.#handle = handle;
+    this.#retry = retry;
   }
 
   async sizeBytes(): Promise<number> {
-    return (await this.#handle.stat()).size;
+    return (await this.#retry(() => this.#handle.stat())).size;
   }
 
   async read(position: number, length: number): Promise<Uint8Array> {
@@ -21,7 +24,9 @@ export class SystemFile implements OpenFile {
     const bytes = new Uint8Array(buffer, byteOffset, length);
     let filled = 0;
     while (filled < length) {
-      const { bytesRead } = await this.#handle.read(bytes, filled, length - filled, position + filled);
+      const { bytesRead } = await this.#retry(() =>
+        this.#handle.read(bytes, filled, length - filled, position + filled),
+      );
       if (bytesRead === 0) {
         return bytes.subarray(0, filled);
       }
@@ -55,12 +60,14 @@ export class SystemFile implements OpenFile {
     await this.#handle.datasync();
   }
 
-  async isAt(path: string): Promise<boolean> {
-    if (this.#handle.fd < 0) {
-      return true;
-    }
-    const { dev, ino } = await this.#handle.stat({ bigint: true });
-    return (await fileId(path)) === `${dev}:${ino}`;
+  isAt(path: string): Promise<boolean> {
+    return this.#retry(async () => {
+      if (this.#handle.fd < 0) {
+        return true;
+      }
+      const { dev, ino } = await this.#handle.stat({ bigint: true });
+      return (await fileId(path)) === `${dev}:${ino}`;
+    });
   }
 
   async close(): Promise<void> {

@@ -7,6 +7,7 @@ import type {
   StateMachine,
   StateSnapshot,
   StoreIdentity,
+  StoreOptions,
 } from 'zlayer-consensus';
 import { StorageError } from 'zlayer-consensus';
 import type { OnApplied } from '../core/apply-request.ts';
@@ -167,9 +168,9 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
     return this.#feed.watch(request, options);
   }
 
-  async open(codec: Codec<Request, Response>, identity: StoreIdentity): Promise<AppliedState> {
+  async open(codec: Codec<Request, Response>, identity: StoreIdentity, options?: StoreOptions): Promise<AppliedState> {
     this.#feed.open();
-    const applied = await this.#machine.open(codec, identity);
+    const applied = await this.#machine.open(codec, identity, options);
     this.#requireLayout();
     return applied;
   }

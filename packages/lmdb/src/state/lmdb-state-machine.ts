@@ -15,6 +15,7 @@ import type {
   StateRecord,
   StateSnapshot,
   StoreIdentity,
+  StoreOptions,
   TakeRecords,
 } from 'zlayer-consensus';
 import { StorageError } from 'zlayer-consensus';
@@ -115,12 +116,12 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
    * @throws StorageError when another process has the directory, or it can't be written
    * @throws CorruptionError when what is in it is damaged
    */
-  open(codec: Codec<Request, Response>, identity?: StoreIdentity): Promise<AppliedState> {
+  open(codec: Codec<Request, Response>, identity?: StoreIdentity, options?: StoreOptions): Promise<AppliedState> {
     if (this.#codec !== null || this.#closing !== null) {
       return Promise.reject(new StorageError('this LmdbStateMachine is open already: each node needs its own'));
     }
     this.#codec = codec;
-    this.#opening = this.#open(identity).finally(() => {
+    this.#opening = this.#open(identity, options).finally(() => {
       this.#opening = null;
     });
     return this.#opening;
@@ -218,9 +219,9 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     return this.#closing;
   }
 
-  async #open(identity?: StoreIdentity): Promise<AppliedState> {
+  async #open(identity?: StoreIdentity, options?: StoreOptions): Promise<AppliedState> {
     try {
-      const directory = await StateDirectory.open(this.#options.directory, identity, this.#options);
+      const directory = await StateDirectory.open(this.#options.directory, identity, { ...this.#options, ...options });
       try {
         if (directory.isEmpty) {
           const built = await directory.build((environment) => environment.write([], NOTHING_APPLIED));

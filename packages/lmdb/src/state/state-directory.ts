@@ -12,13 +12,17 @@
  * whole state: after a crash at any instant it is the old one or the new one. What is left over goes at the next start.
  */
 import { join } from 'node:path';
-import type { LockOptions, StoreIdentity } from 'zlayer-consensus';
-import type { DirectoryLock } from 'zlayer-consensus/internal';
-import { checkKeptFor, lockDirectory, storeName, systemFileSystem } from 'zlayer-consensus/internal';
+import type { LockOptions, StoreIdentity, StoreOptions } from 'zlayer-consensus';
+import type { DirectoryLock, Retry } from 'zlayer-consensus/internal';
+import {
+  checkKeptFor,
+  lockDirectory,
+  retryTransient,
+  storeName,
+  systemFileSystemWith,
+} from 'zlayer-consensus/internal';
 import { lmdbError } from '../lmdb-errors.ts';
 import { StateEnvironment } from './state-environment.ts';
-
-const { list, makeDirectory, openForReading, openForWriting, remove, rename, syncDirectory } = systemFileSystem;
 
 const STATE_NAME = /^state-(\d{1,15})$/;
 const BUILDING_NAME = /^building-\d+$/;
@@ -30,13 +34,19 @@ export class StateDirectory {
   readonly #lock: DirectoryLock;
   /** Names the log store beside it. */
   readonly #keptFor: string;
+  readonly #retry: Retry;
   #number: number;
 
-  private constructor(path: string, lock: DirectoryLock, state: { readonly number: number; readonly keptFor: string }) {
+  private constructor(
+    path: string,
+    lock: DirectoryLock,
+    state: { readonly number: number; readonly keptFor: string; readonly retry: Retry },
+  ) {
     this.path = path;
     this.#lock = lock;
     this.#number = state.number;
     this.#keptFor = state.keptFor;
+    this.#retry = state.retry;
   }
 
   /**
@@ -45,14 +55,20 @@ export class StateDirectory {
    * @throws IdentityError when the state was kept beside another log
    * @throws StorageError when somebody else has it, or it can't be written
    */
-  static async open(path: string, identity?: StoreIdentity, options?: LockOptions): Promise<StateDirectory> {
+  static async open(
+    path: string,
+    identity?: StoreIdentity,
+    options?: LockOptions & StoreOptions,
+  ): Promise<StateDirectory> {
     const lock = await lockDirectory(path, options);
+    const retry: Retry = (call) => retryTransient(call, options?.storageTimeoutMs);
+    const { list, remove, syncDirectory } = systemFileSystemWith(retry);
     try {
       const names = await list(path);
       const numbers = names.map((name) => Number(STATE_NAME.exec(name)?.[1] ?? 0));
       const newest = Math.max(0, ...numbers);
       if (identity !== undefined && newest > 0) {
-        checkKeptFor(await readKeptFor(join(path, `state-${newest}`)), identity, path);
+        checkKeptFor(await readKeptFor(join(path, `state-${newest}`), retry), identity, path);
       }
       // A run that was killed may have named the newest state without syncing that: soon it is the only one.
       await syncDirectory(path);
@@ -65,6 +81,7 @@ export class StateDirectory {
       return new StateDirectory(path, lock, {
         number: newest,
         keptFor: identity === undefined ? '' : storeName(identity),
+        retry,
       });
     } catch (error) {
       await lock.release();
@@ -78,7 +95,7 @@ export class StateDirectory {
   }
 
   openState(): Promise<StateEnvironment> {
-    return StateEnvironment.open(this.#stateAt(this.#number));
+    return StateEnvironment.open(this.#stateAt(this.#number), this.#retry);
   }
 
   /**
@@ -86,19 +103,20 @@ export class StateDirectory {
    * `publish` puts it in the place of the present one.
    */
   async build(fill: (environment: StateEnvironment) => Promise<void>): Promise<BuiltState> {
+    const { makeDirectory, remove, rename, syncDirectory } = systemFileSystemWith(this.#retry);
     const number = this.#number + 1;
     const building = join(this.path, `building-${number}`);
     try {
       await remove(building);
       await makeDirectory(building);
-      const environment = await StateEnvironment.create(building);
+      const environment = await StateEnvironment.create(building, this.#retry);
       try {
         await fill(environment);
         await environment.sync();
       } finally {
         await environment.close();
       }
-      await writeKeptFor(building, this.#keptFor);
+      await writeKeptFor(building, this.#keptFor, this.#retry);
       await syncDirectory(building);
     } catch (error) {
       await remove(building);
@@ -118,7 +136,7 @@ export class StateDirectory {
 
   /** Removes a state that is not the present one any more. */
   async removeState(environment: StateEnvironment): Promise<void> {
-    await this.#attempt('remove an old state', () => remove(environment.place));
+    await this.#attempt('remove an old state', () => systemFileSystemWith(this.#retry).remove(environment.place));
   }
 
   async checkLock(): Promise<void> {
@@ -143,7 +161,8 @@ export class StateDirectory {
 }
 
 /** Empty when nobody said whose the state is. */
-export async function readKeptFor(state: string): Promise<string> {
+export async function readKeptFor(state: string, retry: Retry = retryTransient): Promise<string> {
+  const { openForReading } = systemFileSystemWith(retry);
   const file = await openForReading(join(state, KEPT_FOR)).catch((error: unknown) => {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') {
       return null;
@@ -160,8 +179,8 @@ export async function readKeptFor(state: string): Promise<string> {
   }
 }
 
-async function writeKeptFor(state: string, name: string): Promise<void> {
-  const file = await openForWriting(join(state, KEPT_FOR));
+async function writeKeptFor(state: string, name: string, retry: Retry): Promise<void> {
+  const file = await systemFileSystemWith(retry).openForWriting(join(state, KEPT_FOR));
   try {
     await file.write(0, Buffer.from(name));
     await file.sync();

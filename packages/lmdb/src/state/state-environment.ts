@@ -1,11 +1,14 @@
 /** The rows of one state in LMDB, with how far it is. */
 
+import { closeSync, openSync } from 'node:fs';
+import { devNull } from 'node:os';
 import { join } from 'node:path';
 import type { RootDatabase, Transaction } from 'lmdb';
 import { open } from 'lmdb';
 import type { AppliedState } from 'zlayer-consensus';
 import { CorruptionError, StorageError } from 'zlayer-consensus';
-import { corruptionErrorIn, decodeAppliedState, encodeAppliedState } from 'zlayer-consensus/internal';
+import type { Retry } from 'zlayer-consensus/internal';
+import { corruptionErrorIn, decodeAppliedState, encodeAppliedState, retryTransient } from 'zlayer-consensus/internal';
 import { checkDataFile } from '../file-check.ts';
 import { causeOfFailedCommit, lmdbError } from '../lmdb-errors.ts';
 import { causeOfFailedWrite, checkRoom } from './disk-room.ts';
@@ -31,6 +34,9 @@ const encoder = {
 };
 
 const APPEND = { append: true };
+
+/** LMDB opens three files. The rest is for other threads that open files at the same moment. */
+const FREE_DESCRIPTORS_MIN = 8;
 
 type Root = Omit<RootDatabase<Buffer, RowKey>, keyof Untyped> & Untyped;
 
@@ -62,26 +68,26 @@ export class StateEnvironment {
   }
 
   /** @throws CorruptionError when there is no whole database in the directory */
-  static async open(directory: string): Promise<StateEnvironment> {
+  static async open(directory: string, retry: Retry = retryTransient): Promise<StateEnvironment> {
     const path = join(directory, 'data.mdb');
     let isThere: boolean;
     try {
-      isThere = await checkDataFile(directory);
+      isThere = await retry(() => checkDataFile(directory));
     } catch (error) {
       throw lmdbError('read the state', directory, error);
     }
     if (!isThere) {
       throw new CorruptionError(`${path} is missing or empty: the state is gone; remove ${directory} too`);
     }
-    return await StateEnvironment.#open(directory, false);
+    return await StateEnvironment.#open(directory, false, retry);
   }
 
   /** Makes one that nobody else reads: nothing of it is durable before `sync`. */
-  static create(directory: string): Promise<StateEnvironment> {
-    return StateEnvironment.#open(directory, true);
+  static create(directory: string, retry: Retry = retryTransient): Promise<StateEnvironment> {
+    return StateEnvironment.#open(directory, true, retry);
   }
 
-  static async #open(directory: string, noSync: boolean): Promise<StateEnvironment> {
+  static async #open(directory: string, noSync: boolean, retry: Retry): Promise<StateEnvironment> {
     try {
       await checkRoom(directory);
       const options = {
@@ -98,7 +104,10 @@ export class StateEnvironment {
         // turns with the thread that adds the others, which takes that one several times as long.
         batchStartThreshold: Number.MAX_SAFE_INTEGER,
       } as const;
-      const root = open<Buffer, RowKey>(options);
+      const root = await retry(async () => {
+        checkDescriptors();
+        return open<Buffer, RowKey>(options);
+      });
       // A cast, because that is how it is.
       return new StateEnvironment(directory, root as unknown as Root);
     } catch (error) {
@@ -233,6 +242,24 @@ export class StateEnvironment {
       return shared && encoder.decode(shared);
     } catch (error) {
       throw lmdbError('read the state', this.place, error);
+    }
+  }
+}
+
+/**
+ * A failed `open` of LMDB cannot be retried safely, so this tests first that it will not run out of file descriptors.
+ * It is synchronous, so that no incoming connection takes them in between.
+ * @throws an error with code `EMFILE` or `ENFILE`
+ */
+function checkDescriptors(): void {
+  const descriptors: number[] = [];
+  try {
+    while (descriptors.length < FREE_DESCRIPTORS_MIN) {
+      descriptors.push(openSync(devNull, 'r'));
+    }
+  } finally {
+    for (const descriptor of descriptors) {
+      closeSync(descriptor);
     }
   }
 }

@@ -33,7 +33,7 @@ function patientSnapshots(store: SnapshotStore, parts: PatienceParts): SnapshotS
   const { discardLatest } = store;
   return {
     isDurable: store.isDurable,
-    open: (identity) => answered(parts, 'open the snapshots', store.open(identity)),
+    open: (identity, options) => answered(parts, 'open the snapshots', store.open(identity, options)),
     create: async (meta, codecId) =>
       // One that was interrupted is read first.
       patientWriter(await answered(parts, 'begin a snapshot', store.create(meta, codecId), FOR_ALL_DATA), parts),

@@ -24,7 +24,7 @@ import type { LogId } from '../../core/ids.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
 import { BusyError, SessionExpiredError, StorageError } from '../../errors.ts';
 import { FailedRequest } from '../../ports/failed-request.ts';
-import type { StoreIdentity } from '../../ports/log-store.ts';
+import type { StoreIdentity, StoreOptions } from '../../ports/log-store.ts';
 import type {
   AppliedState,
   ContentChecksum,
@@ -105,8 +105,8 @@ export class SessionStateMachine implements AnyStateMachine {
     return this.#table.skipped;
   }
 
-  async open(codec: CheckedCodec, identity: StoreIdentity): Promise<AppliedState> {
-    const applied = await this.#inner.open(codec, identity);
+  async open(codec: CheckedCodec, identity: StoreIdentity, options?: StoreOptions): Promise<AppliedState> {
+    const applied = await this.#inner.open(codec, identity, options);
     this.#load([]);
     return applied;
   }

@@ -19,19 +19,21 @@ export interface OpenedStores {
 export async function openStores(parts: RuntimeParts): Promise<OpenedStores> {
   const late = Promise.withResolvers<unknown>();
   const { nodeId, config, logger, logStore, snapshotStore, stateMachine, codec, random } = parts;
-  const { clusterName } = config;
+  const { clusterName, storageTimeoutMs } = config;
   const logState = await logStore.open({
     nodeId,
     clusterName,
     newInstanceId: random.uniqueId(),
+    storageTimeoutMs,
     onFailure: late.resolve,
   });
   const { identity, warning } = logState;
   if (warning !== undefined) {
     logger.warn({ nodeId }, warning);
   }
-  const snapshot = await snapshotStore.open(identity);
-  const applied = await answered(parts, 'open the state', stateMachine.open(codec, identity), FOR_ALL_DATA);
+  const snapshot = await snapshotStore.open(identity, { storageTimeoutMs });
+  const opening = stateMachine.open(codec, identity, { storageTimeoutMs });
+  const applied = await answered(parts, 'open the state', opening, FOR_ALL_DATA);
   checkNew(identity, Math.max(applied.lastApplied.index, snapshot?.meta.lastLogId.index ?? 0));
   const initial = await loadInitialState({ ...parts, logState, snapshot, applied }).catch((error: unknown) => {
     // What the application throws for an entry stops the node here as it does later.

@@ -1,12 +1,13 @@
 /** Small files that people may read and correct. */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { retryTransient } from '../../system/retry-transient.ts';
 import { systemFileSystem } from '../../system/system-file-system.ts';
 
 /** `null` when the file is missing, `undefined` when it is not JSON. */
 export async function readJsonFile(directory: string, name: string): Promise<unknown> {
   try {
-    return JSON.parse(await readFile(join(directory, name), 'utf8'));
+    return JSON.parse(await retryTransient(() => readFile(join(directory, name), 'utf8')));
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') {
       return null;

@@ -14,7 +14,8 @@ import { checkOptionNames } from '../../ports/option-names.ts';
 import { checkAdoption } from '../../ports/store-identity.ts';
 import type { DirectoryLock } from '../../system/directory-lock.ts';
 import { lockDirectory } from '../../system/directory-lock.ts';
-import { systemFileSystem } from '../../system/system-file-system.ts';
+import { retryTransient } from '../../system/retry-transient.ts';
+import { systemFileSystemWith } from '../../system/system-file-system.ts';
 import { systemTimers } from '../../system/system-ports.ts';
 import { LogOutline } from './log-outline.ts';
 import type { LogWrite } from './log-writer.ts';
@@ -70,6 +71,7 @@ export class FileLogStore implements LogStore {
   /** Fires when the commit position must be written; `end` triggers that at once. */
   #noteTimer: { readonly handle: TimerHandle; readonly end: () => void } | null = null;
   #isOpened = false;
+  #storageTimeoutMs: number | undefined;
   #failure: unknown = null;
   #closing: Promise<void> | null = null;
 
@@ -83,7 +85,8 @@ export class FileLogStore implements LogStore {
     }
     this.#directory = directory;
     this.#segmentBytes = segmentBytes;
-    this.#fileSystem = checkedFileSystem(fileSystem ?? systemFileSystem);
+    const system = systemFileSystemWith((call) => retryTransient(call, this.#storageTimeoutMs));
+    this.#fileSystem = checkedFileSystem(fileSystem ?? system);
     this.#lock = lock;
     this.#isLocking = fileSystem === undefined && lock === null;
     this.#timers = timers ?? systemTimers;
@@ -95,6 +98,7 @@ export class FileLogStore implements LogStore {
       throw new StorageError(`${this.#directory} is open already: each node needs its own`);
     }
     this.#isOpened = true;
+    this.#storageTimeoutMs = options.storageTimeoutMs;
     try {
       if (this.#isLocking) {
         this.#lock = await lockDirectory(this.#directory);

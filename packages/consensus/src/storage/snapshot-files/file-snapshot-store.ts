@@ -6,7 +6,7 @@ import { CorruptionError, describeValue, StorageError } from '../../errors.ts';
 import { bytesIn } from '../../ports/bytes-in.ts';
 import { checkedFileSystem } from '../../ports/checked-file-system.ts';
 import type { FileSystem } from '../../ports/file-system.ts';
-import type { StoreIdentity } from '../../ports/log-store.ts';
+import type { StoreIdentity, StoreOptions } from '../../ports/log-store.ts';
 import { checkOptionNames } from '../../ports/option-names.ts';
 import type {
   DamagedSnapshot,
@@ -17,7 +17,8 @@ import type {
 } from '../../ports/snapshot-store.ts';
 import { isMissing } from '../../ports/storage-failure.ts';
 import { checkKeptFor, storeName } from '../../ports/store-identity.ts';
-import { systemFileSystem } from '../../system/system-file-system.ts';
+import { retryTransient } from '../../system/retry-transient.ts';
+import { systemFileSystemWith } from '../../system/system-file-system.ts';
 import { readDirectory } from './directory-state.ts';
 import type { FileHeader } from './file-format.ts';
 import { BLOCK_BYTES_MAX, BLOCK_BYTES_MIN, encodeHeader } from './file-format.ts';
@@ -65,6 +66,7 @@ export class FileSnapshotStore implements SnapshotStore {
   readonly #fileSystem: FileSystem;
   readonly #kept: KeptSnapshots;
   #isOpen = false;
+  #storageTimeoutMs: number | undefined;
   /** Serialises the calls that change something. */
   #turn: Promise<unknown> = Promise.resolve();
   #lastSequence = 0;
@@ -85,7 +87,8 @@ export class FileSnapshotStore implements SnapshotStore {
     requireWithin('blockBytes', blockBytes, [BLOCK_BYTES_MIN, BLOCK_BYTES_MAX]);
     this.#directory = directory;
     this.#blockBytes = blockBytes;
-    this.#fileSystem = checkedFileSystem(options.fileSystem ?? systemFileSystem);
+    const system = systemFileSystemWith((call) => retryTransient(call, this.#storageTimeoutMs));
+    this.#fileSystem = checkedFileSystem(options.fileSystem ?? system);
     this.#kept = new KeptSnapshots({
       fileSystem: this.#fileSystem,
       directory,
@@ -99,11 +102,12 @@ export class FileSnapshotStore implements SnapshotStore {
    * @throws IdentityError when one was kept beside another log
    * @throws StorageError when it is open, when the directory can't be used, or for files of a newer release
    */
-  open(identity?: StoreIdentity): Promise<StoredSnapshot | null> {
+  open(identity?: StoreIdentity, options?: StoreOptions): Promise<StoredSnapshot | null> {
     return this.#exclusive(async () => {
       if (this.#isOpen) {
         throw new StorageError('this FileSnapshotStore is open already: each node needs its own');
       }
+      this.#storageTimeoutMs = options?.storageTimeoutMs;
       await this.#fileSystem.makeDirectory(this.#directory);
       const state = await readDirectory(this.#fileSystem, this.#directory);
       if (identity !== undefined) {
