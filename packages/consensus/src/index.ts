@@ -64,6 +64,7 @@ export type { ProposeOptions } from './node/proposer.ts';
 export type { ReadConsistency, ReadOptions } from './node/reader.ts';
 export type { Clock, TimerHandle, Timers } from './ports/clock.ts';
 export type { Codec } from './ports/codec.ts';
+export type { DeepReadonly } from './ports/deep-readonly.ts';
 export { FailedRequest } from './ports/failed-request.ts';
 export type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity, StoreOptions } from './ports/log-store.ts';
 export type { Logger } from './ports/logger.ts';

@@ -29,7 +29,9 @@ export async function runScenario({ name }: Scenario, options: ScenarioOptions):
   const figures: Figure[] = [];
   let error: string | null = null;
   const startMs = performance.now();
-  const child = fork(SCENARIO_PROCESS, { execArgv: [...process.execArgv, '--expose-gc', ...flags] });
+  // Without the checks that only development has. The nodes that the scenario starts inherit it.
+  const env = { ...process.env, NODE_ENV: 'production' };
+  const child = fork(SCENARIO_PROCESS, { env, execArgv: [...process.execArgv, '--expose-gc', ...flags] });
   const ended = once(child, 'exit');
   const asker = new Asker<ScenarioCommands>(child, (news) => {
     // A scenario says nothing else unasked.

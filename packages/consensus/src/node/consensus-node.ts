@@ -5,6 +5,7 @@ import { learnerIds } from '../core/membership/membership.ts';
 import { NotLeaderError, ProtocolError, StoppedError } from '../errors.ts';
 import { assertInCluster } from '../group/no-cluster.ts';
 import type { ProposalAnswer } from '../group/proposals.ts';
+import type { DeepReadonly } from '../ports/deep-readonly.ts';
 import type { OptionNames } from '../ports/option-names.ts';
 import { checkFunction, checkNodeId } from '../raft/arguments.ts';
 import type { CallOptions } from '../raft/call-options.ts';
@@ -49,7 +50,7 @@ export interface BootstrapOptions extends CallOptions {
 const BOOTSTRAP_OPTIONS: OptionNames<BootstrapOptions> = { ...CALL_OPTIONS, metadata: true };
 
 /** Must be synchronous, as what `read` is given. */
-export type QueryFunction<View, Question> = (view: View, question: Question) => unknown;
+export type QueryFunction<View, Question> = (view: DeepReadonly<View>, question: Question) => unknown;
 type AnyQueryFunction = QueryFunction<unknown, unknown>;
 
 /** What a state machine of this cluster returned for a request is a Response. */
@@ -66,7 +67,7 @@ const asResponse: ProposalAnswer<unknown> = (_logId, response) => response;
  * const value = await node.read((state) => state.get('a'));
  * ```
  */
-export class ConsensusNode<Request, Response, View = unknown> {
+export class ConsensusNode<Request, Response, out View = unknown> {
   /** The engine, for what this surface does not offer, and for `raftService`. */
   readonly raft: Raft<Request, Response>;
   readonly #runtime: Runtime;
@@ -156,8 +157,13 @@ export class ConsensusNode<Request, Response, View = unknown> {
    * what the state machine shows: a `MemStateMachine` its state, an `LmdbStateMachine` a read transaction. It must be
    * synchronous: it sees one moment of the state. Plain data that it returns comes as a copy; instances of classes
    * don't, so return nothing of the state that is one.
+   * @throws TypeError if the query tries to change a state in memory; not checked when `NODE_ENV` is `production`
+   * @typeParam Shown - Leave it out. With `DeepReadonly<View>`, a node would not be assignable to one with a wider `View`.
    */
-  read<T>(query: (view: View) => T, options: ReadOptions = NO_OPTIONS): Promise<T> {
+  read<T, Shown extends View = View>(
+    query: (view: DeepReadonly<Shown>) => T,
+    options: ReadOptions = NO_OPTIONS,
+  ): Promise<T> {
     try {
       this.#assertMember();
       // What the state machine of this node shows is a View.
@@ -194,7 +200,7 @@ export class ConsensusNode<Request, Response, View = unknown> {
    * const value = await node.query('a');
    * ```
    */
-  answerQueries<Question>(answer: QueryFunction<View, Question>): void {
+  answerQueries<Question, Shown extends View = View>(answer: QueryFunction<Shown, Question>): void {
     checkFunction('what answers queries', answer);
     // What the state machine of this node shows is a View, and what its clients ask is for the application to know.
     this.#answer = answer as AnyQueryFunction;

@@ -100,11 +100,16 @@ export interface StateMachine<Request, Response, View = unknown> {
   /** Sets the version for the following entries. Called after `open` and `restore`, and between calls of `apply`. */
   useVersion?(version: number): void;
   /**
-   * Throws for a request that must not enter the log; the caller gets an `InvalidRequestError`. It runs on the leader
+   * Rejects a request that must not enter the log; the caller gets an `InvalidRequestError`. It runs on the leader
    * and sees no state. `apply` can't rely on it, since an older release may have accepted what this one refuses.
    * Without it, every decodable request is appended.
+   *
+   * To accept, return nothing or `true`. To reject, throw, or return a failure: `false` or another falsy value, a message,
+   * an `Error`, a list of errors, or a result object with `success`, `ok` or `valid` set to `false`, or with `error`,
+   * `errors` or `issues`, as those of zod, valibot, Joi and Standard Schema are. A promise also rejects the request. Do not
+   * return a parsed copy of a request that has such fields itself.
    */
-  validate?(request: Request): void;
+  validate?(request: Request): unknown;
   /**
    * For a state with counters of its own that outside systems remember, such as revisions or fencing tokens. After
    * `restoreBackup` or `recoverQuorum`, the returned request is encoded and applied before any new one; it should raise

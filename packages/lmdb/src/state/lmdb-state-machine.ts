@@ -79,7 +79,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   /** Survives a restart: so nothing is applied before this node's log has it on the disk. */
   readonly isDurable = true;
   readonly readsByCodec = true;
-  readonly validate?: (request: Request) => void;
+  readonly validate?: (request: Request) => unknown;
   /** Only with `isSnapshotOnDemand`. */
   readonly syncInPlace?: () => Promise<number>;
   readonly versions: RequestVersions;
@@ -152,6 +152,8 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     }
     const result = runRead(store, read);
     if (result instanceof Promise) {
+      // It rejects when it goes on to use the transaction, which must not end the process.
+      result.catch(() => undefined);
       throw new TypeError('the function of a read returned a promise: it must be synchronous');
     }
     return result;

@@ -17,11 +17,11 @@ export interface LmdbStateMachineOptions<Request, Response> extends LockOptions 
    */
   apply(transaction: StateTransaction, request: Request, context: ApplyContext): Synchronous<Response>;
   /**
-   * Throws for a request that is wrong by itself, whatever the state: it is refused on the leader before it gets into
-   * the log, with an `InvalidRequestError`. Synchronous. `apply` must cope with such requests all the same: an older
-   * release may have let them through.
+   * Rejects a request that is invalid whatever the state, by throwing or by returning a failure such as `false`: see
+   * `StateMachine.validate`. It runs on the leader before the request is appended, and the caller gets an
+   * `InvalidRequestError`. Synchronous. `apply` must still cope with such requests: an older release may have accepted them.
    */
-  readonly validate?: (request: Request) => void;
+  readonly validate?: (request: Request) => unknown;
   /**
    * The versions of the requests that this `apply` knows, `{ min, max }`. Which one holds is in its `context`: the cluster
    * goes on to a newer one as soon as all members have it. Default: only 1.

@@ -82,7 +82,7 @@ export class TestMachine<State, Request, Response> {
     });
     const place = { nodeId: this.id, addr: this.address };
     const network = new SimNetwork({ fabric, process, ...place, maxInFlight: IN_FLIGHT_MAX });
-    const stateMachine = new MemStateMachine({ ...options, clock: process, timers: process });
+    const stateMachine = new MemStateMachine({ ...options, guardsQueries: true, clock: process, timers: process });
     const life: Life<State, Request, Response> = { process, network, stateMachine, node: null };
     this.#life = life;
     life.node = await new ConsensusNodeBuilder(this.id, this.address)

@@ -28,6 +28,32 @@ const start = (
 ): Promise<TestCluster<Seats, Sale, string>> => startTestCluster({ ...sales, ...options });
 
 describe('a test cluster', () => {
+  test('fails a query that changes the state, even if NODE_ENV is production', async (t) => {
+    const { env } = process;
+    t.after(() => Object.assign(process, { env }));
+    process.env = { ...env, NODE_ENV: 'production' };
+    const cluster = await start();
+    const leader = await cluster.leader();
+    // @ts-expect-error: the query gets a ReadonlyMap.
+    const read = leader.read((seats) => seats.set('A1', 'Eve'));
+    await assert.rejects(cluster.run(read), /tried to at state\.set\(\)/);
+    assert.deepEqual(await cluster.agreedState(), new Map());
+  });
+
+  test('rejects a request for which validate returns false', async () => {
+    const cluster = await start({ validate: ({ seat }) => seat !== '' });
+    const leader = await cluster.leader();
+    await assert.rejects(cluster.run(leader.propose({ seat: '', buyer: 'Eve' })), { code: 'INVALID_REQUEST' });
+    assert.equal(await cluster.run(leader.propose({ seat: 'A1', buyer: 'Ada' })), 'Ada');
+  });
+
+  test('rejects an asynchronous query, whose later change neither succeeds nor ends the process', async () => {
+    const cluster = await start();
+    const read = (await cluster.leader()).read(async (seats) => (await (seats as Seats)).set('A1', 'Eve'));
+    await assert.rejects(cluster.run(read), /synchronously/);
+    assert.deepEqual(await cluster.agreedState(), new Map());
+  });
+
   test('keeps what was acknowledged when its leader crashes, and brings it back', async () => {
     const cluster = await start();
     const first = await cluster.leader();

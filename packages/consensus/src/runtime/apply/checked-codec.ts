@@ -14,11 +14,11 @@ import {
   unwrap,
   wrapPlain,
 } from '../../codec/session-bytes.ts';
-import { ConsensusError, InvalidRequestError, PayloadTooLargeError, SerializationError } from '../../errors.ts';
+import { ConsensusError, PayloadTooLargeError, SerializationError } from '../../errors.ts';
 import type { Codec } from '../../ports/codec.ts';
-import { thrownOf } from '../../ports/failed-request.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
 import { FoundPayloads } from './found-payloads.ts';
+import { validateRequest } from './validate-request.ts';
 
 type Encode = (codec: Codec<unknown, unknown>, request: unknown, own: ValueCodec | null) => Uint8Array;
 type Validator = Pick<StateMachine<unknown, unknown>, 'validate' | 'readsByCodec'>;
@@ -75,7 +75,7 @@ export class CheckedCodec implements Codec<unknown, unknown> {
     if (this.#validator.validate === undefined) {
       this.#decoded.add(payload, request);
     } else {
-      validate(this.#validator, request);
+      validateRequest(this.#validator, request);
     }
   }
 
@@ -145,17 +145,4 @@ export class CheckedCodec implements Codec<unknown, unknown> {
 
 function encodePlain(codec: Codec<unknown, unknown>, request: unknown): Uint8Array {
   return wrapPlain(codec.encodeRequest(request));
-}
-
-function validate(validator: Validator, request: unknown): void {
-  try {
-    const result: unknown = validator.validate?.(request);
-    if (!(result instanceof Promise)) {
-      return;
-    }
-    result.catch(() => undefined);
-    throw new TypeError('validate returned a promise: it must be synchronous');
-  } catch (error) {
-    throw new InvalidRequestError(thrownOf(error));
-  }
 }

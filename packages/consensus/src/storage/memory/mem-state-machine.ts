@@ -29,6 +29,7 @@ import { FIRST_VERSION, followsApplied } from '../../ports/state-machine.ts';
 import { systemClock, systemTimers } from '../../system/system-ports.ts';
 import { HeldApplies } from './held-applies.ts';
 import { contentChecksum, MemStateSnapshot } from './mem-state-snapshot.ts';
+import { runGuarded } from './query-guard.ts';
 import type { StateBuilder } from './restore-state.ts';
 import { restoreState, verifyState } from './restore-state.ts';
 import { crcOfPieces, decodeSnapshot } from './snapshot-frames.ts';
@@ -48,11 +49,11 @@ export interface MemStateMachineOptions<State, Request, Response> {
    */
   apply(state: State, request: Request, context: ApplyContext): Synchronous<Response>;
   /**
-   * Throws for a request that is wrong by itself, whatever the state: it is refused on the leader before it gets into
-   * the log, with an `InvalidRequestError`. Synchronous. `apply` must cope with such requests all the same: an older
-   * release may have let them through.
+   * Rejects a request that is invalid whatever the state, by throwing or by returning a failure such as `false`: see
+   * `StateMachine.validate`. It runs on the leader before the request is appended, and the caller gets an
+   * `InvalidRequestError`. Synchronous. `apply` must still cope with such requests: an older release may have accepted them.
    */
-  readonly validate?: (request: Request) => void;
+  readonly validate?: (request: Request) => unknown;
   /**
    * The versions of the requests that this `apply` knows, `{ min, max }`. Which one holds is in its `context`: the cluster
    * goes on to a newer one as soon as all members have it. Default: only 1.
@@ -64,6 +65,11 @@ export interface MemStateMachineOptions<State, Request, Response> {
    * nodes.
    */
   readonly isThrowFatal?: boolean;
+  /**
+   * Whether a query that changes the state fails, with a `TypeError` that names the path. The check slows down each access
+   * of a query to the state; docs/APPLY.md says what it covers. Default: `true` unless `NODE_ENV` is `production`.
+   */
+  readonly guardsQueries?: boolean | undefined;
   /**
    * How many levels of `Map`s, `Set`s, plain objects and arrays `apply` changes in place, counted from the state; at
    * least 1. Whatever lies deeper, and dates and binary data anywhere, it replaces and never changes, not even after
@@ -123,9 +129,10 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
   /** After a restart the state is rebuilt from snapshot and log. */
   readonly isDurable = false;
   readonly readsByCodec = true;
-  readonly validate?: (request: Request) => void;
+  readonly validate?: (request: Request) => unknown;
   readonly versions: RequestVersions;
   readonly #options: MemStateMachineOptions<State, Request, Response>;
+  readonly #guardsQueries: boolean;
   readonly #clock: Clock;
   readonly #timers: Timers;
   readonly #views: StateViews<State>;
@@ -148,6 +155,7 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     const { initialState, validate, snapshot, restore, mutableLevels = null, isSnapshotDetached = false } = options;
     const { clock = systemClock, timers = systemTimers } = options;
     this.#options = options;
+    this.#guardsQueries = options.guardsQueries ?? process.env['NODE_ENV'] !== 'production';
     this.versions = options.versions ?? FIRST_VERSION;
     if (validate !== undefined) {
       this.validate = validate;
@@ -170,8 +178,9 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     return this.#state;
   }
 
+  /** @throws TypeError if the query tries to change the state: see `guardsQueries` */
   read<T>(query: (state: State) => T): T {
-    return query(this.#state);
+    return this.#guardsQueries ? runGuarded(this.#state, query) : query(this.#state);
   }
 
   async open(codec: Codec<Request, Response>): Promise<AppliedState> {
@@ -354,6 +363,7 @@ const OPTION_NAMES: OptionNames<MemStateMachineOptions<unknown, unknown, unknown
   validate: 'synchronous?',
   versions: true,
   isThrowFatal: 'flag?',
+  guardsQueries: 'flag?',
   mutableLevels: true,
   snapshot: 'function?',
   isSnapshotDetached: 'flag?',

@@ -1,0 +1,290 @@
+/**
+ * Fails a query that changes the state. A query runs on one node only, so a change would make the replicas diverge.
+ *
+ * The query gets a read-only proxy, and each object is wrapped when the query reaches it. So the cost depends on what the
+ * query reads, not on the size of the state. Freezing the state would stop `apply` too, and does not work for a `Map`.
+ *
+ * Dates and binary data are passed as copies and compared afterwards, because native functions reject or misread a proxy.
+ */
+import { inspect, isDeepStrictEqual, types } from 'node:util';
+
+type Method = (this: unknown, ...given: unknown[]) => unknown;
+
+/** Describes how the query reached a value. It is a function because it is needed only for the error. */
+type Path = () => string;
+
+/** Larger typed arrays get a proxy, so that reading one byte of a large state does not copy all of it. */
+const COPIED_BYTES_MAX = 1024 * 1024;
+
+const ARRAY_MUTATORS = /^(?:copyWithin|fill|pop|push|reverse|shift|sort|splice|unshift)$/;
+const COLLECTION_MUTATORS = /^(?:add|clear|delete|set|getOrInsert|getOrInsertComputed)$/;
+const VALUE_MUTATORS = /^(?:copyWithin|fill|reverse|sort|(?:set|swap|write).*)$/;
+
+/** The source of a function that fails on a proxy: it is native, or uses private fields, possibly compiled to a WeakMap. */
+const NEEDS_ORIGINAL = /\[native code\]|\.#|#[\w$]+ in\b|\bsuper\b|_(?:class)?private|\.get\(this\)/i;
+
+/**
+ * Runs `query` on a read-only view of `state`. The result refers to the state itself, not to the view.
+ * @throws TypeError naming the path if the query tried to change the state, even if it caught that error
+ */
+export function runGuarded<State, T>(state: State, query: (state: State) => T): T {
+  const guard = new QueryGuard();
+  // Copying a part of the state is common in queries, and `structuredClone` rejects proxies. Queries are synchronous, so
+  // no other code sees the replacement.
+  const clone = globalThis.structuredClone;
+  const cloneOriginal: typeof clone = (value, options) => clone(guard.unwrapDeep(value), options);
+  Reflect.set(globalThis, 'structuredClone', cloneOriginal);
+  try {
+    return guard.unwrapDeep(query(guard.wrap(state, () => 'state')));
+  } finally {
+    Reflect.set(globalThis, 'structuredClone', clone);
+    guard.assertUnchanged();
+  }
+}
+
+class QueryGuard {
+  /** One view per object, so that `===` and `includes` work in a query. */
+  readonly #views = new Map<unknown, object>();
+  readonly #originals = new Map<unknown, object>();
+  readonly #copies: { readonly copy: object; readonly original: object; readonly path: Path }[] = [];
+  #violation: TypeError | null = null;
+
+  wrap<T>(value: T, path: Path): T {
+    if (typeof value !== 'object' || value === null || this.#originals.has(value)) {
+      return value;
+    }
+    let view = this.#views.get(value);
+    if (view === undefined) {
+      view = this.#copy(value, path) ?? this.#proxy(value, path);
+      this.#views.set(value, view);
+      this.#originals.set(view, value);
+    }
+    // A cast: the view behaves like the value.
+    return view as T;
+  }
+
+  /** Replaces views by their originals, in place in the objects that the query has created. */
+  unwrapDeep<T>(value: T): T {
+    // A Set's iterator also visits what is added meanwhile.
+    const created = new Set<object>();
+    const visit = (member: unknown): unknown => {
+      if (
+        typeof member === 'object' &&
+        member !== null &&
+        !this.#originals.has(member) &&
+        !ArrayBuffer.isView(member)
+      ) {
+        created.add(member);
+      }
+      return this.#unwrap(member);
+    };
+    const result = visit(value);
+    for (const container of created) {
+      replaceMembers(container, visit);
+    }
+    // A cast: the original behaves like its view.
+    return result as T;
+  }
+
+  assertUnchanged(): void {
+    if (this.#violation !== null) {
+      throw this.#violation;
+    }
+    const changed = this.#copies.find(({ copy, original }) => !hasSameContent(copy, original));
+    if (changed !== undefined) {
+      this.#reject(changed.path());
+    }
+  }
+
+  #unwrap(value: unknown): unknown {
+    return this.#originals.get(value) ?? value;
+  }
+
+  #reject(path: string): never {
+    this.#violation ??= new TypeError(
+      `a query must not change the state, but tried to at ${path}: change a copy, or propose a request`,
+    );
+    throw this.#violation;
+  }
+
+  #copy(original: object, path: Path): object | null {
+    const copy = copyOfValue(original);
+    if (copy !== null) {
+      this.#copies.push({ copy, original, path });
+    }
+    return copy;
+  }
+
+  #proxy(original: object, path: Path): object {
+    // The target is a stand-in, because a proxy of a frozen object may not return anything but its actual properties.
+    const target = Object.assign(Array.isArray(original) ? [] : {}, { [inspect.custom]: () => original });
+    const rejectProperty = (_target: object, key: string | symbol): never => this.#reject(path() + stepTo(key));
+    const proxy: object = new Proxy(target, {
+      get: (_target, key) => this.#get(original, proxy, key, path),
+      has: (_target, key) => key in original,
+      ownKeys: () => Reflect.ownKeys(original),
+      getPrototypeOf: () => Object.getPrototypeOf(original),
+      getOwnPropertyDescriptor: (_target, key) => {
+        const found = Reflect.getOwnPropertyDescriptor(original, key);
+        if (found === undefined || (key === 'length' && Array.isArray(original))) {
+          return found && { ...found, writable: true };
+        }
+        const value = 'value' in found && { value: this.wrap(found.value, () => path() + stepTo(key)) };
+        return { ...found, ...value, configurable: true };
+      },
+      set: rejectProperty,
+      defineProperty: rejectProperty,
+      deleteProperty: rejectProperty,
+      setPrototypeOf: () => this.#reject(path()),
+      preventExtensions: () => this.#reject(path()),
+    });
+    return proxy;
+  }
+
+  #get(original: object, proxy: object, key: string | symbol, path: Path): unknown {
+    const memberPath = (): string => path() + stepTo(key);
+    const { value, get } = findProperty(original, key) ?? {};
+    if (get !== undefined) {
+      return needsOriginal(get) ? this.#callOnOriginal(original, get, [], memberPath) : get.call(proxy);
+    }
+    if (typeof value !== 'function' || key === 'constructor' || Object.hasOwn(original, key)) {
+      return this.wrap(value, memberPath);
+    }
+    if (typeof key === 'string' && mutatorsOf(original)?.test(key) === true) {
+      return () => this.#reject(`${memberPath()}()`);
+    }
+    const iterate = this.#iterationOf(original, proxy, value, path);
+    if (iterate !== null) {
+      return iterate;
+    }
+    // The methods of arrays and of `Object` are native, but work on any object.
+    const isGeneric = value === Reflect.get(Array.isArray(original) ? Array.prototype : Object.prototype, key);
+    if (isGeneric || !(needsOriginal(value) || ArrayBuffer.isView(original))) {
+      return value;
+    }
+    return (...given: unknown[]) =>
+      this.#callOnOriginal(original, value, given, () => `${memberPath()}(${given.map(describeKey).join(', ')})`);
+  }
+
+  /** A replacement for `method` if it iterates over a `Map` or a `Set`. */
+  #iterationOf(original: object, proxy: object, method: Method, path: Path): ((...given: never[]) => unknown) | null {
+    if (!(types.isMap(original) || types.isSet(original)) || !isNative(method)) {
+      return null;
+    }
+    const wrapKey = (key: unknown): unknown => this.wrap(key, () => `${path()}.keys()[${describeKey(key)}]`);
+    const wrapValue = (key: unknown, value: unknown): unknown =>
+      types.isSet(original) ? wrapKey(key) : this.wrap(value, () => `${path()}.get(${describeKey(key)})`);
+    const entries = original.entries.bind(original);
+    function* each(pick: (key: unknown, value: unknown) => unknown): Generator<unknown, undefined> {
+      for (const [key, value] of entries()) {
+        yield pick(key, value);
+      }
+    }
+    switch (method.name) {
+      case 'keys':
+        return () => each(wrapKey);
+      case 'values':
+        return () => each(wrapValue);
+      case 'entries':
+        return () => each((key, value) => [wrapKey(key), wrapValue(key, value)]);
+      case 'forEach':
+        return (visit: Method, self: unknown) =>
+          original.forEach((value, key) => void visit.call(self, wrapValue(key, value), wrapKey(key), proxy));
+      default:
+        return null;
+    }
+  }
+
+  /**
+   * What the method itself does can't be checked. Its result is guarded if it is a part of the state, which shows in a
+   * second call returning the same object. A result that it has created belongs to the query, which may change it.
+   */
+  #callOnOriginal(original: object, method: Method, given: readonly unknown[], path: Path): unknown {
+    const unwrapped = given.map((argument) => this.#unwrap(argument));
+    const result = method.apply(original, unwrapped);
+    if (typeof result !== 'object' || result === null) {
+      return result;
+    }
+    if (ArrayBuffer.isView(original) && ArrayBuffer.isView(result)) {
+      return result.buffer === original.buffer ? this.wrap(result, path) : result;
+    }
+    const hasCallback = given.some((argument) => typeof argument === 'function');
+    return !hasCallback && method.apply(original, unwrapped) === result ? this.wrap(result, path) : result;
+  }
+}
+
+function needsOriginal(method: Method): boolean {
+  return NEEDS_ORIGINAL.test(Function.prototype.toString.call(method));
+}
+
+function isNative(method: Method): boolean {
+  return Function.prototype.toString.call(method).includes('[native code]');
+}
+
+function findProperty(object: object | null, key: string | symbol): PropertyDescriptor | undefined {
+  return object === null
+    ? undefined
+    : (Reflect.getOwnPropertyDescriptor(object, key) ?? findProperty(Object.getPrototypeOf(object), key));
+}
+
+function mutatorsOf(object: object): RegExp | null {
+  if (Array.isArray(object)) {
+    return ARRAY_MUTATORS;
+  }
+  if (types.isMap(object) || types.isSet(object) || types.isWeakMap(object) || types.isWeakSet(object)) {
+    return COLLECTION_MUTATORS;
+  }
+  return ArrayBuffer.isView(object) || types.isDate(object) ? VALUE_MUTATORS : null;
+}
+
+/** Null for a value that gets a proxy. */
+function copyOfValue(value: object): object | null {
+  if (types.isTypedArray(value)) {
+    // `Buffer`'s own `slice` does not copy.
+    return value.byteLength <= COPIED_BYTES_MAX ? Uint8Array.prototype.slice.call(value) : null;
+  }
+  if (types.isArrayBuffer(value)) {
+    return value.slice(0);
+  }
+  return types.isDate(value) && value.constructor.name === 'Date' ? new Date(value) : null;
+}
+
+function hasSameContent(copy: object, original: object): boolean {
+  return types.isDate(copy) && types.isDate(original)
+    ? Object.is(copy.getTime(), original.getTime())
+    : isDeepStrictEqual(copy, original);
+}
+
+/** Does not call getters, and writes only what `replace` changes. A frozen container keeps its members. */
+function replaceMembers(container: object, replace: (member: unknown) => unknown): void {
+  for (const key of Reflect.ownKeys(container)) {
+    const member: unknown = Reflect.getOwnPropertyDescriptor(container, key)?.value;
+    const value = replace(member);
+    if (!Object.is(value, member)) {
+      Reflect.defineProperty(container, key, { value });
+    }
+  }
+  if (!(types.isMap(container) || types.isSet(container))) {
+    return;
+  }
+  const before = [...container.entries()];
+  const after = before.map(([key, value]) => [replace(key), replace(value)] as const);
+  if (after.every((entry, at) => entry.every((member, side) => Object.is(member, before[at]?.[side])))) {
+    return;
+  }
+  container.clear();
+  for (const [key, value] of after) {
+    types.isMap(container) ? container.set(key, value) : container.add(key);
+  }
+}
+
+function stepTo(key: string | symbol): string {
+  if (typeof key === 'string' && /^[A-Za-z_$][\w$]*$/.test(key)) {
+    return `.${key}`;
+  }
+  return `[${typeof key === 'string' && /^\d+$/.test(key) ? key : describeKey(key)}]`;
+}
+
+function describeKey(key: unknown): string {
+  return inspect(key, { depth: 0, maxArrayLength: 3, maxStringLength: 40, breakLength: Number.POSITIVE_INFINITY });
+}
