@@ -120,7 +120,7 @@ export type { Wait } from './raft/wait.ts';
 export type { RaftMetrics, ReplicationStatus } from './runtime/metrics.ts';
 export type { NodeEvent } from './runtime/report/events.ts';
 export type { HealthCode, HealthReason, NodeHealth } from './runtime/report/health-reason.ts';
-export { HEALTH_CODES } from './runtime/report/health-reason.ts';
+export { HEALTH_CODES, HEALTH_WARNINGS } from './runtime/report/health-reason.ts';
 export type { StartProgress } from './runtime/start/start-progress.ts';
 export type { Session, SessionCallOptions, SessionOptions } from './session/session.ts';
 export type { CommonNodeOptions, NodeOptions, StateElsewhere, StateInMemory } from './start-node.ts';

@@ -25,6 +25,14 @@ export interface Question {
   readonly isLastResort?: (answer: Answered) => boolean;
 }
 
+/** How current the results of feeds and watches are. They retry indefinitely, so an outage does not end them. */
+export interface Freshness {
+  /** Milliseconds since the last sign that the source was current; `Infinity` before the first. */
+  readonly staleMs: number;
+  /** The failure that is being retried, or `null`. */
+  readonly error: Error | null;
+}
+
 /** Nothing was done, and another node, or the same a moment later, may do it. */
 const ELSEWHERE: ReadonlySet<string> = new Set([
   'NOT_LEADER',
@@ -46,6 +54,7 @@ export class Asker {
   readonly #nodes: Nodes;
   #isClosed = false;
   #lastFailure: unknown = null;
+  #servedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(parts: ClientParts) {
     this.#parts = parts;
@@ -73,7 +82,10 @@ export class Asker {
           }
           const address = question.address ?? (await this.#whom(signal));
           const answer = await this.#askOne(address, question, attempt);
-          this.#lastFailure = null;
+          if (!isServedWhenCutOff(question.call)) {
+            this.#lastFailure = null;
+            this.#servedAtMs = clock.nowMs();
+          }
           return question.isLastResort?.(answer) === true
             ? ((await this.#askRest(question, attempt)) ?? answer)
             : answer;
@@ -102,6 +114,11 @@ export class Asker {
   /** The last attempt's error message; `null` after a success. */
   get trouble(): string | null {
     return this.#lastFailure instanceof Error ? this.#lastFailure.message : null;
+  }
+
+  get freshness(): Freshness {
+    const failure = this.#isClosed ? closedError() : this.#lastFailure;
+    return { staleMs: this.#parts.clock.nowMs() - this.#servedAtMs, error: failure instanceof Error ? failure : null };
   }
 
   /** Waits before a retry. @throws ConsensusError `STOPPED` once the client is closed */
@@ -166,6 +183,7 @@ export class Asker {
           this.#nodes.passOver(address);
         }
       } else if (code !== 'BUSY' && code !== 'PAYLOAD_TOO_LARGE') {
+        this.#lastFailure = error;
         this.#lines.drop(address, line);
         this.#nodes.onFailure(address, { isUnreachable: true, leader: null });
       }
@@ -214,6 +232,13 @@ interface Attempt {
 
 function newAttempt(signal: AbortSignal, callerSignal: AbortSignal | undefined, deadlineMs: number): Attempt {
   return { signal, callerSignal, deadlineMs, isSent: false, isFinal: false, asked: new Set(), compacted: null };
+}
+
+/** The answer to such a call does not show that the node is current. */
+function isServedWhenCutOff(call: ClusterCall): boolean {
+  return call.type === 'query'
+    ? call.consistency === 'stale' || typeof call.consistency === 'object'
+    : call.type === 'status';
 }
 
 function mayGoOn({ call, isRead }: Question, error: unknown): boolean {

@@ -17,7 +17,7 @@ import type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from '.
 import type { ChangeMembershipOptions } from '../raft/raft-calls.ts';
 import type { SessionAnswer, SessionOptions } from '../session/session.ts';
 import { DEFAULT_SESSION_TTL_MS, SESSION_OPTIONS, Session } from '../session/session.ts';
-import type { Answered } from './asker.ts';
+import type { Answered, Freshness } from './asker.ts';
 import { Asker, closedError } from './asker.ts';
 import { askNow, askPiece } from './changes.ts';
 import type { ClientOptions, ClientParts } from './options.ts';
@@ -148,6 +148,14 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
       decode: (payload) => this.#parts.codec.decodeRequest(payload) as Request,
       now: () => askNow(this.#asker, signal),
     });
+  }
+
+  /**
+   * How long ago a working node last answered, and the failure since then, if any. `changes` retries through outages
+   * without failing: this shows how stale it may be. While it runs, a healthy cluster answers at least every 10 seconds.
+   */
+  freshness(): Freshness {
+    return this.#asker.freshness;
   }
 
   /** The cluster's status, from the leader if there is one: only it knows how far the others are. */

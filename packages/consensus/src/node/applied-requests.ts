@@ -38,6 +38,8 @@ export function appliedRequests<Request>(
 ): AsyncIterableIterator<AppliedRequest<Request>> {
   checkOptionNames('changes', options, CHANGES_OPTIONS);
   const from = options.from ?? source.now();
+  // The first `next` reports the failure. Until then it must not be an unhandled rejection.
+  Promise.resolve(from).catch(() => undefined);
   return follow(from, source, options.signal);
 }
 

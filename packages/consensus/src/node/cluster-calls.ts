@@ -60,7 +60,7 @@ export type AskFunction<Question> = (
 /** The options of `answerCalls`. */
 export interface AnswerCallsOptions {
   /**
-   * For answers that wait for the cluster: while this node has no leader, their `signal` is aborted with a
+   * For answers that wait for the cluster: while this node is not ready, their `signal` is aborted with a
    * `NotLeaderError`. When that is thrown, a client asks another node. Default `false`.
    */
   readonly needsLeader?: boolean | undefined;
@@ -190,7 +190,7 @@ export class ClusterCalls {
   async #changes(from: LogIndex | null, { signal, timeoutMs }: AnswerOptions): Promise<PeerResponse> {
     const { term, index } = this.#runtime.appliedLogId;
     if (from === null) {
-      return this.#told(NOTHING, { term, index });
+      return await this.#led.run(signal, () => this.#told(NOTHING, { term, index }));
     }
     if (!(isCounter(from) && from > 0)) {
       throw new ProtocolError(`no entry has the index ${JSON.stringify(from)}`);

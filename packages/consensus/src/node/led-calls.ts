@@ -1,9 +1,12 @@
-/** Ends calls of clients that wait on a node without a leader: it may be cut off, while the client reaches the others. */
+/** Ends calls of clients that wait on a node that cannot serve them, so that the clients retry at another node. */
 
 import { NotLeaderError } from '../errors.ts';
 import { whenAborted } from '../group/when-aborted.ts';
 import type { TimerHandle } from '../ports/clock.ts';
+import { isCoreLeader } from '../raft/leadership.ts';
 import type { Raft } from '../raft/raft.ts';
+import type { HealthReason } from '../runtime/report/health-reason.ts';
+import { HEALTH_WARNINGS } from '../runtime/report/health-reason.ts';
 
 /** @internal */
 export class LedCalls {
@@ -18,11 +21,15 @@ export class LedCalls {
   }
 
   /**
-   * The signal of `work` also aborts, with a NotLeaderError, within a heartbeat interval of there being no leader. So
-   * what needs no waiting is answered without one.
+   * The signal of `work` also aborts, with a NotLeaderError, within a heartbeat interval of the node becoming unready.
+   * So what needs no waiting is still answered, except by a removed node, whose state will never be current again.
    */
   async run<T>(signal: AbortSignal, work: (signal: AbortSignal) => T | Promise<T>): Promise<T> {
     signal.throwIfAborted();
+    const removed = this.#raft.health().reasons.find(({ code }) => code === 'NOT_MEMBER');
+    if (removed !== undefined) {
+      throw this.#errorFor(removed);
+    }
     const call = new AbortController();
     const stopListening = whenAborted(signal, () => call.abort(signal.reason));
     this.#running.add(call);
@@ -47,13 +54,22 @@ export class LedCalls {
   #check(): void {
     const { runtime } = this.#raft;
     // Not by the leader's id: a learner never campaigns, and so remembers a leader that it no longer hears.
-    if (this.#raft.health().reasons.some(({ code }) => code === 'NO_LEADER')) {
-      const error = new NotLeaderError(runtime.host.nodeId, null, null);
+    const reason = this.#raft.health().reasons.find(({ code }) => {
+      // No other node is ahead of the leader.
+      const isStillBest = (code === 'CATCHING_UP' || code === 'DRAINING') && isCoreLeader(runtime);
+      return !HEALTH_WARNINGS.has(code) && !isStillBest;
+    });
+    if (reason !== undefined) {
+      const error = this.#errorFor(reason);
       for (const call of this.#running) {
         call.abort(error);
       }
       this.#running.clear();
     }
     this.#timer = this.#running.size > 0 && runtime.stopped === null ? this.#checkLater() : null;
+  }
+
+  #errorFor({ message }: HealthReason): NotLeaderError {
+    return Object.assign(new NotLeaderError(this.#raft.runtime.host.nodeId, null, null), { message });
   }
 }

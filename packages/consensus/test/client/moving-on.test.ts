@@ -1,5 +1,6 @@
 /** A client leaves a node that can't help it. In virtual time, with the default timeouts. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { ConsensusClient } from '../../src/client/index.ts';
@@ -67,6 +68,57 @@ test('after a node said that its time was over, the next call goes elsewhere', a
   cluster.node(1).answerCalls(() => Promise.reject(new TimeoutError('waiting', 100)));
   await assert.rejects(run(client.ask(null)), { code: 'TIMEOUT' });
   assert.equal(await run(client.query('who')), 2);
+});
+
+describe('a client leaves a node that cannot serve', () => {
+  const causes: Record<string, (cluster: Cluster) => unknown> = {
+    'was removed': (cluster) => cluster.node(1).removeMember(2),
+    drains: (cluster) => cluster.node(2).drain(),
+    'was shut down': (cluster) => cluster.node(2).shutdown(),
+    'has a diverged state': (cluster) => cluster.node(2).raft.runtime.host.health.state('STATE_DIVERGED', 'diverged'),
+  };
+  for (const [what, cause] of Object.entries(causes)) {
+    test(`for a call that waits, if the node ${what}`, async (t) => {
+      const { cluster, client, time, run } = await start(t, [2]);
+      for (const id of cluster.ids) {
+        const answer = (_: unknown, { signal }: { signal: AbortSignal }) =>
+          id === 2 ? once(signal, 'abort').then(() => signal.throwIfAborted()) : id;
+        cluster.node(id).answerCalls(answer, { needsLeader: true });
+      }
+      const asked = client.ask(null);
+      await time.runTurns();
+      await run(Promise.resolve(cause(cluster)));
+      assert.notEqual(await run(asked), 2);
+    });
+  }
+
+  test('even for stale queries, if the node was removed', async (t) => {
+    const { cluster, client, time, run } = await start(t);
+    assert.equal(await run(client.query('who', { consistency: 'stale' })), 1);
+    await run(cluster.node(1).removeMember(1));
+    await time.until(() => cluster.node(1).leaderId() === null);
+    assert.notEqual(await run(client.query('who', { consistency: 'stale' })), 1);
+  });
+});
+
+test('freshness shows for how long a feed has been retrying, and why', async (t) => {
+  const { cluster, client, time, run } = await start(t);
+  assert.equal(client.freshness().staleMs, Number.POSITIVE_INFINITY);
+  const feed = new AbortController();
+  const next = client.changes({ signal: feed.signal }).next();
+  await time.advance(25_000);
+  assert.ok(client.freshness().staleMs <= 10_000);
+  assert.equal(client.freshness().error, null);
+  for (const id of [2, 3, 4]) {
+    cluster.isolate(id);
+  }
+  await time.advance(30_000);
+  // A node without a leader still answers this, which proves nothing.
+  await run(client.query('who', { consistency: 'stale' }));
+  assert.ok(client.freshness().staleMs > 25_000);
+  assert.ok(client.freshness().error instanceof Error);
+  feed.abort();
+  await run(next);
 });
 
 describe('a client leaves a node that is cut off from the others', () => {

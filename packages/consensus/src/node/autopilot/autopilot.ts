@@ -47,6 +47,8 @@ class Autopilot {
   readonly #watch = new MemberWatch();
   #timer: TimerHandle | null = null;
   #isStopped = false;
+  /** A failure that repeats is logged once. */
+  #lastWarning: string | null = null;
 
   constructor(runtime: Runtime, options: AutopilotRules) {
     this.#runtime = runtime;
@@ -77,14 +79,27 @@ class Autopilot {
     }
     this.#make(next).then(
       () => this.#lookAgain(config.heartbeatIntervalMs),
-      // Somebody else changes the members, or leads by now: what is to be done is seen anew.
-      () => this.#lookAgain(config.electionTimeoutMaxMs),
+      (error: unknown) => {
+        // Usually somebody else changes the members, or leads by now: what is to be done is seen anew.
+        this.#report(error);
+        this.#lookAgain(config.electionTimeoutMaxMs);
+      },
     );
+  }
+
+  #report(error: unknown): void {
+    const { logger, nodeId } = this.#runtime.host;
+    const message = `the autopilot could not change the members, and will retry: ${String(error)}`;
+    if (message !== this.#lastWarning && !this.#isStopped) {
+      logger.warn({ nodeId, error }, message);
+    }
+    this.#lastWarning = message;
   }
 
   async #make({ change, promoted, replaced, reason }: NextChange): Promise<void> {
     const { group, config, events } = this.#runtime.host;
     await group.changes.changeMembership(change, {}, { timeoutMs: config.proposeTimeoutMs });
+    this.#lastWarning = null;
     events.emit({ type: 'members-managed', promoted, replaced, reason });
   }
 }

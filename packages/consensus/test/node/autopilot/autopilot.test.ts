@@ -50,6 +50,20 @@ class ManagedCluster extends FakeCluster {
   }
 }
 
+test('a change that keeps failing is logged once, and retried', async (t) => {
+  const cluster = await ManagedCluster.start([1], [2, 3]);
+  const { logger, group } = cluster.leader.runtime.host;
+  const warn = t.mock.method(logger, 'warn');
+  const { mock } = t.mock.method(group.changes, 'changeMembership', () => Promise.reject(new Error('no luck')));
+  await cluster.time.until(() => mock.callCount() >= 3);
+  assert.deepEqual(
+    warn.mock.calls.map((call) => call.arguments[1]),
+    ['the autopilot could not change the members, and will retry: Error: no luck'],
+  );
+  mock.restore();
+  await cluster.time.until(() => cluster.voters.length === 3);
+});
+
 test('learners that stay well become voters, until there are enough', async () => {
   const cluster = await ManagedCluster.start([1], [2, 3, 4]);
   await cluster.time.advance(1900);
