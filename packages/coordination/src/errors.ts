@@ -16,6 +16,7 @@ import { CorruptionError } from 'zlayer-consensus';
  * - `LEASE_ENDED`: a lease is over for its holder, and so is all that was held with it.
  * - `TTL_TOO_LONG`: a lease can't last longer than `LEASE_TTL_MS_MAX`.
  * - `MALFORMED`: a field has a value that no request can have.
+ * - `STALE`: the node is not ready, so its keys may be out of date. Never thrown: see `freshness`.
  * - `CLOSED`: the node was stopped; watch on another one, or when it runs again.
  */
 export type CoordinationErrorCode =
@@ -33,13 +34,14 @@ export type CoordinationErrorCode =
   | 'LEASE_ENDED'
   | 'TTL_TOO_LONG'
   | 'MALFORMED'
+  | 'STALE'
   | 'CLOSED';
 
 export class CoordinationError extends Error {
   readonly code: CoordinationErrorCode;
 
-  constructor(code: CoordinationErrorCode, message: string) {
-    super(message);
+  constructor(code: CoordinationErrorCode, message: string, options?: ErrorOptions) {
+    super(message, options);
     this.name = 'CoordinationError';
     this.code = code;
   }

@@ -1,3 +1,4 @@
+export type { Freshness } from 'zlayer-consensus/client';
 export { ChangeQueue } from './client/change-queue.ts';
 export type { Config, ConfigSchema } from './client/config.ts';
 export type { CoordinateOptions, Coordination } from './client/coordination.ts';

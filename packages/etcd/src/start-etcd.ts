@@ -56,7 +56,7 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
     throw error;
   }
   const keys = coordinate(node, state, { keptRevisions: Number.POSITIVE_INFINITY });
-  const member = new Member({ keys, state, stateDirectory, times });
+  const member = new Member({ keys, state, stateDirectory, times, logger });
   if (options.keptRevisionsMs !== undefined) {
     node.raft.shutdownSignal.addEventListener('abort', compactPeriodically(member, options.keptRevisionsMs));
   }

@@ -1,4 +1,5 @@
 /** A value that is parsed once for each change, and read at any time without waiting. */
+import type { Freshness } from 'zlayer-consensus/client';
 import type { KeyValue } from '../core/requests.ts';
 import { checkFunction } from './check-arguments.ts';
 import { itemOf } from './items.ts';
@@ -22,6 +23,7 @@ export interface ConfigParts<T> {
   /** As it was at an older revision; `null` if that is not known any more. */
   readonly readAt: (revision: number) => KeyValue | undefined | null;
   readonly parse: (text: string) => T;
+  readonly freshness: () => Freshness;
 }
 
 export class Config<T> {
@@ -44,10 +46,15 @@ export class Config<T> {
     return this.#value;
   }
 
-  /** What `parse` threw for the newest value; else `null`. */
+  /** Why `value` may be out of date: the failure that keeps changes from arriving, or what `parse` threw; else `null`. */
   get error(): unknown {
     this.refresh();
-    return this.#error;
+    return this.#parts.freshness().error ?? this.#error;
+  }
+
+  /** For how long changes of the key may have been missed, in milliseconds. See `Keys.freshness`. */
+  get staleMs(): number {
+    return this.#parts.freshness().staleMs;
   }
 
   /** @internal To be called after changes: a good value must be seen before a compaction takes it. */

@@ -12,6 +12,7 @@ import { Config, parserOf } from './config.ts';
 import { Keys } from './keys.ts';
 import { LockQueues } from './lock-queues.ts';
 import { nextChange } from './next-change.ts';
+import { trackFreshness } from './node-freshness.ts';
 import type { ClientCall } from './serve-clients.ts';
 import { leadersClock, serveClients } from './serve-clients.ts';
 
@@ -60,6 +61,7 @@ export class Coordination extends Keys {
     const access = {
       renewals: new Renewals({ ...ports, node, leaseClock: leadersClock({ node, leaseClock }) }),
       queues,
+      freshness: trackFreshness(node, ports),
       propose: node.propose.bind(node),
       range: (request: RangeRequest, options?: ReadOptions) => node.read(() => state.range(request), options),
       look: (request: RangeRequest) => state.range(request),
@@ -111,6 +113,7 @@ export class Coordination extends Keys {
       readAt: (revision) =>
         revision < state.revisions.oldest ? null : state.range({ ...request, revision }).keyValues[0],
       parse,
+      freshness: () => this.freshness(),
     });
     const follow = async (): Promise<never> => {
       for (;;) {
@@ -118,7 +121,7 @@ export class Coordination extends Keys {
         config.refresh();
       }
     };
-    // It ends with the node. A state that can't be read fails whoever reads the value, too.
+    // It ends with the node, which `error` reports. `value` reads the state itself, and throws if that fails.
     follow().catch(() => undefined);
     return config;
   }

@@ -18,7 +18,7 @@ import type { ConfigSchema } from './config.ts';
 import { Config, parserOf } from './config.ts';
 import { Keys } from './keys.ts';
 import type { Contender } from './lock-queues.ts';
-import { pause, persist } from './persist.ts';
+import { pause, RETRY_MS } from './persist.ts';
 import type { ClientCall, WatchedPiece } from './serve-clients.ts';
 
 /** Nobody could answer a question, or take it, but somebody may later. */
@@ -65,38 +65,48 @@ export class KeysClient extends Keys {
     this.#ports = ports;
   }
 
-  /** As that of a node: always current, as far as the cluster could tell this process. */
+  /** As that of a node: always current, as far as the cluster could tell this process: see `error` and `staleMs`. */
   async config<T>(key: string, schema: ConfigSchema<T>, options?: CallOptions): Promise<Config<T>> {
     const parse = parserOf(schema);
     const request = { type: 'range', key: Buffer.from(key) } as const;
     let newest: Pick<RangeResponse, 'revision' | 'keyValues'> = await this.access.range(request, options);
+    const { clock, timers } = this.#ports;
+    const { signal } = this.#closing;
+    /** Set from a failure of the loop below until it has read the key again. */
+    let failure: { readonly error: Error; readonly currentAtMs: number } | null = null;
     const config = new Config({
       newestRevision: () => newest.revision,
       read: () => newest.keyValues[0],
       // It is shown each change.
       readAt: () => null,
       parse,
+      freshness: () =>
+        failure === null ? this.freshness() : { staleMs: clock.nowMs() - failure.currentAtMs, error: failure.error },
     });
-    const { signal } = this.#closing;
+    // Retries every failure until the client is closed: even a rejected credential may be replaced.
     const follow = async (): Promise<void> => {
-      while (!signal.aborted) {
+      for (let isCurrent = true; !signal.aborted; isCurrent = false) {
         try {
+          if (!isCurrent) {
+            newest = await this.access.look(request, signal);
+            failure = null;
+            config.refresh();
+          }
           const changes = this.access.watch({ key: request.key, fromRevision: newest.revision + 1 }, { signal });
           for await (const { revision, events } of changes) {
             newest = { revision, keyValues: events.flatMap((event) => (event.type === 'put' ? [event.keyValue] : [])) };
             config.refresh();
           }
         } catch (error) {
+          const currentAtMs: number = clock.nowMs() - config.staleMs;
+          failure = { error: error instanceof Error ? error : new Error(String(error)), currentAtMs };
           if (!(error instanceof CompactedError)) {
-            throw error;
+            await pause({ signal, timers }, RETRY_MS);
           }
-          newest = await this.access.range(request, { signal });
-          config.refresh();
         }
       }
     };
-    // It ends with the client, and then the value is what was read last.
-    persist({ ...this.#ports, signal }, follow).catch(() => undefined);
+    void follow();
     return config;
   }
 
@@ -130,6 +140,7 @@ function accessOf(client: ConsensusClient<Request, Response>, ports: Ports): Key
   return {
     renewals: new Renewals({ ...ports, node: { propose }, leaseClock: { renew } }),
     queues: { whenFirst: (contender) => whenFirst(wait, contender) },
+    freshness: () => client.freshness(),
     propose,
     range,
     // Not stale: after a reconnect, a node that is behind would show something older than what was shown.

@@ -1,5 +1,6 @@
 /** What an application does with the replicated keys, on a node or from outside. */
 import type { CallOptions, ReadOptions } from 'zlayer-consensus';
+import type { Freshness } from 'zlayer-consensus/client';
 import { checkRequest } from '../core/check-request.ts';
 import type {
   DeleteRequest,
@@ -19,6 +20,7 @@ import { Lease } from '../lease/lease.ts';
 import type { Ports } from '../system/system-ports.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
 import type { WatchRequest } from '../watch/watcher.ts';
+import { abortWhenGone } from './abort-when-gone.ts';
 import type { KeysAccess } from './access.ts';
 import type { Names } from './check-arguments.ts';
 import { bytesOf, checkFunction, checkOptionNames } from './check-arguments.ts';
@@ -31,7 +33,6 @@ import type { ChangeOptions, HeldLock, HeldLockOptions, LockOptions, LockParts }
 import { takeLock } from './lock.ts';
 import { look, nextChange } from './next-change.ts';
 import { persist } from './persist.ts';
-import { whileThere } from './while-there.ts';
 
 export interface PutOptions extends ChangeOptions {
   /** The key is deleted when it ends. */
@@ -66,10 +67,20 @@ export abstract class Keys {
     this.access = access;
     this.#ports = ports;
     this.#lockParts = {
-      random: ports.random,
+      ...ports,
+      access,
       queues: access.queues,
       grant: (lockOptions, put) => this.#grant(lockOptions, put),
     };
+  }
+
+  /**
+   * How stale `watch`, `follow`, `election().watch` and `config` may be: they wait through outages without failing.
+   * On a node, `staleMs` is 0 while the node is ready, and otherwise the time since it was, with a `STALE` error.
+   * On a client it is that of `ConsensusClient.freshness`: at most about 10,000 while a healthy cluster is watched.
+   */
+  freshness(): Freshness {
+    return this.access.freshness();
   }
 
   /** What the key holds, as fresh as `consistency` asks for; `null` if there is none. */
@@ -201,11 +212,11 @@ export abstract class Keys {
     const put = { key: bytesOf('key', key), value: bytesOf('value', value) };
     const attempt = async (signal: AbortSignal): Promise<void> => {
       const lease = await this.#grant({ ...options, signal }, put);
+      // Whose key it is does not count: two who took it back from each other would never end.
+      void abortWhenGone(this.#lockParts, lease, { key: put.key });
       try {
         // If the lease or the key was lost, all begins again.
-        await within(lease, () =>
-          whileThere(this.access, put.key, (gone) => task(AbortSignal.any([lease.signal, gone, signal]))),
-        );
+        await within(lease, () => task(AbortSignal.any([lease.signal, signal])));
       } finally {
         await lease.end();
       }

@@ -29,10 +29,17 @@ export class LockQueue {
   /** See `LockQueues`. */
   async whenFirst(key: string, signal: AbortSignal): Promise<number> {
     const { promise, ...outcome } = Promise.withResolvers<number>();
+    const isFirst = this.#waiting.size === 0;
     this.#waiting.set(key, outcome);
-    const onAbort = (): void => this.#settle(key, ({ reject }) => reject(signal.reason));
+    const onAbort = (): void => {
+      outcome.reject(signal.reason);
+      // A client that lost its connection may have asked again for the same key. That call goes on waiting.
+      if (this.#waiting.get(key) === outcome) {
+        this.#settle(key, () => undefined);
+      }
+    };
     signal.addEventListener('abort', onAbort, { once: true });
-    if (this.#waiting.size === 1) {
+    if (isFirst) {
       void this.#run();
     } else {
       this.#join(key);

@@ -7,6 +7,8 @@ import type { Comparison, GrantRequest } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import type { Lease } from '../lease/lease.ts';
 import type { Ports } from '../system/system-ports.ts';
+import type { HeldKeyParts } from './abort-when-gone.ts';
+import { abortWhenGone } from './abort-when-gone.ts';
 import type { Names } from './check-arguments.ts';
 import { bytesOf, checkOptionNames } from './check-arguments.ts';
 import { HIDDEN } from './items.ts';
@@ -32,7 +34,10 @@ export interface HeldLock {
    * it has seen: nothing else stops a holder that stood still and doesn't know yet that its lock is lost.
    */
   readonly token: number;
-  /** Aborted before anybody else can get the lock, by this node's clock; also when the caller's signal is. */
+  /**
+   * Aborted before anybody else can get the lock, by this node's clock; also when the caller's signal is. If somebody
+   * deletes the lock's key or revokes its lease, it is aborted right after that.
+   */
   readonly signal: AbortSignal;
   /** For `txn`: holds only as long as the lock does, whatever the holder believes. */
   readonly proof: Comparison;
@@ -51,7 +56,7 @@ export function contenderPrefix(name: string): string {
   throw new CoordinationError('MALFORMED', 'a lock needs a name: a text without zero bytes');
 }
 
-export interface LockParts extends Pick<Ports, 'random'> {
+export interface LockParts extends Pick<Ports, 'random'>, HeldKeyParts {
   readonly queues: Pick<LockQueues, 'whenFirst'>;
   grant(options: CallOptions & { readonly ttlMs?: number }, put: NonNullable<GrantRequest['put']>): Promise<Lease>;
 }
@@ -63,12 +68,9 @@ export interface TakenLock {
 }
 
 /** Resolves when the lock is held. */
-export async function takeLock(
-  { queues, random, grant }: LockParts,
-  name: string,
-  given: HeldLockOptions,
-): Promise<TakenLock> {
+export async function takeLock(parts: LockParts, name: string, given: HeldLockOptions): Promise<TakenLock> {
   checkOptionNames(given, OPTIONS);
+  const { queues, random, grant } = parts;
   const { value = '', ...options } = given;
   const prefix = contenderPrefix(name);
   const key = `${prefix}${random.uniqueId()}`;
@@ -78,6 +80,7 @@ export async function takeLock(
     const token = await queues.whenFirst({ prefix, key, signal });
     lease.signal.throwIfAborted();
     const proof = { key: Buffer.from(key), field: 'createRevision', is: '=', operand: token } as const;
+    void abortWhenGone(parts, lease, { key: proof.key, createRevision: token });
     return { held: heldLock(lease, { token, signal, proof }), lease };
   } catch (error) {
     await lease.end();

@@ -28,14 +28,14 @@ export async function nextChange(
   request: WatchRequest,
   options: WatchOptions,
 ): Promise<void> {
-  const changes = state.watch(request, options);
   try {
+    const changes = state.watch(request, options);
     await changes.next();
+    await changes.return?.();
   } catch (error) {
-    // A snapshot came that no longer has the change.
+    // The caller was slow, or a snapshot came that no longer has the change.
     if (!(error instanceof CompactedError)) {
       throw error;
     }
   }
-  await changes.return?.();
 }

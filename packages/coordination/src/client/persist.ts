@@ -7,7 +7,8 @@ export interface PersistOptions extends Pick<Ports, 'timers'> {
   readonly signal: AbortSignal | undefined;
 }
 
-const PAUSE_MS = 1000;
+/** The pause before a background loop retries. */
+export const RETRY_MS = 1000;
 
 /** Makes attempts until one succeeds, the signal ends it, or one fails for good. */
 export async function persist({ signal, timers }: PersistOptions, attempt: () => Promise<void>): Promise<void> {
@@ -21,7 +22,7 @@ export async function persist({ signal, timers }: PersistOptions, attempt: () =>
         throw error;
       }
     }
-    await pause({ signal, timers }, PAUSE_MS);
+    await pause({ signal, timers }, RETRY_MS);
   }
 }
 

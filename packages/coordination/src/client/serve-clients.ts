@@ -1,7 +1,6 @@
 /** What a node does for clients: reads, and what one waits for, so that nobody has to ask again and again. */
 import type { AskFunction, ConsensusNode } from 'zlayer-consensus';
 import type { RangeRequest, Request, Response, TransactionRequest } from '../core/requests.ts';
-import { CoordinationError } from '../errors.ts';
 import type { LeaseClock } from '../lease/lease-clock.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
 import type { Ports } from '../system/system-ports.ts';
@@ -84,14 +83,7 @@ export function serveClients(served: ServedNode): void {
       // This node may not have the key yet that the client has written.
       await node.ensureLinearizable({ signal, timeoutMs });
       const { prefix, key } = call;
-      const first = queues.whenFirst({ prefix, key, signal: until }).catch((error: unknown) => {
-        if (error instanceof CoordinationError) {
-          throw error;
-        }
-        // An earlier question for the same key has ended, whose answer was lost: it is asked once more.
-        return null;
-      });
-      return await Promise.race([first, isLate]);
+      return await Promise.race([queues.whenFirst({ prefix, key, signal: until }), isLate]);
     } finally {
       timer.cancel();
       end.abort();

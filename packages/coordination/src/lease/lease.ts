@@ -25,6 +25,8 @@ export class Lease {
   #endsMs = 0;
   #end: TimerHandle | null = null;
   #renewal: TimerHandle | null = null;
+  /** Why the last renewal failed. */
+  #failure: unknown;
 
   /** `askedMs`: when it was asked for, by this node's monotonic clock. */
   constructor(id: bigint, { ttlMs, askedMs }: { readonly ttlMs: number; readonly askedMs: number }, parts: LeaseParts) {
@@ -46,8 +48,15 @@ export class Lease {
   /** Aborts the signal if it is time. */
   checkTime(): void {
     if (this.#leftMs <= 0) {
-      this.#finish('it could not be renewed in time');
+      this.#finish('it could not be renewed in time', this.#failure);
     }
+  }
+
+  /** @internal Stops renewing it, and aborts the signal with this reason. */
+  abort(reason: unknown): void {
+    this.#end?.cancel();
+    this.#renewal?.cancel();
+    this.#abort.abort(reason);
   }
 
   /** Ends it, and deletes its keys. If nobody can be told, the time of the lease will run out. */
@@ -65,6 +74,7 @@ export class Lease {
   /** It was there after `askedMs`, so whoever counts its time has begun later. */
   #extend(askedMs: number): void {
     this.#endsMs = askedMs + this.ttlMs * (1 - SAFETY);
+    this.#failure = undefined;
     this.#end?.cancel();
     this.#waitForEnd();
     this.#renewIn(this.ttlMs / 3);
@@ -94,7 +104,10 @@ export class Lease {
     }
     const askedMs = this.#parts.clock.nowMs();
     // Nobody answers: asked again until the time is over.
-    const isRenewed = await this.#parts.renewals.renew(this.id, this.ttlMs / 3).catch(() => null);
+    const isRenewed = await this.#parts.renewals.renew(this.id, this.ttlMs / 3).catch((error: unknown) => {
+      this.#failure = error;
+      return null;
+    });
     if (this.signal.aborted) {
       return;
     }
@@ -107,12 +120,10 @@ export class Lease {
     }
   }
 
-  #finish(reason: string): void {
-    if (this.#abort.signal.aborted) {
-      return;
+  #finish(reason: string, cause?: unknown): void {
+    if (!this.#abort.signal.aborted) {
+      const options = cause === undefined ? undefined : { cause };
+      this.abort(new CoordinationError('LEASE_ENDED', `lease ${this.id} is over: ${reason}`, options));
     }
-    this.#end?.cancel();
-    this.#renewal?.cancel();
-    this.#abort.abort(new CoordinationError('LEASE_ENDED', `lease ${this.id} is over: ${reason}`));
   }
 }

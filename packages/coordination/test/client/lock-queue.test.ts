@@ -20,6 +20,19 @@ async function open(t: TestContext): Promise<{ machine: Machine; whenFirst(key: 
 }
 
 describe('a client that waits for a lock', () => {
+  test('keeps its place when an earlier call for the same key is aborted', async (t) => {
+    const { machine } = await open(t);
+    const queues = new LockQueues(machine.state);
+    await machine.apply(put(first, ''), put(second, ''));
+    const lost = new AbortController();
+    const earlier = queues.whenFirst({ prefix, key: second, signal: lost.signal });
+    const later = queues.whenFirst({ prefix, key: second, signal });
+    lost.abort();
+    await assert.rejects(earlier, { name: 'AbortError' });
+    await machine.apply(remove(first));
+    assert.equal(await later, 3);
+  });
+
   test('gets it in the order in which all have come, from wherever', async (t) => {
     const { machine, whenFirst } = await open(t);
     await machine.apply(put(first, ''), put(second, ''));

@@ -76,13 +76,19 @@ export class ExpectedMembers {
 
   /** A large state takes longer to arrive than one call may. Not after a removal: the call would add it again. */
   async #promote(id: bigint, url: string): Promise<void> {
-    const { node } = this.#member;
+    const { node, logger } = this.#member;
+    let lastWarning = '';
     const isWaiting = ({ ID, isLearner }: MemberMessage): boolean => ID === id && isLearner;
     while (node.metrics().stopped === null && membersOf(node.metrics()).some(isWaiting)) {
       try {
         await node.addVoter(Number(id), new URL(url).host);
         return;
-      } catch {
+      } catch (error) {
+        const warning = `the member at ${url} could not be promoted, which will be retried: ${String(error)}`;
+        if (warning !== lastWarning) {
+          logger.warn({ error }, warning);
+        }
+        lastWarning = warning;
         await pause(LOOK_INTERVAL_MS);
       }
     }

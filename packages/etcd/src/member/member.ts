@@ -1,5 +1,5 @@
 /** A member of the cluster, as the services of the API use it. */
-import type { ConsensusNode, RaftMetrics } from 'zlayer-consensus';
+import type { ConsensusNode, Logger, RaftMetrics } from 'zlayer-consensus';
 import type {
   Coordination,
   CoordinationStateMachine,
@@ -36,6 +36,7 @@ export interface MemberParts {
   /** Where the state has its files. */
   readonly stateDirectory: string;
   readonly times: MemberTimes;
+  readonly logger: Logger;
 }
 
 export class Member {
@@ -44,17 +45,19 @@ export class Member {
   readonly node: ConsensusNode<Request, Response>;
   readonly stateDirectory: string;
   readonly times: MemberTimes;
+  readonly logger: Logger;
   readonly #changes: ChangeQueue;
   #clusterId: bigint | null = null;
   /** What all answers of a turn tell. */
   #cluster: Omit<ResponseHeader, 'revision'> | null = null;
 
-  constructor({ keys, state, stateDirectory, times }: MemberParts) {
+  constructor({ keys, state, stateDirectory, times, logger }: MemberParts) {
     this.keys = keys;
     this.state = state;
     this.node = keys.node;
     this.stateDirectory = stateDirectory;
     this.times = times;
+    this.logger = logger;
     const session = this.node.session();
     const propose = (request: Request, signal?: AbortSignal) =>
       proposePatiently(session, request, { timeoutMs: times.requestMs, signal });

@@ -24,7 +24,8 @@ export function compactByCount(member: Member, keptRevisions: number): () => voi
 
 function compactTo(member: Member, revision: number): void {
   if (revision > member.state.revisions.oldest && member.node.isLeader()) {
-    // If it does not get through, the next one does.
-    member.change({ type: 'compact', revision }).catch(() => undefined);
+    member.change({ type: 'compact', revision }).catch((error: unknown) => {
+      member.logger.warn({ error }, `compaction to revision ${revision} failed, and will be retried: ${String(error)}`);
+    });
   }
 }

@@ -1,4 +1,5 @@
 /** How the methods of a service are written: what answers, in the form of a call of gRPC. */
+import { HEALTH_WARNINGS } from 'zlayer-consensus';
 import type { Member } from '../member/member.ts';
 import { every } from '../system/timers.ts';
 import type { Call } from './grpc-call.ts';
@@ -119,8 +120,13 @@ export function dialogue<Request>(
     // Clients can ask to be sent away then, and go on elsewhere.
     const needsLeader = call.headers['hasleader'] === 'true';
     const stopLooking = every(LOOK_INTERVAL_MS, () => {
-      missed = node.leaderId() === null ? missed + 1 : 0;
-      if (needsLeader && missed >= LOOKS_WITHOUT_LEADER) {
+      const codes = node.health().reasons.map(({ code }) => code);
+      // A member that catches up or drains still receives changes.
+      const isCutOff = codes.some(
+        (code) => code !== 'CATCHING_UP' && code !== 'DRAINING' && !HEALTH_WARNINGS.has(code),
+      );
+      missed = isCutOff ? missed + 1 : 0;
+      if ((needsLeader || codes.includes('NOT_MEMBER')) && missed >= LOOKS_WITHOUT_LEADER) {
         fail(new StatusError(status.UNAVAILABLE, 'etcdserver: no leader'));
       }
     });

@@ -1,0 +1,138 @@
+/** What runs in the background retries or reports, and holders learn that their key is gone. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import type { TestContext } from 'node:test';
+import { describe, test } from 'node:test';
+import { BusyError, UnauthenticatedError } from 'zlayer-consensus';
+import type { Keys } from '../../src/client/keys.ts';
+import { KeysClient } from '../../src/client/keys-client.ts';
+import type { HeldLock } from '../../src/client/lock.ts';
+import { Cluster } from '../support/cluster.ts';
+import { HandTime } from '../support/hand-time.ts';
+
+/** A test that waited for a renewal or for the end of a lease would time out. */
+const LONG = { ttlMs: 3_600_000 };
+const SOON = { timeout: 30_000 };
+
+function clientOf(t: TestContext, { hub, members }: Cluster, time?: HandTime): KeysClient {
+  const endpoints = members.map(({ node }) => node.address);
+  const client = new KeysClient({ endpoints, network: hub.network('client'), clock: time, timers: time });
+  t.after(() => client.close());
+  return client;
+}
+
+async function whenAborted(signal: AbortSignal): Promise<void> {
+  if (!signal.aborted) {
+    await once(signal, 'abort');
+  }
+}
+
+function deleteKey(keys: Keys, { proof }: HeldLock): Promise<unknown> {
+  return keys.txn({ compare: [], success: [{ type: 'delete', key: proof.key }], failure: [] });
+}
+
+for (const where of ['node', 'client']) {
+  describe(`when the key of a holder on a ${where} is deleted`, () => {
+    const start = async (t: TestContext): Promise<readonly [holder: Keys, other: Keys]> => {
+      const cluster = await Cluster.start(t);
+      const [leader, follower] = await cluster.roles();
+      return [where === 'node' ? follower.keys : clientOf(t, cluster), leader.keys];
+    };
+
+    test('its signal aborts, and lock rejects', SOON, async (t) => {
+      const [holder, other] = await start(t);
+      const locked = holder.lock('lock', LONG, async (held) => {
+        await deleteKey(other, held);
+        await whenAborted(held.signal);
+      });
+      await assert.rejects(locked, { code: 'LEASE_ENDED', message: /was deleted/ });
+    });
+
+    test('a leader is told, even if the key was created again', SOON, async (t) => {
+      const [holder, other] = await start(t);
+      const leadership = await holder.election('primary').campaign(LONG);
+      await leadership.proclaim('changing the value does not count');
+      assert.equal(leadership.signal.aborted, false);
+      await Promise.all([deleteKey(other, leadership), other.put(String(leadership.proof.key), '')]);
+      await whenAborted(leadership.signal);
+      assert.equal(leadership.signal.reason.code, 'LEASE_ENDED');
+    });
+  });
+}
+
+test('a holder whose watch is rejected keeps its lock, and polls its key', SOON, async (t) => {
+  const cluster = await Cluster.start(t);
+  const [leader] = await cluster.roles();
+  const client = clientOf(t, cluster);
+  const tooMany = Promise.withResolvers<void>();
+  t.mock.method(Reflect.get(client, 'access'), 'watch', () => {
+    tooMany.resolve();
+    throw new BusyError('WATCHES_MAX', 'too many watches');
+  });
+  const leadership = await client.election('primary').campaign(LONG);
+  await tooMany.promise;
+  await deleteKey(leader.keys, leadership);
+  await whenAborted(leadership.signal);
+  assert.equal(leadership.signal.reason.code, 'LEASE_ENDED');
+});
+
+test('a lease that could not be renewed names the cause', SOON, async (t) => {
+  const [{ keys, node, time }] = await (await Cluster.start(t)).roles();
+  const lease = await keys.lease({ ttlMs: 3000 });
+  const cause = new Error('no quorum');
+  t.mock.method(node, 'ensureLinearizable', () => Promise.reject(cause));
+  const retrying = time.whenSet(150);
+  time.advance(1000);
+  await retrying;
+  time.stall(2000);
+  assert.equal(lease.signal.reason.cause, cause);
+});
+
+describe('a config', () => {
+  test('of a client reports a rejected credential, and follows its key again afterwards', SOON, async (t) => {
+    const cluster = await Cluster.start(t);
+    const [leader] = await cluster.roles();
+    const time = new HandTime();
+    const client = clientOf(t, cluster, time);
+    await leader.keys.put('limit', '1');
+    const rejected = new UnauthenticatedError('the tokens differ');
+    const { mock } = t.mock.method(client.client, 'ask', () => Promise.reject(rejected));
+    const pausing = time.whenSet(1000);
+    const config = await client.config('limit', Number);
+    await pausing;
+    await leader.keys.put('limit', '2');
+    time.stall(700);
+    assert.deepEqual([config.value, config.error, config.staleMs], [1, rejected, 700]);
+    mock.restore();
+    time.advance(300);
+    await t.waitFor(() => assert.equal(config.value, 2), SOON);
+    assert.deepEqual([config.error, config.staleMs], [null, 0]);
+    await leader.keys.put('limit', '3');
+    await t.waitFor(() => assert.equal(config.value, 3), SOON);
+    await client.close();
+    assert.match(String(config.error), /client was closed/);
+  });
+
+  test('of a node reports since when the node is removed', SOON, async (t) => {
+    const [leader, { keys, node, time }] = await (await Cluster.start(t)).roles();
+    const config = await keys.config('limit', Number);
+    await t.waitFor(() => assert.ok(node.health().ready), SOON);
+    time.advance(60_000);
+    await leader.node.removeMember(node.nodeId);
+    await t.waitFor(() => assert.equal(node.health().ready, false), SOON);
+    time.advance(5000);
+    assert.equal(config.staleMs, 5000);
+    assert.match(String(config.error), /not among the members/);
+    assert.deepEqual(leader.keys.freshness(), { staleMs: 0, error: null });
+  });
+});
+
+test('follow continues when the history was compacted while its reader was busy', SOON, async (t) => {
+  const [{ keys, node }] = await (await Cluster.start(t)).roles();
+  const lists = keys.follow('jobs/');
+  await lists.next();
+  await keys.put('jobs/1', '');
+  await node.propose({ type: 'compact', revision: await keys.put('jobs/2', '') });
+  assert.equal((await lists.next()).value?.length, 2);
+  await lists.return();
+});
