@@ -51,6 +51,11 @@ export class ClusterClient {
   /** @throws UsageError */
   static async open(args: Arguments, signal: AbortSignal | undefined): Promise<ClusterClient> {
     args.none();
+    return await ClusterClient.fromOptions(args, signal);
+  }
+
+  /** Like `open`, for a command that also takes positional arguments. */
+  static async fromOptions(args: Arguments, signal: AbortSignal | undefined): Promise<ClusterClient> {
     const given = args.required('url', 'where a node of the cluster is, as http://10.0.0.1:9000');
     const url = URL.parse(/^https?:\/\//.test(given) ? given : `http://${given}`);
     if (url === null) {

@@ -20,13 +20,18 @@ export function newestMs(names: readonly string[], nowMs: number): number | null
   return times.length === 0 ? null : Math.max(...times);
 }
 
+/** The backups among these files, oldest first. */
+export function backupsIn(names: readonly string[], nowMs: number): readonly string[] {
+  return names.filter((name) => timeOf(name, nowMs) !== null).sort();
+}
+
 /** Which of these files may go. */
 export function outdated(
   names: readonly string[],
   { keepCount = 7, keepMs = 0 }: KeepRules,
   nowMs: number,
 ): readonly string[] {
-  const backups = names.filter((name) => timeOf(name, nowMs) !== null).sort();
+  const backups = backupsIn(names, nowMs);
   return backups.slice(0, -keepCount).filter((name) => nowMs - (timeOf(name, nowMs) ?? nowMs) >= keepMs);
 }
 

@@ -11,6 +11,9 @@ import { newestMs } from './kept-backups.ts';
 
 /** What is needed of a `ConsensusNode`. */
 export interface BackedUpNode {
+  read(query: () => null): Promise<unknown>;
+  health(): { readonly ready: boolean; readonly reasons: readonly { readonly message: string }[] };
+  metrics(): { readonly lastApplied: { readonly index: number } };
   readonly raft: {
     readonly shutdownSignal: AbortSignal;
     readonly runtime: { readonly host: { readonly nodeId: number; readonly logger: Logger } };
@@ -19,7 +22,7 @@ export interface BackedUpNode {
 }
 
 /** Where the data is, where backups go, and how often. */
-export interface BackupsOptions extends Omit<BackupIntoOptions, 'signal' | 'onProgress' | 'enoughIndex'> {
+export interface BackupsOptions extends Omit<BackupIntoOptions, 'signal' | 'onProgress' | 'minIndex'> {
   /** From one to the next, also over restarts, ms, at least 1000. Default 86,400,000: a day. */
   readonly everyMs?: number | undefined;
   /**
@@ -47,6 +50,9 @@ const RETRY_MS = 1000;
 /**
  * Makes a backup whenever the newest in the folder is old enough, with all that the node has applied by then, until the
  * node stops. What fails is logged, and tried again after 1 s, 2 s, 4 s, up to an hour. Returns what ends it.
+ *
+ * Each backup begins with a linearizable read and a health check. A node that is partitioned, removed or otherwise not
+ * ready logs an error, writes no backup and deletes none.
  *
  * ```ts
  * startBackups(node, { directory: '/var/lib/orders', folder: '/backups/node-1', keepCount: 14 });
@@ -104,8 +110,14 @@ async function backUp(
   signal: AbortSignal,
 ): Promise<BackupIntoReport> {
   const { nodeId, logger } = node.raft.runtime.host;
-  const built = await node.raft.trigger().snapshot();
-  const report = await backupInto({ ...options, enoughIndex: built?.meta.lastLogId.index, signal });
+  await node.read(() => null);
+  const { ready, reasons } = node.health();
+  if (!ready) {
+    throw new Error(`the node is not ready: ${reasons.map(({ message }) => message).join('; ')}`);
+  }
+  const minIndex = node.metrics().lastApplied.index;
+  await node.raft.trigger().snapshot();
+  const report = await backupInto({ ...options, minIndex, signal });
   if (report.untried !== null) {
     const reason = `the backup ${report.file} was read, but could not be restored as a proof: ${report.untried.message}`;
     logger.error({ nodeId, file: report.file, error: report.untried }, reason);

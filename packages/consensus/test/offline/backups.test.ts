@@ -1,16 +1,23 @@
 /** Backups that are made again and again, and how many of them stay. */
 import assert from 'node:assert/strict';
-import { mkdir, readdir, unlink, utimes, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, rename, unlink, utimes, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { runCli } from '../../src/cli/run-cli.ts';
+import { startNode } from '../../src/index.ts';
 import type { BackupIntoReport } from '../../src/offline/backup-into.ts';
 import { backupInto } from '../../src/offline/backup-into.ts';
+import { backupStorage } from '../../src/offline/backup-storage.ts';
 import { inspectBackup } from '../../src/offline/inspect-backup.ts';
 import { backupName, newestMs, outdated } from '../../src/offline/kept-backups.ts';
 import type { BackedUpNode, BackupsOptions } from '../../src/offline/start-backups.ts';
 import { startBackups } from '../../src/offline/start-backups.ts';
-import { Ground, write } from './durable-cluster.ts';
+import { fakeTerminal } from '../cli/fake-terminal.ts';
+import { SILENT } from '../support/cluster.ts';
+import type { KvNode } from './durable-cluster.ts';
+import { addressOf, Ground, write } from './durable-cluster.ts';
 
 const DAY_MS = 86_400_000;
 const NOW_MS = Date.UTC(2026, 2, 1, 3, 30);
@@ -70,6 +77,9 @@ async function pausesOf(
   const ignore = (): void => undefined;
   const host = { nodeId: 1, logger: { debug: ignore, info: ignore, warn: ignore, error: ignore } };
   const node: BackedUpNode = {
+    read: async () => null,
+    health: () => ({ ready: true, reasons: [] }),
+    metrics: () => ({ lastApplied: { index: 1 } }),
     raft: { shutdownSignal: new AbortController().signal, runtime: { host }, trigger: () => ({ snapshot }) },
   };
   const stop = startBackups(node, options);
@@ -148,4 +158,86 @@ test('the folder for backups is made', async (t) => {
   const { untried, file: read } = await backupInto({ ...options, restoreIn });
   assert.match(String(untried), /file/);
   assert.deepEqual(await readdir(options.folder), [basename(read)]);
+});
+
+/** Runs `startBackups` until it logs its first error, and checks that the folder is unchanged. Returns the message. */
+async function failedBackup(ground: Ground, node: KvNode, directory: string): Promise<string> {
+  const [folder, old] = [ground.at('backups'), backupName(0)];
+  await mkdir(folder);
+  await writeFile(join(folder, old), 'old');
+  const { promise, resolve } = Promise.withResolvers<string>();
+  const logger = { ...SILENT, error: (_fields: object, message: string) => resolve(message) };
+  const { raft, nodeId } = node;
+  const observed: BackedUpNode = {
+    read: (query) => node.read(query, { timeoutMs: 2000 }),
+    health: () => node.health(),
+    metrics: () => node.metrics(),
+    raft: { shutdownSignal: raft.shutdownSignal, runtime: { host: { nodeId, logger } }, trigger: () => raft.trigger() },
+  };
+  const stop = startBackups(observed, { directory, folder, keepCount: 1, send: async () => resolve('sent') });
+  const message = await promise.finally(stop);
+  assert.deepEqual(await readdir(folder), [old]);
+  return message;
+}
+
+test('a partitioned node reports an error and deletes no backup', async (t) => {
+  const ground = await Ground.prepare(t);
+  const [, , { node }] = await ground.three();
+  ground.hub.isolate(addressOf(3));
+  assert.match(await failedBackup(ground, node, ground.directory(3)), /^no backup of node 3: /);
+});
+
+test('a removed node reports an error and deletes no backup', async (t) => {
+  const ground = await Ground.prepare(t);
+  const [leader, , { node }] = await ground.three();
+  await leader.node.removeMember(3);
+  await node.wait().voterIds([1, 2]);
+  assert.match(await failedBackup(ground, node, ground.directory(3)), /^no backup of node 3: /);
+});
+
+test('a node that is current but not ready reports an error and deletes no backup', async (t) => {
+  const ground = await Ground.prepare(t);
+  const { node } = await ground.single(1);
+  node.raft.runtime.host.health.state('STATE_DIVERGED', 'its state differs');
+  assert.match(await failedBackup(ground, node, ground.directory(1)), /not ready: its state differs/);
+});
+
+test('a backup of an outdated copy of the directory is discarded', async (t) => {
+  const ground = await Ground.prepare(t);
+  await ground.stop(await ground.single(1, { directory: ground.at('copy') }));
+  const { node } = await ground.single(5);
+  assert.match(await failedBackup(ground, node, ground.at('copy')), /but the cluster has committed index \d+/);
+});
+
+test('backup --into deletes nothing unless the backup is newer than the last, or --url confirms it', async (t) => {
+  const ground = await Ground.prepare(t);
+  const [directory, folder, [address = '']] = [ground.directory(1), ground.at('backups'), await freeAddresses(1)];
+  const options = { id: 1, address, peers: [address], directory, logger: SILENT };
+  const node = await startNode({ ...options, initialState: () => null, apply: () => 0 });
+  t.after(() => node.shutdown());
+  const [old, corrupt] = [backupName(0), backupName(1000)];
+  await mkdir(folder);
+  await node.raft.trigger().snapshot();
+  await backupStorage({ directory, file: join(folder, old) });
+  await writeFile(join(folder, corrupt), 'corrupt');
+  const backUp = (...more: string[]) =>
+    runCli(['backup', directory, '--into', folder, '--keep', '1', ...more], {
+      terminal: fakeTerminal(),
+      signal: t.signal,
+    });
+
+  assert.equal(await backUp(), 1);
+  assert.deepEqual(await readdir(folder), [old, corrupt]);
+
+  assert.equal(await backUp('--url', address), 0);
+  const [confirmed = '', ...others] = await readdir(folder);
+  assert.deepEqual([confirmed > corrupt, others], [true, []]);
+
+  await rename(join(folder, confirmed), join(folder, old));
+  await node.propose(null);
+  node.raft.runtime.host.health.state('STATE_DIVERGED', 'its state differs');
+  assert.equal(await backUp('--url', address), 1);
+  await node.shutdown();
+  assert.equal(await backUp(), 0);
+  assert.notDeepEqual(await readdir(folder), [old]);
 });

@@ -176,7 +176,11 @@ test('a backup never falls back on a snapshot that the log does not reach', asyn
   await assert.rejects(backup, { message: /have the node build a snapshot/ });
   // As when the one that was just built turns out to be damaged.
   const enoughIndex = member.node.metrics().lastApplied.index;
-  const scheduled = backupInto({ directory: member.storage.directory, folder: cluster.at('backups'), enoughIndex });
+  const scheduled = backupInto({
+    directory: member.storage.directory,
+    folder: cluster.at('backups'),
+    minIndex: enoughIndex,
+  });
   await assert.rejects(scheduled, { message: /have the node build a snapshot/ });
 });
 
@@ -242,7 +246,12 @@ test('a scheduled backup is of its snapshot alone when the node is faster, and c
   const logger = { ...raft.runtime.host.logger, info: () => undefined, error: made.reject };
   const runtime = { host: { nodeId: 1, logger } };
   const end = startBackups(
-    { raft: { shutdownSignal: raft.shutdownSignal, runtime, trigger: () => ({ snapshot }) } },
+    {
+      read: (query) => member.node.read(query),
+      health: () => raft.health(),
+      metrics: () => raft.metrics(),
+      raft: { shutdownSignal: raft.shutdownSignal, runtime, trigger: () => ({ snapshot }) },
+    },
     {
       directory: member.storage.directory,
       folder: cluster.at('backups'),

@@ -3,14 +3,19 @@ import { backupInto } from '../../offline/backup-into.ts';
 import { backupStorage } from '../../offline/backup-storage.ts';
 import type { BackupReport } from '../../offline/index.ts';
 import { inspectBackup } from '../../offline/inspect-backup.ts';
+import { systemTimers } from '../../system/system-ports.ts';
 import { UsageError } from '../arguments.ts';
 import { backupText, headerText } from '../backup-text.ts';
+import { CLUSTER_OPTIONS, ClusterClient } from '../cluster-client.ts';
 import type { Call, Command } from '../command.ts';
 import { EXIT_CODES } from '../command.ts';
 import { countOf } from '../layout.ts';
 import { sizeText } from '../values.ts';
 
 const DAY_MS = 24 * 60 * 60_000;
+
+/** How long a node gets to receive the cluster's commit index and write it to its disk. */
+const LAG_MS_MAX = 1000;
 
 export const backupCommand: Command = {
   name: 'backup',
@@ -19,6 +24,7 @@ export const backupCommand: Command = {
   about: [
     'Copies the newest sound snapshot and the committed entries behind it. Works while a node runs on the directory, and does not hold it up. The file gets its name when all of it is on the disk; one that exists is not overwritten.',
     'With --into, for a timer: the file is named after the time and read again, and then the oldest of such files go that need not stay.',
+    'A stale backup is discarded with exit code 1, and nothing is deleted. With --url, it must reach what the cluster had committed a second earlier. Without, it must end after the previous one, which fails on an idle cluster.',
     'The backup ends with the last entry that is known to be committed. A node that was shut down has noted all of them; a running one is a few behind: have it build a snapshot first (trigger().snapshot()) when the newest writes matter.',
   ],
   options: [
@@ -34,11 +40,15 @@ export const backupCommand: Command = {
     { name: 'to-index', value: 'INDEX', text: 'reach back, so that it can be restored to this entry' },
     { name: 'dry-run', value: null, text: 'write nothing, say what would be written' },
     { name: 'verify', value: 'FILE', text: 'read and check a backup instead of making one' },
+    ...CLUSTER_OPTIONS,
   ],
   run,
 };
 
 async function run({ args, work, print }: Call): Promise<number> {
+  if (!args.has('into') && CLUSTER_OPTIONS.some(({ name }) => args.has(name))) {
+    throw new UsageError('--url and its credentials require --into');
+  }
   const verified = args.text('verify');
   if (verified !== undefined) {
     if (['to', 'to-index', 'dry-run', 'into', 'keep', 'keep-days', 'restore-in'].some((name) => args.has(name))) {
@@ -72,12 +82,23 @@ async function backUpInto(
   const keepCount = args.integer('keep', 1);
   const keepMs = (args.integer('keep-days', 0) ?? 0) * DAY_MS;
   const restoreIn = args.text('restore-in');
-  const report = await backupInto({ directory, folder, keepCount, keepMs, restoreIn, ...work });
+  const minIndex = args.has('url') ? await commitIndexOfCluster({ args, work }) : undefined;
+  const report = await backupInto({ directory, folder, keepCount, keepMs, restoreIn, minIndex, ...work });
   const { removed, untried } = report;
   const gone = removed.length === 0 ? '' : `\n\nRemoved: ${removed.join(', ')}`;
   const rest = untried === null ? '' : `\n\nRead, but not restored as a proof: ${untried.message}`;
   print(report, () => reportText(report, false) + gone + rest);
   return untried === null ? EXIT_CODES.ok : EXIT_CODES.failed;
+}
+
+async function commitIndexOfCluster({ args, work }: Pick<Call, 'args' | 'work'>): Promise<number> {
+  const { nodeId, health, committedIndex } = await (await ClusterClient.fromOptions(args, work.signal)).status();
+  if (!health.ready) {
+    const reasons = health.reasons.map(({ message }) => message).join('; ');
+    throw new Error(`no backup was made, because node ${nodeId} cannot confirm the commit index: ${reasons}`);
+  }
+  await new Promise<void>((resolve) => systemTimers.setTimer(LAG_MS_MAX, resolve));
+  return committedIndex;
 }
 
 function reportText({ file, header, sizeBytes, lastLogId }: BackupReport, isDryRun: boolean): string {
