@@ -183,6 +183,17 @@ describe('a member', () => {
     );
   });
 
+  test('fails /health and /readyz, but not /livez, while its node is not ready', async (t) => {
+    const reasons = [{ code: 'CATCHING_UP', message: '' }] as const;
+    t.mock.method(etcd.keys.node, 'health', () => ({ ready: false, reasons }));
+    const answers = await Promise.all(['health', 'readyz', 'livez'].map((page) => fetch(`${url}/${page}`)));
+    assert.deepEqual(
+      answers.map(({ status }) => status),
+      [503, 503, 200],
+    );
+    assert.deepEqual(await answers[0]?.json(), { health: 'false', reason: 'NOT READY:CATCHING_UP' });
+  });
+
   test('says that defragmenting does nothing', async (t) => {
     const { mock } = t.mock.method(process.stderr, 'write', () => true);
     await client.ask('Maintenance.Defragment', {});

@@ -14,6 +14,11 @@ async function health(member: Member, isSerializable: boolean): Promise<{ health
   }
   try {
     await member.read(isSerializable ? 'stale' : 'linearizable', () => null);
+    // A read can succeed on a member that must get no traffic, such as one whose state has diverged.
+    const { ready, reasons } = member.node.health();
+    if (!isSerializable && !ready) {
+      return { health: 'false', reason: `NOT READY:${reasons.map(({ code }) => code).join()}` };
+    }
     return { health: 'true', reason: '' };
   } catch (error) {
     return { health: 'false', reason: `RANGE ERROR:${error instanceof Error ? error.message : String(error)}` };
