@@ -38,5 +38,6 @@ export { LOCK_OPTIONS, lockDirectory } from './system/directory-lock.ts';
 export { freeBytes } from './system/free-bytes.ts';
 export type { Retry } from './system/retry-transient.ts';
 export { retryTransient } from './system/retry-transient.ts';
+export { fileId } from './system/system-file.ts';
 export { systemFileSystem, systemFileSystemWith } from './system/system-file-system.ts';
 export { backgroundTimers } from './system/system-ports.ts';

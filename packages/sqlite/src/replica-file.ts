@@ -258,9 +258,14 @@ export class ReplicaFile {
     this.#reader.renew();
   }
 
-  /** Puts all that was appended on the disk. */
+  /** Puts all that was appended on the disk. A failure is final: the kernel drops the pages, so a retry would succeed. */
   sync(): void {
-    this.#files.syncWal();
+    this.assertUsable();
+    try {
+      this.#files.syncWal();
+    } catch (error) {
+      throw this.#fail('WRITE_FAILED', 'the log of the database could not be synced', error);
+    }
   }
 
   /** Begins with that in the background, so that the next checkpoint waits for less. */
@@ -352,7 +357,7 @@ export class ReplicaFile {
     const { bytes, checksum } = encodeWalHeader(this.#pageBytes, salt);
     this.#writeLog(0, bytes);
     // Without this a power cut could leave new frames behind the old head: https://sqlite.org/src/info/ff5be73dee
-    this.#files.syncWal();
+    this.sync();
     return { ...this.#end, salt, checksum };
   }
 

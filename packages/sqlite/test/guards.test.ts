@@ -175,6 +175,19 @@ describe('the log', () => {
     nodeFs.closeSync(descriptor);
   });
 
+  test('that could not be synced stops the file, although a second sync would succeed', (t) => {
+    const fs = { ...nodeFs };
+    const { file } = openReplica(t, { fileSystem: fs });
+    const fail = (): never => {
+      throw new Error('EIO: i/o error');
+    };
+    t.mock.method(fs, 'fdatasyncSync', fail, { times: 1 });
+    for (const use of [() => file.sync(), () => file.sync(), () => change(file, INSERT)]) {
+      assert.throws(use, { code: 'WRITE_FAILED' });
+    }
+    file.close();
+  });
+
   test('that can not be written stops the file, and what was there is there after a restart', (t) => {
     let isFull = false;
     const writeSync: FileSystemCalls['writeSync'] = (...call) => {

@@ -3,11 +3,13 @@
  *
  * ```text
  *   db-ahead   is there while the file, as a copy of another node's, may be further than this node's log
- *   db-seal    size and time of the file when the node closed it; empty if the file is in doubt
+ *   db-seal    size and time of the file when the node closed it; or 'unverified', or 'corrupt'
  * ```
  */
 import { existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { syncDirectoryOf } from '../sync-directory.ts';
+
+type Suspicion = 'unverified' | 'corrupt';
 
 export class FileMarks {
   readonly #path: string;
@@ -22,17 +24,24 @@ export class FileMarks {
     return this.#isAhead;
   }
 
-  /** Returns whether another program may have written into the file while no node kept it out. */
-  load(): boolean {
+  /**
+   * - `intact`: the file is as this node left it, or does not exist;
+   * - `unverified`: another program may have written to it while no node kept that out;
+   * - `corrupt`: it is known to differ from that of the other nodes.
+   */
+  load(): 'intact' | Suspicion {
     const path = this.#path;
     this.#isAhead = existsSync(`${path}-ahead`);
     if (!existsSync(path)) {
-      return false;
+      return 'intact';
+    }
+    const seal = existsSync(`${path}-seal`) ? readFileSync(`${path}-seal`, 'utf8') : null;
+    if (seal === 'corrupt') {
+      return seal;
     }
     // A node that is killed leaves SQLite's log behind; the next program that closes the file removes it.
-    return existsSync(`${path}-seal`)
-      ? readFileSync(`${path}-seal`, 'utf8') !== this.#stamp()
-      : !existsSync(`${path}-wal`);
+    const isUntouched = seal === null ? existsSync(`${path}-wal`) : seal === this.#stamp();
+    return isUntouched ? 'intact' : 'unverified';
   }
 
   markAhead(): void {
@@ -46,18 +55,20 @@ export class FileMarks {
     this.#isAhead = false;
   }
 
-  markDoubtful(): void {
-    writeFileSync(`${this.#path}-seal`, '');
+  /** The mark stays, also across restarts, until `markInUse`. */
+  markSuspect(suspicion: Suspicion): void {
+    writeFileSync(`${this.#path}-seal`, suspicion, { flush: true });
+    syncDirectoryOf(this.#path);
   }
 
   markInUse(): void {
     rmSync(`${this.#path}-seal`, { force: true });
   }
 
-  /** A file that is doubtful stays so. */
-  markClosed(): void {
+  /** A suspect file stays so. */
+  markClosed({ isVerified = true }: { readonly isVerified?: boolean } = {}): void {
     if (!existsSync(`${this.#path}-seal`)) {
-      writeFileSync(`${this.#path}-seal`, this.#stamp());
+      writeFileSync(`${this.#path}-seal`, isVerified ? this.#stamp() : 'unverified');
     }
   }
 

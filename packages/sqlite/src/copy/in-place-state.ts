@@ -22,7 +22,7 @@ import type {
   StoreIdentity,
 } from 'zlayer-consensus';
 import { consoleLogger, IN_PLACE_FORMAT, resolveConfig, StoppedError, StorageError } from 'zlayer-consensus';
-import { freeBytes } from 'zlayer-consensus/internal';
+import { fileId, freeBytes, retryTransient } from 'zlayer-consensus/internal';
 import { isDamage } from '../errors.ts';
 import type { Applied } from '../replica/replica.ts';
 import { NOTHING_APPLIED } from '../state-machine/applied-state-bytes.ts';
@@ -54,10 +54,13 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
   readonly #file: RemoteFile;
   readonly #options: NodeOptions;
   readonly #logger: Logger;
+  readonly #path: string;
   readonly #marks: FileMarks;
   readonly #stopping = new AbortController();
   #instanceId: string | null = null;
   #applied: AppliedState = NOTHING_APPLIED;
+  /** Of the open database and of SQLite's log. Null while this node itself may replace or remove them. */
+  #fileIds: readonly (string | null)[] | null = null;
   /** Entries and copies change the file one after the other. */
   #lastChange: Promise<unknown> = Promise.resolve();
 
@@ -65,20 +68,21 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
     this.#file = file;
     this.#options = options;
     this.#logger = options.logger ?? consoleLogger;
-    this.#marks = new FileMarks(join(options.directory, 'db'));
+    this.#path = join(options.directory, 'db');
+    this.#marks = new FileMarks(this.#path);
   }
 
   async open(codec: Codec<Uint8Array, Applied>, identity: StoreIdentity): Promise<AppliedState> {
-    const isTouched = this.#marks.load();
-    if (isTouched) {
-      this.#marks.markDoubtful();
+    const found = this.#marks.load();
+    if (found === 'unverified') {
+      this.#marks.markSuspect(found);
     }
     await this.#file.open(codec, identity);
     this.#instanceId = identity.instanceId;
-    if (isTouched) {
-      await this.#compare();
+    this.#fileIds = await this.#readFileIds();
+    if (found === 'intact' || (await this.#compare(found === 'corrupt'))) {
+      this.#marks.markInUse();
     }
-    this.#marks.markInUse();
     // The library then goes on from its snapshot, instead of refusing a state that is ahead of the log.
     this.#applied = this.#marks.isAhead ? NOTHING_APPLIED : this.#file.applied;
     return this.#applied;
@@ -131,16 +135,37 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
     this.#applied = { lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership };
   }
 
+  /** Writes to a removed file succeed, and the log would be purged although no restart finds them. */
+  async checkFiles(): Promise<void> {
+    if (await this.#hasLostFiles()) {
+      throw new StorageError(`${this.#path} or its write-ahead log was removed or replaced while the node ran`);
+    }
+  }
+
   /** Gives up a copy, for which the end of the node would wait. */
   readonly stop = (): void => this.#stopping.abort(new StoppedError(this.#options.id));
 
   async close(): Promise<void> {
     this.stop();
+    // In doubt the file is not sealed as intact.
+    const hasLostFiles = await this.#hasLostFiles().catch(() => true);
+    this.#fileIds = null;
     await this.#file.close();
     if (this.#instanceId !== null) {
-      this.#instanceId = null;
-      this.#marks.markClosed();
+      this.#marks.markClosed({ isVerified: !hasLostFiles });
     }
+    this.#instanceId = null;
+  }
+
+  async #hasLostFiles(): Promise<boolean> {
+    const known = this.#fileIds;
+    const found = known === null ? [] : await this.#readFileIds();
+    return known === this.#fileIds && found.some((id, at) => id === null || id !== known?.[at]);
+  }
+
+  /** By `stat`, because opening and closing the files would drop SQLite's locks. */
+  #readFileIds(): Promise<readonly (string | null)[]> {
+    return retryTransient(() => Promise.all([fileId(this.#path), fileId(`${this.#path}-wal`)]));
   }
 
   get #fileIndex(): LogIndex {
@@ -168,14 +193,27 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
     return [...known.map(resultOfKnown), ...(await this.#file.apply(entries.slice(known.length)))];
   }
 
-  /** Only one attempt: somebody may have looked at the files of all nodes, which must not wait for one another then. */
-  async #compare(): Promise<void> {
+  /**
+   * Replaces a suspect file by a copy, and resolves with whether the suspicion is settled. There is only one attempt: an
+   * operator may have looked at the files of all nodes, which must not wait for one another then.
+   * @throws StorageError if there is no copy for a corrupt file
+   */
+  async #compare(isCorrupt: boolean): Promise<boolean> {
     const { membership } = this.#file.applied.membership;
-    await this.#fetch({ atLeast: this.#fileIndex, membership, needsMajority: false }).catch((error: Error) => {
+    try {
+      await this.#fetch({ atLeast: this.#fileIndex, membership, needsMajority: false });
+      return true;
+    } catch (error) {
       this.#stopping.signal.throwIfAborted();
+      if (isCorrupt) {
+        const what = `${this.#path} differs from the database of the other nodes, and there is no copy (${error})`;
+        throw new StorageError(`${what}: start this node again when another one runs, or ${START_ANEW}`);
+      }
       const what = 'another program had the database open while the node was down; it is used as it is';
-      this.#logger.warn({}, `${what}, because it can't be compared with another one: ${error.message}`);
-    });
+      this.#logger.warn({}, `${what}, because it can't be compared with another one: ${error}`);
+      // The next start tries again, unless no other node exists.
+      return membership.nodes.size <= 1;
+    }
   }
 
   async #repair(damage: Error, { lastApplied, membership: { membership } }: AppliedState): Promise<void> {
@@ -183,7 +221,7 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
     // If the origin of the group is the damaged one, all others are here, too: they must not copy its file.
     const needsMajority = (await this.#file.condition()) === 'disputed';
     if (!needsMajority) {
-      this.#marks.markDoubtful();
+      this.#marks.markSuspect('corrupt');
     }
     await this.#reach({ atLeast: lastApplied.index, membership, needsMajority }, this.#patienceMs);
     this.#marks.markInUse();
@@ -213,8 +251,15 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
   async #fetch(wanted: Wanted): Promise<void> {
     const [options, file, logger] = [this.#options, this.#file, this.#logger];
     const asker = { nodeId: options.id, instanceId: this.#instanceId ?? '' };
-    const onBegin = (): void => this.#marks.markAhead();
-    await new Fetcher({ options, file, logger, asker, onBegin, signal: this.#stopping.signal }).fetch(wanted);
+    const onBegin = (): void => {
+      this.#marks.markAhead();
+      this.#fileIds = null;
+    };
+    try {
+      await new Fetcher({ options, file, logger, asker, onBegin, signal: this.#stopping.signal }).fetch(wanted);
+    } finally {
+      this.#fileIds ??= await this.#readFileIds();
+    }
   }
 
   #inTurn<T>(change: () => Promise<T>): Promise<T> {

@@ -136,10 +136,11 @@ export class Database extends View {
 
   /**
    * How far this node has applied the log: all that it reads. Another one reads as much with `{ consistency: { atLeast
-   * } }`.
+   * } }`. It keeps increasing across a restore, an import and `recover-quorum`, so it is not always the log index.
+   * @throws StoppedError after `close`
    */
   get position(): LogIndex {
-    return this.#state.applied().lastApplied.index;
+    return this.#state.position;
   }
 
   /**
@@ -152,6 +153,7 @@ export class Database extends View {
    * for await (const { tables, position } of database.watch(['item', 'sale'])) await refresh(tables);
    * ```
    * @throws TypeError for a table that is not there, or is a virtual one; the signal's reason
+   * @throws FatalError from `next` if the node stops without `close`
    */
   watch(tables: readonly string[], options: WatchOptions = {}): AsyncGenerator<TableChange, void> {
     checkOptionNames('watch', options, WATCH_OPTIONS);

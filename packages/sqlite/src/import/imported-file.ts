@@ -6,6 +6,7 @@ import type { NextPosition } from '../replica/position.ts';
 import { movePosition, NO_GROUP_ID } from '../replica/position.ts';
 import { ReplicaFile } from '../replica-file.ts';
 import type { Page, PageCommit } from '../wal/wal-format.ts';
+import { writeOffset } from './position-offset.ts';
 
 export class ImportedFile {
   readonly #file: ReplicaFile;
@@ -41,7 +42,15 @@ export class ImportedFile {
     } finally {
       database.close();
     }
-    const imported = new ImportedFile(ReplicaFile.open(path), path);
+    const file = ReplicaFile.open(path);
+    const imported = new ImportedFile(file, path);
+    try {
+      file.write(writeOffset);
+    } catch (error) {
+      imported.remove();
+      throw error;
+    }
+    file.keep();
     // So that its last change is a small one.
     imported.finish({ previousId: NO_GROUP_ID, appliedBefore: new Uint8Array(0), turnMs: 0 });
     return imported;

@@ -1,8 +1,9 @@
 /** Copies databases out of the directories of nodes, and into them. To be called from another process. */
 import { createHash } from 'node:crypto';
-import { createReadStream, existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';
+import { createReadStream, existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
+import { lockDirectory } from 'zlayer-consensus/internal';
 import { markRestored, RESTORED_NAME, UNFINISHED_NAME } from '../import/restored-file.ts';
 import { writeBackup } from '../install-file.ts';
 import { syncDirectoryOf } from '../sync-directory.ts';
@@ -26,11 +27,20 @@ export async function backupFile(source: string, path: string): Promise<void> {
 /**
  * Puts a copy of any database where `openDatabase` finds it, all or nothing. The directory must be empty but for what an
  * unfinished call left, or not there yet.
+ * @throws StorageError if a node or another restore has locked the directory
  */
 export async function restoreFile(source: string, directory: string): Promise<void> {
-  mkdirSync(directory, { recursive: true });
+  const lock = await lockDirectory(directory);
+  try {
+    await restoreLocked(source, directory);
+  } finally {
+    await lock.release();
+  }
+}
+
+async function restoreLocked(source: string, directory: string): Promise<void> {
   // It may be a mount point.
-  const names = readdirSync(directory).filter((name) => name !== 'lost+found');
+  const names = readdirSync(directory).filter((name) => name !== 'lost+found' && !name.startsWith('lock.'));
   if (names.some((name) => !name.startsWith(UNFINISHED_NAME))) {
     throw new TypeError(`${directory} is not empty: a node has its data there`);
   }

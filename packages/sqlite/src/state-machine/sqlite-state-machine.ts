@@ -16,12 +16,13 @@ import type {
   StateSnapshot,
   StoreIdentity,
 } from 'zlayer-consensus';
-import { ConsensusError, SnapshotError, StoppedError, StorageError } from 'zlayer-consensus';
+import { ConsensusError, FatalError, SnapshotError, StoppedError, StorageError } from 'zlayer-consensus';
 import { View } from '../database/view.ts';
 import { createDatabaseFile } from '../database-file.ts';
 import type { ReplicaFileError } from '../errors.ts';
 import { isDamage } from '../errors.ts';
 import { ENTRY_BYTES_MAX } from '../group/stored-group.ts';
+import { indexOf, positionOf, readOffset } from '../import/position-offset.ts';
 import { installCopy, writeCopy } from '../install-file.ts';
 import { LIMIT_MAX_MS } from '../replica/needed-time.ts';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
@@ -111,6 +112,16 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     return this.#openFile().connection;
   }
 
+  /** The applied index as applications see it: see position-offset.ts. */
+  get position(): number {
+    return positionOf(this.#applied.lastApplied.index, readOffset(this.connection));
+  }
+
+  /** The log index that this node must apply to be at `position`. */
+  indexOf(position: number): number {
+    return indexOf(position, readOffset(this.connection), this.#applied.lastApplied.index);
+  }
+
   get condition(): FileCondition {
     this.#flush.tryNow();
     if (!this.#openFile().isUsable || this.#replica?.isSure !== true || this.#flush.hasLoss) {
@@ -159,6 +170,11 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     this.#flush.now();
     this.#changes ??= new TableChanges(this.#openFile(), this.#applied.lastApplied.index);
     return this.#changes.watch(tables, options);
+  }
+
+  /** To be called before a requested shutdown. Watches that are left when the state is closed throw a `FatalError`. */
+  endWatches(): void {
+    this.#changes?.end(null);
   }
 
   read<T>(query: (view: View) => T): T {
@@ -221,7 +237,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     return request instanceof Uint8Array ? request : null;
   }
 
-  #applyGroup(group: Uint8Array, position: number, next: Uint8Array | null): Applied {
+  #applyGroup(group: Uint8Array, index: number, next: Uint8Array | null): Applied {
     const file = this.#openFile();
     const { logFrames } = file;
     // For watchers the file is looked at after each group.
@@ -236,7 +252,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
       return applied;
     }
     const pageNumbers = this.#replica?.changedPages ?? [];
-    this.#changes.note(file, { position, pageNumbers });
+    this.#changes.note(file, { index, pageNumbers });
     if (this.#changes.isAbandoned) {
       this.#changes = null;
     }
@@ -294,7 +310,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     }
     this.#flush.tryNow();
     this.#queue.close(new StoppedError(this.#nodeId));
-    this.#changes?.end();
+    this.#changes?.end(new FatalError(this.#nodeId, 'its log and `node.metrics()` have the cause'));
     try {
       if (this.#file.isUsable && this.#damage === null && !this.#flush.hasLoss) {
         this.persist();

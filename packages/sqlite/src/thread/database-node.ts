@@ -52,12 +52,14 @@ export class DatabaseNode {
       this.#nextRound ??= this.#askForRound();
       await this.#nextRound;
     } else if (!isStale) {
-      await this.#change('waitUntilFresh', [], options);
+      await this.#change('waitUntilFresh', [], this.#withLogIndex(options));
     }
     const result = isStale ? query(this.#state.view) : this.#state.read(query);
     if (!(result instanceof Promise)) {
       return result;
     }
+    // Nobody awaits it, and a later rejection must not end the process.
+    result.catch(() => undefined);
     throw new TypeError('the query returned a promise: it must be synchronous, or later writes mix in');
   }
 
@@ -101,6 +103,13 @@ export class DatabaseNode {
   shutdown(): Promise<void> {
     this.#closing ??= this.#change('shutdown', []);
     return this.#closing;
+  }
+
+  /** A number in `atLeast` is a `Database.position`. The node rejects invalid ones. */
+  #withLogIndex(options: ReadOptions): ReadOptions {
+    const atLeast: unknown = Object(options.consistency).atLeast;
+    const isPosition = typeof atLeast === 'number' && Number.isSafeInteger(atLeast) && atLeast > 0;
+    return isPosition ? { ...options, consistency: { atLeast: this.#state.indexOf(atLeast) } } : options;
   }
 
   async #askForRound(): Promise<void> {

@@ -2,7 +2,7 @@
 
 import { Worker } from 'node:worker_threads';
 import type { Logger } from 'zlayer-consensus';
-import { FatalError, StoppedError, stopOnSignals } from 'zlayer-consensus';
+import { consoleLogger, FatalError, StoppedError, stopOnSignals } from 'zlayer-consensus';
 import type { NodeOptions } from '../copy/in-place-state.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { Call, Handlers } from './calls.ts';
@@ -21,6 +21,7 @@ export async function startDatabaseNode(
   const node: DatabaseNode = new DatabaseNode(async (name, ...rest) => {
     if (name === 'shutdown') {
       forgetSignals?.();
+      state.endWatches();
     }
     return await call(name, ...rest);
   }, state);
@@ -58,6 +59,8 @@ async function startInThread({ logger, signal, ...options }: NodeOptions, state:
       worker.unref();
     }
   };
+  const logError = (what: string, error: unknown): void =>
+    (logger ?? consoleLogger).error({ nodeId: options.id }, `node ${options.id} stopped, and ${what}: ${error}`);
   const calls: Calls = new Calls(worker, {
     ...stateHandlers(state, (...args) => calls.call(...args)),
     log: (_signal, level: keyof Logger, fields: object, message: string) => logger?.[level](fields, message),
@@ -71,7 +74,7 @@ async function startInThread({ logger, signal, ...options }: NodeOptions, state:
   worker.on('exit', () => {
     calls.end(new StoppedError(options.id));
     // Nothing is written any more.
-    state.close().catch(() => undefined);
+    state.close().catch((error: unknown) => logError('its database could not be closed', error));
   });
   try {
     await calls.call('start', [options, logger !== undefined], { signal });
@@ -79,7 +82,10 @@ async function startInThread({ logger, signal, ...options }: NodeOptions, state:
     await worker.terminate();
     throw error;
   }
-  worker.on('error', noteFailure);
+  worker.on('error', (error) => {
+    noteFailure();
+    logError('its thread failed', error);
+  });
   return async (name, args, settings) => {
     holdCount += 1;
     worker.ref();

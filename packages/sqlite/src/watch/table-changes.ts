@@ -3,6 +3,7 @@
  * is told once of many changes, and nothing piles up.
  */
 import type { LogIndex } from 'zlayer-consensus';
+import { positionOf, readOffset } from '../import/position-offset.ts';
 import type { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
 import type { Pages } from './page-owners.ts';
@@ -13,7 +14,7 @@ import { Sleepers } from './sleepers.ts';
 export interface TableChange {
   /** Of those that are watched. */
   readonly tables: readonly string[];
-  /** In the log: all up to here was told. To go on from it, also on another node: `{ from: position }`. */
+  /** As `Database.position`: all up to here was told. To go on from it, also on another node: `{ from: position }`. */
   readonly position: LogIndex;
 }
 
@@ -25,7 +26,7 @@ export interface WatchOptions {
 
 /** A group that was applied. */
 export interface AppliedGroup {
-  readonly position: LogIndex;
+  readonly index: LogIndex;
   readonly pageNumbers: readonly number[];
 }
 
@@ -49,19 +50,22 @@ export class TableChanges {
   /** What changed up to here is not known: it may have been every table. */
   #allChangedAt: LogIndex;
   #schemaVersion = 0;
+  /** It changes only with the schema. */
+  #offset = 0;
   #tableOfRoot: ReadonlyMap<unknown, string> = new Map();
   readonly #changedAt = new Map<string, LogIndex>();
   readonly #sleepers = new Sleepers();
   /** Also those that are not waiting: they are not held, since their callers may drop them. */
   #watcherCount = 0;
   #lastLeftAt: LogIndex;
-  #isOver = false;
+  #ended: { readonly failure: Error | null } | null = null;
 
-  constructor(file: WatchedFile, position: LogIndex) {
+  constructor(file: WatchedFile, index: LogIndex) {
+    this.#readSchema(file);
+    const position = positionOf(index, this.#offset);
     this.#position = position;
     this.#allChangedAt = position;
     this.#lastLeftAt = position;
-    this.#readSchema(file);
   }
 
   /** Has nobody watched for so long that changes need not be noted any more? */
@@ -70,11 +74,12 @@ export class TableChanges {
   }
 
   /** To be called with each group, when `file` has it. */
-  note(file: WatchedFile, { position, pageNumbers }: AppliedGroup): void {
+  note(file: WatchedFile, { index, pageNumbers }: AppliedGroup): void {
     if (readSchemaVersion(file) !== this.#schemaVersion) {
-      this.noteAll(file, position);
+      this.noteAll(file, index);
       return;
     }
+    const position = positionOf(index, this.#offset);
     for (const root of findRoots(file, pageNumbers)) {
       const table = this.#tableOfRoot.get(root);
       if (table !== undefined) {
@@ -86,8 +91,9 @@ export class TableChanges {
   }
 
   /** To be called when the file was replaced. A new schema also counts as a change of all tables. */
-  noteAll(file: WatchedFile, position: LogIndex): void {
+  noteAll(file: WatchedFile, index: LogIndex): void {
     this.#readSchema(file);
+    const position = positionOf(index, this.#offset);
     this.#allChangedAt = position;
     this.#changedAt.clear();
     this.#position = position;
@@ -106,16 +112,16 @@ export class TableChanges {
     return tellingOfEnd(this.#follow(watcher, from), () => this.#leave(watcher));
   }
 
-  /** Ends all that is watched. */
-  end(): void {
-    this.#isOver = true;
+  /** Ends all watches, which throw `failure` if there is one. Only the first call counts. */
+  end(failure: Error | null): void {
+    this.#ended ??= { failure };
     this.#sleepers.wakeAll();
   }
 
   async *#follow(watcher: Watcher, from: LogIndex): AsyncGenerator<TableChange, void> {
     const { tables, signal } = watcher;
     try {
-      for (let told = from; !this.#isOver && !watcher.hasLeft; ) {
+      for (let told = from; this.#ended === null && !watcher.hasLeft; ) {
         signal?.throwIfAborted();
         const changed = tables.filter((table) => Math.max(this.#allChangedAt, this.#changedAt.get(table) ?? 0) > told);
         told = Math.max(told, this.#position);
@@ -124,6 +130,9 @@ export class TableChanges {
         } else {
           await this.#sleepers.sleep(watcher);
         }
+      }
+      if (this.#ended?.failure && !watcher.hasLeft) {
+        throw this.#ended.failure;
       }
     } finally {
       this.#leave(watcher);
@@ -142,6 +151,7 @@ export class TableChanges {
 
   #readSchema(file: WatchedFile): void {
     this.#schemaVersion = readSchemaVersion(file);
+    this.#offset = readOffset(file.connection);
     // Casts: these are the columns of TABLES.
     const rows = file.connection.all(TABLES) as readonly { readonly name: string; readonly root: number }[];
     this.#tableOfRoot = new Map(rows.map(({ name, root }) => [root, name]));

@@ -104,6 +104,42 @@ describe('the database file', () => {
     assert.deepEqual(await counterOf(third), await counterOf(first));
   });
 
+  test('that is known to be corrupt is not used after a restart, until there is a copy', async (t) => {
+    const { open, first, second, third, path } = await startThree(t);
+    const other = new OtherProcess(t, path);
+    await other.run('SELECT * FROM counter');
+    const expected = await counterOf(first);
+    const { promise: isNoticed, resolve } = Promise.withResolvers<void>();
+    await third.close();
+    const back = await open(3, { logger: { ...SILENT, warn: (_fields, text) => /gets none/.test(text) && resolve() } });
+    // This costs the process its locks. The copy can't be installed as long as the other program has the file open.
+    readFileSync(`${path}-shm`);
+    assert.equal((await other.run('DELETE FROM counter')).error, null);
+    await back.run(COUNT).catch(() => undefined);
+    await isNoticed;
+    await Promise.all([first.close(), second.close(), back.close()]);
+    await other.end();
+    await assert.rejects(open(3), { code: 'STORAGE', message: /differs from the database of the other nodes/ });
+    await Promise.all([open(1), open(2)]);
+    assert.deepEqual(await counterOf(await open(3)), expected);
+  });
+
+  test('that could not be compared at one start is compared at the next', async (t) => {
+    const { open, first, second, third, path } = await startThree(t);
+    const expected = await counterOf(first);
+    await Promise.all([first.close(), second.close(), third.close()]);
+    const other = new OtherProcess(t, path);
+    await other.run('DELETE FROM counter');
+    await other.end();
+    const controller = new AbortController();
+    // The last step of a start that finds no other node is to wait for a leader.
+    const warn = (_fields: object, text: string): unknown =>
+      /used as it is/.test(text) && setImmediate(() => controller.abort());
+    await assert.rejects(open(3, { logger: { ...SILENT, warn }, signal: controller.signal }));
+    await Promise.all([open(1), open(2)]);
+    assert.deepEqual(await counterOf(await open(3)), expected);
+  });
+
   test('is replaced when a page is not what a majority has, and the node goes on', async (t) => {
     const { open, first, third, path } = await startThree(t);
     await third.close();

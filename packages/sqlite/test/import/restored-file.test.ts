@@ -98,10 +98,9 @@ describe('a restore that was killed', () => {
   test('lets no node start with what it left, and can be repeated', async (t) => {
     const open = await newCluster(t, 1, OPTIONS);
     const [file, other, directory] = [fileWith(t, 'a'), newPath(t), open.directoryOf(1)];
-    // It has made the copy when it waits for the first time.
-    const restoring = restoreFile(file, other);
-    cpSync(other, directory, { recursive: true });
-    await restoring;
+    await restoreFile(file, other);
+    // All but its last step.
+    cpSync(join(other, 'db-restored'), join(directory, 'db-restoring'));
     await assert.rejects(open(1), { code: 'STORAGE', message: /restore .* did not finish: repeat it/ });
     await restoreFile(file, directory);
     assert.deepEqual(readdirSync(directory), ['db-restored']);

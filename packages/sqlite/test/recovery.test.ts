@@ -1,0 +1,89 @@
+/** Positions that applications remember keep increasing, so that a watch that resumes misses no change. */
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import type { TestContext } from 'node:test';
+import { test } from 'node:test';
+import { backupStorage, recoverQuorum, restoreBackup } from 'zlayer-consensus/offline';
+import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import type { Database } from '../src/database/database.ts';
+import { restoreFile } from '../src/offline/copy-file.ts';
+import { sql } from '../src/sql/sql.ts';
+import { CONFIG, IN_THIS_THREAD, newCluster, openAlone } from './support/databases.ts';
+import { newPath } from './support/replica.ts';
+
+const OPTIONS = { ...IN_THIS_THREAD, migrations: { '001': 'CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT)' } };
+const INSERT = sql`INSERT INTO item (text) VALUES ('a')`;
+
+/** Makes writes that a recovery loses, and returns the position after them. */
+async function writeOn(database: Database): Promise<number> {
+  for (let count = 0; count < 15; count += 1) {
+    await database.run(INSERT);
+  }
+  return database.position;
+}
+
+async function assertContinues(database: Database, oldPosition: number): Promise<void> {
+  assert.ok(database.position > oldPosition, `${database.position} after ${oldPosition}`);
+  const changes = database.watch(['item'], { from: oldPosition });
+  assert.deepEqual((await changes.next()).value?.tables, ['item']);
+  await database.run(INSERT);
+  const { position } = database;
+  assert.deepEqual((await changes.next()).value, { tables: ['item'], position });
+  for (const atLeast of [oldPosition, position]) {
+    await database.read(() => undefined, { consistency: { atLeast } });
+  }
+  const early = database.read(() => undefined, { consistency: { atLeast: position + 100 }, timeoutMs: 20 });
+  await assert.rejects(early, { code: 'TIMEOUT' });
+}
+
+async function backUp(t: TestContext, database: Database): Promise<string> {
+  const path = newPath(t);
+  await database.backup(path);
+  return path;
+}
+
+test('positions increase when one backup is restored, and then imported again', async (t) => {
+  const original = await openAlone(t);
+  const backup = await backUp(t, original);
+  const lostPosition = await writeOn(original);
+  const open = await newCluster(t, 1, OPTIONS);
+  await restoreFile(backup, open.directoryOf(1));
+  const restored = await open(1);
+  await assertContinues(restored, lostPosition);
+  const lastPosition = await writeOn(restored);
+  await assertContinues(await openAlone(t, { from: backup }), lastPosition);
+  await assertContinues(await openAlone(t, { from: await backUp(t, restored) }), lastPosition);
+});
+
+test('positions of an imported database are the same on all nodes, and increase across recover-quorum', async (t) => {
+  const from = await backUp(t, await openAlone(t));
+  const config = { ...CONFIG, snapshotLogsSinceLast: 10, maxInSnapshotLogToKeep: 0 };
+  const open = await newCluster(t, 3, { ...OPTIONS, config, from });
+  const [first, second, third] = await Promise.all([open(1), open(2), open(3)]);
+  const atLeast = await writeOn(first);
+  assert.equal(await third.read((view) => view.all(sql`SELECT * FROM item`).length, { consistency: { atLeast } }), 15);
+  await third.close();
+  const lostPosition = await writeOn(first);
+  await Promise.all([first.close(), second.close()]);
+  await recoverQuorum({ directory: open.directoryOf(3), nodeId: 3 });
+  const recovered = await open(3);
+  await assertContinues(recovered, lostPosition);
+  const { position } = recovered;
+  await recovered.close();
+  const restarted = await open(3);
+  assert.ok(restarted.position >= position);
+  assert.equal(restarted.all(sql`SELECT * FROM item`).length, 16);
+  await assertContinues(await openAlone(t, { from: await backUp(t, restarted) }), restarted.position);
+});
+
+test('positions increase when a backup of the log is restored', async (t) => {
+  const open = await newCluster(t, 1, OPTIONS);
+  const file = newPath(t);
+  await (await open(1)).close();
+  await backupStorage({ directory: open.directoryOf(1), file });
+  const lostPosition = await writeOn(await open(1));
+  const [address = ''] = await freeAddresses(1);
+  const directory = join(open.directoryOf(1), '..', 'restored');
+  await restoreBackup({ file, directory, nodeId: 1, address });
+  await assertContinues(await open(1, { directory, address, peers: [address] }), lostPosition);
+});
