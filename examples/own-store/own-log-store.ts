@@ -14,6 +14,7 @@ import type {
   StoreIdentity,
 } from 'zlayer-consensus';
 import { ConsensusError, CorruptionError, IdentityError, StorageError } from 'zlayer-consensus';
+import { withLossMark } from 'zlayer-consensus/core';
 import type { LogWrite } from './log-lines.ts';
 import { decodeLine, encodeLine, linesOf, wasClosed } from './log-lines.ts';
 
@@ -34,7 +35,7 @@ export class OwnLogStore implements LogStore {
   /** The number of the next line. */
   #nextLine = 0;
   #identity: StoreIdentity | null = null;
-  #hardState: HardState = { term: 0, votedFor: null, promiseMs: 0 };
+  #hardState: HardState = { term: 0, votedFor: null, promiseMs: 0, lostUpTo: null };
   #committed = NOTHING;
   #lastPurged = NOTHING;
   #entries: Entry[] = [];
@@ -72,7 +73,7 @@ export class OwnLogStore implements LogStore {
     for (const { start, end } of linesOf(bytes)) {
       const line = decodeLine(bytes.subarray(start, end));
       if (line === null && end === bytes.byteLength && !isComplete) {
-        await file.truncate(start);
+        await this.#replaceLastLine(start);
         break;
       }
       if (line?.number !== this.#nextLine) throw this.#damage();
@@ -80,6 +81,21 @@ export class OwnLogStore implements LogStore {
       for (const write of line.writes) this.#change(write);
     }
     await file.sync();
+  }
+
+  /** The line may have been acknowledged before it was corrupted, so the loss mark takes its place. */
+  async #replaceLastLine(start: number): Promise<void> {
+    this.#hardState = withLossMark(this.#hardState);
+    const line = Buffer.from(encodeLine(this.#nextLine, [{ hardState: this.#hardState }]));
+    const file = await open(this.#path, 'r+');
+    try {
+      await file.write(line, 0, line.byteLength, start);
+      await file.datasync();
+      await file.truncate(start + line.byteLength);
+    } finally {
+      await file.close();
+    }
+    this.#nextLine += 1;
   }
 
   #damage(): CorruptionError {
@@ -175,14 +191,10 @@ export class OwnLogStore implements LogStore {
       this.#waiting = [];
       try {
         if (this.#failure !== null) throw this.#failure;
-        await file?.appendFile(
-          encodeLine(
-            this.#nextLine,
-            batch.map(({ write }) => write),
-          ),
-        );
-        await file?.datasync();
-        this.#nextLine += 1;
+        const writes = batch.map(({ write }) => write);
+        await this.#appendLine(file, writes);
+        // Only the last line may be discarded, so an acknowledged vote must never be in it.
+        if (writes.some(({ hardState }) => hardState !== undefined)) await this.#appendLine(file, [{}]);
         for (const { resolve } of batch) resolve();
       } catch (error) {
         this.#failure ??= new StorageError(`${this.#path} can't be written: ${String(error)}`, error);
@@ -190,6 +202,12 @@ export class OwnLogStore implements LogStore {
       }
     }
     this.#writing = null;
+  }
+
+  async #appendLine(file: FileHandle | null, writes: readonly LogWrite[]): Promise<void> {
+    await file?.appendFile(encodeLine(this.#nextLine, writes));
+    await file?.datasync();
+    this.#nextLine += 1;
   }
 
   async read(fromIndex: LogIndex, toIndex: LogIndex, maxBytes: number): Promise<readonly Entry[]> {

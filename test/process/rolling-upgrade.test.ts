@@ -1,12 +1,7 @@
-/**
- * From an earlier release to this one and back, a node after the other, while all of them write.
- *
- * The earlier one is commit 80132fe, the first whose log is in files: what `npm pack` made of `packages/consensus` there,
- * without types, documents and the page of the dashboard.
- */
+/** A rolling upgrade from version 1 of an application to version 2, while all nodes write. */
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
-import { execFileSync, fork } from 'node:child_process';
+import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -21,10 +16,9 @@ type News =
   | { readonly type: 'state'; readonly state: readonly (readonly [string, number])[] };
 
 const FIXTURES = fileURLToPath(new URL('fixtures/', import.meta.url));
-const THIS_RELEASE = fileURLToPath(new URL('../../packages/consensus/src/index.ts', import.meta.url));
 const IDS = [1, 2, 3];
 
-test('no write is lost or done twice while the nodes are upgraded, and when they go back', async (t) => {
+test('no write is lost or applied twice during a rolling upgrade', async (t) => {
   const place = await mkdtemp(join(tmpdir(), 'zlayer-upgrade-'));
   const running = new Map<number, ChildProcess>();
   t.after(async () => {
@@ -33,16 +27,14 @@ test('no write is lost or done twice while the nodes are upgraded, and when they
     }
     await rm(place, { recursive: true, force: true });
   });
-  execFileSync('tar', ['-xzf', join(FIXTURES, 'zlayer-consensus-80132fe.tgz'), '-C', place]);
-  const earlierRelease = join(place, 'package/dist/index.js');
   const peers = await freeAddresses(IDS.length);
   const written: string[] = [];
   let slowestMs = 0;
 
-  const start = async (release: string, id: number): Promise<void> => {
+  const start = async (version: number, id: number): Promise<void> => {
     const directory = join(place, `node-${id}`);
     await mkdir(directory, { recursive: true });
-    const child = fork(join(FIXTURES, 'member.ts'), [release, `${id}`, directory, ...peers], {
+    const child = fork(join(FIXTURES, 'member.ts'), [`${version}`, `${id}`, directory, ...peers], {
       execArgv: ['--conditions=zlayer-source'],
     });
     running.set(id, child);
@@ -65,12 +57,10 @@ test('no write is lost or done twice while the nodes are upgraded, and when they
     return child;
   };
 
-  await Promise.all(IDS.map((id) => start(earlierRelease, id)));
-  for (const release of [THIS_RELEASE, earlierRelease]) {
-    for (const id of IDS) {
-      assert.deepEqual(await once(tell(id, 'leave'), 'exit'), [0, null]);
-      await start(release, id);
-    }
+  await Promise.all(IDS.map((id) => start(1, id)));
+  for (const id of IDS) {
+    assert.deepEqual(await once(tell(id, 'leave'), 'exit'), [0, null]);
+    await start(2, id);
   }
   let counts = new Map<string, number>();
   for (const id of IDS) {

@@ -29,7 +29,8 @@ export { checkOptionNames } from './ports/option-names.ts';
 export { followsApplied } from './ports/state-machine.ts';
 export { DAMAGE_CURE } from './ports/storage-failure.ts';
 export { checkKeptFor, storeName } from './ports/store-identity.ts';
-export { batchesFrom } from './storage/log-files/log-batch.ts';
+export { decodeHighWaterMark, HIGH_WATER_NAME } from './storage/log-files/high-water-mark.ts';
+export { BATCH_HEAD_BYTES, batchesFrom, putEndMarker } from './storage/log-files/log-batch.ts';
 /** For the benchmarks, which run from source: no package needs its declarations. @internal */
 export { LogView } from './storage/log-files/log-view.ts';
 export { readSegmentHeader, SEGMENT_HEADER_BYTES } from './storage/log-files/segment-header.ts';

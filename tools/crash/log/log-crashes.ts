@@ -79,7 +79,7 @@ class LogChecker implements CrashChecker {
 function emptyModel(): LogModel {
   const none = { term: 0, index: 0 };
   const identity = { nodeId: 7, instanceId: '', clusterId: null, clusterName: 'crash' };
-  const hardState = { term: 0, votedFor: null, promiseMs: 0 };
+  const hardState = { term: 0, votedFor: null, promiseMs: 0, lostUpTo: null };
   return asModel({ state: { identity, hardState, committed: none, lastPurged: none, lastLogId: none }, entries: [] });
 }
 

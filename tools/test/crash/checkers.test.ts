@@ -109,7 +109,7 @@ describe('the checker of the log', () => {
       rmSync(join(directory, name), { recursive: true });
     }
     const { store } = await openLog(directory);
-    await store.saveHardState({ term: 1, votedFor: null, promiseMs: 0 });
+    await store.saveHardState({ term: 1, votedFor: null, promiseMs: 0, lostUpTo: null });
     await store.close();
     await assert.rejects(checks(checker, directory, []), /writes were acknowledged/);
   });

@@ -30,15 +30,15 @@ export function membersText({ members, leader }: ClusterStatus): string {
   return indented(headedTable(['node', 'role', 'address', 'entries behind', 'answers'], rows));
 }
 
-function contactText({ contactAgeMs, isReachable, isDiverged, isDrained }: MemberStatus): string {
+function contactText({ contactAgeMs, isReachable, isRecovering, isDrained }: MemberStatus): string {
   if (contactAgeMs === null) {
     return '? (the leader knows)';
   }
   if (isReachable !== true) {
     return `NOT for ${(contactAgeMs / 1000).toFixed(1)} s`;
   }
-  if (isDiverged) {
-    return 'yes, but it has LOST entries: replace it';
+  if (isRecovering) {
+    return 'yes, and it is recovering lost entries';
   }
   return isDrained ? 'yes, and it is drained: restart it' : 'yes';
 }

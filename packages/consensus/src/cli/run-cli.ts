@@ -6,6 +6,8 @@ import type { Command } from './command.ts';
 import { EXIT_CODES } from './command.ts';
 import { backupCommand } from './commands/backup.ts';
 import {
+  acceptClockJumpCommand,
+  acceptLogLossCommand,
   addCommand,
   drainCommand,
   removeCommand,
@@ -41,6 +43,8 @@ export const COMMANDS: readonly Command[] = Object.freeze([
   drainCommand,
   canStopCommand,
   watchCommand,
+  acceptLogLossCommand,
+  acceptClockJumpCommand,
 ]);
 
 export interface CliContext {

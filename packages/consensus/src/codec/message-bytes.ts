@@ -6,7 +6,7 @@
 import type { Entry } from '../core/entry.ts';
 import type { LogId } from '../core/ids.ts';
 import { COUNTER_MAX } from '../core/ids.ts';
-import type { AppendRequest, AppendResponse, Message } from '../core/message.ts';
+import type { AppendRequest, AppendResponse, HeartbeatRequest, Message, PreVoteResponse } from '../core/message.ts';
 import type { ByteReader } from './byte-reader.ts';
 import { u32At } from './byte-reader.ts';
 import type { ByteWriter } from './byte-writer.ts';
@@ -86,13 +86,12 @@ function writeFields(writer: ByteWriter, message: Message): void {
       writer.boolean(message.transfer);
       break;
     case 'pre-vote-response':
-      writer.logId(message.lastLogId);
-      writer.boolean(message.granted);
+      writeVote(writer, message);
       break;
     case 'vote-response':
-      writer.logId(message.lastLogId);
-      writer.boolean(message.granted);
+      writeVote(writer, message);
       writer.counter(message.clockMs);
+      writer.counter(message.clusterClockMs);
       break;
     case 'append-request':
       writeAppendRequest(writer, message);
@@ -101,9 +100,7 @@ function writeFields(writer: ByteWriter, message: Message): void {
       writeAppendResponse(writer, message);
       break;
     case 'heartbeat-request':
-      writer.counter(message.epoch);
-      writer.counter(message.round);
-      writer.counter(message.commitIndex);
+      writeHeartbeatRequest(writer, message);
       break;
     case 'heartbeat-response':
       writer.counter(message.epoch);
@@ -111,6 +108,7 @@ function writeFields(writer: ByteWriter, message: Message): void {
       writer.counter(message.verifiedIndex);
       writer.counter(message.promiseMs);
       writer.counter(message.clockMs);
+      writer.counter(message.recoveryId);
       break;
     case 'timeout-now':
       break;
@@ -131,11 +129,17 @@ function readOther(type: number, reader: ByteReader): Message {
     case MESSAGE_TYPES['pre-vote-response']:
       return { type: 'pre-vote-response', term, ...readVote(reader) };
     case MESSAGE_TYPES['vote-response']:
-      return { type: 'vote-response', term, ...readVote(reader), clockMs: reader.counter() };
+      return {
+        type: 'vote-response',
+        term,
+        ...readVote(reader),
+        clockMs: reader.counter(),
+        clusterClockMs: reader.counter(),
+      };
     case MESSAGE_TYPES['append-response']:
       return readAppendResponse(reader, term);
     case MESSAGE_TYPES['heartbeat-request']:
-      return { type: 'heartbeat-request', term, ...readStream(reader), commitIndex: reader.counter() };
+      return readHeartbeatRequest(reader, term);
     case MESSAGE_TYPES['heartbeat-response']:
       return {
         type: 'heartbeat-response',
@@ -144,6 +148,7 @@ function readOther(type: number, reader: ByteReader): Message {
         verifiedIndex: reader.counter(),
         promiseMs: reader.counter(),
         clockMs: reader.counter(),
+        recoveryId: reader.counter(),
       };
     case MESSAGE_TYPES['timeout-now']:
       return { type: 'timeout-now', term };
@@ -154,9 +159,43 @@ function readOther(type: number, reader: ByteReader): Message {
   }
 }
 
-function readVote(reader: ByteReader): { granted: boolean; lastLogId: LogId } {
+type Vote = Omit<PreVoteResponse, 'type' | 'term'>;
+
+function writeVote(writer: ByteWriter, { lastLogId, granted, lostUpTo }: Vote): void {
+  writer.logId(lastLogId);
+  writer.boolean(granted);
+  writer.optional(lostUpTo, (mark) => writer.logId(mark));
+}
+
+function readVote(reader: ByteReader): Vote {
   const lastLogId = reader.logId();
-  return { granted: reader.boolean(), lastLogId };
+  return { granted: reader.boolean(), lastLogId, lostUpTo: reader.optional(() => reader.logId()) };
+}
+
+function writeHeartbeatRequest(writer: ByteWriter, message: HeartbeatRequest): void {
+  writer.counter(message.epoch);
+  writer.counter(message.round);
+  writer.counter(message.commitIndex);
+  writer.counter(message.leaderCommitIndex);
+  writer.logId(message.acknowledged);
+  writer.optional(message.recovery, ({ id, upTo }) => {
+    writer.counter(id);
+    writer.logId(upTo);
+  });
+  writer.counter(message.clusterClockMs);
+}
+
+function readHeartbeatRequest(reader: ByteReader, term: number): HeartbeatRequest {
+  return {
+    type: 'heartbeat-request',
+    term,
+    ...readStream(reader),
+    commitIndex: reader.counter(),
+    leaderCommitIndex: reader.counter(),
+    acknowledged: reader.logId(),
+    recovery: reader.optional(() => ({ id: reader.counter(), upTo: reader.logId() })),
+    clusterClockMs: reader.counter(),
+  };
 }
 
 function readStream(reader: ByteReader): { epoch: number; round: number } {

@@ -4,15 +4,17 @@ import type { StoreIdentity } from '../ports/log-store.ts';
 import type { ByteReader } from './byte-reader.ts';
 import type { ByteWriter } from './byte-writer.ts';
 
-export function writeHardState(writer: ByteWriter, { term, votedFor, promiseMs }: HardState): void {
+export function writeHardState(writer: ByteWriter, { term, votedFor, promiseMs, lostUpTo }: HardState): void {
   writer.counter(term);
   writer.optional(votedFor, (id) => writer.nodeId(id));
   writer.counter(promiseMs);
+  writer.optional(lostUpTo, (mark) => writer.logId(mark));
 }
 
 export function readHardState(reader: ByteReader): HardState {
   const term = reader.counter();
-  return { term, votedFor: reader.optional(() => reader.nodeId()), promiseMs: reader.counter() };
+  const votedFor = reader.optional(() => reader.nodeId());
+  return { term, votedFor, promiseMs: reader.counter(), lostUpTo: reader.optional(() => reader.logId()) };
 }
 
 export function writeStoreIdentity(writer: ByteWriter, identity: StoreIdentity): void {

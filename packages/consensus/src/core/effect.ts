@@ -99,13 +99,8 @@ export type Effect =
   | { readonly type: 'claim-refused'; readonly by: NodeId; readonly leaderId: NodeId; readonly term: Term }
   /** A voter's wall clock, perhaps this node's, is far from the median of all; it is not used for time in the log. */
   | { readonly type: 'clock-wrong'; readonly nodeId: NodeId; readonly aheadMs: number }
-  /** A follower no longer holds entries that it acknowledged. It is not replicated to any more. */
-  | {
-      readonly type: 'peer-diverged';
-      readonly peer: NodeId;
-      readonly matchIndex: LogIndex;
-      readonly lastIndex: LogIndex;
-    };
+  /** A follower may have lost entries that it acknowledged. This leader replicates to it again. */
+  | { readonly type: 'peer-recovering'; readonly peer: NodeId };
 
 /** Accepts an offered snapshot, or refuses it with this response. */
 export type SnapshotVerdict = { readonly accept: true } | { readonly accept: false; readonly response: Message };

@@ -1,5 +1,6 @@
 /** What must be on disk before a node speaks of it (§5, figure 2). */
-import type { NodeId, Term } from './ids.ts';
+import type { LogId, NodeId, Term } from './ids.ts';
+import { COUNTER_MAX, compareLogIds, logId } from './ids.ts';
 
 /** One atomic record: a term without its vote would let a node vote twice. A promise binds like a vote. */
 export interface HardState {
@@ -10,7 +11,29 @@ export interface HardState {
    * if its timeouts have changed.
    */
   readonly promiseMs: number;
+  /**
+   * The loss mark: this node may have acknowledged entries up to this LogId that its log no longer has. `null` if it
+   * has lost nothing. While the mark is set, the node's vote counts only where no committed entry can be lost (see
+   * `log-loss.ts`). A log store that discards an incomplete or corrupt write sets it.
+   */
+  readonly lostUpTo: LogId | null;
+}
+
+/**
+ * Returns `hardState` with a loss mark that covers the entries up to `upTo`, and any earlier loss. For log stores.
+ * @param upTo The last entry that may be lost. By default, every entry of the current term.
+ */
+export function withLossMark(hardState: HardState, upTo: LogId = endOfTerm(hardState.term)): HardState {
+  const { term, lostUpTo } = hardState;
+  // Term 0 has no leader, so nothing was acknowledged in it.
+  const isCovered = term === 0 || (lostUpTo !== null && compareLogIds(lostUpTo, upTo) >= 0);
+  return isCovered ? hardState : { ...hardState, lostUpTo: upTo };
+}
+
+/** A LogId that is later than every entry of `term`, and earlier than every entry of the next term. */
+export function endOfTerm(term: Term): LogId {
+  return logId(term, COUNTER_MAX);
 }
 
 /** The hard state of a new node. */
-export const INITIAL_HARD_STATE: HardState = Object.freeze({ term: 0, votedFor: null, promiseMs: 0 });
+export const INITIAL_HARD_STATE: HardState = Object.freeze({ term: 0, votedFor: null, promiseMs: 0, lostUpTo: null });

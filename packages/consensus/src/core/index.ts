@@ -15,7 +15,7 @@ export type {
 export type { Entry, EntryKind } from './entry.ts';
 export { blankEntry, membershipEntry, normalEntry } from './entry.ts';
 export type { HardState } from './hard-state.ts';
-export { INITIAL_HARD_STATE } from './hard-state.ts';
+export { INITIAL_HARD_STATE, withLossMark } from './hard-state.ts';
 export type { LogId, LogIndex, NodeId, Term } from './ids.ts';
 export { compareLogIds, isSameLogId, logId, NO_LOG_ID } from './ids.ts';
 export type { Input, ReadPolicy, StepTime } from './input.ts';

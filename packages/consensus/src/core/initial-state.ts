@@ -34,6 +34,8 @@ export function createState(options: CoreOptions, init: InitialState, nowMs: num
     role: { name: membership.isVoter(nodeId, instanceId) ? 'follower' : 'learner' },
     leaderId: null,
     termLeaderId: null,
+    lastLedTerm: 0,
+    recoveryId: 0,
     log,
     sizes: new LogSizes(init.last.index),
     durable: new DurableLog(init.last.index),
@@ -45,7 +47,9 @@ export function createState(options: CoreOptions, init: InitialState, nowMs: num
     verifiedIndex: commitIndex,
     isMatched: true,
     leaderCommitIndex: 0,
+    catchUpIndex: null,
     lastTimeMs: init.lastTimeMs,
+    clusterOffsetMs: null,
     membership,
     quietUntilMs: mayHavePromised(init.hardState, membership, nodeId)
       ? nowMs + init.hardState.promiseMs

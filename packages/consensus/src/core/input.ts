@@ -83,5 +83,9 @@ export type Input =
   | { readonly type: 'purge'; readonly upToIndex: LogIndex }
   /** Give up leadership without a successor (a hanging disk). */
   | { readonly type: 'step-down' }
+  /** An operator accepts that committed entries may be lost: clear the loss mark. */
+  | { readonly type: 'accept-log-loss' }
+  /** An operator accepts the jump of the wall clocks that this leader is holding back. */
+  | { readonly type: 'accept-clock-jump' }
   /** Runtime switches, as openraft's `RuntimeConfigHandle`. */
   | { readonly type: 'switch'; readonly tick: boolean; readonly heartbeat: boolean; readonly elect: boolean };

@@ -21,6 +21,8 @@ export interface PreVoteResponse {
   readonly term: Term;
   readonly granted: boolean;
   readonly lastLogId: LogId;
+  /** As in `VoteResponse`. */
+  readonly lostUpTo: LogId | null;
 }
 
 /** RequestVote (§5.2, §5.4.1). */
@@ -38,8 +40,12 @@ export interface VoteResponse {
   readonly term: Term;
   readonly granted: boolean;
   readonly lastLogId: LogId;
+  /** The voter's loss mark (see `HardState`), which limits when this vote counts. */
+  readonly lostUpTo: LogId | null;
   /** The voter's wall clock, ms: time in the log follows the median of them. */
   readonly clockMs: number;
+  /** As in `HeartbeatRequest`. */
+  readonly clusterClockMs: number;
 }
 
 /** AppendEntries (§5.3). */
@@ -68,7 +74,7 @@ export interface AppendResponse {
   readonly matchIndex: LogIndex;
   /** On conflict: the last position that may still match (etcd's term-based hint). `null` on success. */
   readonly conflictHint: LogId | null;
-  /** The responder's last index, to recognise a follower that lost its log. */
+  /** The responder's last index. */
   readonly lastIndex: LogIndex;
   /** As in `HeartbeatResponse`. */
   readonly promiseMs: number;
@@ -82,6 +88,17 @@ export interface HeartbeatRequest {
   readonly round: number;
   /** Never beyond what the follower is known to hold. */
   readonly commitIndex: LogIndex;
+  /** The leader's own commit index. It only tells the follower how far behind it is. */
+  readonly leaderCommitIndex: LogIndex;
+  /**
+   * The last entry that the follower has acknowledged to this leader. A follower without it has lost entries. The term
+   * is 0 if the leader has purged the entry.
+   */
+  readonly acknowledged: LogId;
+  /** The answer to the follower's `recoveryId`: it cannot have lost an entry after `upTo`. */
+  readonly recovery: { readonly id: number; readonly upTo: LogId } | null;
+  /** The cluster clock, ms since 1970: the voters' wall clocks without jumps that were held back. 0 if unknown. */
+  readonly clusterClockMs: number;
 }
 
 /** The follower still follows. */
@@ -99,6 +116,8 @@ export interface HeartbeatResponse {
   readonly promiseMs: number;
   /** As in `VoteResponse`. */
   readonly clockMs: number;
+  /** Not 0 while the follower has a loss mark: asks the leader to replicate to it again. Unique for each loss. */
+  readonly recoveryId: number;
 }
 
 /** Tells the target of a leadership transfer to campaign at once (thesis §3.10). */

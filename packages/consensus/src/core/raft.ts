@@ -35,11 +35,32 @@ import { campaign } from './role/candidate.ts';
 import { commitAcknowledged } from './role/commit.ts';
 import { becomeFollower } from './role/follower.ts';
 import { liftTerm } from './role/lift-term.ts';
+import { clearLossMark } from './role/log-loss.ts';
+import { acceptClockJump, clockSkewMs } from './role/log-time.ts';
 import { isOnlyLeader } from './role/only-leader.ts';
 import { isLeaderLive } from './role/own-role.ts';
 import type { InitialState } from './state.ts';
 import type { PeerStatus } from './status.ts';
 import { peersOf, Status } from './status.ts';
+
+/** The inputs that come from the runtime's loops or from the user, other than requests. */
+type ControlInput = Extract<
+  Input,
+  {
+    type:
+      | 'snapshot-send-failed'
+      | 'replicated'
+      | 'peer-unreachable'
+      | 'peer-waits'
+      | 'elect'
+      | 'heartbeat'
+      | 'step-down'
+      | 'switch'
+      | 'purge'
+      | 'accept-log-loss'
+      | 'accept-clock-jump';
+  }
+>;
 
 /** The algorithm of one node: inputs and the time go in, effects come out. Nothing in it waits, or reads a clock. */
 export class RaftCore {
@@ -150,6 +171,16 @@ export class RaftCore {
       return null;
     }
     return Math.min(nowMs, quorumContactMs({ ...this.#core, time: { nowMs, wallMs: 0 } }, role.leader));
+  }
+
+  /** How far the time in the log is ahead of this node's wall clock, ms; negative if it is behind. */
+  clockSkewMs(time: StepTime): number {
+    return clockSkewMs(this.#core.state, time);
+  }
+
+  /** The jump of the voters' wall clocks that this leader is holding back, ms; 0 if none, and on other nodes. */
+  get heldClockJumpMs(): number {
+    return this.#leader()?.time.heldJumpMs ?? 0;
   }
 
   /** One input alone, as `stepAll` takes it. */
@@ -267,31 +298,13 @@ export class RaftCore {
           refuseSnapshot(core, input.from, input.offer, input.replyId);
         }
         break;
-      case 'purge':
-        purge(core, input.upToIndex);
-        break;
       default:
         this.#control(input);
         break;
     }
   }
 
-  #control(
-    input: Extract<
-      Input,
-      {
-        type:
-          | 'snapshot-send-failed'
-          | 'replicated'
-          | 'peer-unreachable'
-          | 'peer-waits'
-          | 'elect'
-          | 'heartbeat'
-          | 'step-down'
-          | 'switch';
-      }
-    >,
-  ): void {
+  #control(input: ControlInput): void {
     const core = this.#core;
     const leader = this.#leader();
     switch (input.type) {
@@ -330,6 +343,18 @@ export class RaftCore {
         break;
       case 'switch':
         handleSwitch(core, input);
+        break;
+      case 'purge':
+        purge(core, input.upToIndex);
+        break;
+      case 'accept-log-loss':
+        clearLossMark(core);
+        break;
+      case 'accept-clock-jump':
+        if (leader !== null) {
+          acceptClockJump(core, leader);
+          startRound(core, leader);
+        }
         break;
       default:
         assertNever(input);

@@ -1,7 +1,7 @@
 /** What a node knows: the whole state of the core, changed only inside a step. */
 
 import type { HardState } from './hard-state.ts';
-import type { LogId, LogIndex, NodeId } from './ids.ts';
+import type { LogId, LogIndex, NodeId, Term } from './ids.ts';
 import type { DurableLog } from './log/durable-log.ts';
 import type { LogIds } from './log/log-ids.ts';
 import type { LogSizes } from './log/log-sizes.ts';
@@ -45,6 +45,10 @@ export interface CoreState {
   leaderId: NodeId | null;
   /** The last non-null `leaderId` of this term, against which other claims are checked (I1). */
   termLeaderId: NodeId | null;
+  /** The last term in which this process was the leader; 0 if none. */
+  lastLedTerm: Term;
+  /** Identifies the current loss mark to the leader, so that a delayed heartbeat cannot lower it; 0 until one is sent. */
+  recoveryId: number;
   /** Its last term is at most the current one (I7). */
   readonly log: LogIds;
   /** Ends where `log` ends. It may lack the sizes of older entries. */
@@ -68,10 +72,14 @@ export interface CoreState {
   verifiedIndex: LogIndex;
   /** Did the last heartbeat carry a commit index, as it does once the leader has matched this log? Starts `true`. */
   isMatched: boolean;
-  /** The commit index in the last append, which may exceed this log; 0 before any. The algorithm ignores it. */
+  /** The commit index that a leader last sent, which may exceed this log; 0 before any. The algorithm ignores it. */
   leaderCommitIndex: LogIndex;
+  /** The first `leaderCommitIndex` since contact with the current leader was made or restored; `null` while unknown. */
+  catchUpIndex: LogIndex | null;
   /** At least the `timeMs` of the last entry. Never decreases, even when the log is truncated. */
   lastTimeMs: number;
+  /** The cluster clock (see `log-time.ts`), as its offset from this node's monotonic clock; `null` while unknown. */
+  clusterOffsetMs: number | null;
   /** The effective one is the newest in the log or snapshot; the committed one is at most `commitIndex`. */
   readonly membership: MembershipState;
   /** This node has promised not to vote or campaign until then, unless its leader asks. Never decreases. */

@@ -13,6 +13,8 @@ export class Status {
   readonly role: RoleName;
   readonly term: Term;
   readonly votedFor: NodeId | null;
+  /** The loss mark; see `HardState`. */
+  readonly lostUpTo: LogId | null;
   /** The leader that the node follows, possibly itself; `null` when it knows none. */
   readonly leaderId: NodeId | null;
   /** The end of the log; `purged` when that is empty. */
@@ -33,8 +35,10 @@ export class Status {
   readonly isTransferring: boolean;
   /** Has the leader found where this log agrees with its own? */
   readonly isMatched: boolean;
-  /** What the last append said is committed; 0 before any. */
+  /** The commit index that a leader last sent; 0 before any. */
   readonly leaderCommitIndex: LogIndex;
+  /** The leader's commit index when contact with it was made or restored; `null` while unknown. */
+  readonly catchUpIndex: LogIndex | null;
   /** When the node last had a reason not to campaign, in monotonic ms. */
   readonly electionResetMs: number;
   readonly #state: CoreState;
@@ -45,6 +49,7 @@ export class Status {
     this.role = role.name;
     this.term = hardState.term;
     this.votedFor = hardState.votedFor;
+    this.lostUpTo = hardState.lostUpTo;
     this.leaderId = state.leaderId;
     this.last = log.lastLogId();
     this.durableIndex = state.durableIndex;
@@ -59,6 +64,7 @@ export class Status {
     this.isTransferring = state.transfer !== null;
     this.isMatched = state.isMatched;
     this.leaderCommitIndex = state.leaderCommitIndex;
+    this.catchUpIndex = state.catchUpIndex;
     this.electionResetMs = state.electionResetMs;
     this.#state = state;
     Object.freeze(this);
@@ -78,14 +84,14 @@ export interface PeerStatus {
   /** When it was last heard, in monotonic ms. */
   readonly contactMs: number;
   readonly isMember: boolean;
-  /** It has lost entries that it had confirmed, and gets no more. */
-  readonly isDiverged: boolean;
+  /** The peer may have lost entries that it acknowledged, and has not received all of them again. */
+  readonly isRecovering: boolean;
 }
 
 export function peersOf(leader: Leader | null): ReadonlyMap<NodeId, PeerStatus> {
   const peers = new Map<NodeId, PeerStatus>();
-  for (const [peer, { matchIndex, state, contactMs, removedAt, isDiverged }] of leader?.progress ?? []) {
-    peers.set(peer, { matchIndex, state, contactMs, isMember: removedAt === null, isDiverged });
+  for (const [peer, { matchIndex, state, contactMs, removedAt, isRecovering }] of leader?.progress ?? []) {
+    peers.set(peer, { matchIndex, state, contactMs, isMember: removedAt === null, isRecovering });
   }
   return peers;
 }

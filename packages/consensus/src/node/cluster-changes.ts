@@ -14,6 +14,7 @@ import type { ChangeMembershipOptions } from '../raft/raft-calls.ts';
 import { retry } from '../raft/retry.ts';
 import { Trigger } from '../raft/trigger.ts';
 import type { Runtime } from '../runtime/runtime.ts';
+import { acceptClockJump } from './accept-risk.ts';
 
 type Changes = {
   readonly [Name in ChangeName]: (...given: readonly never[]) => Promise<unknown>;
@@ -47,6 +48,7 @@ export class ClusterChanges {
       changeMembership: members.replaceVoters.bind(members),
       removeMember: members.remove.bind(members),
       transferLeadership: trigger.transferLeadership.bind(trigger),
+      acceptClockJump: (options: CallOptions) => acceptClockJump(runtime, options),
     };
   }
 

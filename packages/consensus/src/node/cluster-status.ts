@@ -23,8 +23,8 @@ export interface MemberStatus {
   /** How long ago it was last heard, ms. */
   readonly contactAgeMs: number | null;
   readonly isReachable: boolean | null;
-  /** It has lost entries that it had confirmed, and gets no more. */
-  readonly isDiverged: boolean;
+  /** The member may have lost entries that it acknowledged, and has not received all of them again. */
+  readonly isRecovering: boolean;
   /** It was told that it may be stopped, and counts as stopped until it has restarted. */
   readonly isDrained: boolean;
   /** Would writes go on at once if it were stopped now? */
@@ -104,7 +104,7 @@ function membersOf(metrics: RaftMetrics, config: ConsensusConfig): MemberStatus[
     };
     const unknown = { lag: null, contactAgeMs: null, isReachable: null };
     const role = roleOf(membership, id);
-    const marks = { isDiverged: known?.isDiverged === true, isDrained: metrics.draining.includes(id) };
+    const marks = { isRecovering: known?.isRecovering === true, isDrained: metrics.draining.includes(id) };
     return { id, address: addr, role, ...(own ?? peer ?? unknown), ...marks, canStop: canStop(metrics, config, id) };
   });
 }

@@ -25,6 +25,7 @@ import type { NodeEvent } from '../runtime/report/events.ts';
 import type { NodeHealth } from '../runtime/report/health-reason.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 import type { Session, SessionOptions } from '../session/session.ts';
+import { acceptLogLoss } from './accept-risk.ts';
 import type { AppliedRequest, ChangesOptions } from './applied-requests.ts';
 import { appliedRequests } from './applied-requests.ts';
 import { bootstrap } from './bootstrap.ts';
@@ -349,6 +350,27 @@ export class ConsensusNode<Request, Response, out View = unknown> {
   async transferLeadership(to: NodeId | null = null, options: CallOptions = NO_OPTIONS): Promise<void> {
     this.#assertMember();
     await this.#changes.make('transferLeadership', [to], options);
+  }
+
+  /**
+   * Lets this node vote normally although it may have lost entries that it acknowledged (health code `LOG_INCOMPLETE`).
+   * **This can lose acknowledged writes.** Use it only when no leader can be elected because a voter is permanently lost;
+   * in all other cases the node recovers by itself. Resolves when the vote counts again.
+   * @throws ProtocolError if this node has lost no entries, or follows a leader
+   */
+  async acceptLogLoss(options: CallOptions = NO_OPTIONS): Promise<void> {
+    await acceptLogLoss(this.#runtime, options);
+  }
+
+  /**
+   * Lets `timeMs` follow wall clocks that have jumped (health code `CLOCK_SKEW`). Check the clocks first: `timeMs` never
+   * decreases, so a jump forward cannot be undone. Can be called on any member; resolves when the leader has accepted.
+   * @throws ProtocolError if the leader is not holding back a jump
+   * @throws NotLeaderError if there is no leader within `timeoutMs`
+   */
+  async acceptClockJump(options: CallOptions = NO_OPTIONS): Promise<void> {
+    this.#assertMember();
+    await this.#changes.make('acceptClockJump', [], options);
   }
 
   /**

@@ -183,7 +183,7 @@ function planOf(survey: StorageSurvey, options: RecoverQuorumOptions): Omit<Reco
     before: { identity, hardState: records.hardState, lastLogId: end, committed, membership },
     after: {
       identity: { ...identity, clusterId: newClusterId(instanceId, identity) },
-      hardState: { term: lastLogId.term, votedFor: nodeId, promiseMs: 0 },
+      hardState: { term: lastLogId.term, votedFor: nodeId, promiseMs: 0, lostUpTo: null },
       lastLogId,
       committed: lastLogId,
       membership: membershipOf({ nodeId, address, instanceId, metadata: known?.metadata ?? null }),

@@ -198,6 +198,7 @@ class Restore {
       term: this.#owner.end.lastLogId.term,
       votedFor: this.#owner.identity.nodeId,
       promiseMs: 0,
+      lostUpTo: null,
     };
   }
 

@@ -84,9 +84,8 @@ export async function readStorage(options: ReadStorageOptions): Promise<StorageC
   work.begin('log', Math.max(0, last.index + 1 - fromIndex), 'entries');
   await walkLog({ view, fromIndex, work }, tail);
   work.end();
-  if (view.log.isTorn && !view.isInUse) {
-    const problem =
-      'what was written last is incomplete and not counted: the process ended before it was acknowledged, or the disk has damaged it since';
+  if (view.log.loss !== null && !view.isInUse) {
+    const problem = `${view.log.loss}: the node will fetch any lost entries from the leader`;
     onFinding({ severity: 'note', file: view.place, index: null, problem });
   }
   return { paths, isInUse: view.isInUse, records, snapshots, state, tail, findings };

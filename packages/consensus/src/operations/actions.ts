@@ -74,6 +74,22 @@ export const ACTIONS: ReadonlyMap<string, Action> = new Map<string, Action>([
       run: async (node) => await node.raft.trigger().snapshot(),
     },
   ],
+  [
+    'accept-log-loss',
+    {
+      fields: ['timeoutMs'],
+      words: () => 'vote normally although it may have lost entries',
+      run: async (node, { timeoutMs }, signal) => await node.acceptLogLoss({ timeoutMs, signal }),
+    },
+  ],
+  [
+    'accept-clock-jump',
+    {
+      fields: ['timeoutMs'],
+      words: () => 'accept a jump of the wall clocks',
+      run: async (node, { timeoutMs }, signal) => await node.acceptClockJump({ timeoutMs, signal }),
+    },
+  ],
 ]);
 
 /** Bytes of a request for an action: an address and some words. */

@@ -101,6 +101,13 @@ const GAUGES: readonly GaugeSpec[] = [
     ],
   },
   {
+    name: 'clock.skew',
+    type: 'gauge',
+    unit: 's',
+    about: 'How far the time in the log is ahead of the wall clock of this node; negative if it is behind.',
+    read: ({ metrics }) => one(metrics.clockSkewMs / 1000),
+  },
+  {
     name: 'voters.spare',
     type: 'gauge',
     unit: '{voter}',

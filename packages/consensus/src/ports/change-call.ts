@@ -2,7 +2,13 @@
 import type { JsonValue } from '../core/membership/membership.ts';
 
 /** The names of the methods on nodes and clients. */
-export type ChangeName = 'addLearner' | 'addVoter' | 'changeMembership' | 'removeMember' | 'transferLeadership';
+export type ChangeName =
+  | 'addLearner'
+  | 'addVoter'
+  | 'changeMembership'
+  | 'removeMember'
+  | 'transferLeadership'
+  | 'acceptClockJump';
 
 /** What a method takes before its options. */
 export type ChangeArgs = readonly JsonValue[];

@@ -55,13 +55,16 @@ export interface LogStore {
   readonly isDurable: boolean;
   /**
    * Opens (or creates) the store. Called once.
+   *
+   * An incomplete last write looks the same as one that was acknowledged and then corrupted. A store that discards such
+   * a write must first save a hard state from `withLossMark`, and must not lose an acknowledged term or vote with it.
    * @throws IdentityError when it belongs to another node or cluster name
    * @throws CorruptionError when something acknowledged is missing or damaged
    */
   open(options: LogStoreOpenOptions): Promise<LogStoreState>;
   /** Records the cluster id that was made or adopted. */
   saveIdentity(identity: StoreIdentity): Promise<void>;
-  /** Term, vote and promise, as one record. */
+  /** Saves all fields of the hard state as one record. */
   saveHardState(hardState: HardState): Promise<void>;
   /** May be lazy: losing it only makes a restart re-learn the commit index. */
   saveCommitted(committed: LogId): Promise<void>;

@@ -68,7 +68,7 @@ export class EffectRouter {
           | 'membership-effective'
           | 'committed-contradicted'
           | 'claim-refused'
-          | 'peer-diverged'
+          | 'peer-recovering'
           | 'clock-wrong';
       }
     >,
@@ -91,7 +91,7 @@ export class EffectRouter {
       case 'claim-refused':
         this.#refusedClaims.report(effect);
         break;
-      case 'peer-diverged':
+      case 'peer-recovering':
       case 'clock-wrong':
         events.emit(effect);
         break;

@@ -13,8 +13,8 @@ export interface ReplicationStatus {
   /** Milliseconds since the peer was last heard. */
   readonly contactAgeMs: number;
   readonly isReachable: boolean;
-  /** It has lost entries that it had confirmed, and gets no more: replace it. */
-  readonly isDiverged: boolean;
+  /** The peer may have lost entries that it acknowledged, and has not received all of them again. */
+  readonly isRecovering: boolean;
 }
 
 /** openraft's `RaftMetrics`, with what its users miss. */
@@ -26,6 +26,8 @@ export interface RaftMetrics {
   readonly instanceId: string;
   readonly currentTerm: Term;
   readonly votedFor: NodeId | null;
+  /** True while this node may have lost entries that it acknowledged; see the health code `LOG_INCOMPLETE`. */
+  readonly isRecovering: boolean;
   /** `shutdown` once the node stopped, whatever the reason. */
   readonly state: RoleName | 'shutdown';
   readonly currentLeader: NodeId | null;
@@ -39,6 +41,8 @@ export interface RaftMetrics {
   readonly committedMembership: StoredMembership;
   /** Leader only: how long ago a quorum was last heard; 0 for the only voter. */
   readonly millisSinceQuorumAck: number | null;
+  /** How far `timeMs` of the log is ahead of this node's wall clock, ms; negative if it is behind. */
+  readonly clockSkewMs: number;
   /** Leader only: all other members. */
   readonly replication: ReadonlyMap<NodeId, ReplicationStatus> | null;
   /** Leader only: members that were told that they may be stopped, see `drain`. */

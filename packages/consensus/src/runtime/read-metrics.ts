@@ -20,6 +20,7 @@ export function readMetrics(host: Host, { peers, disk }: Loops): RaftMetrics {
     instanceId: identity.instanceId,
     currentTerm: status.term,
     votedFor: status.votedFor,
+    isRecovering: status.lostUpTo !== null,
     state: stopped === null ? status.role : 'shutdown',
     currentLeader: stopped === null ? status.leaderId : null,
     lastLogIndex: status.last.index,
@@ -31,6 +32,7 @@ export function readMetrics(host: Host, { peers, disk }: Loops): RaftMetrics {
     membership: status.membership,
     committedMembership: status.committedMembership,
     millisSinceQuorumAck: contactMs === null ? null : Math.max(0, nowMs - contactMs),
+    clockSkewMs: core.clockSkewMs({ nowMs, wallMs: host.clock.wallMs() }),
     replication: stopped === null ? readReplication(core, peers.lines, nowMs) : null,
     draining: peers.drains.granted,
     pendingProposals: calls.requestCount,
@@ -52,7 +54,7 @@ function readReplication(core: CoreView, lines: Peers, nowMs: number): ReadonlyM
     return null;
   }
   const peers = new Map<NodeId, ReplicationStatus>();
-  for (const [peer, { matchIndex, state, contactMs, isMember, isDiverged }] of core.peers()) {
+  for (const [peer, { matchIndex, state, contactMs, isMember, isRecovering }] of core.peers()) {
     if (!isMember) {
       continue;
     }
@@ -61,7 +63,7 @@ function readReplication(core: CoreView, lines: Peers, nowMs: number): ReadonlyM
       state,
       contactAgeMs: nowMs - contactMs,
       isReachable: !lines.isUnreachable(peer),
-      isDiverged,
+      isRecovering,
     });
   }
   return frozen(peers);

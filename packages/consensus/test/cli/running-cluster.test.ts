@@ -90,6 +90,19 @@ class RunningCluster {
 }
 
 describe('the command line on a running cluster', () => {
+  test('accepts a jump of the clocks, and rejects accepting a risk that does not exist', async (t) => {
+    const cluster = await RunningCluster.start(t);
+    assert.match((await cluster.tryRun('accept-log-loss')).errors, /node 1 has lost no entries/);
+    assert.match((await cluster.tryRun('accept-clock-jump')).errors, /is not holding back a jump/);
+    const { now } = Date;
+    t.mock.method(Date, 'now', () => now() + 3_600_000);
+    const leader = cluster.node(cluster.leaderId());
+    const isHeld = (): boolean => leader.health().reasons.some(({ message }) => message.includes('accept-clock-jump'));
+    await leader.raft.wait().metrics(isHeld);
+    await cluster.run('accept-clock-jump', cluster.leaderId() === 1 ? 2 : 1);
+    assert.ok(Math.abs(leader.metrics().clockSkewMs) < 10_000);
+  });
+
   test('a dead machine is seen and replaced through any node that is left', async (t) => {
     const cluster = await RunningCluster.start(t);
     const dead = cluster.leaderId() === 3 ? 2 : 3;

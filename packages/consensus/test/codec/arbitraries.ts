@@ -100,14 +100,15 @@ const appendRequests: fc.Arbitrary<AppendRequest> = fc
   });
 
 const vote = { term: counters, lastLogId: logIds };
+const ballot = { ...vote, granted: fc.boolean(), lostUpTo: fc.option(logIds) };
 const stream = { term: counters, epoch: counters, round: counters };
 const type = <const T extends string>(name: T): fc.Arbitrary<T> => fc.constant(name);
 
 export const messages: fc.Arbitrary<Message> = fc.oneof(
   record({ type: type('pre-vote-request'), ...vote }),
-  record({ type: type('pre-vote-response'), ...vote, granted: fc.boolean() }),
+  record({ type: type('pre-vote-response'), ...ballot }),
   record({ type: type('vote-request'), ...vote, transfer: fc.boolean() }),
-  record({ type: type('vote-response'), ...vote, granted: fc.boolean(), clockMs: counters }),
+  record({ type: type('vote-response'), ...ballot, clockMs: counters, clusterClockMs: counters }),
   appendRequests,
   record({
     type: type('append-response'),
@@ -119,13 +120,22 @@ export const messages: fc.Arbitrary<Message> = fc.oneof(
     lastIndex: counters,
     promiseMs: counters,
   }),
-  record({ type: type('heartbeat-request'), ...stream, commitIndex: counters }),
+  record({
+    type: type('heartbeat-request'),
+    ...stream,
+    commitIndex: counters,
+    leaderCommitIndex: counters,
+    acknowledged: logIds,
+    recovery: fc.option(record({ id: counters, upTo: logIds })),
+    clusterClockMs: counters,
+  }),
   record({
     type: type('heartbeat-response'),
     ...stream,
     verifiedIndex: counters,
     promiseMs: counters,
     clockMs: counters,
+    recoveryId: counters,
   }),
   record({ type: type('timeout-now'), term: counters }),
   record({ type: type('snapshot-response'), term: counters, epoch: counters, matchIndex: counters }),

@@ -51,9 +51,17 @@ const entries: Readonly<Record<string, Entry>> = {
 
 const messages: readonly Message[] = [
   { type: 'pre-vote-request', term: 5, lastLogId },
-  { type: 'pre-vote-response', term: 5, lastLogId, granted: true },
+  { type: 'pre-vote-response', term: 5, lastLogId, granted: true, lostUpTo: null },
   { type: 'vote-request', term: 5, lastLogId, transfer: true },
-  { type: 'vote-response', term: 5, lastLogId, granted: false, clockMs: timeMs },
+  {
+    type: 'vote-response',
+    term: 5,
+    lastLogId,
+    granted: false,
+    clockMs: timeMs,
+    lostUpTo: { term: 4, index: 12 },
+    clusterClockMs: timeMs + 1,
+  },
   {
     type: 'append-request',
     ...stream,
@@ -74,8 +82,16 @@ const messages: readonly Message[] = [
     lastIndex: 12,
     promiseMs: 1500,
   },
-  { type: 'heartbeat-request', ...stream, commitIndex: 8 },
-  { type: 'heartbeat-response', ...stream, verifiedIndex: 11, promiseMs: 1500, clockMs: timeMs },
+  {
+    type: 'heartbeat-request',
+    ...stream,
+    commitIndex: 8,
+    leaderCommitIndex: 9,
+    acknowledged: { term: 3, index: 9 },
+    recovery: { id: 13, upTo: { term: 5, index: 14 } },
+    clusterClockMs: timeMs,
+  },
+  { type: 'heartbeat-response', ...stream, verifiedIndex: 11, promiseMs: 1500, clockMs: timeMs, recoveryId: 13 },
   { type: 'timeout-now', term: 5 },
   { type: 'snapshot-response', term: 5, epoch: 6, matchIndex: 11 },
 ];

@@ -43,7 +43,7 @@ describe('message bytes', () => {
     const none = { term: 0, index: 0 };
     const extremes: Message[] = [
       { type: 'vote-request', term: MAX, lastLogId, transfer: true },
-      { type: 'pre-vote-response', term: 0, lastLogId: none, granted: false },
+      { type: 'pre-vote-response', term: 0, lastLogId: none, granted: false, lostUpTo: null },
       append([blankEntry(lastLogId, MAX)], { term: MAX, prevLogId: { term: MAX, index: MAX - 1 }, commitIndex: MAX }),
       append([], { prevLogId: none, term: 0, epoch: 0, round: 0, commitIndex: 0 }),
       {
@@ -82,8 +82,18 @@ describe('message bytes', () => {
     const hostile: Message[] = [
       { type: 'timeout-now', term: beyond },
       { type: 'vote-request', term: 1, lastLogId: { term: 1, index: beyond }, transfer: false },
-      { type: 'vote-response', term: 1, lastLogId, granted: true, clockMs: beyond },
-      { type: 'heartbeat-request', term: Number.MAX_SAFE_INTEGER, epoch: 1, round: 1, commitIndex: 0 },
+      { type: 'vote-response', term: 1, lastLogId, granted: true, clockMs: beyond, lostUpTo: null, clusterClockMs: 0 },
+      {
+        type: 'heartbeat-request',
+        term: Number.MAX_SAFE_INTEGER,
+        epoch: 1,
+        round: 1,
+        commitIndex: 0,
+        leaderCommitIndex: 0,
+        acknowledged: { term: 0, index: 0 },
+        recovery: null,
+        clusterClockMs: 0,
+      },
       append([], { prevLogId: { term: 1, index: beyond } }),
       append([blankEntry({ term: 5, index: 11 }, beyond)]),
     ];

@@ -34,7 +34,7 @@ function assertViolates(id: InvariantId, action: () => unknown): void {
 const healthy: InitialStateInit = {
   voters: [1, 2, 3],
   logTerms: [1, 1, 2, 2],
-  hardState: { term: 3, votedFor: null, promiseMs: 0 },
+  hardState: { term: 3, votedFor: null, promiseMs: 0, lostUpTo: null },
   committed: 3,
   applied: 2,
 };
@@ -150,7 +150,9 @@ describe('I6 commit <= last, durable <= last', () => {
 });
 
 test('I7 no entry is of a later term than the node is in: a store that lost its hard state is refused', () => {
-  assertViolates('I7', () => makeCore({ ...healthy, hardState: { term: 1, votedFor: null, promiseMs: 0 } }));
+  assertViolates('I7', () =>
+    makeCore({ ...healthy, hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null } }),
+  );
 });
 
 /** Node 1 as leader of term 3; its blank entry is 3:5. */
@@ -164,7 +166,7 @@ function openLeader(): Core {
 describe('I8 a leader leads its own term, and follows itself', () => {
   test('I8 its term moved on', () => {
     const { state } = openLeader();
-    state.hardState = { term: 4, votedFor: null, promiseMs: 0 };
+    state.hardState = { term: 4, votedFor: null, promiseMs: 0, lostUpTo: null };
     assertViolates('I8', () => checkState(state, { ...NOTHING_BEFORE }));
   });
 

@@ -222,7 +222,12 @@ describe('a node that starts', () => {
   test('with a snapshot newer than its term takes over the term, without a vote', () => {
     const hardState: { term: Term; votedFor: NodeId } = { term: 2, votedFor: 3 };
     const node = new SoloCore({ voters: VOTERS, purged: logId(3, 9), hardState });
-    assert.deepEqual(node.core.state.hardState, { term: 3, votedFor: null, promiseMs: ELECTION_MIN_MS });
+    assert.deepEqual(node.core.state.hardState, {
+      term: 3,
+      votedFor: null,
+      promiseMs: ELECTION_MIN_MS,
+      lostUpTo: null,
+    });
   });
 
   test('with a log that differs from its state does not start: that log must be discarded', () => {

@@ -79,7 +79,7 @@ describe('features 3.2 a node votes once a term, whatever happens to it', () => 
     node.isDiskSlow = true;
     const effects = node.receive(2, voteRequest(4, NO_LOG_ID));
     const write = onlyEffect(effects, 'persist');
-    assert.deepEqual(write.hardState, { term: 4, votedFor: 2, promiseMs: ELECTION_MIN_MS });
+    assert.deepEqual(write.hardState, { term: 4, votedFor: 2, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
     assert.deepEqual(sentMessages(effects), []);
     assert.deepEqual(
       write.afterDurable.map(({ message }) => message.type === 'vote-response' && message.granted),

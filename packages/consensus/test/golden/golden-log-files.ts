@@ -22,7 +22,7 @@ export const goldenLogFiles: GoldenStore = {
     const store = openStore(directory);
     const { identity } = await store.open(OPTIONS);
     await store.saveIdentity({ ...identity, clusterId: 'instance-1/golden' });
-    await store.saveHardState({ term: 3, votedFor: null, promiseMs: 1500 });
+    await store.saveHardState({ term: 3, votedFor: null, promiseMs: 1500, lostUpTo: null });
     await store.append([
       membershipEntry(logId(1, 1), TIME_MS, uniformMembership([1, 2, 7])),
       blankEntry(logId(1, 2), 2),
@@ -36,7 +36,7 @@ export const goldenLogFiles: GoldenStore = {
     const noted = store.saveCommitted(logId(3, 5));
     await store.purge(logId(2, 3));
     await noted;
-    await store.saveHardState({ term: Number.MAX_SAFE_INTEGER, votedFor: 2, promiseMs: 0 });
+    await store.saveHardState({ term: Number.MAX_SAFE_INTEGER, votedFor: 2, promiseMs: 0, lostUpTo: null });
     await store.close();
   },
 

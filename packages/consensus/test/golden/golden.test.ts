@@ -20,7 +20,7 @@ function readJson(path: string): unknown {
 /** All bytes for which the library answers: what LMDB keeps around its rows may differ from one machine to the next. */
 function storedBytes(directory: string): ReadonlyMap<string, string> {
   const names = readdirSync(directory, { recursive: true, encoding: 'utf8' });
-  const own = names.filter((name) => /\.(snapshot|unfinished|log)$/.test(name));
+  const own = names.filter((name) => /(\.(snapshot|unfinished|log)|high-water)$/.test(name));
   return new Map(own.map((name) => [name, readFileSync(join(directory, name)).toString('base64')]));
 }
 

@@ -98,7 +98,17 @@ const NO_CHANGES = [
 ];
 const NO_MEMBERS = [undefined, null, [1], { 1: { addr: 'n1:1' } }, new Map([[1, 'n1:1']]), new Map([[1, null]])];
 
-const MESSAGE = { type: 'heartbeat-request', term: 1, epoch: 1, round: 1, commitIndex: 0 };
+const MESSAGE = {
+  type: 'heartbeat-request',
+  term: 1,
+  epoch: 1,
+  round: 1,
+  commitIndex: 0,
+  leaderCommitIndex: 0,
+  acknowledged: { term: 0, index: 0 },
+  recovery: null,
+  clusterClockMs: 0,
+};
 const NO_MESSAGES = [
   undefined,
   null,

@@ -19,7 +19,7 @@ import { systemFileSystem } from '../../src/system/system-file-system.ts';
 const HEADER: BackupHeader = {
   createdMs: 1_700_000_000_000,
   source: { nodeId: 3, instanceId: 'store', clusterId: 'cluster', clusterName: 'demo' },
-  hardState: { term: 2, votedFor: 1, promiseMs: 0 },
+  hardState: { term: 2, votedFor: 1, promiseMs: 0, lostUpTo: null },
   lastLogId: logId(2, 7),
   snapshot: null,
   entryCount: 7,
@@ -29,7 +29,7 @@ const HEADER: BackupHeader = {
 const GOLDEN: readonly (readonly [BackupFrame, string])[] = [
   [
     { type: 'header', header: HEADER },
-    '3848cac914010068e5cf8b01000003000000000000000500000073746f72650107000000636c75737465720400000064656d6f0200000000000000010100000000000000000000000000000002000000000000000700000000000000000700000000000000',
+    '96e2fdd014010068e5cf8b01000003000000000000000500000073746f72650107000000636c75737465720400000064656d6f020000000000000001010000000000000000000000000000000002000000000000000700000000000000000700000000000000',
   ],
   [
     { type: 'entries', firstIndex: 7, count: 1, bytes: encodeEntries([blankEntry(logId(2, 7), 9)]) },

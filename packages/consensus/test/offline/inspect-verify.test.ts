@@ -33,7 +33,7 @@ describe('inspectStorage', () => {
     assert.deepEqual(await contentOf(directory), before);
     assert.equal(report.isInUse, true);
     assert.deepEqual(report.identity, { nodeId: 1, instanceId, clusterId, clusterName: 'test' });
-    assert.deepEqual(report.hardState, { term: currentTerm, votedFor: 1, promiseMs: 300 });
+    assert.deepEqual(report.hardState, { term: currentTerm, votedFor: 1, promiseMs: 300, lostUpTo: null });
     assert.deepEqual([report.log.firstIndex, report.log.lastLogId], [33, logId(currentTerm, lastLogIndex)]);
     // The only voter: all of its log is committed, also what was not noted as such.
     assert.deepEqual(report.log.committed, report.log.lastLogId);

@@ -19,7 +19,7 @@ async function spendTerms(ground: Ground, isLogToo: boolean): Promise<void> {
   await ground.stop(running);
   const { logStore, close } = await openDurableStorage({ directory: ground.directory(1) });
   await logStore.open({ nodeId: 1, clusterName: 'test', newInstanceId: 'unused' });
-  await logStore.saveHardState({ term: LAST_TERM, votedFor: null, promiseMs: 0 });
+  await logStore.saveHardState({ term: LAST_TERM, votedFor: null, promiseMs: 0, lostUpTo: null });
   if (isLogToo) {
     await logStore.append([blankEntry(logId(LAST_TERM, lastLogIndex + 1), 0)]);
   }

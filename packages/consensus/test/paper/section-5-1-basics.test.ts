@@ -23,7 +23,11 @@ import type { OpenCore } from '../support/open-core.ts';
 
 /** A leader of term 3. */
 function leaderOfTerm3(): OpenCore {
-  const init = { voters: [1, 2, 3], logTerms: [1, 2], hardState: { term: 2, votedFor: null, promiseMs: 0 } };
+  const init = {
+    voters: [1, 2, 3],
+    logTerms: [1, 2],
+    hardState: { term: 2, votedFor: null, promiseMs: 0, lostUpTo: null },
+  };
   const core = makeCore(init, { preVote: false });
   core.step({ type: 'elect' }, at(0));
   core.step({ type: 'persisted', seq: 1 }, at(0));
@@ -40,7 +44,7 @@ const newer: Message[] = [
   heartbeatRequest(4),
   heartbeatResponse(4, { epoch: 1, round: 1, verifiedIndex: 0 }),
   { type: 'snapshot-response', term: 4, epoch: 1, matchIndex: 0 },
-  { type: 'pre-vote-response', term: 4, granted: false, lastLogId: NO_LOG_ID },
+  { type: 'pre-vote-response', term: 4, granted: false, lastLogId: NO_LOG_ID, lostUpTo: null },
 ];
 describe('§5.1 a server that sees a newer term adopts it, and reverts to follower', () => {
   for (const message of newer) {

@@ -56,7 +56,7 @@ test('§5.2 without communication over the election timeout a follower begins an
   assert.ok(core.deadlineMs >= ELECTION_MIN_MS && core.deadlineMs < ELECTION_MAX_MS);
   const effects = core.step({ type: 'tick' }, at(core.deadlineMs));
   assert.equal(roleOf(core), 'candidate');
-  assert.deepEqual(core.state.hardState, { term: 1, votedFor: 1, promiseMs: ELECTION_MIN_MS });
+  assert.deepEqual(core.state.hardState, { term: 1, votedFor: 1, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
   assert.deepEqual(
     heldMessages(effects).map(({ to }) => to),
     [2, 3],
@@ -125,7 +125,7 @@ describe('§5.2 a candidate that hears of a leader', () => {
 
   test('§5.2 stays candidate when its term is smaller', () => {
     const core = makeCore(
-      { voters: [1, 2, 3], hardState: { term: 5, votedFor: null, promiseMs: 0 } },
+      { voters: [1, 2, 3], hardState: { term: 5, votedFor: null, promiseMs: 0, lostUpTo: null } },
       { preVote: false },
     );
     core.step({ type: 'elect' }, at(0));
@@ -165,6 +165,11 @@ test('§5.2 election safety: a vote request for a term that has a leader changes
   cluster.skip(ELECTION_MIN_MS);
   leader.receive(2, voteRequest(1, logId(1, 1)));
   cluster.node(3).receive(2, voteRequest(1, logId(1, 1)));
-  assert.deepEqual(cluster.node(3).core.state.hardState, { term: 1, votedFor: 1, promiseMs: ELECTION_MIN_MS });
+  assert.deepEqual(cluster.node(3).core.state.hardState, {
+    term: 1,
+    votedFor: 1,
+    promiseMs: ELECTION_MIN_MS,
+    lostUpTo: null,
+  });
   assert.equal(leader.role, 'leader');
 });

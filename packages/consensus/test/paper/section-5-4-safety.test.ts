@@ -46,7 +46,7 @@ test('§5.4.1 leader completeness: a new leader has all committed entries of ear
 });
 
 test('§5.4.2 an entry of an earlier term is not committed by counting replicas', () => {
-  const hardState = { term: 2, votedFor: null, promiseMs: 0 };
+  const hardState = { term: 2, votedFor: null, promiseMs: 0, lostUpTo: null };
   const core = makeCore({ voters: [1, 2, 3], logTerms: [1, 2], hardState }, { preVote: false });
   core.step({ type: 'elect' }, at(0));
   core.step({ type: 'persisted', seq: 1 }, at(0));

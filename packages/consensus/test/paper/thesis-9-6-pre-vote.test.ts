@@ -20,7 +20,7 @@ function preVoteRequest(term: number, lastLogId = NO_LOG_ID): PreVoteRequest {
 }
 
 function answer(core: OpenCore, from: number, { granted, term }: { granted: boolean; term: number }): void {
-  const message = { type: 'pre-vote-response', term, granted, lastLogId: NO_LOG_ID } as const;
+  const message = { type: 'pre-vote-response', term, granted, lastLogId: NO_LOG_ID, lostUpTo: null } as const;
   core.step({ type: 'message', from, message, replyId: 0 }, at(core.deadlineMs - 1));
 }
 
@@ -43,7 +43,7 @@ test('thesis §9.6 only with a majority of pre-votes its term grows and it campa
   assert.equal(roleOf(core), 'pre-candidate');
   answer(core, 3, { granted: true, term: 1 });
   assert.equal(roleOf(core), 'candidate');
-  assert.deepEqual(core.state.hardState, { term: 1, votedFor: 1, promiseMs: ELECTION_MIN_MS });
+  assert.deepEqual(core.state.hardState, { term: 1, votedFor: 1, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
 });
 
 test('thesis §9.6 a majority of refusals ends it', () => {
@@ -64,7 +64,7 @@ test('thesis §9.6 a refusal that names a newer term is believed', () => {
 });
 
 test('thesis §9.6 pre-votes of an earlier round are not counted', () => {
-  const core = makeCore({ voters: [1, 2, 3], hardState: { term: 4, votedFor: null, promiseMs: 0 } });
+  const core = makeCore({ voters: [1, 2, 3], hardState: { term: 4, votedFor: null, promiseMs: 0, lostUpTo: null } });
   core.step({ type: 'elect' }, at(0));
   answer(core, 2, { granted: true, term: 4 });
   assert.equal(roleOf(core), 'pre-candidate');

@@ -26,7 +26,17 @@ type KvRaft = Raft<KvRequest, KvResponse>;
 function callsOf(raft: KvRaft): readonly (readonly [string, () => Promise<unknown>])[] {
   const node = { addr: addressOf(9) };
   const lastLogId = NO_LOG_ID;
-  const heartbeat = { type: 'heartbeat-request', term: 9, epoch: 1, round: 1, commitIndex: 0 } as const;
+  const heartbeat = {
+    type: 'heartbeat-request',
+    term: 9,
+    epoch: 1,
+    round: 1,
+    commitIndex: 0,
+    leaderCommitIndex: 0,
+    acknowledged: { term: 0, index: 0 },
+    recovery: null,
+    clusterClockMs: 0,
+  } as const;
   const append = { ...heartbeat, type: 'append-request', prevLogId: lastLogId, entries: [] } as const;
   return [
     ['clientWrite', () => raft.clientWrite({ key: 'a', value: 1 })],
@@ -275,7 +285,7 @@ describe('restarts', () => {
     await cluster.stop(1);
     const { logStore } = cluster.member(1);
     await logStore.open({ nodeId: 1, clusterName: 'test', newInstanceId: 'x' });
-    await logStore.saveHardState({ term: currentTerm + 1, votedFor: 1, promiseMs: 0 });
+    await logStore.saveHardState({ term: currentTerm + 1, votedFor: 1, promiseMs: 0, lostUpTo: null });
     await logStore.close();
     const node = await cluster.startNode(1);
     const { currentTerm: newTerm } = await node.wait(1000).state('leader');
@@ -288,7 +298,7 @@ describe('restarts', () => {
     await cluster.stop(1);
     const { logStore } = cluster.member(1);
     await logStore.open({ nodeId: 1, clusterName: 'test', newInstanceId: 'x' });
-    await logStore.saveHardState({ term: 1, votedFor: 1, promiseMs: 0 });
+    await logStore.saveHardState({ term: 1, votedFor: 1, promiseMs: 0, lostUpTo: null });
     await logStore.close();
     const { raft } = await cluster.startNode(1);
     await raft.trigger().elect();

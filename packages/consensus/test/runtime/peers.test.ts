@@ -200,7 +200,17 @@ test('the round trip to a peer is measured from the first heartbeat of a round t
   const { network, peers, observer, time } = makeKit();
   peers.sync(members(1, 2), nobody);
   const ask = (round: number): void =>
-    peers.send(2, { type: 'heartbeat-request', term: 1, epoch: 1, round, commitIndex: 0 });
+    peers.send(2, {
+      type: 'heartbeat-request',
+      term: 1,
+      epoch: 1,
+      round,
+      commitIndex: 0,
+      leaderCommitIndex: 0,
+      acknowledged: { term: 0, index: 0 },
+      recovery: null,
+      clusterClockMs: 0,
+    });
   const answer = (round: number): void =>
     network.to(2).events.onMessage(heartbeatResponse(1, { epoch: 1, round, verifiedIndex: 0 }));
   ask(1);

@@ -76,7 +76,9 @@ test('messages leave only after what they promise is durable', async () => {
 
 test('the term is written before the entries of it', async () => {
   const { store, persister } = await makeKit();
-  persister.enqueue(persist(1, { entries: entries(2, 1, 2), hardState: { term: 2, votedFor: 3, promiseMs: 0 } }));
+  persister.enqueue(
+    persist(1, { entries: entries(2, 1, 2), hardState: { term: 2, votedFor: 3, promiseMs: 0, lostUpTo: null } }),
+  );
   await settle();
   assert.deepEqual(store.writes, ['hard-state 2/3', 'append 1-1']);
 });
@@ -105,8 +107,8 @@ test('a group writes the newest hard state once, and first', async () => {
     persister.enqueue(persist(seq, { entries: entries(1, seq, seq + 1) }));
   }
   persister.enqueue(persist(5, { entries: entries(1, 5, 6) }));
-  persister.enqueue(persist(6, { hardState: { term: 2, votedFor: null, promiseMs: 0 } }));
-  persister.enqueue(persist(7, { hardState: { term: 3, votedFor: 2, promiseMs: 0 } }));
+  persister.enqueue(persist(6, { hardState: { term: 2, votedFor: null, promiseMs: 0, lostUpTo: null } }));
+  persister.enqueue(persist(7, { hardState: { term: 3, votedFor: 2, promiseMs: 0, lostUpTo: null } }));
   store.gate.release();
   await settle();
   assert.deepEqual(store.writes.slice(4), ['hard-state 3/2', 'append 5-5']);
@@ -163,7 +165,7 @@ test('an installation waits for the writes before it, and those after it wait fo
   store.holdWrites();
   persister.enqueue(persist(1, { entries: entries(1, 1, 2) }));
   persister.enqueue(install(2));
-  persister.enqueue(persist(3, { hardState: { term: 2, votedFor: null, promiseMs: 0 } }));
+  persister.enqueue(persist(3, { hardState: { term: 2, votedFor: null, promiseMs: 0, lostUpTo: null } }));
   await settle();
   assert.deepEqual([installs, store.writes], [[], ['append 1-1']]);
   store.gate.release();
@@ -238,7 +240,7 @@ for (const [name, write] of [
     write(persister);
     await settle();
     assert.equal(failures.length, 1);
-    persister.enqueue(persist(1, { hardState: { term: 1, votedFor: 1, promiseMs: 0 } }));
+    persister.enqueue(persist(1, { hardState: { term: 1, votedFor: 1, promiseMs: 0, lostUpTo: null } }));
     await settle();
     assert.deepEqual([store.writes, durable], [[], []]);
   });

@@ -117,7 +117,10 @@ describe('memberships', () => {
 
   test('D-02 those of the log behind the applied state are found, oldest first', async () => {
     const find = async (stored: Stored): Promise<unknown> => {
-      const { initial } = await load({ hardState: { term: 1, votedFor: null, promiseMs: 0 }, ...stored });
+      const { initial } = await load({
+        hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null },
+        ...stored,
+      });
       return initial.logMemberships.map(({ membership }) => membership.configs[0]);
     };
     assert.deepEqual(await find({ applied: APPLIED }), []);
@@ -140,20 +143,27 @@ describe('memberships', () => {
 
   test('D-04 one in the log alone is effective, not committed', async () => {
     const { state } = await load({
-      hardState: { term: 1, votedFor: null, promiseMs: 0 },
+      hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null },
       log: [membersAt(1, 1, [1, 2, 3])],
     });
     assert.deepEqual(votersOf(state), { committed: null, effective: [1, 2, 3] });
   });
 
   test('D-05 one in the state machine alone is committed and effective', async () => {
-    const { state } = await load({ hardState: { term: 1, votedFor: null, promiseMs: 0 }, applied: APPLIED });
+    const { state } = await load({
+      hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null },
+      applied: APPLIED,
+    });
     assert.deepEqual(votersOf(state), { committed: [3, 4, 5], effective: [3, 4, 5] });
   });
 
   test('D-07 one behind the applied state is effective, that of the state machine committed', async () => {
     const log = [membersAt(1, 1, [1, 2, 3]), entryOf(1, 2), membersAt(1, 3, [7, 8, 9])];
-    const { state } = await load({ hardState: { term: 1, votedFor: null, promiseMs: 0 }, log, applied: APPLIED });
+    const { state } = await load({
+      hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null },
+      log,
+      applied: APPLIED,
+    });
     assert.deepEqual(votersOf(state), { committed: [3, 4, 5], effective: [7, 8, 9] });
   });
 });
@@ -161,7 +171,7 @@ describe('memberships', () => {
 describe('positions', () => {
   test('D-09 empty stores give the state of a new node', async () => {
     const { initial } = await load({});
-    assert.deepEqual(initial.hardState, { term: 0, votedFor: null, promiseMs: 0 });
+    assert.deepEqual(initial.hardState, { term: 0, votedFor: null, promiseMs: 0, lostUpTo: null });
     for (const position of [initial.last, initial.purged, initial.committed, initial.applied, initial.snapshot]) {
       assert.deepEqual(position, NO_LOG_ID);
     }
@@ -170,8 +180,12 @@ describe('positions', () => {
   test('D-09 vote, log and applied state are found as they were left', async () => {
     const log = [entryOf(1, 1), entryOf(1, 2), entryOf(3, 3)];
     const applied = [blankAt(1, 1), blankAt(1, 2)];
-    const { initial, state } = await load({ hardState: { term: 3, votedFor: 1, promiseMs: 0 }, log, applied });
-    assert.deepEqual(initial.hardState, { term: 3, votedFor: 1, promiseMs: 0 });
+    const { initial, state } = await load({
+      hardState: { term: 3, votedFor: 1, promiseMs: 0, lostUpTo: null },
+      log,
+      applied,
+    });
+    assert.deepEqual(initial.hardState, { term: 3, votedFor: 1, promiseMs: 0, lostUpTo: null });
     assert.deepEqual([initial.last, initial.applied], [logId(3, 3), logId(1, 2)]);
     assert.equal(state.commitIndex, 2, 'what is applied was committed');
   });

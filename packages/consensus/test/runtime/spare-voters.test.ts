@@ -10,7 +10,7 @@ const LIMITS = { electionTimeoutMinMs: 1000, maxInSnapshotLogToKeep: 100 };
 interface Peer {
   readonly lag?: number;
   readonly contactAgeMs?: number;
-  readonly isDiverged?: boolean;
+  readonly isRecovering?: boolean;
 }
 
 /** Node 1 leads, with 5000 entries. */
@@ -20,8 +20,8 @@ function leader(configs: readonly (readonly NodeId[])[], peers: Readonly<Record<
     ids
       .filter((id) => id !== 1)
       .map((id) => {
-        const { lag = 0, contactAgeMs = 10, isDiverged = false } = peers[id] ?? {};
-        return [id, { matchIndex: 5000 - lag, state: 'replicate', contactAgeMs, isReachable: true, isDiverged }];
+        const { lag = 0, contactAgeMs = 10, isRecovering = false } = peers[id] ?? {};
+        return [id, { matchIndex: 5000 - lag, state: 'replicate', contactAgeMs, isReachable: true, isRecovering }];
       }),
   );
   const nodes = new Map(ids.map((id) => [id, basicNode(id)]));
@@ -43,7 +43,7 @@ test('spare are the voters that answer beyond a majority, in each set that decid
 });
 
 test('a voter that has lost entries answers, but neither is spare nor lets another one stop', () => {
-  const picture = leader([[1, 2, 3]], { 2: { isDiverged: true } });
+  const picture = leader([[1, 2, 3]], { 2: { isRecovering: true } });
   assert.deepEqual(
     [spareVoters(picture, LIMITS), canStop(picture, LIMITS, 3), canStop(picture, LIMITS, 2)],
     [0, false, true],

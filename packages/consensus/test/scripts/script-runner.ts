@@ -29,7 +29,7 @@ export class ScriptRunner {
     cluster: (args) => this.#define(args),
     log: (args) => this.#setLog(args),
     term: ([id, , term]) =>
-      this.#setStore(Number(id), { hardState: { term: Number(term), votedFor: null, promiseMs: 0 } }),
+      this.#setStore(Number(id), { hardState: { term: Number(term), votedFor: null, promiseMs: 0, lostUpTo: null } }),
     option: ([name, value]) => {
       this.#options = {
         ...this.#options,

@@ -75,7 +75,7 @@ export function traceEffect(id: NodeId, effect: Effect): string | null {
       return `${id} installs the snapshot of ${idText(effect.meta.lastLogId)}${effect.discardLog ? ', discarding its log' : ''}`;
     case 'purge':
       return `${id} purges its log up to ${idText(effect.upTo)}`;
-    case 'peer-diverged':
+    case 'peer-recovering':
       return `${id} reports: ${effect.peer} lost entries that it had acknowledged`;
     case 'committed-contradicted':
       return `${id} reports: ${effect.by} sent ${idText(effect.received)} for ${idText(effect.committed)}, which is committed`;

@@ -127,7 +127,7 @@ export interface InitialStateInit {
   readonly logTerms?: readonly Term[];
   readonly purged?: LogId;
   /** Default: the term of the last entry, no vote; in any term but 0 a leader may have been promised the usual. */
-  readonly hardState?: Omit<HardState, 'promiseMs'> & Partial<HardState>;
+  readonly hardState?: Pick<HardState, 'term' | 'votedFor'> & Partial<HardState>;
   readonly committed?: LogIndex;
   /** Default: the committed index. */
   readonly applied?: LogIndex;
@@ -145,7 +145,7 @@ export function initialState(init: InitialStateInit = {}): InitialState {
   const committed = idAt(init.committed ?? purged.index);
   const term = init.hardState?.term ?? last.term;
   return {
-    hardState: { promiseMs: term === 0 ? 0 : ELECTION_MIN_MS, term, votedFor: null, ...init.hardState },
+    hardState: { promiseMs: term === 0 ? 0 : ELECTION_MIN_MS, term, votedFor: null, lostUpTo: null, ...init.hardState },
     boundaries: boundariesOf(terms, purged),
     purged,
     last,
@@ -214,7 +214,11 @@ export function heldMessages(effects: readonly Effect[]): { to: NodeId; message:
 
 /** As if it had been written at time 0: few tests care for the wall clock. */
 function atStart(message: Message): Message {
-  return 'clockMs' in message ? { ...message, clockMs: WALL_OFFSET_MS } : message;
+  const clocks = {
+    ...('clockMs' in message && { clockMs: WALL_OFFSET_MS }),
+    ...('clusterClockMs' in message && { clusterClockMs: 0 }),
+  };
+  return { ...message, ...clocks };
 }
 
 export function voteRequest(term: Term, lastLogId: LogId, transfer = false): VoteRequest {
@@ -222,7 +226,15 @@ export function voteRequest(term: Term, lastLogId: LogId, transfer = false): Vot
 }
 
 export function voteResponse(term: Term, granted: boolean, lastLogId: LogId = NO_LOG_ID): VoteResponse {
-  return { type: 'vote-response', term, granted, lastLogId, clockMs: WALL_OFFSET_MS };
+  return {
+    type: 'vote-response',
+    term,
+    granted,
+    lastLogId,
+    clockMs: WALL_OFFSET_MS,
+    lostUpTo: null,
+    clusterClockMs: 0,
+  };
 }
 
 export function appendRequest(term: Term, request: Partial<Omit<AppendRequest, 'type' | 'term'>> = {}): AppendRequest {
@@ -261,7 +273,18 @@ export function heartbeatRequest(
   term: Term,
   request: Partial<Omit<HeartbeatRequest, 'type' | 'term'>> = {},
 ): HeartbeatRequest {
-  return { type: 'heartbeat-request', term, epoch: 1, round: 1, commitIndex: 0, ...request };
+  return {
+    type: 'heartbeat-request',
+    term,
+    epoch: 1,
+    round: 1,
+    commitIndex: 0,
+    leaderCommitIndex: 0,
+    acknowledged: { term: 0, index: 0 },
+    recovery: null,
+    clusterClockMs: 0,
+    ...request,
+  };
 }
 
 export function heartbeatResponse(
@@ -276,6 +299,7 @@ export function heartbeatResponse(
     verifiedIndex: 0,
     promiseMs: ELECTION_MIN_MS,
     clockMs: WALL_OFFSET_MS,
+    recoveryId: 0,
     ...response,
   };
 }

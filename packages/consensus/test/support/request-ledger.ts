@@ -66,7 +66,7 @@ export class RequestLedger {
           this.#loseLeadership(node.id);
         }
         break;
-      case 'peer-diverged':
+      case 'peer-recovering':
         throw new SafetyViolation('durable appends', `${node.id} thinks that ${effect.peer} lost its log`);
       case 'committed-contradicted':
         throw new SafetyViolation('leader completeness', `${node.id} has committed another entry than ${effect.by}`);

@@ -32,7 +32,8 @@ export class ScriptedPeers {
         const answer = this.silent.has(connection.peer.nodeId) ? null : answerTo(message);
         // An answer comes through a socket.
         if (answer !== null) {
-          time.io(() => connection.events.onMessage(answer));
+          const timed = 'clockMs' in answer ? { ...answer, clockMs: Math.floor(time.wallMs()) } : answer;
+          time.io(() => connection.events.onMessage(timed));
         }
       };
     }
@@ -81,13 +82,29 @@ export class ScriptedPeers {
 }
 
 export function heartbeat(term: number = 5): Message {
-  return { type: 'heartbeat-request', term, epoch: 1, round: 1, commitIndex: 0 };
+  return {
+    type: 'heartbeat-request',
+    term,
+    epoch: 1,
+    round: 1,
+    commitIndex: 0,
+    leaderCommitIndex: 0,
+    acknowledged: { term: 0, index: 0 },
+    recovery: null,
+    clusterClockMs: 0,
+  };
 }
 
 function answerTo(message: Message): Message | null {
   switch (message.type) {
     case 'pre-vote-request':
-      return { type: 'pre-vote-response', term: message.term, granted: true, lastLogId: message.lastLogId };
+      return {
+        type: 'pre-vote-response',
+        term: message.term,
+        granted: true,
+        lastLogId: message.lastLogId,
+        lostUpTo: null,
+      };
     case 'vote-request':
       return voteResponse(message.term, true, message.lastLogId);
     case 'append-request': {

@@ -38,6 +38,7 @@ export class TestMachine<State, Request, Response> {
   #hasLostData = false;
   #lives = 0;
   #skippedMs = 0;
+  #isAccepting = false;
   #life: Life<State, Request, Response> | null = null;
 
   constructor(id: NodeId, parts: TestMachineParts<State, Request, Response>) {
@@ -75,7 +76,10 @@ export class TestMachine<State, Request, Response> {
     this.#hasLostData = false;
     const process = new SimProcess({
       timeline: fabric.timeline,
-      onSettled,
+      onSettled: () => {
+        this.#acceptSkippedTime();
+        onSettled();
+      },
       startMs: 0,
       rate: 1,
       wallOffsetMs: this.#skippedMs,
@@ -97,6 +101,7 @@ export class TestMachine<State, Request, Response> {
     this.#life?.process.kill();
     this.#life?.network.crash();
     this.#life = null;
+    this.#isAccepting = false;
     this.#disk.crash();
   }
 
@@ -110,6 +115,21 @@ export class TestMachine<State, Request, Response> {
   loseDisk(): void {
     this.#disk = this.#newDisk();
     this.#hasLostData = true;
+  }
+
+  /** A leader holds back a jump of the wall clocks. Here every jump is intended, so the machine accepts it. */
+  #acceptSkippedTime(): void {
+    const { node } = this;
+    if (this.#skippedMs === 0 || this.#isAccepting || node?.isLeader() !== true) {
+      return;
+    }
+    if (node.health().reasons.some(({ code }) => code === 'CLOCK_SKEW')) {
+      this.#isAccepting = true;
+      // If this node stops leading, the next leader reports the jump again.
+      void Promise.allSettled([node.acceptClockJump()]).then(() => {
+        this.#isAccepting = false;
+      });
+    }
   }
 
   #newDisk(): SimDisk {

@@ -13,15 +13,15 @@ import { sampleEntries, sampleEntry } from './sample-entries.ts';
 
 /** Writes of every type, as a node makes them, each of which changes something. */
 const WRITES: readonly LogWrite[] = [
-  { type: 'save-hard-state', hardState: { term: 1, votedFor: 7, promiseMs: 1500 } },
+  { type: 'save-hard-state', hardState: { term: 1, votedFor: 7, promiseMs: 1500, lostUpTo: null } },
   { type: 'append', entries: sampleEntries(1, 1, 6) },
   { type: 'save-identity', clusterId: 'cluster-1' },
   { type: 'append', entries: sampleEntries(1, 6, 30, 3000) },
-  { type: 'save-hard-state', hardState: { term: 3, votedFor: null, promiseMs: 1500 } },
+  { type: 'save-hard-state', hardState: { term: 3, votedFor: null, promiseMs: 1500, lostUpTo: null } },
   { type: 'truncate', fromIndex: 20 },
   { type: 'append', entries: sampleEntries(3, 20, 25) },
   { type: 'purge', upTo: logId(1, 4) },
-  { type: 'save-hard-state', hardState: { term: 4, votedFor: 1, promiseMs: 1500 } },
+  { type: 'save-hard-state', hardState: { term: 4, votedFor: 1, promiseMs: 1500, lostUpTo: null } },
   { type: 'append', entries: [sampleEntry(4, 25)] },
   { type: 'truncate', fromIndex: 23 },
   { type: 'append', entries: sampleEntries(4, 23, 40, 1000) },
@@ -75,9 +75,9 @@ export const crashChecks: Checks<LogStoreWorld> = {
     for (const [position, turns] of CRASH_TURNS.entries()) {
       const [term, { store, state }] = [position + 1, world];
       const first = state.lastLogId.index + 1;
-      abandon(store.saveHardState({ term, votedFor: 7, promiseMs: 1500 }));
+      abandon(store.saveHardState({ term, votedFor: 7, promiseMs: 1500, lostUpTo: null }));
       abandon(store.append(sampleEntries(term, first, first + 3)));
-      abandon(store.saveHardState({ term, votedFor: 7, promiseMs: 1500 }));
+      abandon(store.saveHardState({ term, votedFor: 7, promiseMs: 1500, lostUpTo: null }));
       await letTurnsPass(turns);
       const { hardState, lastLogId } = await world.crashAndReopen(term);
       assert.ok(
@@ -92,7 +92,7 @@ export const crashChecks: Checks<LogStoreWorld> = {
       const [term, { store, state }] = [position + 1, world];
       const first = state.lastLogId.index + 1;
       abandon(store.append(sampleEntries(term, first, first + 3)));
-      abandon(store.saveHardState({ term, votedFor: 7, promiseMs: 1500 }));
+      abandon(store.saveHardState({ term, votedFor: 7, promiseMs: 1500, lostUpTo: null }));
       await letTurnsPass(turns);
       const { hardState, lastLogId } = await world.crashAndReopen(term);
       assert.ok(

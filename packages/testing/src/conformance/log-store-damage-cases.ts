@@ -79,7 +79,7 @@ async function damaged(
 
 /** Writes each part twice, so that there is an older one to fall back to by mistake. */
 async function fill({ store }: LogStoreWorld): Promise<void> {
-  await store.saveHardState({ term: 3, votedFor: 7, promiseMs: 1500 });
+  await store.saveHardState({ term: 3, votedFor: 7, promiseMs: 1500, lostUpTo: null });
   await store.purge(logId(2, FIRST_INDEX - 3));
   await store.append(sampleEntries(2, FIRST_INDEX - 2, FIRST_INDEX));
   await store.purge(logId(2, FIRST_INDEX - 1));
@@ -87,7 +87,7 @@ async function fill({ store }: LogStoreWorld): Promise<void> {
   for (let index = FIRST_INDEX; index <= LAST_INDEX; index += 1) {
     await store.append([sampleEntry(2, index, 200)]);
     if (index === MIDDLE_INDEX) {
-      await store.saveHardState({ term: 4, votedFor: 7, promiseMs: 1500 });
+      await store.saveHardState({ term: 4, votedFor: 7, promiseMs: 1500, lostUpTo: null });
     }
   }
 }

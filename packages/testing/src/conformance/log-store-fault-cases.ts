@@ -13,7 +13,7 @@ import { sampleEntries, sampleLog } from './sample-entries.ts';
 /** Writes that each need the disk, whichever went before. */
 const WRITES: readonly LogWrite[] = [
   { type: 'append', entries: sampleEntries(2, 12, 20, 500) },
-  { type: 'save-hard-state', hardState: { term: 5, votedFor: 3, promiseMs: 1500 } },
+  { type: 'save-hard-state', hardState: { term: 5, votedFor: 3, promiseMs: 1500, lostUpTo: null } },
   { type: 'truncate', fromIndex: 8 },
   { type: 'purge', upTo: logId(2, 4) },
   { type: 'save-identity', clusterId: 'cluster-1' },
@@ -21,7 +21,7 @@ const WRITES: readonly LogWrite[] = [
 
 /** What is there before. */
 const BEFORE: readonly LogWrite[] = [
-  { type: 'save-hard-state', hardState: { term: 2, votedFor: 7, promiseMs: 1500 } },
+  { type: 'save-hard-state', hardState: { term: 2, votedFor: 7, promiseMs: 1500, lostUpTo: null } },
   { type: 'append', entries: sampleLog() },
 ];
 
@@ -139,7 +139,7 @@ async function expectGoesOn(world: LogStoreWorld, before: LogModel): Promise<voi
   const model = await writeAll(
     world,
     [
-      { type: 'save-hard-state', hardState: { term: 90, votedFor: null, promiseMs: 1500 } },
+      { type: 'save-hard-state', hardState: { term: 90, votedFor: null, promiseMs: 1500, lostUpTo: null } },
       { type: 'append', entries: sampleEntries(term + 1, index + 1, index + 4) },
     ],
     before,

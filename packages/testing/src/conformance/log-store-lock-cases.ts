@@ -15,7 +15,7 @@ export const lockChecks: Checks<LogStoreWorld> = {
     await expectRejection(() => second.open(OPEN_OPTIONS), 'STORAGE');
     await world.store.append([sampleEntry(2, 12)]);
     expectEntries(await readAll(world.store), [...LOG, sampleEntry(2, 12)]);
-    await world.store.saveHardState({ term: 3, votedFor: 7, promiseMs: 1500 });
+    await world.store.saveHardState({ term: 3, votedFor: 7, promiseMs: 1500, lostUpTo: null });
   },
 
   'opens a place again that a refused second opener had tried': async (world) => {

@@ -35,7 +35,10 @@ export const writeChecks: Checks<LogStoreWorld> = {
     await store.append(LOG);
     await expectRejection(() => store.append([sampleEntry(2, 13)]), 'STORAGE');
     await expectRejection(() => store.append([sampleEntry(2, 12)]), 'STORAGE');
-    await expectRejection(() => store.saveHardState({ term: 9, votedFor: 1, promiseMs: 1500 }), 'STORAGE');
+    await expectRejection(
+      () => store.saveHardState({ term: 9, votedFor: 1, promiseMs: 1500, lostUpTo: null }),
+      'STORAGE',
+    );
     await expectRejection(() => store.truncate(3), 'STORAGE');
     await expectRejection(() => store.purge(logId(2, 3)), 'STORAGE');
   },
@@ -45,7 +48,7 @@ export const writeChecks: Checks<LogStoreWorld> = {
     const outcomes = await Promise.allSettled([
       store.append([sampleEntry(2, 13)]),
       store.append([sampleEntry(2, 12)]),
-      store.saveHardState({ term: 9, votedFor: 1, promiseMs: 1500 }),
+      store.saveHardState({ term: 9, votedFor: 1, promiseMs: 1500, lostUpTo: null }),
     ]);
     assert.deepEqual(
       outcomes.map(({ status }) => status),
@@ -77,7 +80,10 @@ export const writeChecks: Checks<LogStoreWorld> = {
     await expectRejection(() => store.append([sampleEntry(2, 12)]), 'STORAGE');
     await expectRejection(() => store.truncate(3), 'STORAGE');
     await expectRejection(() => store.purge(logId(2, 3)), 'STORAGE');
-    await expectRejection(() => store.saveHardState({ term: 9, votedFor: 1, promiseMs: 1500 }), 'STORAGE');
+    await expectRejection(
+      () => store.saveHardState({ term: 9, votedFor: 1, promiseMs: 1500, lostUpTo: null }),
+      'STORAGE',
+    );
     await expectRejection(() => store.saveIdentity({ ...state.identity, clusterId: 'c' }), 'STORAGE');
     await expectRejection(() => store.read(1, 2, NO_BYTE_LIMIT), 'STORAGE');
   },
@@ -91,7 +97,7 @@ export const writeChecks: Checks<LogStoreWorld> = {
 
   'finishes the writes under way before it is closed': async ({ store }) => {
     const outcomes: string[] = [];
-    const writes = [store.append(LOG), store.saveHardState({ term: 2, votedFor: 7, promiseMs: 1500 })];
+    const writes = [store.append(LOG), store.saveHardState({ term: 2, votedFor: 7, promiseMs: 1500, lostUpTo: null })];
     const noted = startedEarly(Promise.all(writes.map((write) => write.then(() => outcomes.push('written')))));
     await store.close();
     await noted;
@@ -101,14 +107,31 @@ export const writeChecks: Checks<LogStoreWorld> = {
 
 /** For stores that keep their data. */
 export const reopenedWriteChecks: Checks<LogStoreWorld> = {
+  'keeps the loss mark of a hard state, and its removal': async (world) => {
+    for (const lostUpTo of [logId(2, 11), null]) {
+      const hardState = { term: 2, votedFor: 7, promiseMs: 1500, lostUpTo };
+      await world.store.saveHardState(hardState);
+      assert.deepEqual((await world.reopen()).hardState, hardState);
+    }
+  },
+
   'D-14 the hard state is the last one saved, when reopened': async (world) => {
-    await world.store.saveHardState({ term: 100, votedFor: 1, promiseMs: 1500 });
-    assert.deepEqual({ ...(await world.reopen()).hardState }, { term: 100, votedFor: 1, promiseMs: 1500 });
-    await world.store.saveHardState({ term: 101, votedFor: null, promiseMs: 1500 });
-    await world.store.saveHardState({ term: 102, votedFor: 3, promiseMs: 1500 });
-    assert.deepEqual({ ...(await world.reopen()).hardState }, { term: 102, votedFor: 3, promiseMs: 1500 });
-    await world.store.saveHardState({ term: 103, votedFor: null, promiseMs: 1500 });
-    assert.deepEqual({ ...(await world.reopen()).hardState }, { term: 103, votedFor: null, promiseMs: 1500 });
+    await world.store.saveHardState({ term: 100, votedFor: 1, promiseMs: 1500, lostUpTo: null });
+    assert.deepEqual(
+      { ...(await world.reopen()).hardState },
+      { term: 100, votedFor: 1, promiseMs: 1500, lostUpTo: null },
+    );
+    await world.store.saveHardState({ term: 101, votedFor: null, promiseMs: 1500, lostUpTo: null });
+    await world.store.saveHardState({ term: 102, votedFor: 3, promiseMs: 1500, lostUpTo: null });
+    assert.deepEqual(
+      { ...(await world.reopen()).hardState },
+      { term: 102, votedFor: 3, promiseMs: 1500, lostUpTo: null },
+    );
+    await world.store.saveHardState({ term: 103, votedFor: null, promiseMs: 1500, lostUpTo: null });
+    assert.deepEqual(
+      { ...(await world.reopen()).hardState },
+      { term: 103, votedFor: null, promiseMs: 1500, lostUpTo: null },
+    );
   },
 
   'the committed LogId is the last one saved, or none, when reopened': async (world) => {
@@ -150,7 +173,7 @@ export const reopenedWriteChecks: Checks<LogStoreWorld> = {
   'writes took effect in the order of the calls, when reopened': async (world) => {
     await Promise.all(writeWithoutWaiting(world.store));
     const { hardState, lastPurged, lastLogId } = await world.reopen();
-    assert.deepEqual({ ...hardState }, { term: 3, votedFor: 2, promiseMs: 1500 });
+    assert.deepEqual({ ...hardState }, { term: 3, votedFor: 2, promiseMs: 1500, lostUpTo: null });
     assert.deepEqual({ ...lastPurged }, logId(1, 2));
     assert.deepEqual({ ...lastLogId }, logId(3, 6));
     assert.deepEqual(idsOf(await readAll(world.store)), ['1:3', '2:4', '3:5', '3:6']);
@@ -159,12 +182,12 @@ export const reopenedWriteChecks: Checks<LogStoreWorld> = {
   'writes under way when it was closed are there when reopened': async (world) => {
     const { store } = world;
     const writes = startedEarly(
-      Promise.all([store.append(LOG), store.saveHardState({ term: 2, votedFor: 7, promiseMs: 1500 })]),
+      Promise.all([store.append(LOG), store.saveHardState({ term: 2, votedFor: 7, promiseMs: 1500, lostUpTo: null })]),
     );
     const { hardState, lastLogId } = await world.reopen();
     await writes;
     assert.deepEqual({ ...lastLogId }, logId(2, 11));
-    assert.deepEqual({ ...hardState }, { term: 2, votedFor: 7, promiseMs: 1500 });
+    assert.deepEqual({ ...hardState }, { term: 2, votedFor: 7, promiseMs: 1500, lostUpTo: null });
     expectEntries(await readAll(world.store), LOG);
   },
 
@@ -190,12 +213,12 @@ async function refusesAppend(store: LogStore, log: readonly Entry[], batch: read
 
 function writeWithoutWaiting(store: LogStore): Promise<void>[] {
   return [
-    store.saveHardState({ term: 1, votedFor: 1, promiseMs: 1500 }),
+    store.saveHardState({ term: 1, votedFor: 1, promiseMs: 1500, lostUpTo: null }),
     store.append(sampleEntries(1, 1, 6)),
-    store.saveHardState({ term: 2, votedFor: null, promiseMs: 1500 }),
+    store.saveHardState({ term: 2, votedFor: null, promiseMs: 1500, lostUpTo: null }),
     store.truncate(4),
     store.append(sampleEntries(2, 4, 8)),
-    store.saveHardState({ term: 3, votedFor: 2, promiseMs: 1500 }),
+    store.saveHardState({ term: 3, votedFor: 2, promiseMs: 1500, lostUpTo: null }),
     store.truncate(5),
     store.append([sampleEntry(3, 5)]),
     store.purge(logId(1, 2)),
@@ -210,7 +233,7 @@ async function resolvesInOrder({ store }: LogStoreWorld, { withIdle }: { readonl
     const [term, first] = [round + 1, 100 * round + 1];
     writes.push(
       () => store.append(sampleEntries(term, first, first + 100, round % 2 === 0 ? 5000 : 10)),
-      () => store.saveHardState({ term, votedFor: 7, promiseMs: 1500 }),
+      () => store.saveHardState({ term, votedFor: 7, promiseMs: 1500, lostUpTo: null }),
       () => store.truncate(first + 99),
       () => store.append([sampleEntry(term, first + 99)]),
       () => store.purge(logId(term, first + 9)),

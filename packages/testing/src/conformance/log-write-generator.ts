@@ -41,7 +41,12 @@ export class LogWriteGenerator {
         const { term, votedFor } = model.hardState;
         const isLater = votedFor !== null || random.chance(0.7);
         const nextTerm = isLater ? term + random.integer(1, 3) : term;
-        const hardState = { term: nextTerm, votedFor: random.pick([null, 1, 7]), promiseMs: (nextTerm % 2) * 1500 };
+        const hardState = {
+          term: nextTerm,
+          votedFor: random.pick([null, 1, 7]),
+          promiseMs: (nextTerm % 2) * 1500,
+          lostUpTo: null,
+        };
         return { type, hardState };
       }
       case 'save-committed':

@@ -78,11 +78,30 @@ export class RecordingEvents implements PeerEvents {
 }
 
 export function heartbeat(round: number): HeartbeatRequest {
-  return { type: 'heartbeat-request', term: 1, epoch: 1, round, commitIndex: 0 };
+  return {
+    type: 'heartbeat-request',
+    term: 1,
+    epoch: 1,
+    round,
+    commitIndex: 0,
+    leaderCommitIndex: 0,
+    acknowledged: { term: 0, index: 0 },
+    recovery: null,
+    clusterClockMs: 0,
+  };
 }
 
 export function heartbeatAnswer(round: number): HeartbeatResponse {
-  return { type: 'heartbeat-response', term: 1, epoch: 1, round, verifiedIndex: 0, promiseMs: 1500, clockMs: 0 };
+  return {
+    type: 'heartbeat-response',
+    term: 1,
+    epoch: 1,
+    round,
+    verifiedIndex: 0,
+    promiseMs: 1500,
+    clockMs: 0,
+    recoveryId: 0,
+  };
 }
 
 /** An append with `count` entries of `bytesEach`. */

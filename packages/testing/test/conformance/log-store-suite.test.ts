@@ -180,7 +180,7 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
   'keeps the term without the vote': {
     Store: class extends PlainLogStore {
       override saveHardState({ term }: HardState): Promise<void> {
-        return super.saveHardState({ term, votedFor: null, promiseMs: 0 });
+        return super.saveHardState({ term, votedFor: null, promiseMs: 0, lostUpTo: null });
       }
     },
     caughtBy: ['D-14 the hard state is the last one saved, when reopened'],

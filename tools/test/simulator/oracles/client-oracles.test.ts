@@ -39,7 +39,11 @@ describe('durable log', () => {
     const write = { type: 'append', entries: [blank(1, 1)] } as const;
     journal.issue(write);
     journal.finish(write);
-    const empty = { hardState: { term: 0, votedFor: null, promiseMs: 0 }, lastPurged: NO_LOG_ID, lastLogId: NO_LOG_ID };
+    const empty = {
+      hardState: { term: 0, votedFor: null, promiseMs: 0, lostUpTo: null },
+      lastPurged: NO_LOG_ID,
+      lastLogId: NO_LOG_ID,
+    };
     const isExplained = journal.reopen({ ...empty, identity: noIdentity, committed: NO_LOG_ID }, new LogImage());
     const oracle = new DurableLog(new CommittedLog());
     assertViolates('durable log', () => oracle.opened(viewOf(), isExplained));
@@ -74,7 +78,7 @@ describe('durable log', () => {
 
   test('of writes under way a disk may hold the first few, and only those', () => {
     const one = { type: 'append', entries: [blank(1, 1)] } as const;
-    const two = { type: 'hard-state', hardState: { term: 2, votedFor: 1, promiseMs: 0 } } as const;
+    const two = { type: 'hard-state', hardState: { term: 2, votedFor: 1, promiseMs: 0, lostUpTo: null } } as const;
     const reopened = (found: LogImage): boolean => {
       const journal = new LogJournal();
       journal.issue(one);

@@ -49,7 +49,7 @@ describe('election safety', () => {
   test('a leader that less than a quorum voted for in its term', () => {
     const oracle = new ElectionSafety();
     const votes = (id: number, term: number, votedFor: number): void => {
-      const hardState = { term, votedFor, promiseMs: 0 };
+      const hardState = { term, votedFor, promiseMs: 0, lostUpTo: null };
       oracle.durable(viewOf({ id, disk: diskOf(hardState) }), { type: 'hard-state', hardState });
     };
     const leads = (term: number): void =>
@@ -62,17 +62,25 @@ describe('election safety', () => {
     assertViolates('leaders are elected', () => leads(4));
     // Given in a batch that ended in a later term: that one is on the disk.
     votes(1, 5, 1);
-    const granted = { type: 'vote-response', term: 5, granted: true, lastLogId: logId(1, 1), clockMs: 0 } as const;
+    const granted = {
+      type: 'vote-response',
+      term: 5,
+      granted: true,
+      lastLogId: logId(1, 1),
+      clockMs: 0,
+      lostUpTo: null,
+      clusterClockMs: 0,
+    } as const;
     oracle.sent(viewOf({ id: 3, term: 6 }), 1, granted);
     leads(5);
   });
 
   test('a second vote in a term, written by a later life', () => {
     const oracle = new ElectionSafety();
-    const first = { term: 3, votedFor: 2, promiseMs: 0 };
+    const first = { term: 3, votedFor: 2, promiseMs: 0, lostUpTo: null };
     oracle.durable(viewOf({ disk: diskOf(first) }), { type: 'hard-state', hardState: first });
     oracle.opened(viewOf({ life: 2, disk: diskOf(first) }));
-    const second = { term: 3, votedFor: 1, promiseMs: 0 };
+    const second = { term: 3, votedFor: 1, promiseMs: 0, lostUpTo: null };
     assertViolates('one vote a term', () =>
       oracle.durable(viewOf({ life: 2, disk: diskOf(second) }), { type: 'hard-state', hardState: second }),
     );
@@ -80,7 +88,7 @@ describe('election safety', () => {
 
   test('a disk on which the vote is missing', () => {
     const oracle = new ElectionSafety();
-    const first = { term: 3, votedFor: 2, promiseMs: 0 };
+    const first = { term: 3, votedFor: 2, promiseMs: 0, lostUpTo: null };
     oracle.durable(viewOf({ disk: diskOf(first) }), { type: 'hard-state', hardState: first });
     assertViolates('one vote a term', () => oracle.opened(viewOf({ life: 2, disk: diskOf({ term: 3 }) })));
   });
@@ -92,29 +100,36 @@ describe('terms', () => {
 
   test('a term that nobody campaigned for', () => {
     const oracle = new ElectionSafety();
-    enters(oracle, 1, { term: 3, votedFor: 1, promiseMs: 0 });
-    enters(oracle, 2, { term: 3, votedFor: null, promiseMs: 0 });
-    assertViolates('terms begin with a candidate', () => enters(oracle, 2, { term: 4, votedFor: null, promiseMs: 0 }));
+    enters(oracle, 1, { term: 3, votedFor: 1, promiseMs: 0, lostUpTo: null });
+    enters(oracle, 2, { term: 3, votedFor: null, promiseMs: 0, lostUpTo: null });
+    assertViolates('terms begin with a candidate', () =>
+      enters(oracle, 2, { term: 4, votedFor: null, promiseMs: 0, lostUpTo: null }),
+    );
   });
 
   test('a candidate may be heard before its vote for itself is written', () => {
     const oracle = new ElectionSafety();
     oracle.settled(viewOf({ id: 1, role: 'candidate', term: 3 }));
-    assert.doesNotThrow(() => enters(oracle, 2, { term: 3, votedFor: null, promiseMs: 0 }));
+    assert.doesNotThrow(() => enters(oracle, 2, { term: 3, votedFor: null, promiseMs: 0, lostUpTo: null }));
   });
 
   test('a candidate of an earlier term may be heard late', () => {
     const oracle = new ElectionSafety();
-    enters(oracle, 1, { term: 5, votedFor: 1, promiseMs: 0 });
-    enters(oracle, 2, { term: 4, votedFor: 3, promiseMs: 0 });
-    assertViolates('terms begin with a candidate', () => enters(oracle, 2, { term: 6, votedFor: 3, promiseMs: 0 }));
+    enters(oracle, 1, { term: 5, votedFor: 1, promiseMs: 0, lostUpTo: null });
+    enters(oracle, 2, { term: 4, votedFor: 3, promiseMs: 0, lostUpTo: null });
+    assertViolates('terms begin with a candidate', () =>
+      enters(oracle, 2, { term: 6, votedFor: 3, promiseMs: 0, lostUpTo: null }),
+    );
   });
 });
 
 test('a claim may lift the term, but not to its end', () => {
   const oracle = new ElectionSafety();
   const enters = (term: number): void =>
-    oracle.issued(viewOf({}), { type: 'hard-state', hardState: { term, votedFor: null, promiseMs: 0 } });
+    oracle.issued(viewOf({}), {
+      type: 'hard-state',
+      hardState: { term, votedFor: null, promiseMs: 0, lostUpTo: null },
+    });
   oracle.forged({ type: 'timeout-now', term: Number.MAX_SAFE_INTEGER });
   enters(0.75 * 2 ** 52);
   assertViolates('terms begin with a candidate', () => enters(0.75 * 2 ** 52 + 1));
@@ -128,7 +143,7 @@ describe('kept promises', () => {
   });
 
   const votes = (oracle: KeptPromises, init: ViewInit, votedFor: number): void =>
-    oracle.issued(viewOf(init), { type: 'hard-state', hardState: { term: 4, votedFor, promiseMs: 0 } });
+    oracle.issued(viewOf(init), { type: 'hard-state', hardState: { term: 4, votedFor, promiseMs: 0, lostUpTo: null } });
 
   test('a vote while a leader relies on silence, for another node or for itself', () => {
     for (const votedFor of [1, 2]) {
@@ -147,7 +162,15 @@ describe('kept promises', () => {
 });
 
 describe('durable promises', () => {
-  const vote = { type: 'vote-response', term: 3, granted: true, lastLogId: NO_LOG_ID, clockMs: 0 } as const;
+  const vote = {
+    type: 'vote-response',
+    term: 3,
+    granted: true,
+    lastLogId: NO_LOG_ID,
+    clockMs: 0,
+    lostUpTo: null,
+    clusterClockMs: 0,
+  } as const;
   const ack = {
     type: 'append-response',
     term: 3,

@@ -105,3 +105,26 @@ export const snapshotCommand: Command = {
   options: CLUSTER_OPTIONS,
   run: async (call) => await change(call, 'snapshot', {}, 'the snapshot is stored'),
 };
+
+export const acceptLogLossCommand: Command = {
+  name: 'accept-log-loss',
+  summary: 'let a node that may have lost entries vote normally, at the risk of losing writes',
+  usage: ['--url URL --token-file FILE'],
+  about: [
+    'For the node at the URL, which must report LOG_INCOMPLETE and have no leader. Such a node recovers by itself once all voters are running, so use this only if a voter is permanently lost.',
+    'Acknowledged writes that only this node and the lost voter had are then lost.',
+  ],
+  options: [...CLUSTER_OPTIONS, TIMEOUT],
+  run: async (call) => await change(call, 'accept-log-loss', {}, 'the node votes normally again'),
+};
+
+export const acceptClockJumpCommand: Command = {
+  name: 'accept-clock-jump',
+  summary: "let the time in the log follow a jump of the voters' wall clocks",
+  usage: ['--url URL --token-file FILE'],
+  about: [
+    'For a cluster whose leader reports CLOCK_SKEW. Check the clocks first: the time in the log never decreases, so a jump forward cannot be undone.',
+  ],
+  options: [...CLUSTER_OPTIONS, TIMEOUT],
+  run: async (call) => await change(call, 'accept-clock-jump', {}, 'the time in the log follows the wall clocks again'),
+};

@@ -10,7 +10,7 @@ import type { Progress } from '../leader/progress.ts';
 import type { AppendRequest, AppendResponse } from '../message.ts';
 import { appendToLog, truncateLog } from '../role/append.ts';
 import { commitTo } from '../role/commit.ts';
-import { followLeader } from '../role/follower.ts';
+import { followLeader, noteLeaderCommit } from '../role/follower.ts';
 
 /** The request is of this term, so from its leader. Entries are acknowledged only once durable. */
 export function handleAppendRequest(core: Core, from: NodeId, request: AppendRequest, replyId: number): void {
@@ -23,7 +23,7 @@ export function handleAppendRequest(core: Core, from: NodeId, request: AppendReq
     out.send(from, answer(core, request), replyId);
     return;
   }
-  state.leaderCommitIndex = request.commitIndex;
+  noteLeaderCommit(core, request.commitIndex);
   const { prevLogId, entries } = sinceCommit(core, request);
   if (!state.log.has(prevLogId)) {
     const response = conflict(core, request, prevLogId);
@@ -142,7 +142,7 @@ export function handleAppendResponse(core: Core, leader: Leader, from: NodeId, r
 }
 
 export function onAccepted(core: Core, leader: Leader, progress: Progress, matchIndex: LogIndex): void {
-  if (progress.isDiverged || matchIndex > core.state.log.lastIndex) {
+  if (matchIndex > core.state.log.lastIndex) {
     return;
   }
   if (progress.acknowledge(matchIndex, leader.rounds.current)) {
@@ -164,8 +164,8 @@ function onRefused(core: Core, progress: Progress, response: AppendResponse): vo
   if (progress.state === 'snapshot' || response.conflictHint === null) {
     return;
   }
+  // Either the rejection is stale, or the peer has lost entries. The next heartbeat reveals a loss.
   if (response.prevIndex <= progress.matchIndex) {
-    detectLoss(core, progress, response);
     return;
   }
   if (progress.state === 'probe' && response.prevIndex !== progress.nextIndex - 1) {
@@ -181,17 +181,4 @@ function lastPossibleMatch({ state }: Core, hint: LogId, refusedIndex: LogIndex)
     return maxIndex;
   }
   return state.log.lastIndexWithTermAtMost(hint.term, maxIndex);
-}
-
-/** The peer refused what it had acknowledged: either the refusal is stale, or the peer lost its log. */
-function detectLoss(core: Core, progress: Progress, response: AppendResponse): void {
-  const isCurrent = response.round > progress.matchRound;
-  if (!isCurrent || response.lastIndex >= progress.matchIndex || progress.isDiverged) {
-    return;
-  }
-  const { peer, matchIndex } = progress;
-  core.out.add({ type: 'peer-diverged', peer, matchIndex, lastIndex: response.lastIndex });
-  progress.isDiverged = true;
-  // Lost entries must not count towards a quorum.
-  progress.matchIndex = 0;
 }

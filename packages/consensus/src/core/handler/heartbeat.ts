@@ -5,13 +5,18 @@ import { noteContact } from '../leader/contact.ts';
 import type { Leader } from '../leader/leader.ts';
 import type { Progress } from '../leader/progress.ts';
 import { askAgain } from '../leader/send-appends.ts';
+import { restartProgress } from '../leader/sync-progress.ts';
 import type { HeartbeatRequest, HeartbeatResponse } from '../message.ts';
 import { commitTo } from '../role/commit.ts';
-import { followLeader } from '../role/follower.ts';
-import { clockMs, noteClock } from '../role/log-time.ts';
+import { followLeader, noteLeaderCommit } from '../role/follower.ts';
+import { checkForLoss } from '../role/log-loss.ts';
+import { clockMs, followClusterClock, noteClock } from '../role/log-time.ts';
 
 export function handleHeartbeatRequest(core: Core, from: NodeId, request: HeartbeatRequest, replyId: number): void {
   followLeader(core, from);
+  noteLeaderCommit(core, request.leaderCommitIndex);
+  checkForLoss(core, from, request);
+  followClusterClock(core, request.clusterClockMs);
   core.state.isMatched = request.commitIndex > 0;
   commitTo(core, Math.min(request.commitIndex, core.state.verifiedIndex));
   reply(core, from, request, replyId);
@@ -23,22 +28,26 @@ export function refuseHeartbeat(core: Core, from: NodeId, request: HeartbeatRequ
 }
 
 function reply(core: Core, to: NodeId, request: HeartbeatRequest, replyId: number): void {
-  const { hardState, verifiedIndex } = core.state;
+  const { hardState, verifiedIndex, recoveryId } = core.state;
   const { epoch, round } = request;
   const { term } = hardState;
   const promiseMs = request.term === term ? core.options.electionTimeoutMinMs : 0;
   core.out.send(
     to,
-    { type: 'heartbeat-response', term, epoch, round, verifiedIndex, promiseMs, clockMs: clockMs(core) },
+    { type: 'heartbeat-response', term, epoch, round, verifiedIndex, promiseMs, clockMs: clockMs(core), recoveryId },
     replyId,
   );
 }
 
 export function handleHeartbeatResponse(core: Core, leader: Leader, from: NodeId, response: HeartbeatResponse): void {
-  const progress = leader.progress.get(from);
-  if (progress === undefined || progress.epoch !== response.epoch) {
+  const known = leader.progress.get(from);
+  if (known === undefined || known.epoch !== response.epoch) {
     return;
   }
+  const { recoveryId } = response;
+  const isNewLoss = recoveryId !== 0 && recoveryId !== known.recovery?.id;
+  const progress = isNewLoss ? restartProgress(core, leader, known, recoveryId) : known;
+  progress.isRecovering = recoveryId !== 0;
   if (response.round > progress.ackedRound) {
     const tookMs = core.time.nowMs - leader.rounds.sentMs(response.round);
     progress.roundTripMs = Math.min(tookMs, core.options.electionTimeoutMinMs);

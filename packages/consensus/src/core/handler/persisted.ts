@@ -1,6 +1,7 @@
 /** Writes became durable: only now does this node count itself. */
 import type { Core } from '../context.ts';
 import { campaign, countOwnVote } from '../role/candidate.ts';
+import { clearLossMarkIfRefilled } from '../role/log-loss.ts';
 import { isLeaderLive } from '../role/own-role.ts';
 import { finishInstallation } from './install-snapshot.ts';
 
@@ -14,6 +15,7 @@ export function handlePersisted(core: Core, seq: number): void {
   if (state.installing !== null && seq >= state.installing.seq) {
     finishInstallation(core);
   }
+  clearLossMarkIfRefilled(core);
   if (state.initializing !== null && seq >= state.initializing.seq) {
     const { id } = state.initializing;
     state.initializing = null;

@@ -14,7 +14,8 @@ export function handlePreVoteRequest(core: Core, from: NodeId, request: PreVoteR
   const mayVote = request.term > hardState.term || (request.term === hardState.term && hardState.votedFor === null);
   const granted = !isLive && mayVote && isUpToDate(core, request.lastLogId);
   const term = granted ? request.term : hardState.term;
-  core.out.send(from, { type: 'pre-vote-response', term, granted, lastLogId: log.lastLogId() }, replyId);
+  const { lostUpTo } = hardState;
+  core.out.send(from, { type: 'pre-vote-response', term, granted, lastLogId: log.lastLogId(), lostUpTo }, replyId);
 }
 
 export function handlePreVoteResponse(core: Core, from: NodeId, response: PreVoteResponse): void {
@@ -29,5 +30,5 @@ export function handlePreVoteResponse(core: Core, from: NodeId, response: PreVot
   if (response.granted && response.term !== hardState.term + 1) {
     return;
   }
-  countVote(core, from, response.granted);
+  countVote(core, from, response);
 }

@@ -6,7 +6,7 @@ import { quorumContactMs } from '../leader/lease.ts';
 import type { VoteRequest, VoteResponse } from '../message.ts';
 import { countVote } from '../role/candidate.ts';
 import { liftTerm } from '../role/lift-term.ts';
-import { clockMs } from '../role/log-time.ts';
+import { clockMs, clusterClockMs, noteVoterClocks } from '../role/log-time.ts';
 import { isLeaderLive, resetElectionTimer } from '../role/own-role.ts';
 import { saveHardState } from '../role/save-hard-state.ts';
 
@@ -20,15 +20,22 @@ export function handleVoteRequest(core: Core, from: NodeId, request: VoteRequest
   if (!isLive && request.term > state.hardState.term) {
     liftTerm(core, from, request.term);
   }
-  const { term, votedFor } = state.hardState;
+  const { term, votedFor, lostUpTo } = state.hardState;
   const granted =
     !isLive &&
     request.term === term &&
     (votedFor === null || votedFor === from) &&
     state.role.name !== 'leader' &&
     isUpToDate(core, request.lastLogId);
-  const lastLogId = state.log.lastLogId();
-  const response: VoteResponse = { type: 'vote-response', term, granted, lastLogId, clockMs: clockMs(core) };
+  const response: VoteResponse = {
+    type: 'vote-response',
+    term,
+    granted,
+    lastLogId: state.log.lastLogId(),
+    lostUpTo,
+    clockMs: clockMs(core),
+    clusterClockMs: clusterClockMs(core),
+  };
   if (!granted) {
     out.send(from, response, replyId);
     return;
@@ -61,8 +68,8 @@ export function handleVoteResponse(core: Core, from: NodeId, response: VoteRespo
   if (role.name !== 'candidate') {
     return;
   }
-  role.ballot.clocks.set(from, response.clockMs - core.time.nowMs);
-  countVote(core, from, response.granted);
+  noteVoterClocks(core, role.ballot, from, response);
+  countVote(core, from, response);
 }
 
 /** A leader that has just heard from a quorum counts as live, and refuses votes too. */

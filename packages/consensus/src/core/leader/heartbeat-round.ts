@@ -1,6 +1,8 @@
 /** Heartbeat rounds: they keep followers from campaigning, prove leadership for reads, and carry the commit index. */
 import type { Core } from '../context.ts';
 import type { NodeId } from '../ids.ts';
+import { logId } from '../ids.ts';
+import { clusterClockMs } from '../role/log-time.ts';
 import type { Leader } from './leader.ts';
 import type { Progress } from './progress.ts';
 
@@ -46,12 +48,16 @@ export function usableCommit(core: Core, progress: Progress): number {
 function sendHeartbeat(core: Core, leader: Leader, progress: Progress): void {
   const commitIndex = usableCommit(core, progress);
   progress.sentCommitIndex = Math.max(progress.sentCommitIndex, commitIndex);
-  const { epoch } = progress;
+  const { epoch, matchIndex, recovery } = progress;
   core.out.send(progress.peer, {
     type: 'heartbeat-request',
     term: leader.term,
     epoch,
     round: leader.rounds.current,
     commitIndex,
+    leaderCommitIndex: core.state.commitIndex,
+    acknowledged: logId(core.state.log.termAt(matchIndex) ?? 0, matchIndex),
+    recovery,
+    clusterClockMs: clusterClockMs(core),
   });
 }

@@ -15,8 +15,10 @@ export interface QueuedChange {
 
 /** A wall clock is stored as its offset from this node's monotonic clock. */
 export interface LogTime {
-  /** The median of the voters' clocks. */
+  /** The clock that the log follows: the median of the voters' clocks, without a jump forward that is held back. */
   aheadMs: number;
+  /** How far the median has jumped away from the cluster clock; negative if backwards, 0 if no jump is held back. */
+  heldJumpMs: number;
   /** The log's time, which never decreases, as of the monotonic time `atMs`. */
   timeMs: number;
   atMs: number;

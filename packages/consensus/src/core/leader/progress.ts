@@ -1,6 +1,7 @@
 /** What the leader knows about one peer, and what it may send to it. */
 import type { LogIndex, NodeId } from '../ids.ts';
 import type { Input } from '../input.ts';
+import type { HeartbeatRequest } from '../message.ts';
 import { Inflights } from './inflights.ts';
 
 /**
@@ -37,10 +38,7 @@ export class Progress {
   readonly inflights: Inflights;
   /** Starts as `probe`, and changes only through the `become` methods. */
   state: ProgressState = 'probe';
-  /**
-   * Everything up to here is durable on the peer. At most the leader's last index. Never decreases, except to 0 when
-   * the peer is found to have diverged.
-   */
+  /** Everything up to here is durable on the peer. At most the leader's last index. Never decreases. */
   matchIndex: LogIndex = 0;
   /** The heartbeat round when `matchIndex` last changed: later refusals are not stale. At most the current one. */
   matchRound = 0;
@@ -85,8 +83,10 @@ export class Progress {
   isHeldBack = false;
   /** Set for a peer that is no longer a member: it gets the log up to the entry that removed it, then no more. */
   removedAt: { readonly index: LogIndex; readonly deadlineMs: number } | null = null;
-  /** The peer lost entries that it had acknowledged, and gets no more in this epoch. Never reset. */
-  isDiverged = false;
+  /** Set if this epoch began because the peer reported a loss mark. Sent with every heartbeat. */
+  recovery: HeartbeatRequest['recovery'] = null;
+  /** True if the peer's latest heartbeat response reported a loss mark. */
+  isRecovering = false;
 
   constructor({ peer, epoch, nextIndex, nowMs, limits }: ProgressInit) {
     this.peer = peer;

@@ -16,7 +16,7 @@ export function sendAppends(core: Core, leader: Leader): void {
 
 function sendTo(core: Core, leader: Leader, progress: Progress): void {
   progress.isHeldBack = false;
-  if (progress.isDiverged || progress.state === 'snapshot') {
+  if (progress.state === 'snapshot') {
     return;
   }
   const { log } = core.state;

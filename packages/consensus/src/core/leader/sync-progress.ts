@@ -1,5 +1,6 @@
 /** Keeps the leader's view of its peers in step with the effective membership. */
 import type { Core } from '../context.ts';
+import type { NodeId } from '../ids.ts';
 import type { Leader } from './leader.ts';
 import { Progress } from './progress.ts';
 
@@ -18,17 +19,7 @@ export function syncProgress(core: Core, leader: Leader): void {
     if (known !== undefined && known.removedAt === null) {
       continue;
     }
-    leader.progress.set(
-      id,
-      new Progress({
-        peer: id,
-        epoch: leader.nextEpoch,
-        nextIndex: state.log.lastIndex + 1,
-        nowMs: time.nowMs,
-        limits: options,
-      }),
-    );
-    leader.nextEpoch += 1;
+    startEpoch(core, leader, id);
   }
   for (const [id, progress] of leader.progress) {
     if (effective.membership.nodes.has(id) || progress.removedAt !== null) {
@@ -37,6 +28,26 @@ export function syncProgress(core: Core, leader: Leader): void {
     const deadlineMs = time.nowMs + options.electionTimeoutMaxMs;
     progress.removedAt = { index: effective.logId.index, deadlineMs };
   }
+}
+
+/**
+ * The peer may have lost entries that it acknowledged (see `log-loss.ts`). A new epoch discards its acknowledgements,
+ * including those still in flight, and replication starts again with a probe.
+ */
+export function restartProgress(core: Core, leader: Leader, before: Progress, recoveryId: number): Progress {
+  const progress = startEpoch(core, leader, before.peer);
+  progress.removedAt = before.removedAt;
+  progress.recovery = { id: recoveryId, upTo: core.state.log.lastLogId() };
+  core.out.add({ type: 'peer-recovering', peer: before.peer });
+  return progress;
+}
+
+function startEpoch({ state, options, time }: Core, leader: Leader, peer: NodeId): Progress {
+  const nextIndex = state.log.lastIndex + 1;
+  const progress = new Progress({ peer, epoch: leader.nextEpoch, nextIndex, nowMs: time.nowMs, limits: options });
+  leader.progress.set(peer, progress);
+  leader.nextEpoch += 1;
+  return progress;
 }
 
 /** Forgets removed peers that know of their removal, or had their time. */

@@ -8,7 +8,8 @@ import { ReadQueue } from '../leader/read-queue.ts';
 import { Rounds } from '../leader/rounds.ts';
 import { syncProgress } from '../leader/sync-progress.ts';
 import { appendToLog } from './append.ts';
-import { followClocks, nextTimeMs } from './log-time.ts';
+import { clearLossMark } from './log-loss.ts';
+import { nextTimeMs, startClock } from './log-time.ts';
 import { setRole } from './own-role.ts';
 import type { Ballot } from './role.ts';
 import { settleTransfer } from './settle-transfer.ts';
@@ -25,7 +26,7 @@ export function becomeLeader(core: Core, clocks: Ballot['clocks']): void {
     rounds: new Rounds(),
     reads: new ReadQueue(),
     nextEpoch: 1,
-    time: { aheadMs: 0, timeMs: state.lastTimeMs, atMs: time.nowMs },
+    time: { aheadMs: 0, heldJumpMs: 0, timeMs: state.lastTimeMs, atMs: time.nowMs },
     wrongClocks: new Set(),
     nextHeartbeatMs: time.nowMs,
     heldUntilMs: Number.POSITIVE_INFINITY,
@@ -41,16 +42,13 @@ export function becomeLeader(core: Core, clocks: Ballot['clocks']): void {
     leader.change = { id: null };
   }
   setRole(core, { name: 'leader', leader }, state.nodeId);
+  state.lastLedTerm = term;
+  // The election has shown that this log has every committed entry.
+  clearLossMark(core);
   // Any transfer that this node started in an earlier term has failed.
   settleTransfer(core, null);
   syncProgress(core, leader);
-  for (const [id, aheadMs] of clocks) {
-    const progress = leader.progress.get(id);
-    if (progress !== undefined) {
-      progress.clockAheadMs = aheadMs;
-    }
-  }
-  followClocks(core, leader);
+  startClock(core, leader, clocks);
   appendToLog(core, [blankEntry(logId(term, blankIndex), nextTimeMs(core, leader))]);
   startRound(core, leader);
 }

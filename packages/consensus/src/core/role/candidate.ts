@@ -2,12 +2,16 @@
 import type { Core } from '../context.ts';
 import type { NodeId } from '../ids.ts';
 import { voterIds } from '../membership/membership.ts';
+import type { VoteResponse } from '../message.ts';
 import { quorumVote } from '../quorum/joint.ts';
 import { becomeLeader } from './become-leader.ts';
 import { becomeFollower } from './follower.ts';
+import { isSafeMajority } from './log-loss.ts';
 import { isOwnVoter, resetElectionTimer, setRole } from './own-role.ts';
 import type { Ballot } from './role.ts';
 import { saveHardState } from './save-hard-state.ts';
+
+type Vote = Pick<VoteResponse, 'granted' | 'lostUpTo'>;
 
 /** The election timeout passed, or the user or a leader asked for an election. */
 export function campaign(core: Core, { transfer }: { readonly transfer: boolean }): void {
@@ -24,7 +28,8 @@ export function campaign(core: Core, { transfer }: { readonly transfer: boolean 
 /** Asks whether a candidacy would succeed. Changes no term anywhere (thesis §9.6). */
 function becomePreCandidate(core: Core): void {
   const { state } = core;
-  const ballot: Ballot = { votes: new Map([[state.nodeId, true]]), clocks: new Map() };
+  const ballot = emptyBallot();
+  recordVote(ballot, state.nodeId, { granted: true, lostUpTo: state.hardState.lostUpTo });
   resetElectionTimer(core);
   setRole(core, { name: 'pre-candidate', ballot }, null);
   const term = state.hardState.term + 1;
@@ -41,7 +46,7 @@ function becomeCandidate(core: Core, transfer: boolean): void {
   saveHardState(core, { term, votedFor: state.nodeId });
   state.verifiedIndex = state.commitIndex;
   resetElectionTimer(core);
-  setRole(core, { name: 'candidate', ballot: { votes: new Map(), clocks: new Map() }, transfer }, null);
+  setRole(core, { name: 'candidate', ballot: emptyBallot(), transfer }, null);
   const lastLogId = state.log.lastLogId();
   for (const to of otherVoters(core)) {
     out.sendWhenDurable(to, { type: 'vote-request', term, lastLogId, transfer });
@@ -52,29 +57,42 @@ function becomeCandidate(core: Core, transfer: boolean): void {
 /** This node's vote of this term is on disk. */
 export function countOwnVote(core: Core): void {
   core.state.ownVoteSeq = null;
-  countVote(core, core.state.nodeId, true);
+  countVote(core, core.state.nodeId, { granted: true, lostUpTo: core.state.hardState.lostUpTo });
 }
 
-/** Counts one answer of a pre-vote or a vote. The first answer of a voter stands. */
-export function countVote(core: Core, from: NodeId, granted: boolean): void {
+/** Counts one answer of a pre-vote or a vote. */
+export function countVote(core: Core, from: NodeId, vote: Vote): void {
   const { role, hardState, membership } = core.state;
   if (role.name !== 'candidate' && role.name !== 'pre-candidate') {
     return;
   }
-  if (!role.ballot.votes.has(from)) {
-    role.ballot.votes.set(from, granted);
-  }
+  recordVote(role.ballot, from, vote);
   const result = quorumVote(membership.effective.membership.configs, role.ballot.votes);
   if (result === 'lost') {
     becomeFollower(core, hardState.term, null);
   }
-  if (result !== 'won') {
+  if (result !== 'won' || !isSafeMajority(core, role.ballot)) {
     return;
   }
   if (role.name === 'pre-candidate') {
     becomeCandidate(core, false);
   } else {
     becomeLeader(core, role.ballot.clocks);
+  }
+}
+
+function emptyBallot(): Ballot {
+  return { votes: new Map(), lossMarks: new Map(), clocks: new Map() };
+}
+
+/** The first answer of a voter stands. */
+function recordVote({ votes, lossMarks }: Ballot, from: NodeId, { granted, lostUpTo }: Vote): void {
+  if (votes.has(from)) {
+    return;
+  }
+  votes.set(from, granted);
+  if (lostUpTo !== null) {
+    lossMarks.set(from, lostUpTo);
   }
 }
 

@@ -1,6 +1,6 @@
 /** Following: what every node falls back to. */
 import type { Core } from '../context.ts';
-import type { NodeId, Term } from '../ids.ts';
+import type { LogIndex, NodeId, Term } from '../ids.ts';
 import { leaveLeadership } from './leave-leadership.ts';
 import { isOwnVoter, resetElectionTimer, setRole } from './own-role.ts';
 import { saveHardState } from './save-hard-state.ts';
@@ -19,6 +19,7 @@ export function becomeFollower(core: Core, term: Term, leaderId: NodeId | null):
   if (term > state.hardState.term) {
     saveHardState(core, { term, votedFor: null });
     state.verifiedIndex = state.commitIndex;
+    state.catchUpIndex = null;
   }
   state.ownVoteSeq = null;
   setRole(core, isOwnVoter(core) ? { name: 'follower' } : { name: 'learner' }, leaderId);
@@ -32,6 +33,9 @@ export function followLeader(core: Core, leaderId: NodeId): void {
   const { state } = core;
   const promiseMs = core.options.electionTimeoutMinMs;
   const name = state.role.name;
+  if (state.leaderId !== leaderId || core.time.nowMs - state.electionResetMs > core.options.electionTimeoutMaxMs) {
+    state.catchUpIndex = null;
+  }
   if (name !== 'follower' && name !== 'learner') {
     becomeFollower(core, state.hardState.term, leaderId);
   } else if (state.leaderId !== leaderId) {
@@ -43,4 +47,10 @@ export function followLeader(core: Core, leaderId: NodeId): void {
   state.quietUntilMs = Math.max(state.quietUntilMs, core.time.nowMs + promiseMs);
   state.electionResetMs = core.time.nowMs;
   settleTransfer(core, leaderId);
+}
+
+/** Records the commit index from a message of the leader. The runtime derives readiness from it. */
+export function noteLeaderCommit({ state }: Core, commitIndex: LogIndex): void {
+  state.leaderCommitIndex = commitIndex;
+  state.catchUpIndex ??= commitIndex;
 }

@@ -1,22 +1,70 @@
 /**
  * Time in the log. It follows the median of the voters' clocks, so that no single clock moves it; it never goes back, and
  * runs a tenth slower while it is ahead. What expires by it does so at about the right time, whoever leads.
+ *
+ * A faulty time server can move all clocks at once, and time that enters the log cannot be taken back. Every node
+ * therefore keeps a cluster clock: the last accepted median, advanced by its own monotonic clock. When the median jumps
+ * away from the cluster clock, the log follows the cluster clock until the median returns or an operator accepts the
+ * jump. Heartbeats and votes carry the cluster clock, so it survives elections and rolling restarts. It is not stored:
+ * after all nodes were stopped, the median is accepted as it is.
  */
 import type { Core } from '../context.ts';
 import type { NodeId } from '../ids.ts';
+import type { StepTime } from '../input.ts';
 import type { Leader } from '../leader/leader.ts';
 import type { Progress } from '../leader/progress.ts';
 import { voterIds } from '../membership/membership.ts';
-import type { HeartbeatResponse } from '../message.ts';
+import type { HeartbeatResponse, VoteResponse } from '../message.ts';
+import type { CoreState } from '../state.ts';
+import type { Ballot } from './role.ts';
 
 const RATE_WHILE_AHEAD = 0.9;
 
 /** Clocks that are synchronised at all are closer to each other. */
-const FAR_OFF_MS = 10_000;
+export const FAR_OFF_MS = 10_000;
 
 /** This node's wall clock, as it is told to others. */
 export function clockMs({ time }: Core): number {
   return Math.max(0, Math.floor(time.wallMs));
+}
+
+/** This node's cluster clock, as it is sent to others; 0 if unknown. */
+export function clusterClockMs({ state, time }: Core): number {
+  return state.clusterOffsetMs === null ? 0 : Math.max(1, Math.floor(time.nowMs + state.clusterOffsetMs));
+}
+
+/** A follower adopts the cluster clock of its leader. */
+export function followClusterClock({ state, time }: Core, leaderClockMs: number): void {
+  const [known, received] = [state.clusterOffsetMs, leaderClockMs - time.nowMs];
+  // A heartbeat that waited in a socket while this process was paused shows an old time.
+  const isDelayed = known !== null && isNear(known, time.wallMs - time.nowMs) && received < known - FAR_OFF_MS;
+  if (leaderClockMs !== 0 && !isDelayed) {
+    state.clusterOffsetMs = received;
+  }
+}
+
+export function noteVoterClocks({ time }: Core, { clocks }: Ballot, from: NodeId, vote: VoteResponse): void {
+  const clusterOffsetMs = vote.clusterClockMs === 0 ? null : vote.clusterClockMs - time.nowMs;
+  clocks.set(from, { wallOffsetMs: vote.clockMs - time.nowMs, clusterOffsetMs });
+}
+
+/**
+ * Starts a new leader's time from the clocks of its ballot. Some voters may have missed that an operator accepted a
+ * jump, so the cluster clock that is closest to the median is used.
+ */
+export function startClock(core: Core, leader: Leader, ballotClocks: Ballot['clocks']): void {
+  const offsets = [core.state.clusterOffsetMs];
+  for (const [id, { wallOffsetMs, clusterOffsetMs }] of ballotClocks) {
+    const progress = leader.progress.get(id);
+    if (progress !== undefined) {
+      progress.clockAheadMs = wallOffsetMs;
+      offsets.push(clusterOffsetMs);
+    }
+  }
+  const medianMs = medianOf(voterClocks(core, leader))?.aheadMs ?? 0;
+  const known = offsets.filter((offsetMs) => offsetMs !== null);
+  core.state.clusterOffsetMs = known.sort((a, b) => Math.abs(a - medianMs) - Math.abs(b - medianMs))[0] ?? null;
+  followClocks(core, leader);
 }
 
 /** The answer was written between the round and now, so a slow one says too little. */
@@ -29,25 +77,64 @@ export function noteClock(core: Core, leader: Leader, progress: Progress, respon
   progress.clockAheadMs = response.clockMs - (sentMs + nowMs) / 2;
 }
 
-/** Of two middle clocks the earlier one counts, so that a single fast clock never does, even among two. */
+/** Lets the log follow the median of the voters' clocks, unless the median has jumped. */
 export function followClocks(core: Core, leader: Leader): void {
-  const { state, time } = core;
-  const clocks: { readonly id: NodeId; readonly aheadMs: number }[] = [];
+  const { state } = core;
+  const clocks = voterClocks(core, leader);
+  const medianMs = medianOf(clocks)?.aheadMs;
+  if (medianMs === undefined) {
+    return;
+  }
+  const acceptedMs = state.clusterOffsetMs ?? medianMs;
+  const isJump = !isNear(medianMs, acceptedMs);
+  // After a jump back, `nextTimeMs` keeps the time moving. The cluster clock alone never moves it forward.
+  leader.time.aheadMs = isJump ? Math.min(acceptedMs, medianMs) : medianMs;
+  leader.time.heldJumpMs = isJump ? Math.round(medianMs - acceptedMs) : 0;
+  // The median of only some clocks may be a wrong one. It must not become the reference that rejects the right one.
+  const voterCount = voterIds(state.membership.effective.membership).length;
+  const agreeing = clocks.filter(({ aheadMs }) => isNear(aheadMs, medianMs));
+  if (state.clusterOffsetMs !== null || clocks.length === voterCount || 2 * agreeing.length > voterCount) {
+    state.clusterOffsetMs = isJump ? acceptedMs : medianMs;
+  }
+  for (const { id, aheadMs } of clocks) {
+    report(core, leader, id, Math.round(aheadMs - medianMs));
+  }
+}
+
+export function acceptClockJump(core: Core, leader: Leader): void {
+  core.state.clusterOffsetMs = medianOf(voterClocks(core, leader))?.aheadMs ?? null;
+  followClocks(core, leader);
+}
+
+/** How far the time of the next entry would be ahead of this node's wall clock. */
+export function clockSkewMs({ clusterOffsetMs, lastTimeMs }: CoreState, { nowMs, wallMs }: StepTime): number {
+  return Math.round(Math.max(clusterOffsetMs === null ? wallMs : nowMs + clusterOffsetMs, lastTimeMs) - wallMs);
+}
+
+interface VoterClock {
+  readonly id: NodeId;
+  readonly aheadMs: number;
+}
+
+/** The wall clocks that this leader knows, earliest first. */
+function voterClocks({ state, time }: Core, leader: Leader): readonly VoterClock[] {
+  const clocks: VoterClock[] = [];
   for (const id of voterIds(state.membership.effective.membership)) {
     const aheadMs = id === state.nodeId ? time.wallMs - time.nowMs : leader.progress.get(id)?.clockAheadMs;
     if (aheadMs !== undefined && aheadMs !== null) {
       clocks.push({ id, aheadMs });
     }
   }
-  clocks.sort((a, b) => a.aheadMs - b.aheadMs);
-  const median = clocks[Math.floor((clocks.length - 1) / 2)];
-  if (median === undefined) {
-    return;
-  }
-  leader.time.aheadMs = median.aheadMs;
-  for (const { id, aheadMs } of clocks) {
-    report(core, leader, id, Math.round(aheadMs - median.aheadMs));
-  }
+  return clocks.sort((a, b) => a.aheadMs - b.aheadMs);
+}
+
+/** Of two middle clocks the earlier one counts, so that a single fast clock never does, even among two. */
+function medianOf(clocks: readonly VoterClock[]): VoterClock | undefined {
+  return clocks[Math.floor((clocks.length - 1) / 2)];
+}
+
+function isNear(aMs: number, bMs: number): boolean {
+  return Math.abs(aMs - bMs) <= FAR_OFF_MS;
 }
 
 /** Reports each wrong clock once. */
@@ -62,7 +149,8 @@ function report(core: Core, { wrongClocks }: Leader, nodeId: NodeId, aheadMs: nu
 
 /** For entries that are appended now. */
 export function nextTimeMs({ state, time: { nowMs } }: Core, { time }: Leader): number {
-  time.timeMs = Math.max(nowMs + time.aheadMs, time.timeMs + (nowMs - time.atMs) * RATE_WHILE_AHEAD);
+  const rate = time.heldJumpMs < 0 ? 1 : RATE_WHILE_AHEAD;
+  time.timeMs = Math.max(nowMs + time.aheadMs, time.timeMs + (nowMs - time.atMs) * rate);
   time.atMs = nowMs;
   return Math.max(Math.floor(time.timeMs), state.lastTimeMs);
 }

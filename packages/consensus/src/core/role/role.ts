@@ -1,5 +1,5 @@
 /** The roles a node can have, and what each one remembers. */
-import type { NodeId } from '../ids.ts';
+import type { LogId, NodeId } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
 
 /**
@@ -15,8 +15,10 @@ export type RoleName = 'learner' | 'follower' | 'pre-candidate' | 'candidate' | 
 /** Answers so far, this node's included once it is durable. */
 export interface Ballot {
   readonly votes: Map<NodeId, boolean>;
-  /** The offsets of the responders' wall clocks from this node's monotonic clock, ms. */
-  readonly clocks: Map<NodeId, number>;
+  /** The loss marks that came with the votes. */
+  readonly lossMarks: Map<NodeId, LogId>;
+  /** The responders' wall clocks and cluster clocks, as offsets from this node's monotonic clock. */
+  readonly clocks: Map<NodeId, { readonly wallOffsetMs: number; readonly clusterOffsetMs: number | null }>;
 }
 
 /** A node's role in its term, with the state that belongs to that role. */

@@ -30,7 +30,7 @@ export function canStop(picture: Picture, limits: Limits, nodeId: NodeId): boole
 /** Does it answer, and take entries? One that has lost some that it had confirmed gets no more. */
 export function takesPart({ id: ownId, replication }: Picture, { electionTimeoutMinMs }: Limits, id: NodeId): boolean {
   const peer = replication?.get(id);
-  return id === ownId || (peer !== undefined && peer.contactAgeMs < electionTimeoutMinMs && !peer.isDiverged);
+  return id === ownId || (peer !== undefined && peer.contactAgeMs < electionTimeoutMinMs && !peer.isRecovering);
 }
 
 /** How many of those that count are more than a majority needs, in each set of voters that decides. */

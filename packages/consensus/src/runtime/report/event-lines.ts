@@ -92,11 +92,11 @@ const LINES: {
     message: `node ${peer} and this node refuse each other: ${error.message}`,
     fields: { peer, error },
   }),
-  'peer-diverged': ({ peer, matchIndex, lastIndex }) => ({
-    level: 'error',
-    subject: `node ${peer}`,
-    message: `node ${peer} acknowledged entries up to ${matchIndex} and has them up to ${lastIndex}: replace it`,
-    fields: { peer, matchIndex, lastIndex },
+  'peer-recovering': ({ peer }) => ({
+    level: 'warn',
+    subject: `recovery ${peer}`,
+    message: `node ${peer} may have lost entries that it acknowledged, and is receiving them again; check its disk`,
+    fields: { peer },
   }),
   'states-differ': ({ at, checksums }) => {
     const message = `nodes ${[...checksums.keys()].join(', ')} have different states after entry ${at.term}:${at.index}`;

@@ -1,6 +1,6 @@
 /** What happens in a node, for those who watch it. */
 import { frozen } from '../../core/frozen.ts';
-import type { LogId, LogIndex, NodeId, Term } from '../../core/ids.ts';
+import type { LogId, NodeId, Term } from '../../core/ids.ts';
 import type { StoredMembership } from '../../core/membership/membership.ts';
 import type { RoleName } from '../../core/role/role.ts';
 import { callAll } from '../call-all.ts';
@@ -31,12 +31,8 @@ export type NodeEvent =
   | { readonly type: 'waiting'; readonly for: readonly string[] }
   /** Sender and receiver do not belong together, e.g. one of them lost its store. */
   | { readonly type: 'peer-refused'; readonly peer: NodeId; readonly error: Error }
-  | {
-      readonly type: 'peer-diverged';
-      readonly peer: NodeId;
-      readonly matchIndex: LogIndex;
-      readonly lastIndex: LogIndex;
-    }
+  /** A follower may have lost entries that it acknowledged. This leader sends them again. */
+  | { readonly type: 'peer-recovering'; readonly peer: NodeId }
   /** After the same entry nodes have different states; told by the leader, with their checksums. */
   | { readonly type: 'states-differ'; readonly at: LogId; readonly checksums: ReadonlyMap<NodeId, string> }
   /** The wall clock of a voter is so far ahead of the median of all, or behind (negative). Told by the leader. */

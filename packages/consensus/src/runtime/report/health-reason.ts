@@ -11,6 +11,7 @@ export const HEALTH_CODES = [
   'DRAINING',
   'CATCHING_UP',
   'LOG_STALLED',
+  'LOG_INCOMPLETE',
   'SUPERSEDED',
   'LOG_DIVERGED',
   'COPIED_STORE',
@@ -19,6 +20,7 @@ export const HEALTH_CODES = [
   'SNAPSHOTS_FAIL',
   'DISK_SLOW',
   'NO_SPACE',
+  'CLOCK_SKEW',
 ] as const;
 
 /** docs/OPERATIONS.md says of each what to do. */
@@ -28,7 +30,12 @@ export type HealthCode = (typeof HEALTH_CODES)[number];
  * What somebody must look after, while the node serves as well as before. All nodes may have such a reason at once: to send
  * requests to none of them would make it worse.
  */
-export const HEALTH_WARNINGS: ReadonlySet<HealthCode> = new Set(['SNAPSHOTS_FAIL', 'DISK_SLOW', 'NO_SPACE']);
+export const HEALTH_WARNINGS: ReadonlySet<HealthCode> = new Set([
+  'SNAPSHOTS_FAIL',
+  'DISK_SLOW',
+  'NO_SPACE',
+  'CLOCK_SKEW',
+]);
 
 /** Why a node should get no traffic, or what somebody should look after. */
 export interface HealthReason {

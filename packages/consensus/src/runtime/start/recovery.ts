@@ -60,8 +60,10 @@ export async function loadInitialState(parts: RecoveryParts): Promise<StartState
   if (purged.index > lastApplied.index) {
     throw missingEntries(lastApplied, purged, { ...parts, damage });
   }
+  // The state may have applied entries that were lost with the end of the log. They are committed, so it stands.
+  const hasLostTail = logState.hardState.lostUpTo !== null;
   if (last.index < lastApplied.index) {
-    if (parts.stateMachine.isDurable && !isEndOf(restored, lastApplied)) {
+    if (parts.stateMachine.isDurable && !isEndOf(restored, lastApplied) && !hasLostTail) {
       throw olderLog(lastApplied, last);
     }
     await logStore.purge(lastApplied);
@@ -70,8 +72,8 @@ export async function loadInitialState(parts: RecoveryParts): Promise<StartState
   }
   const found = await logIdAt(logStore, lastApplied.index, purged);
   if (found === null || !isSameLogId(found, lastApplied)) {
-    const isInterruptedInstall = found !== null && found !== purged && isEndOf(restored, lastApplied);
-    if (!isInterruptedInstall) {
+    const isLogOutdated = found !== null && found !== purged && (isEndOf(restored, lastApplied) || hasLostTail);
+    if (!isLogOutdated) {
       throw disagreement(lastApplied, found ?? purged);
     }
     await logStore.truncate(lastApplied.index + 1);

@@ -17,8 +17,9 @@ export function reportDivergedLog(
   observer.count('append.contradicted', 1);
   const message =
     `node ${by} leads and sent the entry ${received.term}:${received.index}, but on node ${nodeId} the entry ` +
-    `${committed.term}:${committed.index} is committed there: one of the two lost or exchanged its data. Compare both ` +
-    'with the others, and replace the one that stands alone';
+    `${committed.term}:${committed.index} is committed there: storage has lost or replaced data. Node ${nodeId} may have ` +
+    'the only copy of acknowledged writes, even if all other nodes agree. Keep its data directory, and see ' +
+    '"Diverged logs" in docs/OPERATIONS.md';
   health.state('LOG_DIVERGED', message);
   switches.forbidLeading('LOG_DIVERGED');
 }

@@ -1,6 +1,6 @@
 /**
  * Notices a log that gets nowhere while the node looks well: that of a leader with a quorum, whose writes never end, and
- * that of a follower whose leader has set it aside, whose state grows old.
+ * that of a follower that receives heartbeats but no entries.
  */
 
 import type { ConsensusConfig } from '../../config.ts';
@@ -40,7 +40,7 @@ export class StalledLog {
     if (role === 'leader' || leaderId === null || isMatched) {
       this.#matchedMs = nowMs;
     } else if (nowMs - this.#matchedMs > patienceMs) {
-      health.state('LOG_STALLED', setAside(nodeId, leaderId));
+      health.state('LOG_STALLED', unmatched(nodeId, leaderId));
       return;
     }
     const index = committed.index + 1;
@@ -77,9 +77,9 @@ export class StalledLog {
   }
 }
 
-function setAside(nodeId: number, leaderId: number): string {
+function unmatched(nodeId: number, leaderId: number): string {
   return (
-    `node ${leaderId} leads, but sends node ${nodeId} no entries, and its state grows old: if a snapshot is on its way, ` +
-    `wait; if node ${leaderId} says that this node lost entries, as with an older copy of its directory, replace it`
+    `node ${nodeId} receives heartbeats but no entries from leader ${leaderId}, so its state is stale: ` +
+    `wait if a snapshot is in flight; otherwise check the log messages of node ${leaderId}`
   );
 }

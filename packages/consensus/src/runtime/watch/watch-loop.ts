@@ -9,6 +9,7 @@ import { EventLog } from '../report/event-log.ts';
 import type { SnapshotBuilder } from '../snapshots/snapshot-builder.ts';
 import { CatchingUp } from './catching-up.ts';
 import { LeaderLine } from './leader-line.ts';
+import { checkClockSkew, checkLossMark } from './operator-decisions.ts';
 import { SlowApply } from './slow-apply.ts';
 import { SlowDisk } from './slow-disk.ts';
 import { SlowLeader } from './slow-leader.ts';
@@ -24,6 +25,8 @@ export function watchLoop(host: Host, peers: PeerLoop, disk: DiskLoop, builder: 
     new SlowLeader({ ...host, successor: () => peers.drains.preferredSuccessor() }),
     new SlowApply({ ...host, connection: peers.connection }),
     new CatchingUp(host),
+    { look: () => checkLossMark(host) },
+    { look: () => checkClockSkew(host) },
     new SlowDisk({ ...host, oldestWriteMs }),
     new VersionSwitch(host),
     peers.forwarder,

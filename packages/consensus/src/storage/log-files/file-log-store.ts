@@ -23,8 +23,11 @@ import type { OpenedLog } from './open-log.ts';
 import { openLog } from './open-log.ts';
 import { SEGMENT_BYTES_MIN } from './segment-writer.ts';
 
-/** If no write carries the commit position for this long, it is written alone, so that backups are complete. */
-const COMMITTED_WAIT_MS = 100;
+/**
+ * The delay of the two lazy writes: the commit position, if no batch has carried it by then, and the high-water mark.
+ * It is also the window in which the log cannot notice that the disk dropped a whole write.
+ */
+const LAZY_WRITE_MS = 100;
 
 /** Where a log is kept. */
 export interface FileLogStoreOptions {
@@ -68,8 +71,8 @@ export class FileLogStore implements LogStore {
   /** The log as it will be when all writes under way are done. */
   #outline = new LogOutline();
   #identity: StoreIdentity | null = null;
-  /** Fires when the commit position must be written; `end` triggers that at once. */
-  #noteTimer: { readonly handle: TimerHandle; readonly end: () => void } | null = null;
+  #lazyTimer: TimerHandle | null = null;
+  #onFailure: LogStoreOpenOptions['onFailure'];
   #isOpened = false;
   #storageTimeoutMs: number | undefined;
   #failure: unknown = null;
@@ -98,6 +101,7 @@ export class FileLogStore implements LogStore {
       throw new StorageError(`${this.#directory} is open already: each node needs its own`);
     }
     this.#isOpened = true;
+    this.#onFailure = options.onFailure;
     this.#storageTimeoutMs = options.storageTimeoutMs;
     try {
       if (this.#isLocking) {
@@ -144,15 +148,7 @@ export class FileLogStore implements LogStore {
 
   async saveCommitted(committed: LogId): Promise<void> {
     this.#writable('saveCommitted').writer.carry({ type: 'committed', committed });
-    if (this.#noteTimer !== null) {
-      return;
-    }
-    // The call waits for the write, so that a failure is reported.
-    await new Promise<void>((end) => {
-      this.#noteTimer = { handle: this.#timers.setTimer(COMMITTED_WAIT_MS, end), end };
-    });
-    this.#noteTimer = null;
-    await this.#noteCommitted();
+    this.#scheduleLazyWrites();
   }
 
   async append(entries: readonly Entry[]): Promise<void> {
@@ -225,6 +221,7 @@ export class FileLogStore implements LogStore {
       this.#failure ??= error;
       throw error;
     }
+    this.#scheduleLazyWrites();
   }
 
   #writable(action: string): OpenedLog {
@@ -237,15 +234,31 @@ export class FileLogStore implements LogStore {
     return this.#log;
   }
 
-  async #noteCommitted(): Promise<void> {
-    if (this.#failure === null && this.#log?.writer.isCarrying === true) {
-      await this.#write(this.#log, null);
+  #scheduleLazyWrites(): void {
+    if (this.#lazyTimer !== null || this.#closing !== null) {
+      return;
+    }
+    this.#lazyTimer = this.#timers.setTimer(LAZY_WRITE_MS, () => {
+      this.#lazyTimer = null;
+      this.#writeLazily().catch((error: unknown) => {
+        this.#failure ??= error;
+        this.#onFailure?.(error);
+      });
+    });
+  }
+
+  async #writeLazily(): Promise<void> {
+    const writer = this.#failure === null ? this.#log?.writer : undefined;
+    if (writer?.isCarrying === true) {
+      await writer.write(null);
+    }
+    if (this.#closing === null) {
+      await writer?.advanceHighWater();
     }
   }
 
   async #close(): Promise<void> {
-    this.#noteTimer?.handle.cancel();
-    this.#noteTimer?.end();
+    this.#lazyTimer?.cancel();
     try {
       await this.#log?.close();
     } finally {

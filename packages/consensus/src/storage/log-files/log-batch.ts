@@ -10,10 +10,20 @@
  *   24  frames: records of entries, and changes
  * ```
  *
- * 24 zeros follow, in the same write, where the head of the next batch will be. Whatever else is found there was torn.
+ * An end marker follows in the same write, where the head of the next batch will be. A log that ends in anything else,
+ * including zeros, has lost its last write.
+ *
+ * ```text
+ *    0  CRC-32 of the batch's number as a u64 and of bytes 4 to 23, counted on from that of the segment's header : u32
+ *    4  format version : u8 | 24 : u8 | 5A 4C
+ *    8  the highest LogId in the log before or after the batch : u64 | u64
+ * ```
  */
+import { ByteReader } from '../../codec/byte-reader.ts';
 import { putCounter, putU32 } from '../../codec/byte-writer.ts';
 import { crcIn, crcOf } from '../../codec/crc.ts';
+import { corruptionErrorIn } from '../../codec/make-error.ts';
+import type { LogId } from '../../core/ids.ts';
 import { FRAME_VERSION } from './log-change.ts';
 
 export const BATCH_HEAD_BYTES = 24;
@@ -21,6 +31,7 @@ export const BATCH_KIND = 16;
 
 /** What `findBatch` looks for: version, kind, and two bytes that seldom follow them. */
 const MARK: Uint8Array = new Uint8Array([FRAME_VERSION, BATCH_KIND, 0x5a, 0x4c]);
+const END_MARK: Uint8Array = new Uint8Array([FRAME_VERSION, 24, 0x5a, 0x4c]);
 const MARK_AT = 4;
 const HEAD_CRC_AT = 20;
 const TWO_TO_32 = 0x1_0000_0000;
@@ -41,7 +52,7 @@ export interface FoundBatch {
   readonly isWhole: boolean;
 }
 
-/** How many bytes a batch takes, and the zeros behind it. */
+/** How many bytes a batch takes, with its end marker. */
 export function batchBytes(frames: readonly Uint8Array[]): number {
   return frames.reduce((sum, { byteLength }) => sum + byteLength, 2 * BATCH_HEAD_BYTES);
 }
@@ -51,12 +62,12 @@ export class BatchBuffer {
   #kept: Uint8Array = new Uint8Array(64 * 1024);
 
   /**
-   * Returns the batch and its trailing zeros, after `leadBytes` of zeros; valid until the next call. `crc` is the
+   * Returns the batch and its end marker, after `leadBytes` of zeros; valid until the next call. `crc` is the
    * segment header's checksum, or a function that fills in the lead and returns it.
    */
   assemble(
     frames: readonly Uint8Array[],
-    number: number,
+    { number, upTo }: { readonly number: number; readonly upTo: LogId },
     crc: number | ((lead: Uint8Array) => number),
     leadBytes = 0,
   ): Uint8Array {
@@ -73,7 +84,7 @@ export class BatchBuffer {
     putCounter(batch, 12, number);
     putU32(batch, HEAD_CRC_AT, crcIn(batch, MARK_AT, HEAD_CRC_AT, seed));
     putU32(batch, 0, crcOf(frames, crcIn(batch, MARK_AT, BATCH_HEAD_BYTES, seed)));
-    bytes.fill(0, end);
+    putEndMarker(bytes.subarray(end), { number, upTo }, seed);
     return bytes;
   }
 
@@ -89,6 +100,30 @@ export class BatchBuffer {
     }
     return this.#kept.subarray(0, size);
   }
+}
+
+/** Writes the end marker of batch `number` at the start of `marker`. `crc`: that of the segment's header. */
+export function putEndMarker(marker: Uint8Array, { number, upTo }: { number: number; upTo: LogId }, crc: number): void {
+  // The number only enters the checksum, and is overwritten.
+  putCounter(marker, 8, number);
+  const seed = crcIn(marker, 8, 16, crc);
+  marker.set(END_MARK, MARK_AT);
+  putCounter(marker, 8, upTo.term);
+  putCounter(marker, 16, upTo.index);
+  putU32(marker, 0, crcIn(marker, MARK_AT, BATCH_HEAD_BYTES, seed));
+}
+
+/** The LogId in the end marker of batch `number`; `null` if that marker is not at `offset`. `crc`: as for `batchAt`. */
+export function endMarkerAt(bytes: Uint8Array, offset: number, number: number, crc: number): LogId | null {
+  const marker = bytes.subarray(offset, offset + BATCH_HEAD_BYTES);
+  if (marker.byteLength < BATCH_HEAD_BYTES) {
+    return null;
+  }
+  const numberBytes = new Uint8Array(8);
+  putCounter(numberBytes, 0, number);
+  const reader = new ByteReader(marker, corruptionErrorIn('end marker'));
+  const isValid = reader.u32() === crcOf([numberBytes, marker.subarray(MARK_AT)], crc);
+  return isValid && Buffer.compare(reader.raw(END_MARK.byteLength), END_MARK) === 0 ? reader.logId() : null;
 }
 
 /** The batch whose head is at `offset`; `null` when there is no head of this segment. `crc`: that of its header. */

@@ -1,15 +1,16 @@
 /** Writes everything that is waiting as one batch, while the next writes gather. */
 
 import { u32At } from '../../codec/byte-reader.ts';
-import { crcOf } from '../../codec/crc.ts';
 import { encodeInPieces, RECORD_HEADER_BYTES } from '../../codec/record.ts';
 import type { Entry } from '../../core/entry.ts';
-import type { LogIndex } from '../../core/ids.ts';
-import { storeName } from '../../ports/store-identity.ts';
+import type { LogId, LogIndex } from '../../core/ids.ts';
+import { compareLogIds } from '../../core/ids.ts';
+import type { HighWaterFile, HighWaterMark } from './high-water-mark.ts';
 import { batchBytes } from './log-batch.ts';
 import type { LogChange } from './log-change.ts';
 import { encodeChange } from './log-change.ts';
 import type { LogImage } from './log-image.ts';
+import { storeCrcOf } from './segment-header.ts';
 import type { SegmentWriter } from './segment-writer.ts';
 
 /** Anything beyond this waits for the next batch. */
@@ -38,17 +39,22 @@ const NOTHING: Uint8Array = new Uint8Array();
 export class LogWriter {
   readonly #image: LogImage;
   readonly #segments: SegmentWriter;
+  readonly #highWater: HighWaterFile;
   #waiting: WaitingWrite[] = [];
   #underWay: readonly WaitingWrite[] = [];
   /** Goes with the next batch, whichever that is. */
   #carried: LogChange | null = null;
+  /** The last durable batch with its hard state. The segments and the image change at different moments. */
+  #written: HighWaterMark;
   #isRunning = false;
   #failure: { readonly error: unknown } | null = null;
 
   /** `image` mirrors the disk, and is updated after each write. */
-  constructor(image: LogImage, segments: SegmentWriter) {
+  constructor(image: LogImage, segments: SegmentWriter, highWater: HighWaterFile) {
     this.#image = image;
     this.#segments = segments;
+    this.#highWater = highWater;
+    this.#written = { batchNumber: segments.lastBatchNumber, hardState: image.hardState };
   }
 
   /** Writes take effect, and promises resolve, in the order of the calls. After one failed all later ones do. */
@@ -84,6 +90,12 @@ export class LogWriter {
   async close(): Promise<void> {
     const isMarked = this.#image.isClosed && !this.#isRunning && !this.isCarrying;
     await this.write(isMarked ? null : { type: 'closed' });
+    await this.advanceHighWater();
+  }
+
+  /** Records the last durable batch in the high-water mark. Appends continue meanwhile. */
+  advanceHighWater(): Promise<void> {
+    return this.#highWater.advance(this.#written);
   }
 
   /** Is something under way that changes what an entry before `toIndex` is? */
@@ -94,9 +106,14 @@ export class LogWriter {
 
   /** Begins a segment with all that is known of the log, and room for `nextBytes` more. */
   async begin(nextBytes = 0): Promise<void> {
-    const { identity } = this.#image;
-    const storeCrc = identity === null ? 0 : crcOf([Buffer.from(storeName(identity))]);
-    await this.#segments.begin(this.#image.summary().map(encodeChange), storeCrc, nextBytes);
+    const { identity, outline } = this.#image;
+    const storeCrc = identity === null ? 0 : storeCrcOf(identity);
+    await this.#segments.begin(this.#image.summary().map(encodeChange), { storeCrc, nextBytes, upTo: outline.last });
+    this.#noteWritten();
+  }
+
+  #noteWritten(): void {
+    this.#written = { batchNumber: this.#segments.lastBatchNumber, hardState: this.#image.hardState };
   }
 
   async #run(): Promise<void> {
@@ -150,13 +167,19 @@ export class LogWriter {
     if (!this.#segments.hasRoomFor(frames)) {
       await this.begin(batchBytes(frames));
     }
-    let offset = carriedFrame.byteLength + (await this.#segments.write(frames));
+    const { hardState, outline } = this.#image;
+    const upTo = batch.reduce((highest, { write }) => highestLogId(highest, write), outline.last);
+    let offset = carriedFrame.byteLength + (await this.#segments.write(frames, upTo));
     if (carried !== null) {
       this.#image.apply(carried);
     }
     for (const each of batch) {
       this.#apply(each.write, each.frames, offset);
       offset += bytesOf(each.frames);
+    }
+    this.#noteWritten();
+    if (this.#image.hardState !== hardState) {
+      await this.#highWater.save(this.#written);
     }
   }
 
@@ -203,6 +226,15 @@ function framesOf(write: LogWrite): readonly Uint8Array[] {
     return write.writes.flatMap(framesOf);
   }
   return write.type === 'append' ? encodeInPieces(write.entries) : [encodeChange(write)];
+}
+
+/** The higher of `before` and the last LogId that the write adds to the log. */
+function highestLogId(before: LogId, write: LogWrite): LogId {
+  if (write?.type === 'together') {
+    return write.writes.reduce(highestLogId, before);
+  }
+  const added = write?.type === 'append' ? write.entries.at(-1)?.logId : write?.type === 'purge' ? write.upTo : null;
+  return added && compareLogIds(added, before) > 0 ? added : before;
 }
 
 /** The first index that the write changes. */

@@ -4,13 +4,14 @@ import type { Entry } from '../../core/entry.ts';
 import type { LogIndex } from '../../core/ids.ts';
 import type { LogStoreOpenOptions, StoreIdentity } from '../../ports/log-store.ts';
 import { checkOwner } from '../../ports/store-identity.ts';
-import { BATCH_HEAD_BYTES } from './log-batch.ts';
+import { HighWaterFile } from './high-water-mark.ts';
+import { BATCH_HEAD_BYTES, putEndMarker } from './log-batch.ts';
 import { LogImage } from './log-image.ts';
 import { LogReader } from './log-reader.ts';
 import { LogWriter } from './log-writer.ts';
 import type { RecoveredLog } from './recover-log.ts';
 import { LogRecovery } from './recover-log.ts';
-import { encodeSuccessor, SUCCESSOR_AT } from './segment-header.ts';
+import { encodeSuccessor, SUCCESSOR_AT, storeCrcOf } from './segment-header.ts';
 import { segmentName } from './segment-names.ts';
 import type { SegmentWriterParts } from './segment-writer.ts';
 import { SegmentWriter } from './segment-writer.ts';
@@ -19,6 +20,7 @@ interface OpenedLogParts {
   readonly image: LogImage;
   readonly identity: StoreIdentity;
   readonly segments: SegmentWriter;
+  readonly highWater: HighWaterFile;
   readonly reader: LogReader;
   readonly warning: string | undefined;
 }
@@ -32,15 +34,17 @@ export class OpenedLog {
   readonly warning: string | undefined;
   readonly writer: LogWriter;
   readonly #segments: SegmentWriter;
+  readonly #highWater: HighWaterFile;
   readonly #reader: LogReader;
   #firstSegment: number;
   #dropping: Promise<void> = Promise.resolve();
 
-  constructor({ image, identity, segments, reader, warning }: OpenedLogParts) {
+  constructor({ image, identity, segments, highWater, reader, warning }: OpenedLogParts) {
     this.image = image;
     this.identity = identity;
     this.warning = warning;
-    this.writer = new LogWriter(image, segments);
+    this.writer = new LogWriter(image, segments, highWater);
+    this.#highWater = highWater;
     this.#segments = segments;
     this.#reader = reader;
     this.#firstSegment = image.places.all[0]?.segment ?? segments.number;
@@ -102,6 +106,7 @@ export class OpenedLog {
     await this.#dropping;
     await this.#reader.close();
     await this.#segments.close();
+    await this.#highWater.close();
   }
 
   async #drop(number: number): Promise<void> {
@@ -122,28 +127,55 @@ export async function openLog(parts: SegmentWriterParts, options: LogStoreOpenOp
   const identity = recovered?.identity ?? { nodeId, instanceId: newInstanceId, clusterId: null, clusterName };
   checkOwner(identity, options, directory);
   const segments = new SegmentWriter(parts);
+  const highWater = await HighWaterFile.open(parts, {
+    storeCrc: storeCrcOf(identity),
+    isMissing: !recovered?.highWater,
+  });
   try {
     if (recovered === null) {
       image.identity = identity;
-      await new LogWriter(image, segments).begin();
+      await highWater.save({ batchNumber: 0, hardState: image.hardState });
+      await new LogWriter(image, segments, highWater).begin();
     } else {
-      await goOn(segments, parts, recovered);
+      await repair({ segments, highWater }, parts, recovered);
     }
   } catch (error) {
     await segments.close();
+    await highWater.close();
     throw error;
   }
   const reader = new LogReader(fileSystem, directory);
-  return new OpenedLog({ image, identity, segments, reader, warning: warningOf(parts, recovered) });
+  return new OpenedLog({ image, identity, segments, highWater, reader, warning: warningOf(parts, recovered) });
 }
 
+type LogFiles = Pick<OpenedLogParts, 'segments' | 'highWater'>;
+
 function warningOf({ directory }: SegmentWriterParts, recovered: RecoveredLog | null): string | undefined {
-  if (recovered?.isTorn !== true) {
+  if (recovered === null || recovered.loss === null) {
     return undefined;
   }
-  const { segment, end } = recovered;
-  const path = join(directory, segmentName(segment.number));
-  return `${path}: what was written last, at byte ${end.offset}, is incomplete and was cut off: the process ended before it was acknowledged, or the disk has damaged it since`;
+  const { segment, loss, image } = recovered;
+  const outcome =
+    image.hardState.lostUpTo === null ? 'no entries were lost' : 'any lost entries will be fetched from the leader';
+  return `${join(directory, segmentName(segment.number))}: ${loss}; ${outcome}`;
+}
+
+/**
+ * Continues a recovered log. Continuing overwrites the evidence of a loss, so the high-water mark takes the loss mark
+ * first. It stays ahead of the log until the log has the loss mark too, which makes a crash in between harmless.
+ */
+async function repair(files: LogFiles, parts: SegmentWriterParts, recovered: RecoveredLog): Promise<void> {
+  const { segments, highWater } = files;
+  const { image, end, loss } = recovered;
+  const { hardState } = image;
+  if (loss !== null) {
+    await highWater.save({ batchNumber: end.batchNumber, hardState });
+  }
+  await goOn(files, parts, recovered);
+  if (loss !== null) {
+    await new LogWriter(image, segments, highWater).write({ type: 'hard-state', hardState });
+  }
+  await highWater.advance({ batchNumber: segments.lastBatchNumber, hardState });
 }
 
 /**
@@ -151,7 +183,11 @@ function warningOf({ directory }: SegmentWriterParts, recovered: RecoveredLog | 
  * and report success at the next sync. So the last write is repeated: the last batch or, if that is a segment's first,
  * the segment and its name.
  */
-async function goOn(segments: SegmentWriter, parts: SegmentWriterParts, recovered: RecoveredLog): Promise<void> {
+async function goOn(
+  { segments, highWater }: LogFiles,
+  parts: SegmentWriterParts,
+  recovered: RecoveredLog,
+): Promise<void> {
   const { fileSystem, directory } = parts;
   const { image, segment, end, lastBatch, hasPredecessor, unneeded, hasSpare } = recovered;
   if (hasSpare) {
@@ -166,13 +202,15 @@ async function goOn(segments: SegmentWriter, parts: SegmentWriterParts, recovere
     const sizeBytes = (await predecessor?.sizeBytes()) ?? 0;
     const current = { ...segment, number: before, sizeBytes, file: predecessor };
     segments.resume(current, { ...end, batchNumber: end.batchNumber - 1 }, firstNumber);
-    await new LogWriter(image, segments).begin();
+    await new LogWriter(image, segments, highWater).begin();
   } else {
     await predecessor?.write(SUCCESSOR_AT, encodeSuccessor(segment.number));
     await predecessor?.close();
     const file = await fileSystem.openForDurableWriting(join(directory, segmentName(segment.number)));
     segments.resume({ ...segment, file }, end, firstNumber);
-    await file.write(lastBatch.offset, Buffer.concat([lastBatch.bytes, new Uint8Array(BATCH_HEAD_BYTES)]));
+    const marker = new Uint8Array(BATCH_HEAD_BYTES);
+    putEndMarker(marker, { number: end.batchNumber - 1, upTo: image.outline.last }, segment.crc);
+    await file.write(lastBatch.offset, Buffer.concat([lastBatch.bytes, marker]));
   }
   for (const number of unneeded) {
     await segments.drop(number);

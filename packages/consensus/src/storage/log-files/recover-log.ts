@@ -1,23 +1,27 @@
 /** Finds out what the files of a log hold, and where it goes on. */
 import { join } from 'node:path';
-import { crcOf } from '../../codec/crc.ts';
+import { withLossMark } from '../../core/hard-state.ts';
+import { compareLogIds } from '../../core/ids.ts';
 import { CorruptionError } from '../../errors.ts';
 import type { FileSystem } from '../../ports/file-system.ts';
 import type { StoreIdentity } from '../../ports/log-store.ts';
 import { DAMAGE_CURE, isMissing } from '../../ports/storage-failure.ts';
 import { storeName } from '../../ports/store-identity.ts';
 import { FrameCursor } from './frame-cursor.ts';
+import type { HighWaterMark } from './high-water-mark.ts';
+import { decodeHighWaterMark, HIGH_WATER_BYTES, HIGH_WATER_NAME } from './high-water-mark.ts';
 import type { FoundBatch } from './log-batch.ts';
-import { BATCH_HEAD_BYTES, batchAt, batchesFrom, findBatch } from './log-batch.ts';
+import { BATCH_HEAD_BYTES, batchAt, batchesFrom, endMarkerAt, findBatch } from './log-batch.ts';
 import { decodeChange } from './log-change.ts';
 import { LogImage } from './log-image.ts';
 import type { LogPlaces } from './log-places.ts';
 import type { FoundHeader } from './segment-header.ts';
-import { readSegmentHeader, SEGMENT_HEADER_BYTES } from './segment-header.ts';
+import { readSegmentHeader, SEGMENT_HEADER_BYTES, storeCrcOf } from './segment-header.ts';
 import { SPARE_NAME, segmentName, segmentNumbers } from './segment-names.ts';
 import type { LogEnd } from './segment-writer.ts';
 
 export interface RecoveredLog {
+  /** The hard state includes a loss mark if entries may have been lost. */
   readonly image: LogImage;
   /** Whose log it is. */
   readonly identity: StoreIdentity;
@@ -26,8 +30,10 @@ export interface RecoveredLog {
   readonly end: LogEnd;
   /** The last batch; `null` when that is the first one of the segment. */
   readonly lastBatch: { readonly offset: number; readonly bytes: Uint8Array } | null;
-  /** Is there a torn or damaged write after the end? */
-  readonly isTorn: boolean;
+  /** Why writes after the end may have been lost; `null` if none were. */
+  readonly loss: string | null;
+  /** `null` if its file is missing or corrupt. */
+  readonly highWater: HighWaterMark | null;
   /** Is the segment before the last one still there? */
   readonly hasPredecessor: boolean;
   /** Segments with nothing that is needed. */
@@ -57,8 +63,11 @@ export class LogRecovery {
     if (last === undefined) {
       return null;
     }
-    const bytes = await this.#read(last, Number.POSITIVE_INFINITY);
+    // Read first: on a running node, the mark must not be newer than the segment.
+    const markBytes = names.includes(HIGH_WATER_NAME) ? await this.#read(HIGH_WATER_NAME, HIGH_WATER_BYTES) : null;
+    const bytes = await this.#read(segmentName(last), Number.POSITIVE_INFINITY);
     const header = this.#header(last, bytes);
+    const highWater = markBytes && decodeHighWaterMark(markBytes, header.storeCrc);
     const { image, end, lastBatch } = this.#replay(last, header, bytes);
     const { identity } = image;
     if (identity === null) {
@@ -77,11 +86,47 @@ export class LogRecovery {
       segment: { number: last, sizeBytes: bytes.byteLength, crc: header.crc },
       end,
       lastBatch,
-      isTorn: bytes.subarray(end.offset, end.offset + BATCH_HEAD_BYTES).some((byte) => byte !== 0),
+      loss: this.#markLoss(image, { header, bytes, end, highWater }),
+      highWater,
       hasPredecessor: numbers.includes(last - 1),
       unneeded,
       hasSpare: names.includes(SPARE_NAME),
     };
+  }
+
+  /**
+   * Checks that nothing was written after the end. Otherwise, puts the newest hard state and a loss mark into the image,
+   * and returns the reason. An incomplete write cannot be told from one that was acknowledged and corrupted later.
+   */
+  #markLoss(
+    image: LogImage,
+    found: { header: FoundHeader; bytes: Buffer; end: LogEnd; highWater: HighWaterMark | null },
+  ): string | null {
+    const { header, bytes, end, highWater } = found;
+    const hasEndMarker = endMarkerAt(bytes, end.offset, end.batchNumber - 1, header.crc) !== null;
+    const torn = `the last write, at byte ${end.offset}, is incomplete or corrupt`;
+    if (highWater === null) {
+      const problem = `the file ${HIGH_WATER_NAME} is missing or corrupt`;
+      if (!hasEndMarker) {
+        throw this.#damaged(header.number, `${torn}, and ${problem}, so the term and vote are unknown`);
+      }
+      image.hardState = withLossMark(image.hardState);
+      return problem;
+    }
+    const isBelowMark = highWater.batchNumber >= end.batchNumber;
+    if (hasEndMarker && !isBelowMark) {
+      return null;
+    }
+    image.hardState = isBelowMark ? highWater.hardState : image.hardState;
+    // If only the content of one batch is corrupt, its end marker still says which entries it had.
+    const batchEnd = highWater.batchNumber > end.batchNumber ? undefined : batchAt(bytes, end.offset, header.crc)?.end;
+    const upTo = batchEnd === undefined ? null : endMarkerAt(bytes, batchEnd, end.batchNumber, header.crc);
+    if (upTo === null || compareLogIds(upTo, image.outline.last) > 0) {
+      image.hardState = withLossMark(image.hardState, upTo ?? undefined);
+    }
+    return hasEndMarker
+      ? `the log ends at batch ${end.batchNumber - 1}, but ${highWater.batchNumber} were written`
+      : torn;
   }
 
   /** Takes the batches as they were written, up to the first that is not whole. */
@@ -140,14 +185,16 @@ export class LogRecovery {
     newest: FoundHeader,
     { places, identity }: { readonly places: LogPlaces; readonly identity: StoreIdentity },
   ): Promise<void> {
-    const storeCrc = crcOf([Buffer.from(storeName(identity))]);
+    const storeCrc = storeCrcOf(identity);
     for (const number of new Set([...places.all.map(({ segment }) => segment), newest.number])) {
       if (!numbers.includes(number)) {
         const { index } = places.all.find(({ segment }) => segment === number) ?? { index: 0 };
         throw this.#missing(number, `entry ${index} and some after it with it`);
       }
       const header =
-        number === newest.number ? newest : this.#header(number, await this.#read(number, SEGMENT_HEADER_BYTES));
+        number === newest.number
+          ? newest
+          : this.#header(number, await this.#read(segmentName(number), SEGMENT_HEADER_BYTES));
       if (header.storeCrc !== storeCrc) {
         throw this.#ofAnotherLog(number, newest, identity);
       }
@@ -158,7 +205,8 @@ export class LogRecovery {
   async #checkUnneeded(numbers: readonly number[], newest: FoundHeader, identity: StoreIdentity): Promise<void> {
     for (const number of numbers) {
       try {
-        if (this.#header(number, await this.#read(number, SEGMENT_HEADER_BYTES)).storeCrc === newest.storeCrc) {
+        const header = this.#header(number, await this.#read(segmentName(number), SEGMENT_HEADER_BYTES));
+        if (header.storeCrc === newest.storeCrc) {
           continue;
         }
       } catch (error) {
@@ -190,8 +238,8 @@ export class LogRecovery {
     return header;
   }
 
-  async #read(number: number, lengthMax: number): Promise<Buffer> {
-    const file = await this.#fileSystem.openForReading(join(this.#directory, segmentName(number)));
+  async #read(name: string, lengthMax: number): Promise<Buffer> {
+    const file = await this.#fileSystem.openForReading(join(this.#directory, name));
     try {
       const bytes = await file.read(0, Math.min(await file.sizeBytes(), lengthMax));
       return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);

@@ -20,6 +20,8 @@ import { putCounter, putU32 } from '../../codec/byte-writer.ts';
 import { crcOf } from '../../codec/crc.ts';
 import type { MakeError } from '../../codec/make-error.ts';
 import { hex } from '../../codec/sealed-bytes.ts';
+import type { StoreIdentity } from '../../ports/log-store.ts';
+import { storeName } from '../../ports/store-identity.ts';
 
 export const SEGMENT_HEADER_BYTES = 64;
 
@@ -44,6 +46,10 @@ export interface FoundHeader extends SegmentHeader {
   readonly crc: number;
   /** The segment in which the log goes on; `null` when there is none yet. */
   readonly successor: number | null;
+}
+
+export function storeCrcOf(identity: StoreIdentity): number {
+  return crcOf([Buffer.from(storeName(identity))]);
 }
 
 /** Puts the header at the beginning of `target`, which must be zero there; returns its checksum. */

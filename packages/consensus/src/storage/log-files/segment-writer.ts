@@ -1,5 +1,6 @@
 /** Appends batches, and begins a new segment when one is full. */
 import { join } from 'node:path';
+import type { LogId } from '../../core/ids.ts';
 import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
 import { BATCH_HEAD_BYTES, BatchBuffer, batchBytes } from './log-batch.ts';
 import { encodeSuccessor, putSegmentHeader, SEGMENT_HEADER_BYTES, SUCCESSOR_AT } from './segment-header.ts';
@@ -64,6 +65,11 @@ export class SegmentWriter {
     return this.#current?.number ?? 0;
   }
 
+  /** The number of the last batch that is durable. */
+  get lastBatchNumber(): number {
+    return this.#batchNumber - 1;
+  }
+
   /** Goes on where the log ends. `firstNumber`: the oldest segment that is needed. */
   resume(segment: CurrentSegment, { offset, batchNumber }: LogEnd, firstNumber: number): void {
     this.#current = segment;
@@ -85,13 +91,16 @@ export class SegmentWriter {
     return this.#offset + batchBytes(frames) + CLOSING_BYTES <= sizeBytes;
   }
 
-  /** Writes a batch for which there is room. Durable when it resolves, with the position of the first frame. */
-  async write(frames: readonly Uint8Array[]): Promise<number> {
+  /**
+   * Writes a batch for which there is room. Durable when it resolves, with the position of the first frame.
+   * @param upTo The LogId for the end marker.
+   */
+  async write(frames: readonly Uint8Array[], upTo: LogId): Promise<number> {
     const segment = this.#current;
     if (segment === null || segment.file === null) {
       throw new Error('a segment must be begun before anything is written');
     }
-    const bytes = this.#buffer.assemble(frames, this.#batchNumber, segment.crc);
+    const bytes = this.#buffer.assemble(frames, { number: this.#batchNumber, upTo }, segment.crc);
     await segment.file.write(this.#offset, bytes);
     const framesAt = this.#offset + BATCH_HEAD_BYTES;
     this.#advance(bytes.byteLength, segment);
@@ -105,7 +114,10 @@ export class SegmentWriter {
    * It is named only when complete, and only then linked from its predecessor. A missing segment is thus noticed, but
    * an unfinished one is not taken for damage.
    */
-  async begin(frames: readonly Uint8Array[], storeCrc: number, nextBytes: number): Promise<void> {
+  async begin(
+    frames: readonly Uint8Array[],
+    { storeCrc, nextBytes, upTo }: { readonly storeCrc: number; readonly nextBytes: number; readonly upTo: LogId },
+  ): Promise<void> {
     const { fileSystem, directory } = this.#parts;
     const before = this.#current;
     const number = this.number + 1;
@@ -120,7 +132,7 @@ export class SegmentWriter {
       crc = putSegmentHeader(lead, header);
       return crc;
     };
-    const bytes = this.#buffer.assemble(frames, this.#batchNumber, putHeader, SEGMENT_HEADER_BYTES);
+    const bytes = this.#buffer.assemble(frames, { number: this.#batchNumber, upTo }, putHeader, SEGMENT_HEADER_BYTES);
     await file.write(0, bytes);
     await fileSystem.rename(path, join(directory, segmentName(number)));
     await fileSystem.syncDirectory(directory);
@@ -147,7 +159,7 @@ export class SegmentWriter {
     await this.#current?.file?.close();
   }
 
-  /** The zeros behind the batch are where the next one begins. */
+  /** The next batch overwrites the end marker. */
   #advance(writtenBytes: number, { sizeBytes }: CurrentSegment): void {
     const isEarly = this.#offset < sizeBytes / 2;
     this.#offset += writtenBytes - BATCH_HEAD_BYTES;

@@ -76,7 +76,7 @@ describe('promises wait for the disk', () => {
       [[[2, 'vote-response']], [[2, 'vote-response']]],
     );
     const [written, barrier] = [onlyEffect(first, 'persist'), onlyEffect(again, 'persist')];
-    assert.deepEqual(written.hardState, { term: 1, votedFor: 2, promiseMs: ELECTION_MIN_MS });
+    assert.deepEqual(written.hardState, { term: 1, votedFor: 2, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
     assert.equal(barrier.seq, written.seq + 1, 'ordered after the write of the vote');
   });
 

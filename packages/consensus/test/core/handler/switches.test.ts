@@ -56,10 +56,10 @@ describe('initialize', () => {
       const first = node.step({ type: 'initialize', id: 5, nodes: nodesOf(ids) });
       node.nowMs = 10 * ELECTION_MAX_MS;
       const effects = [...first, ...node.step({ type: 'tick' })];
-      assert.deepEqual(node.core.state.hardState, { term: 0, votedFor: null, promiseMs: 0 });
+      assert.deepEqual(node.core.state.hardState, { term: 0, votedFor: null, promiseMs: 0, lostUpTo: null });
       assert.deepEqual(sentMessages(effects), []);
       node.flushDisk();
-      assert.deepEqual(node.core.state.hardState, { term: 1, votedFor: 1, promiseMs: ELECTION_MIN_MS });
+      assert.deepEqual(node.core.state.hardState, { term: 1, votedFor: 1, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
     }
   });
 
@@ -71,7 +71,7 @@ describe('initialize', () => {
     node.flushDisk();
     assert.deepEqual(
       [node.core.state.hardState, node.core.state.leaderId],
-      [{ term: 1, votedFor: null, promiseMs: ELECTION_MIN_MS }, 2],
+      [{ term: 1, votedFor: null, promiseMs: ELECTION_MIN_MS, lostUpTo: null }, 2],
     );
   });
 

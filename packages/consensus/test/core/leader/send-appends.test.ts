@@ -99,41 +99,12 @@ describe('appends', () => {
     assert.equal(node.progressOf(2).matchIndex, 7);
   });
 
-  test('nothing goes to a peer that lost what it had acknowledged', () => {
-    const node = new SoloCore({ voters: [1, 2, 3] });
-    node.becomeSettledLeader();
-    node.step({ type: 'heartbeat' });
-    const { epoch } = node.progressOf(2);
-    const round = node.leader().rounds.current;
-    const lost = appendResponse(1, { epoch, round, success: false, prevIndex: 1, conflictHint: logId(0, 0) });
-    assert.deepEqual(effectsOf(node.receive(2, lost), 'peer-diverged'), [
-      { type: 'peer-diverged', peer: 2, matchIndex: 1, lastIndex: 0 },
-    ]);
-    assert.deepEqual(appendsTo(node.propose('x'), 2), []);
-    assert.deepEqual(effectsOf(node.receive(2, lost), 'peer-diverged'), [], 'it is said once');
-    assert.equal(appendsTo(node.propose('y'), 3).length, 1);
-  });
-
-  test('what a peer lost, or says after that, is no part of a quorum', () => {
-    const node = new SoloCore({ voters: [1, 2, 3] });
-    node.becomeSettledLeader();
-    node.propose('x');
-    const { epoch } = node.progressOf(2);
-    const loss = { epoch, success: false, prevIndex: 1, conflictHint: logId(0, 0) };
-    node.step({ type: 'heartbeat' });
-    node.receive(2, appendResponse(1, { ...loss, round: node.leader().rounds.current }));
-    node.acknowledge(2, 2);
-    assert.deepEqual([node.progressOf(2).matchIndex, node.core.state.commitIndex], [0, 1]);
-    node.acknowledge(3, 2);
-    assert.equal(node.core.state.commitIndex, 2);
-  });
-
   test('a stale refusal of what was acknowledged since is no loss', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.becomeSettledLeader();
     const { epoch } = node.progressOf(2);
     const stale = appendResponse(1, { epoch, success: false, prevIndex: 0, conflictHint: logId(0, 0) });
-    assert.deepEqual(effectsOf(node.receive(2, stale), 'peer-diverged'), []);
+    assert.deepEqual(effectsOf(node.receive(2, stale), 'peer-recovering'), []);
     assert.equal(node.progressOf(2).state, 'replicate');
   });
 });

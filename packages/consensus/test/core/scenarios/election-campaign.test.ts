@@ -27,7 +27,7 @@ test('E-02 a follower campaigns once per timeout, each time in a new term', () =
     {
       type: 'persist',
       seq: 1,
-      hardState: { term: 2, votedFor: 1, promiseMs: ELECTION_MIN_MS },
+      hardState: { term: 2, votedFor: 1, promiseMs: ELECTION_MIN_MS, lostUpTo: null },
       truncateFrom: null,
       entries: [],
       afterDurable: [
@@ -42,7 +42,7 @@ test('E-02 a follower campaigns once per timeout, each time in a new term', () =
   const secondMs = core.deadlineMs;
   const again = core.step({ type: 'tick' }, at(secondMs));
   assert.equal(roleOf(core), 'candidate');
-  assert.deepEqual(core.state.hardState, { term: 3, votedFor: 1, promiseMs: ELECTION_MIN_MS });
+  assert.deepEqual(core.state.hardState, { term: 3, votedFor: 1, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
   assert.deepEqual(heldMessages(again), [
     { to: 2, message: voteRequest(3, NO_LOG_ID) },
     { to: 3, message: voteRequest(3, NO_LOG_ID) },
@@ -109,12 +109,17 @@ describe('E-03 a majority decides an election', () => {
 
 test('E-09 the deciding grant makes a leader, with one blank entry on its way at once', () => {
   const core = makeCore(
-    { voters: [1, 2], logTerms: [0], hardState: { term: 1, votedFor: null, promiseMs: 0 } },
+    { voters: [1, 2], logTerms: [0], hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null } },
     NO_PRE_VOTE,
   );
   const campaign = core.step({ type: 'elect' }, at(0));
   // Textbook Raft: the vote is what is persisted; that it led to leadership is not.
-  assert.deepEqual(onlyEffect(campaign, 'persist').hardState, { term: 2, votedFor: 1, promiseMs: ELECTION_MIN_MS });
+  assert.deepEqual(onlyEffect(campaign, 'persist').hardState, {
+    term: 2,
+    votedFor: 1,
+    promiseMs: ELECTION_MIN_MS,
+    lostUpTo: null,
+  });
   core.step({ type: 'persisted', seq: 1 }, at(0));
   const effects = core.step({ type: 'message', from: 2, message: voteResponse(2, true), replyId: 0 }, at(0));
 

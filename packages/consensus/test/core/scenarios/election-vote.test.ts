@@ -48,6 +48,7 @@ describe('E-04 one vote a term', () => {
         term: 1,
         votedFor: granted ? candidate : votedFor,
         promiseMs: ELECTION_MIN_MS,
+        lostUpTo: null,
       });
     });
   }
@@ -73,7 +74,12 @@ describe('E-05 only a log that is at least as up to date gets the vote', () => {
       const own = logId(log.at(-1) ?? 0, log.length);
       const answer = { to: 2, message: voteResponse(3, granted, own) };
       assert.deepEqual([...heldMessages(effects), ...sentMessages(effects)], [answer]);
-      assert.deepEqual(core.state.hardState, { term: 3, votedFor: granted ? 2 : null, promiseMs: ELECTION_MIN_MS });
+      assert.deepEqual(core.state.hardState, {
+        term: 3,
+        votedFor: granted ? 2 : null,
+        promiseMs: ELECTION_MIN_MS,
+        lostUpTo: null,
+      });
     });
   }
 });
@@ -88,7 +94,7 @@ describe('E-10 a voter that voted for node 1 in term 2, with a log up to 2:3', (
     // Held until the new term is durable.
     assert.deepEqual(heldMessages(effects), [{ to: 2, message: voteResponse(3, false, logId(2, 3)) }]);
     assert.deepEqual(sentMessages(effects), []);
-    assert.deepEqual(core.state.hardState, { term: 3, votedFor: null, promiseMs: ELECTION_MIN_MS });
+    assert.deepEqual(core.state.hardState, { term: 3, votedFor: null, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
   });
 
   test('E-10 b) denies an older term, and nothing changes', () => {
@@ -96,14 +102,14 @@ describe('E-10 a voter that voted for node 1 in term 2, with a log up to 2:3', (
     const effects = ask(core, 2, voteRequest(1, NO_LOG_ID));
     const message = { ...voteResponse(2, false, logId(2, 3)), clockMs: 1_001_000 };
     assert.deepEqual(effects, [{ type: 'send', to: 2, message, replyId: 0 }]);
-    assert.deepEqual(core.state.hardState, { term: 2, votedFor: 1, promiseMs: ELECTION_MIN_MS });
+    assert.deepEqual(core.state.hardState, { term: 2, votedFor: 1, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
   });
 
   test('E-10 c) grants a newer term with an equal log; the vote is persisted before the reply leaves', () => {
     const core = voter();
     const effects = ask(core, 1, voteRequest(3, logId(2, 3)));
     const { hardState, afterDurable } = onlyEffect(effects, 'persist');
-    assert.deepEqual(hardState, { term: 3, votedFor: 1, promiseMs: ELECTION_MIN_MS });
+    assert.deepEqual(hardState, { term: 3, votedFor: 1, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
     assert.deepEqual(afterDurable, [
       { to: 1, message: { ...voteResponse(3, true, logId(2, 3)), clockMs: 1_001_000 }, replyId: 0 },
     ]);
@@ -141,7 +147,7 @@ describe('E-12 a vote is granted from any role', () => {
       const effects = core.step({ type: 'message', from: 2, message, replyId: 0 }, at(nowMs));
       assert.equal(core.state.role.name, 'follower');
       const { hardState, afterDurable } = onlyEffect(effects, 'persist');
-      assert.deepEqual(hardState, { term: term + 1, votedFor: 2, promiseMs: ELECTION_MIN_MS });
+      assert.deepEqual(hardState, { term: term + 1, votedFor: 2, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
       assert.deepEqual(
         afterDurable.map((held) => held.message.type === 'vote-response' && held.message.granted),
         [true],
@@ -165,6 +171,7 @@ describe('E-24 a newer term makes everybody a follower', () => {
         term: 3,
         votedFor: 2,
         promiseMs: ELECTION_MIN_MS,
+        lostUpTo: null,
       });
     });
   }
@@ -193,9 +200,9 @@ describe('E-26 a vote is on disk before anybody hears of it', () => {
     const node = storedNode();
     askNode(node);
     assert.deepEqual(node.outbox, []);
-    assert.deepEqual(node.disk.hardState, { term: 2, votedFor: null, promiseMs: ELECTION_MIN_MS });
+    assert.deepEqual(node.disk.hardState, { term: 2, votedFor: null, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
     node.releaseDisk();
-    assert.deepEqual(node.disk.hardState, { term: 3, votedFor: 2, promiseMs: ELECTION_MIN_MS });
+    assert.deepEqual(node.disk.hardState, { term: 3, votedFor: 2, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
     const message = { ...voteResponse(3, true, logId(2, 3)), clockMs: 1_001_000 };
     assert.deepEqual(node.outbox, [{ from: 1, to: 2, cargo: { type: 'message', message } }]);
   });
@@ -214,10 +221,10 @@ describe('E-26 a vote is on disk before anybody hears of it', () => {
     askNode(node);
     node.restart();
     assert.deepEqual(node.outbox, []);
-    assert.deepEqual(node.disk.hardState, { term: 2, votedFor: null, promiseMs: ELECTION_MIN_MS });
+    assert.deepEqual(node.disk.hardState, { term: 2, votedFor: null, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
     node.clock.nowMs += ELECTION_MIN_MS;
     node.receive(3, voteRequest(3, logId(2, 3)));
-    assert.deepEqual(node.disk.hardState, { term: 3, votedFor: 3, promiseMs: ELECTION_MIN_MS });
+    assert.deepEqual(node.disk.hardState, { term: 3, votedFor: 3, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
   });
 });
 

@@ -41,7 +41,7 @@ test('P-01 heartbeats keep up the promise to the leader; without them it ends', 
   cluster.skip(1500);
   const granted = voter.receive(3, voteRequest(10, logId(10, 10)));
   assert.deepEqual(heldMessages(granted), [{ to: 3, message: voteResponse(10, true, logId(1, 1)) }]);
-  assert.deepEqual(voter.disk.hardState, { term: 10, votedFor: 3, promiseMs: ELECTION_MIN_MS });
+  assert.deepEqual(voter.disk.hardState, { term: 10, votedFor: 3, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
 });
 
 /** Node 3 of three: term 2, its log ends with 2:3, and it has just heard of the leader, node 1. */
@@ -68,7 +68,7 @@ describe('P-15 a voter whose leader is alive', () => {
     const request = voteRequest(12, logId(2, 3));
     const effects = core.step({ type: 'message', from: 2, message: request, replyId: 0 }, at(5001));
     assert.deepEqual(sentMessages(effects), [{ to: 2, message: voteResponse(2, false, logId(2, 3)) }]);
-    assert.deepEqual(core.state.hardState, { term: 2, votedFor: 1, promiseMs: ELECTION_MIN_MS });
+    assert.deepEqual(core.state.hardState, { term: 2, votedFor: 1, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
   });
 
   test('P-15 b) grants it when that leader asked for the election', () => {
@@ -76,7 +76,7 @@ describe('P-15 a voter whose leader is alive', () => {
     const request = voteRequest(3, logId(2, 3), true);
     const effects = core.step({ type: 'message', from: 2, message: request, replyId: 0 }, at(5001));
     assert.deepEqual(heldMessages(effects), [{ to: 2, message: voteResponse(3, true, logId(2, 3)) }]);
-    assert.deepEqual(core.state.hardState, { term: 3, votedFor: 2, promiseMs: ELECTION_MIN_MS });
+    assert.deepEqual(core.state.hardState, { term: 3, votedFor: 2, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
   });
 });
 
@@ -100,7 +100,7 @@ describe('nodes with other election timeouts', () => {
   });
 
   test('a voter that restarts with shorter ones keeps the longer promise', () => {
-    const hardState = { term: 5, votedFor: null, promiseMs: 5000 };
+    const hardState = { term: 5, votedFor: null, promiseMs: 5000, lostUpTo: null };
     const options = { electionTimeoutMinMs: 500, electionTimeoutMaxMs: 501, preVote: false };
     const core = makeCore({ voters: [1, 2, 3], hardState }, options);
     const message = voteRequest(100, logId(99, 99));
@@ -116,14 +116,14 @@ describe('nodes with other election timeouts', () => {
   });
 
   test('an open promise stays on the disk when the term changes', () => {
-    const hardState = { term: 5, votedFor: null, promiseMs: 5000 };
+    const hardState = { term: 5, votedFor: null, promiseMs: 5000, lostUpTo: null };
     const core = makeCore({ voters: [1, 2, 3], hardState }, { electionTimeoutMinMs: 500, electionTimeoutMaxMs: 501 });
     core.step({ type: 'message', from: 2, message: heartbeatRequest(6), replyId: 0 }, at(1000));
-    assert.deepEqual(core.state.hardState, { term: 6, votedFor: null, promiseMs: 4000 });
+    assert.deepEqual(core.state.hardState, { term: 6, votedFor: null, promiseMs: 4000, lostUpTo: null });
   });
 
   test('a voter that restarts with longer ones promises that once a restart could not shorten it', () => {
-    const hardState = { term: 5, votedFor: 2, promiseMs: 500 };
+    const hardState = { term: 5, votedFor: 2, promiseMs: 500, lostUpTo: null };
     const core = makeCore({ voters: [1, 2, 3], hardState });
     const first = core.step({ type: 'message', from: 2, message: heartbeatRequest(5), replyId: 0 }, at(100));
     assert.deepEqual(onlyEffect(first, 'persist').hardState, { ...hardState, promiseMs: ELECTION_MIN_MS });

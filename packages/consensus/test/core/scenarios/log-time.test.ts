@@ -3,7 +3,7 @@ import { describe, test } from 'node:test';
 import type { Effect } from '../../../src/core/effect.ts';
 import type { StepTime } from '../../../src/core/input.ts';
 import type { InitialStateInit } from '../../support/core-kit.ts';
-import { bytesOf, effectsOf, heartbeatResponse } from '../../support/core-kit.ts';
+import { at, bytesOf, effectsOf, heartbeatRequest, heartbeatResponse, voteResponse } from '../../support/core-kit.ts';
 import { SoloCore } from '../../support/solo-core.ts';
 
 /** What all clocks show at the start, unless a test says otherwise. */
@@ -53,25 +53,64 @@ describe('time in the log', () => {
 
   test('goes on a tenth slower while it is ahead, until the clocks have caught up', () => {
     const leader = leaderOf({ voters: [1, 2, 3], lastTimeMs: START_MS + 1000 });
-    const at = (nowMs: number): StepTime => ({ nowMs, wallMs: START_MS + nowMs });
     assert.equal(stamp(leader, at(100)), START_MS + 1090);
     assert.equal(stamp(leader, at(1100)), START_MS + 1990);
     assert.equal(stamp(leader, at(20_000)), START_MS + 20_000);
   });
+});
 
-  test('moves when most clocks do', () => {
-    const leader = leaderOf({ voters: [1, 2, 3] });
-    const { rounds } = leader.leader();
-    const clockMs = START_MS + YEAR_MS;
+describe('a jump of most wall clocks', () => {
+  /** Nodes 2 and 3 report this offset; the result is the time of an entry at `nowMs`, relative to the true time. */
+  function skewAt(leader: SoloCore, nowMs: number, aheadMs: number): number {
+    leader.nowMs = nowMs;
+    leader.step({ type: 'heartbeat' });
     for (const peer of [2, 3]) {
       const { epoch } = leader.progressOf(peer);
-      leader.receive(peer, heartbeatResponse(1, { epoch, round: rounds.current, clockMs }));
+      const { term, rounds } = leader.leader();
+      leader.receive(
+        peer,
+        heartbeatResponse(term, { epoch, round: rounds.current, clockMs: at(nowMs).wallMs + aheadMs }),
+      );
     }
-    const reports = effectsOf(tick(leader, { nowMs: 100, wallMs: START_MS + 100 }), 'clock-wrong');
-    assert.deepEqual(
-      reports.map(({ nodeId, aheadMs }) => [nodeId, aheadMs]),
-      [[1, -YEAR_MS]],
-    );
-    assert.equal(stamp(leader, { nowMs: 100, wallMs: START_MS + 100 }), clockMs + 100);
+    leader.tickAt(nowMs + 100);
+    return (stamp(leader, at(nowMs + 100)) ?? Number.NaN) - at(nowMs + 100).wallMs;
+  }
+
+  for (const jumpMs of [YEAR_MS, -900_000]) {
+    test(`by ${jumpMs} ms is held back while time advances at the monotonic rate, until the clocks return`, () => {
+      const leader = leaderOf({ voters: [1, 2, 3] });
+      assert.deepEqual([skewAt(leader, 0, jumpMs), skewAt(leader, 500_000, jumpMs)], [0, 0]);
+      assert.equal(leader.leader().time.heldJumpMs, jumpMs);
+      assert.equal(skewAt(leader, 600_000, 0), 0);
+      assert.equal(leader.leader().time.heldJumpMs, 0);
+    });
+  }
+
+  test('is followed once an operator accepts it', () => {
+    const leader = leaderOf({ voters: [1, 2, 3] });
+    skewAt(leader, 0, YEAR_MS);
+    leader.step({ type: 'accept-clock-jump' });
+    assert.equal(skewAt(leader, 1000, YEAR_MS), YEAR_MS);
+  });
+
+  test('is followed at once if it is small', () => {
+    assert.equal(skewAt(leaderOf({ voters: [1, 2, 3] }), 0, 5000), 5000);
+  });
+
+  test('is not assumed when the first median came from a single wrong clock', () => {
+    const leader = new SoloCore({ voters: [1, 2, 3] });
+    leader.receive(2, { type: 'timeout-now', term: 0 });
+    leader.receive(2, { ...voteResponse(1, true), clockMs: START_MS - 900_000 });
+    assert.equal(skewAt(leader, 0, 0), 0);
+  });
+
+  test('is not assumed from a heartbeat that was delayed while the follower was paused', () => {
+    const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1] });
+    const heartbeat = heartbeatRequest(1, { clusterClockMs: START_MS });
+    node.receive(2, heartbeat);
+    node.nowMs = 60_000;
+    node.receive(2, heartbeat);
+    node.becomeLeader();
+    assert.equal(skewAt(node, 60_000, 0), 0);
   });
 });

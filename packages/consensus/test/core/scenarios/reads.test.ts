@@ -136,14 +136,24 @@ test('L-09 a higher term in an answer refuses the read and ends the leadership',
     refusal: { code: 'not-leader', leaderId: null, leaderNode: null },
   });
   assert.equal(node.core.state.role.name, 'follower');
-  assert.deepEqual(node.core.state.hardState, { term: 9, votedFor: null, promiseMs: ELECTION_MIN_MS });
+  assert.deepEqual(node.core.state.hardState, { term: 9, votedFor: null, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
 });
 
 test('L-09 a read that a new leader interrupts is pointed to it', () => {
   const node = new SoloCore({ voters: [1, 2, 3] });
   node.becomeSettledLeader();
   read(node, 1);
-  const request = { type: 'heartbeat-request', term: 2, epoch: 1, round: 1, commitIndex: 0 } as const;
+  const request = {
+    type: 'heartbeat-request',
+    term: 2,
+    epoch: 1,
+    round: 1,
+    commitIndex: 0,
+    leaderCommitIndex: 0,
+    acknowledged: { term: 0, index: 0 },
+    recovery: null,
+    clusterClockMs: 0,
+  } as const;
   const outcomes = effectsOf(node.receive(3, request), 'read-refused');
   // The term ends first, and who leads the new one is told by the caller's next attempt.
   assert.deepEqual(

@@ -186,7 +186,7 @@ describe('a leader replicates', () => {
     const request = appendRequest(2, { prevLogId: node.lastLogId, commitIndex: node.lastLogId.index });
     assert.equal(answerIn(node.receive(2, request)).success, true);
     assert.equal(node.role, 'follower');
-    assert.deepEqual(node.disk.hardState, { term: 2, votedFor: null, promiseMs: ELECTION_MIN_MS });
+    assert.deepEqual(node.disk.hardState, { term: 2, votedFor: null, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
     assert.deepEqual(node.entries, before);
   });
 

@@ -13,8 +13,16 @@ const MESSAGES: readonly Message[] = [
   heartbeatRequest(FAR),
   appendRequest(FAR),
   voteRequest(FAR, logId(FAR, FAR)),
-  { type: 'vote-response', term: FAR, granted: false, lastLogId: NO_LOG_ID, clockMs: 0 },
-  { type: 'pre-vote-response', term: FAR, granted: false, lastLogId: NO_LOG_ID },
+  {
+    type: 'vote-response',
+    term: FAR,
+    granted: false,
+    lastLogId: NO_LOG_ID,
+    clockMs: 0,
+    lostUpTo: null,
+    clusterClockMs: 0,
+  },
+  { type: 'pre-vote-response', term: FAR, granted: false, lastLogId: NO_LOG_ID, lostUpTo: null },
   { type: 'timeout-now', term: FAR },
   { type: 'snapshot-response', term: FAR, epoch: 1, matchIndex: FAR },
 ];

@@ -17,8 +17,24 @@ function answerTo(message: Message): Message {
   switch (message.type) {
     case 'vote-request':
       return message.term === 1
-        ? { type: 'vote-response', term: 9, granted: false, lastLogId: logId(8, MAX), clockMs: MAX }
-        : { type: 'vote-response', term: message.term, granted: true, lastLogId: logId(0, 0), clockMs: 0 };
+        ? {
+            type: 'vote-response',
+            term: 9,
+            granted: false,
+            lastLogId: logId(8, MAX),
+            clockMs: MAX,
+            lostUpTo: null,
+            clusterClockMs: 0,
+          }
+        : {
+            type: 'vote-response',
+            term: message.term,
+            granted: true,
+            lastLogId: logId(0, 0),
+            clockMs: 0,
+            lostUpTo: null,
+            clusterClockMs: 0,
+          };
     case 'append-request': {
       const success = message.prevLogId.index === 0;
       return {

@@ -101,7 +101,17 @@ test('rule 6 after the end nothing is written or sent, whatever still arrives', 
   await time.runTurns();
   const writes = node.logStore.writes.length;
   peers.takeSent();
-  peers.receive(2, { type: 'heartbeat-request', term: 99, epoch: 1, round: 1, commitIndex: 0 });
+  peers.receive(2, {
+    type: 'heartbeat-request',
+    term: 99,
+    epoch: 1,
+    round: 1,
+    commitIndex: 0,
+    leaderCommitIndex: 0,
+    acknowledged: { term: 0, index: 0 },
+    recovery: null,
+    clusterClockMs: 0,
+  });
   network.to(3).events.onMessage(heartbeatResponse(1, { epoch: 1, round: 9, verifiedIndex: 2 }));
   node.runtime.group.post({ type: 'elect' });
   await time.advance(5000);

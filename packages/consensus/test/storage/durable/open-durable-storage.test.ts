@@ -112,7 +112,7 @@ describe('D-30 what was acknowledged is back, byte for byte', () => {
     const storage = await openDurableStorage({ directory });
     const log = await openLog(storage);
     await log.saveIdentity(IDENTITY);
-    await log.saveHardState({ term: 7, votedFor: 3, promiseMs: 0 });
+    await log.saveHardState({ term: 7, votedFor: 3, promiseMs: 0, lostUpTo: null });
     await log.append(adds(1, 1, 100));
     await log.append(adds(7, 100, 200));
     await log.saveCommitted(logId(7, 150));
@@ -134,7 +134,7 @@ describe('D-30 what was acknowledged is back, byte for byte', () => {
     const state = await reopened.logStore.open({ ...CLUSTER, newInstanceId: 'ignored' });
     assert.deepEqual(structuredClone(state), {
       identity: IDENTITY,
-      hardState: { term: 7, votedFor: 3, promiseMs: 0 },
+      hardState: { term: 7, votedFor: 3, promiseMs: 0, lostUpTo: null },
       committed: logId(7, 150),
       lastPurged: logId(1, 40),
       lastLogId: logId(7, 179),
@@ -298,7 +298,7 @@ async function prepare(directory: string, write: (log: LogStore) => Promise<void
   const storage = await openDurableStorage({ directory });
   const log = await openLog(storage);
   await log.saveIdentity(IDENTITY);
-  await log.saveHardState({ term: 1, votedFor: 1, promiseMs: 0 });
+  await log.saveHardState({ term: 1, votedFor: 1, promiseMs: 0, lostUpTo: null });
   await write(log);
   await storage.close();
 }

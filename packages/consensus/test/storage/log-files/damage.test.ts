@@ -30,10 +30,7 @@ describe('a log in files', () => {
     flip(lab, path, 5);
     const { lastLogId, warning = '' } = await lab.open();
     assert.deepEqual(lastLogId, logId(1, 4));
-    assert.match(
-      warning,
-      /^\/node\/log\/0000000001\.log: what was written last, at byte \d+, is incomplete and was cut/,
-    );
+    assert.match(warning, /^\/node\/log\/0000000001\.log: the last write, at byte \d+, is incomplete or corrupt/);
     assert.deepEqual(
       [await lab.killAndOpen()].map(({ lastLogId: last, warning: more }) => [last, more]),
       [[logId(1, 4), undefined]],

@@ -25,7 +25,7 @@ async function makeLog(): Promise<LogLab> {
     await lab.store.append([sampleEntry(1 + Math.floor(index / 20), index, 150)]);
   }
   await lab.store.truncate(44);
-  await lab.store.saveHardState({ term: 5, votedFor: 1, promiseMs: 10 });
+  await lab.store.saveHardState({ term: 5, votedFor: 1, promiseMs: 10, lostUpTo: null });
   await lab.store.append([sampleEntry(5, 44), sampleEntry(5, 45)]);
   await lab.store.purge(logId(1, 3));
   await lab.store.close();
@@ -44,7 +44,7 @@ function mutate(segment: Uint8Array, random: SeededRandom): Uint8Array {
     const at = random.integer(0, random.chance(0.7) ? Math.min(60, frames.byteLength - 1) : frames.byteLength - 1);
     frames[at] = random.pick(VALUES);
   }
-  const batch = new BatchBuffer().assemble([frames], number, crc);
+  const batch = new BatchBuffer().assemble([frames], { number, upTo: { term: 0, index: 0 } }, crc);
   bytes.set(batch.subarray(0, batch.byteLength - BATCH_HEAD_BYTES), start - BATCH_HEAD_BYTES);
   return bytes;
 }

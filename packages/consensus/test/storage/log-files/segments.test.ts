@@ -17,13 +17,13 @@ describe('a log in files', () => {
     await lab.open();
     lab.operations = [];
     await Promise.all([
-      lab.store.saveHardState({ term: 2, votedFor: 1, promiseMs: 0 }),
+      lab.store.saveHardState({ term: 2, votedFor: 1, promiseMs: 0, lostUpTo: null }),
       lab.store.truncate(1),
       lab.store.append(sampleEntries(2, 1, 4)),
       lab.store.purge(logId(2, 1)),
     ]);
     assert.deepEqual(
-      lab.operations.map(({ type }) => type),
+      lab.operations.filter(({ path }) => !path.endsWith('high-water')).map(({ type }) => type),
       ['write', 'sync'],
     );
   });
@@ -161,8 +161,14 @@ describe('a log in files', () => {
       }
     })().catch((error: unknown) => error);
     assert.match(String(failure), /\/node\/log\/.*: can't write it: .*ENOSPC/);
-    await assert.rejects(lab.store.saveHardState({ term: 1, votedFor: 1, promiseMs: 0 }), { code: 'STORAGE' });
-    assert.deepEqual(lab.fileSystem.filePaths(), lab.segments, 'what was begun takes room');
+    await assert.rejects(lab.store.saveHardState({ term: 1, votedFor: 1, promiseMs: 0, lostUpTo: null }), {
+      code: 'STORAGE',
+    });
+    assert.deepEqual(
+      lab.fileSystem.filePaths(),
+      [...lab.segments, '/node/log/high-water'],
+      'what was begun takes room',
+    );
     await lab.store.close();
     // What is there fits: a full disk keeps no log from being opened.
     assert.deepEqual((await lab.open()).lastLogId, logId(1, last));

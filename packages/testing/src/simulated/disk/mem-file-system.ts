@@ -80,6 +80,18 @@ export class MemFileSystem implements FileSystem {
     findFile(this.#root, { type: 'write', path, bytes: 0 }).content.flipBit(position);
   }
 
+  /** Replaces bytes of a file, on the disk and in the page cache. */
+  overwrite(path: string, position: number, bytes: Uint8Array): void {
+    const { content } = findFile(this.#root, { type: 'write', path, bytes: 0 });
+    content.write(position, bytes);
+    content.sync();
+  }
+
+  /** A separate disk with everything that was synced, as a snapshot of a volume has it. */
+  copy(): MemFileSystem {
+    return new MemFileSystem({ faults: this.#faults, capacityBytes: this.capacityBytes }, this.#root.survivor(null));
+  }
+
   /** All files, sorted. */
   filePaths(): readonly string[] {
     return [...this.#root.files('')].map(([path]) => path);

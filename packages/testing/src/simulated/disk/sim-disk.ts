@@ -1,6 +1,16 @@
 /** The disk of one simulated node: the real stores over a simulated file system. */
 import type { NodeStorage } from 'zlayer-consensus';
-import { batchesFrom, corruptionErrorIn, readSegmentHeader, SEGMENT_HEADER_BYTES } from 'zlayer-consensus/internal';
+import { NO_LOG_ID } from 'zlayer-consensus/core';
+import {
+  BATCH_HEAD_BYTES,
+  batchesFrom,
+  corruptionErrorIn,
+  decodeHighWaterMark,
+  HIGH_WATER_NAME,
+  putEndMarker,
+  readSegmentHeader,
+  SEGMENT_HEADER_BYTES,
+} from 'zlayer-consensus/internal';
 import { FileLogStore } from 'zlayer-consensus/storage/log-files';
 import { FileSnapshotStore } from 'zlayer-consensus/storage/snapshot-files';
 import type { SeededRandom } from '../../seeded-random.ts';
@@ -15,6 +25,16 @@ export interface SimDiskParts {
   /** The slowest usual sync, ms. */
   readonly syncMaxMs: number;
 }
+
+/**
+ * - `flip`: one bit of the last batch, or of the end marker, is wrong.
+ * - `zero`: the last batches read as zeros.
+ * - `drop`: the disk acknowledged the last batches and did not write them.
+ */
+export type TailFault = 'flip' | 'zero' | 'drop';
+
+/** At most this many batches are zeroed or dropped. */
+const LOST_BATCHES_MAX = 3;
 
 const SNAPSHOT_DIRECTORY = '/snapshots';
 const LOG_DIRECTORY = '/log';
@@ -64,8 +84,52 @@ export class SimDisk<State = never> {
   }
 
   /**
-   * How much of a file can be damaged so that it must be noticed: of a log not what was written last, which may be taken
-   * for a write that was cut short.
+   * Corrupts or removes the last writes to the log, in a way that the log can detect: a dropped write must be below the
+   * high-water mark. Returns false if there are no such writes.
+   */
+  corruptTail(fault: TailFault): boolean {
+    const path = this.#fileSystem.filePaths().findLast((each) => each.endsWith('.log'));
+    if (path === undefined) {
+      return false;
+    }
+    const bytes = this.#fileSystem.fileBytes(path);
+    const { crc, firstBatch, storeCrc } = readSegmentHeader(bytes, corruptionErrorIn('segment'));
+    // The first batch is the index of the segment, without which the log does not open.
+    const batches = [...batchesFrom(bytes, { offset: SEGMENT_HEADER_BYTES, batchNumber: firstBatch }, crc)].slice(1);
+    const count = fault === 'flip' ? 1 : 1 + this.#random.below(LOST_BATCHES_MAX);
+    const [first, last] = [batches.slice(-count)[0], batches.at(-1)];
+    const mark = decodeHighWaterMark(this.#fileSystem.fileBytes(`${LOG_DIRECTORY}/${HIGH_WATER_NAME}`), storeCrc);
+    if (first === undefined || last === undefined || mark === null) {
+      return false;
+    }
+    const start = first.start - BATCH_HEAD_BYTES;
+    const tail = new Uint8Array(last.end + BATCH_HEAD_BYTES - start);
+    if (fault === 'flip') {
+      this.#fileSystem.flipBit(path, 8 * start + this.#random.below(8 * tail.byteLength));
+      return true;
+    }
+    if (fault === 'drop') {
+      if (mark.batchNumber < first.number) {
+        return false;
+      }
+      putEndMarker(tail, { number: first.number - 1, upTo: NO_LOG_ID }, crc);
+    }
+    this.#fileSystem.overwrite(path, start, tail);
+    return true;
+  }
+
+  /** Copies the disk. The returned function puts the copy in its place; call it once, while no process runs. */
+  snapshot(): () => void {
+    const [files, state] = [this.#fileSystem.copy(), this.stateDisk.saved];
+    return () => {
+      this.#fileSystem = files;
+      this.stateDisk.rollBack(state);
+    };
+  }
+
+  /**
+   * How much of a file `flipBit` may corrupt. The last batch of a segment is left to `corruptTail`, because the node
+   * recovers from that instead of refusing to start.
    */
   #flippableBytes(path: string): number {
     const bytes = this.#fileSystem.fileBytes(path);

@@ -32,6 +32,11 @@ export class StateDisk<State> {
     this.#underWay = null;
   }
 
+  /** Replaces the saved state by an earlier one. */
+  rollBack(saved: SavedState<State> | null): void {
+    this.#saved = saved;
+  }
+
   /** The process died: what was under way is there, or it is not. */
   crash(isLastSaveDone: boolean): void {
     if (isLastSaveDone && this.#underWay !== null) {

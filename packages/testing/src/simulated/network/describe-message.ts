@@ -18,16 +18,16 @@ export function describeMessage(message: Message): string {
       return `${start} ${outcome} prev ${prevIndex} last ${lastIndex} epoch ${epoch} round ${round}`;
     }
     case 'heartbeat-request':
-      return `${start} commit ${message.commitIndex} epoch ${message.epoch} round ${message.round}`;
+      return `${start} commit ${message.commitIndex} acknowledged ${at(message.acknowledged)} epoch ${message.epoch} round ${message.round}`;
     case 'heartbeat-response':
-      return `${start} verified ${message.verifiedIndex} epoch ${message.epoch} round ${message.round}`;
+      return `${start} verified ${message.verifiedIndex} epoch ${message.epoch} round ${message.round}${message.recoveryId === 0 ? '' : ' recovering'}`;
     case 'vote-request':
       return `${start} last ${at(message.lastLogId)}${message.transfer ? ' transfer' : ''}`;
     case 'pre-vote-request':
       return `${start} last ${at(message.lastLogId)}`;
     case 'vote-response':
     case 'pre-vote-response':
-      return `${start} ${message.granted ? 'granted' : 'refused'}`;
+      return `${start} ${message.granted ? 'granted' : 'refused'}${message.lostUpTo === null ? '' : `, lost up to ${at(message.lostUpTo)}`}`;
     case 'snapshot-response':
       return `${start} match ${message.matchIndex} epoch ${message.epoch}`;
     case 'timeout-now':

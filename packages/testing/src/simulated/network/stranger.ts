@@ -22,13 +22,23 @@ export type Claim = (typeof CLAIMS)[number];
 export function messageOf(claim: Claim, term: Term): Message {
   switch (claim) {
     case 'leads':
-      return { type: 'heartbeat-request', term, epoch: 1, round: 1, commitIndex: Number.MAX_SAFE_INTEGER };
+      return {
+        type: 'heartbeat-request',
+        term,
+        epoch: 1,
+        round: 1,
+        commitIndex: Number.MAX_SAFE_INTEGER,
+        leaderCommitIndex: 0,
+        acknowledged: { term: 0, index: 0 },
+        recovery: null,
+        clusterClockMs: 0,
+      };
     case 'take-over':
       return { type: 'timeout-now', term };
     case 'wants-votes':
       return { type: 'vote-request', term, lastLogId: logId(term, Number.MAX_SAFE_INTEGER), transfer: true };
     case 'refuses':
-      return { type: 'pre-vote-response', term, granted: false, lastLogId: logId(0, 0) };
+      return { type: 'pre-vote-response', term, granted: false, lastLogId: logId(0, 0), lostUpTo: null };
   }
 }
 

@@ -1,0 +1,86 @@
+/**
+ * Recovery of a node that may have lost entries that it acknowledged: the end of its log was corrupt, or its disk was
+ * rolled back. Divergence: the paper assumes that this never happens. The approach is protocol-aware recovery
+ * (Alagappan et al., FAST 2018).
+ *
+ * Raft keeps a committed entry because every majority has a voter that holds the entry and rejects a candidate without
+ * it (§5.4.1). A voter that lost the entry would not reject that candidate. It therefore stores a loss mark,
+ * `HardState.lostUpTo`, and sends the mark with its votes.
+ *
+ * 1. The log store sets the mark when it discards a corrupt write. The node also sets it when a heartbeat names an
+ *    entry that the node acknowledged and does not have.
+ * 2. The node answers heartbeats with a `recoveryId`. The leader then forgets the node's acknowledgements, replicates
+ *    to it again, and returns the ID with its own last LogId, which bounds what the node can have lost.
+ * 3. The node clears the mark when its durable log reaches the mark, or when it wins an election.
+ */
+import type { Core } from '../context.ts';
+import { endOfTerm } from '../hard-state.ts';
+import type { LogId, NodeId } from '../ids.ts';
+import { compareLogIds, isSameLogId } from '../ids.ts';
+import type { HeartbeatRequest } from '../message.ts';
+import { isMajority } from '../quorum/majority.ts';
+import type { Ballot } from './role.ts';
+import { saveHardState } from './save-hard-state.ts';
+
+/**
+ * Checks a ballot in which a majority granted its vote. In each voter set, one of these must be true:
+ *
+ * - A majority remains without the voters that may have lost an entry that this candidate lacks.
+ * - All voters granted their vote. Any voter that still has a committed entry has then compared it with this
+ *   candidate's log. This lets a cluster recover when a power cut has torn the last write on every node.
+ */
+export function isSafeMajority({ state }: Core, { votes, lossMarks }: Ballot): boolean {
+  const last = state.log.lastLogId();
+  // A leader keeps all entries of its term that can be committed, unless it restarts.
+  const covers = (mark: LogId | undefined): boolean =>
+    mark === undefined || compareLogIds(last, mark) >= 0 || mark.term <= state.lastLedTerm;
+  const hasGranted = (id: NodeId): boolean => votes.get(id) === true;
+  return state.membership.effective.membership.configs.every(
+    (voters) => voters.every(hasGranted) || isMajority(voters, (id) => hasGranted(id) && covers(lossMarks.get(id))),
+  );
+}
+
+/** Compares a heartbeat of the current leader with this node's log, and sets or lowers the loss mark. */
+export function checkForLoss(core: Core, leaderId: NodeId, { acknowledged, recovery }: HeartbeatRequest): void {
+  const { state } = core;
+  const { term, votedFor, lostUpTo } = state.hardState;
+  if (!hasEntry(core, acknowledged)) {
+    state.recoveryId = 0;
+    if (lostUpTo === null || !isSameLogId(lostUpTo, endOfTerm(term))) {
+      // The vote of this term may be lost too. Recording one for the leader prevents a second vote.
+      saveHardState(core, { votedFor: votedFor ?? leaderId, lostUpTo: endOfTerm(term) });
+    }
+  } else if (lostUpTo !== null && recovery?.id === state.recoveryId && compareLogIds(recovery.upTo, lostUpTo) < 0) {
+    saveHardState(core, { lostUpTo: recovery.upTo });
+  }
+  clearLossMarkIfRefilled(core);
+  if (state.hardState.lostUpTo !== null && state.recoveryId === 0) {
+    // The wall clock makes the ID unique even if a virtual machine was reverted with its random number generator.
+    state.recoveryId = 1 + Math.floor(core.options.random() * 2 ** 32 + Math.max(0, core.time.wallMs));
+  }
+}
+
+/** Term 0 means that the leader has purged the entry, and knows only its index. */
+function hasEntry({ state }: Core, entry: LogId): boolean {
+  const isIndexOnly = entry.term === 0 || entry.index <= state.commitIndex;
+  return isIndexOnly ? entry.index <= state.log.lastIndex : state.log.has(entry);
+}
+
+/** A log that reaches the mark rejects every candidate that the lost entries would have rejected. */
+export function clearLossMarkIfRefilled(core: Core): void {
+  const { hardState, log, durableIndex } = core.state;
+  if (hardState.lostUpTo === null) {
+    return;
+  }
+  const durable = log.logIdAt(durableIndex);
+  if (durable !== null && compareLogIds(durable, hardState.lostUpTo) >= 0) {
+    clearLossMark(core);
+  }
+}
+
+export function clearLossMark(core: Core): void {
+  if (core.state.hardState.lostUpTo !== null) {
+    core.state.recoveryId = 0;
+    saveHardState(core, { lostUpTo: null });
+  }
+}
