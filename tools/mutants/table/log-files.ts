@@ -1,7 +1,9 @@
 /** Bugs of the log in files. */
 import type { Mutant } from '../mutant.ts';
+import { repeatedFaults } from '../repeated-faults.ts';
 
 const FOLDER = 'packages/consensus/src/storage/log-files';
+const LOG_LOSS = 'packages/consensus/src/core/role/log-loss.ts';
 
 export const LOG_FILES_MUTANTS: readonly Mutant[] = [
   {
@@ -29,5 +31,56 @@ export const LOG_FILES_MUTANTS: readonly Mutant[] = [
       },
     ],
     pinned: [4],
+  },
+  {
+    name: 'vote-after-corrupt-tail',
+    bug: 'The vote of a node that discarded a corrupt last write counts like any other.',
+    origin: 'Alagappan et al., FAST 2018; nats-server issue 7549',
+    patches: [
+      {
+        file: LOG_LOSS,
+        search: 'hasGranted(id) && covers(lossMarks.get(id))',
+        replace: 'hasGranted(id) && (covers(lossMarks.get(id)) || true)',
+      },
+    ],
+    // Only the leader and one follower have the newest entries. That follower loses them, and the leader goes down.
+    options: {
+      nodes: 3,
+      schedule: repeatedFaults({
+        everyMs: 6000,
+        times: 3,
+        faults: [
+          [0, { type: 'crash', target: 'follower', afterCalls: 0, downMs: 200 }],
+          [150, { type: 'tail-loss', target: 'follower', fault: 'zero', downMs: 50 }],
+          [150, { type: 'crash', target: 'leader', afterCalls: 0, downMs: 4000 }],
+        ],
+      }),
+    },
+    pinned: [1],
+  },
+  {
+    name: 'vote-after-rollback',
+    bug: 'A follower ignores that the leader names an acknowledged entry that it does not have.',
+    origin: 'etcd stops here: "tocommit is out of range. Was the raft log corrupted, truncated, or lost?"',
+    patches: [
+      {
+        file: LOG_LOSS,
+        search: 'if (!hasEntry(core, acknowledged)) {',
+        replace: 'if (!hasEntry(core, acknowledged) && term < 0) {',
+      },
+    ],
+    options: {
+      nodes: 3,
+      schedule: repeatedFaults({
+        everyMs: 6000,
+        times: 3,
+        faults: [
+          [0, { type: 'crash', target: 'follower', afterCalls: 0, downMs: 1100 }],
+          [10, { type: 'rollback', target: 'follower', forMs: 500 }],
+          [1000, { type: 'crash', target: 'leader', afterCalls: 0, downMs: 4000 }],
+        ],
+      }),
+    },
+    pinned: [1],
   },
 ];

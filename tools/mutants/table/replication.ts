@@ -93,8 +93,8 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/core/role/log-time.ts',
-        search: 'leader.time.aheadMs = median.aheadMs;',
-        replace: 'leader.time.aheadMs = time.wallMs - time.nowMs;',
+        search: 'leader.time.aheadMs = isJump ? Math.min(acceptedMs, medianMs) : medianMs;',
+        replace: 'leader.time.aheadMs = core.time.wallMs - core.time.nowMs;',
       },
     ],
     options: { nodes: 3, faults: ['clock'] },

@@ -104,8 +104,9 @@ export class LogImage {
   }
 
   describe(): string {
-    const { term, votedFor } = this.#hardState;
+    const { term, votedFor, lostUpTo } = this.#hardState;
+    const mark = lostUpTo === null ? '' : ` lost up to ${lostUpTo.term}:${lostUpTo.index}`;
     const last = this.lastLogId;
-    return `term ${term} vote ${String(votedFor)} log ${this.#purged.term}:${this.#purged.index}-${last.term}:${last.index}`;
+    return `term ${term} vote ${String(votedFor)} log ${this.#purged.term}:${this.#purged.index}-${last.term}:${last.index}${mark}`;
   }
 }

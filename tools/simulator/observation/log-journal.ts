@@ -1,4 +1,5 @@
 /** What was written to one disk: what is certainly on it, and what may be. Outlives the processes that write. */
+import { compareLogIds } from '../../../packages/consensus/src/core/ids.ts';
 import type { LogStoreState } from '../../../packages/consensus/src/ports/log-store.ts';
 import type { LogWrite } from './log-image.ts';
 import { LogImage } from './log-image.ts';
@@ -9,6 +10,7 @@ export class LogJournal {
   /** What the process was told is on the disk. */
   #durable = new LogImage();
   #pending: LogWrite[] = [];
+  #hasLostTail = false;
 
   get issued(): LogImage {
     return this.#issued;
@@ -16,6 +18,23 @@ export class LogJournal {
 
   get durable(): LogImage {
     return this.#durable;
+  }
+
+  get hasLostTail(): boolean {
+    return this.#hasLostTail;
+  }
+
+  copy(): LogJournal {
+    const copy = new LogJournal();
+    copy.#issued = this.#issued.copy();
+    copy.#durable = this.#durable.copy();
+    copy.#pending = [...this.#pending];
+    return copy;
+  }
+
+  /** The last writes were corrupted: the next process may find fewer entries, but must know that. */
+  loseTail(): void {
+    this.#hasLostTail = true;
   }
 
   issue(write: LogWrite): void {
@@ -47,10 +66,32 @@ export class LogJournal {
       }
       expected.apply(write);
     }
-    const result = isExplained();
+    const result = isExplained() || (this.#hasLostTail && this.#isLossMarked({ hardState, lastLogId }, pending));
+    // Without the entries, the image stays that of before the loss.
+    this.#hasLostTail &&= found === null;
     this.#durable = (found ?? expected).copy();
+    this.#durable.apply({ type: 'hard-state', hardState });
     this.#issued = this.#durable.copy();
     return result;
+  }
+
+  /** The term and vote must have survived, and the loss mark must cover every entry that is missing. */
+  #isLossMarked(
+    { hardState, lastLogId }: Pick<LogStoreState, 'hardState' | 'lastLogId'>,
+    pending: readonly LogWrite[],
+  ): boolean {
+    const { term, votedFor } = this.#durable.hardState;
+    const isVoteKept =
+      hardState.term > term || (hardState.term === term && (votedFor ?? hardState.votedFor) === hardState.votedFor);
+    // An entry that was being replaced need not be covered.
+    const required = this.#durable.copy();
+    for (const write of pending.filter(({ type }) => type === 'truncate')) {
+      required.apply(write);
+    }
+    const isCovered = [lastLogId, hardState.lostUpTo ?? lastLogId].some(
+      (id) => compareLogIds(id, required.lastLogId) >= 0,
+    );
+    return isVoteKept && (isCovered || term === 0);
   }
 
   describe(): string {

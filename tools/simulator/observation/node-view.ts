@@ -37,6 +37,8 @@ export interface NodeView {
   readonly life: number;
   /** Counts the disks: a node with an empty disk is another node under an old name. */
   readonly diskNumber: number;
+  /** Counts how often the end of the log was corrupted. The term and vote must survive that. */
+  readonly tailLosses: number;
   /** `null` while no process runs, or it is still opening its stores. */
   readonly core: CoreView | null;
   /** For how long the node has promised to a leader to vote for nobody, ms by its clock; 0 or less when it is free. */

@@ -18,7 +18,7 @@ export class Monotonic implements Oracle {
   /** By node: the values of the counters in this life. */
   readonly #seen = new Map<NodeId, { life: number; readonly values: Map<string, number> }>();
   /** By disk: term and purged index. */
-  readonly #disks = new Map<string, { term: number; purged: number }>();
+  readonly #disks = new Map<string, { term: number; purged: number; tailLosses: number }>();
 
   settled({ id, life, core }: NodeView): void {
     if (core === null) {
@@ -48,11 +48,11 @@ export class Monotonic implements Oracle {
     this.#checkDisk(node);
   }
 
-  #checkDisk({ id, diskNumber, disk }: NodeView): void {
+  #checkDisk({ id, diskNumber, tailLosses, disk }: NodeView): void {
     const key = `${id}/${diskNumber}`;
-    const before = this.#disks.get(key) ?? { term: 0, purged: 0 };
-    const now = { term: disk.hardState.term, purged: disk.purged.index };
-    const isLegal = now.term >= before.term && now.purged >= before.purged;
+    const before = this.#disks.get(key) ?? { term: 0, purged: 0, tailLosses };
+    const now = { term: disk.hardState.term, purged: disk.purged.index, tailLosses };
+    const isLegal = now.term >= before.term && (now.purged >= before.purged || tailLosses > before.tailLosses);
     check(isLegal, PROPERTY, () => `on the disk of node ${id}: ${JSON.stringify(before)}, then ${JSON.stringify(now)}`);
     this.#disks.set(key, now);
   }

@@ -16,6 +16,7 @@ interface Stream {
   readonly epoch: number;
   /** The disk of the peer when the stream was first seen. */
   readonly diskNumber: number;
+  readonly tailLosses: number;
   matchIndex: LogIndex;
 }
 
@@ -48,7 +49,8 @@ export class TrueMatch implements Oracle {
       return;
     }
     stream.matchIndex = matchIndex;
-    const isComparable = peer.diskNumber === stream.diskNumber && peer.log.hardState.term <= term;
+    const isSameLog = peer.diskNumber === stream.diskNumber && peer.tailLosses === stream.tailLosses;
+    const isComparable = isSameLog && peer.log.hardState.term <= term;
     const matchTerm = leader.core?.log.termAt(matchIndex) ?? null;
     if (!isComparable || matchTerm === null) {
       return;
@@ -67,7 +69,7 @@ export class TrueMatch implements Oracle {
     if (isSame) {
       return known;
     }
-    const stream: Stream = { life, ...now, diskNumber: peer.diskNumber, matchIndex: 0 };
+    const stream: Stream = { life, ...now, diskNumber: peer.diskNumber, tailLosses: peer.tailLosses, matchIndex: 0 };
     streams.set(peer.id, stream);
     return stream;
   }

@@ -31,6 +31,8 @@ const FIELDS: { readonly [Type in FaultAction['type']]: readonly string[] } = {
   'disk-fail': ['target', 'operation', 'after'],
   'bit-flip': ['target', 'downMs'],
   'disk-loss': ['target', 'downMs'],
+  'tail-loss': ['target', 'fault', 'downMs'],
+  rollback: ['target', 'forMs'],
   'wrong-state': ['target'],
   stranger: ['target', 'claim', 'ahead'],
   hostile: ['target', 'act', 'count'],

@@ -12,6 +12,7 @@ import type { SimNode } from '../world/sim-node.ts';
 import type { FaultAction, FaultItem, Target } from './fault-item.ts';
 import { flapLinks } from './flap-links.ts';
 import { Overloads } from './overload.ts';
+import { rollBack } from './rollback.ts';
 import { findTarget, findTargets, selectLinks } from './targets.ts';
 
 export interface DirectorParts {
@@ -25,7 +26,12 @@ export interface DirectorParts {
 /** How long before a crash what is sent is late, in election timeouts. */
 const LAST_WORDS = 0.2;
 
+/** How long a leader has to reveal a rollback, in election timeouts. */
+const ROLLBACK_TIMEOUTS = 3;
+
 type ActionOf<Type extends FaultAction['type']> = Extract<FaultAction, { type: Type }>;
+
+type Destruction = 'bit-flip' | 'disk-loss' | 'tail-loss';
 
 export class Director {
   readonly #parts: DirectorParts;
@@ -85,6 +91,7 @@ export class Director {
       }
     }
     this.#abortRate = 0;
+    this.#watch(this.#parts.operator.acceptLossWhenStuck(this.#forever));
   }
 
   /** A process ended by itself, for a good reason: it is started again, or replaced when its data can't be used. */
@@ -198,6 +205,9 @@ export class Director {
         node.shutDown();
         node.onEnd(() => this.#startLater(node, action.downMs));
         break;
+      case 'rollback':
+        this.#rollBackLater(node, action.forMs);
+        break;
       case 'stall':
         node.process?.stall(action.forMs);
         break;
@@ -244,9 +254,7 @@ export class Director {
 
   #actOnDisk(
     node: SimNode,
-    action: ActionOf<
-      'disk-slow' | 'disk-full' | 'disk-fail' | 'bit-flip' | 'disk-loss' | 'elect' | 'snapshot' | 'purge'
-    >,
+    action: ActionOf<'disk-slow' | 'disk-full' | 'disk-fail' | Destruction | 'elect' | 'snapshot' | 'purge'>,
   ): void {
     const { conditions } = node.simDisk;
     switch (action.type) {
@@ -267,6 +275,7 @@ export class Director {
         break;
       case 'bit-flip':
       case 'disk-loss':
+      case 'tail-loss':
         this.#destroy(node, action);
         break;
       case 'elect':
@@ -317,12 +326,12 @@ export class Director {
   }
 
   /** Only while enough is left: a cluster can't survive the loss of a quorum, and need not. */
-  #destroy(node: SimNode, action: ActionOf<'bit-flip' | 'disk-loss'>): void {
+  #destroy(node: SimNode, action: ActionOf<Destruction>): void {
     const lateMs = action.type === 'disk-loss' ? (action.lateMs ?? 0) : 0;
     this.#withLastWords(node, lateMs, () => this.#destroyNow(node, action));
   }
 
-  #destroyNow(node: SimNode, action: ActionOf<'bit-flip' | 'disk-loss'>): void {
+  #destroyNow(node: SimNode, action: ActionOf<Destruction>): void {
     const { cluster, operator } = this.#parts;
     if (operator.isShrinking || !cluster.canLose(node, operator.coming)) {
       return;
@@ -330,11 +339,33 @@ export class Director {
     node.crash();
     if (action.type === 'bit-flip') {
       node.damageDisk();
+    } else if (action.type === 'tail-loss') {
+      if (!cluster.isLost(node)) {
+        node.corruptTail(action.fault);
+      }
     } else {
       node.loseDisk();
       this.#watch(operator.repair(node));
     }
     this.#startLater(node, action.downMs);
+  }
+
+  #rollBackLater(node: SimNode, afterMs: number): void {
+    const { cluster, operator } = this.#parts;
+    const copy = cluster.isLost(node)
+      ? null
+      : {
+          restore: node.snapshotDisk(),
+          log: node.log.copy(),
+          diskNumber: node.diskNumber,
+          membership: node.lastMembership,
+        };
+    cluster.timeline.after(afterMs, () => {
+      const isSurvivable = !operator.isShrinking && cluster.canLose(node, operator.coming);
+      if (copy !== null && isSurvivable && !this.#isOver) {
+        this.#during(ROLLBACK_TIMEOUTS * timeUnitMs(cluster.settings), () => rollBack(cluster, node, copy));
+      }
+    });
   }
 
   #partition({ side, isOneWay, forMs }: ActionOf<'partition'>, random: SeededRandom): void {

@@ -47,6 +47,8 @@ const RATES: Readonly<Record<FaultKind, number>> = {
   oversize: 7.5,
   hostile: 15,
   overload: 1.5,
+  'tail-loss': 15,
+  rollback: 15,
 };
 
 /** Which part of the kinds a seed has. */
@@ -230,6 +232,10 @@ function drawNodeAction(kind: NodeKind, dice: Dice): FaultAction {
       return { type: 'clock-rate', target, rate: random.between(0.96, 1.04) };
     case 'disk-slow':
       return { type: 'disk-slow', target, extraMs: random.between(0, unitMs * random.pick([0.1, 0.5, 2])), forMs };
+    case 'tail-loss':
+      return { type: 'tail-loss', target, fault: random.pick(['flip', 'zero', 'drop']), downMs: forMs };
+    case 'rollback':
+      return { type: 'rollback', target: 'follower', forMs };
     case 'disk-full':
       return { type: 'disk-full', target, forMs };
     case 'disk-fail':

@@ -1,6 +1,7 @@
 /** A schedule of faults: what happens when. Plain data, so that it can be stored, read, edited and made smaller. */
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { FailingOperation } from '../../../packages/testing/src/simulated/disk/disk-conditions.ts';
+import type { TailFault } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
 import type { LinkCondition } from '../../../packages/testing/src/simulated/network/link.ts';
 import type { Claim } from '../../../packages/testing/src/simulated/network/stranger.ts';
 
@@ -78,6 +79,10 @@ export type FaultAction =
   | { readonly type: 'bit-flip'; readonly target: Target; readonly downMs: number }
   /** The process dies and its disk is replaced by an empty one. It comes back under its old id. */
   | { readonly type: 'disk-loss'; readonly target: Target; readonly downMs: number; readonly lateMs?: number }
+  /** The process dies, and the last writes to its log are corrupted or lost, although they were acknowledged. */
+  | { readonly type: 'tail-loss'; readonly target: Target; readonly fault: TailFault; readonly downMs: number }
+  /** The disk of a follower is copied. After `forMs`, the node is restarted with that copy. */
+  | { readonly type: 'rollback'; readonly target: Target; readonly forMs: number }
   /** The state of a node goes its own way, and no answer tells. */
   | { readonly type: 'wrong-state'; readonly target: Target }
   /** A stranger says this to a node, in its term or so many after it. */
@@ -150,6 +155,8 @@ export const FAULT_KINDS = [
   'oversize',
   'hostile',
   'overload',
+  'tail-loss',
+  'rollback',
 ] as const;
 
 /** The names of all faults. */
@@ -162,4 +169,6 @@ export const DESTRUCTIVE_KINDS: ReadonlySet<FaultKind> = new Set([
   'disk-fail',
   'disk-full',
   'wrong-state',
+  'tail-loss',
+  'rollback',
 ]);

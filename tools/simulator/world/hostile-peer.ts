@@ -137,7 +137,8 @@ export function wouldLead(
   const term = core?.hardState.term ?? 0;
   const isLedByOther = (core?.termLeaderId ?? STRANGER) !== STRANGER;
   const isRefused = message.term < term || (message.term === term && isLedByOther);
-  return message.type === 'append-request' && !isRefused;
+  const isRecovery = message.type === 'heartbeat-request' && message.recovery !== null;
+  return (message.type === 'append-request' || isRecovery) && !isRefused;
 }
 
 function bytesOf(message: Message): Uint8Array {

@@ -27,6 +27,9 @@ const JOIN_ATTEMPTS = 5;
 /** Why a program may end before its node is part of the cluster. */
 const PROGRAM_ENDS: ReadonlySet<string> = new Set(['CRASHED', 'DOWN', 'IDENTITY', 'STOPPED', 'FATAL']);
 
+/** After how many election timeouts the operator checks whether an election waits for a voter that is gone. */
+const STUCK_TIMEOUTS = 5;
+
 /** More nodes than this are never made. */
 const NODES_MAX = 12;
 
@@ -221,6 +224,27 @@ export class Operator {
         await this.#cluster.after(this.#random.between(0.1, 1) * this.#unitMs);
       }
     });
+  }
+
+  /**
+   * A node with a torn last write needs all voters for an election. If one is permanently gone, the operator accepts
+   * the risk, but only on nodes that really lost nothing: the oracles allow no lost write. Runs until the simulation ends.
+   */
+  async acceptLossWhenStuck(downForever: ReadonlySet<SimNode>): Promise<void> {
+    const cluster = this.#cluster;
+    for (;;) {
+      await cluster.after(STUCK_TIMEOUTS * this.#unitMs);
+      const voters = cluster
+        .voterSets()
+        .flat()
+        .map((id) => cluster.node(id));
+      const isVoterGone = voters.some((node) => downForever.has(node) || node.hasReplacedDisk);
+      for (const node of isVoterGone ? cluster.upNodes() : []) {
+        if (node.disk.hardState.lostUpTo !== null && !node.hasLostEntries) {
+          void callNode(node, (kvNode) => kvNode.acceptLogLoss());
+        }
+      }
+    }
   }
 
   /** A node that lost its disk on the way must leave first. */

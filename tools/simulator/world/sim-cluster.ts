@@ -3,6 +3,7 @@
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import { InvariantViolation } from '../../../packages/consensus/src/core/invariants.ts';
 import type { Membership } from '../../../packages/consensus/src/core/membership/membership.ts';
+import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import { FatalError } from '../../../packages/consensus/src/errors.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { describeMessage } from '../../../packages/testing/src/simulated/network/describe-message.ts';
@@ -38,6 +39,8 @@ export class SimCluster {
   onUp: (node: SimNode) => void = () => undefined;
   /** Told when a process ended by itself for a reason that it was given. */
   onStopped: (node: SimNode) => void = () => undefined;
+  /** Called for every message that a node sends. */
+  readonly sendListeners: Set<(from: NodeId, message: Message) => void> = new Set();
   /** Nodes whose data is lost: they must be replaced. */
   readonly lost: Set<SimNode> = new Set();
 
@@ -139,7 +142,7 @@ export class SimCluster {
 
   /** Is the data of this node gone, or can't all of it be read any more? */
   isLost(node: SimNode): boolean {
-    return node.isDamaged || this.lost.has(node);
+    return node.isDamaged || node.hasLostEntries || this.lost.has(node);
   }
 
   /** Would every voter set still have a quorum if this node never came back? Also with those who may become voters. */
@@ -184,6 +187,9 @@ export class SimCluster {
         const node = this.#nodes.get(from);
         if (node !== undefined) {
           this.board.sent(node, to, message);
+        }
+        for (const listener of this.sendListeners) {
+          listener(from, message);
         }
         this.overheard.add({ from, to, diskNumber: this.#nodes.get(to)?.diskNumber ?? 0, message });
         if (this.trace.isOn) {

@@ -2,12 +2,16 @@
 
 import type { ConsensusConfig } from '../../../packages/consensus/src/config.ts';
 import type { LogId, NodeId } from '../../../packages/consensus/src/core/ids.ts';
+import type { Leader } from '../../../packages/consensus/src/core/leader/leader.ts';
 import type { Membership } from '../../../packages/consensus/src/core/membership/membership.ts';
 import type { CoreState } from '../../../packages/consensus/src/core/state.ts';
 import { Status } from '../../../packages/consensus/src/core/status.ts';
+import { CorruptionError } from '../../../packages/consensus/src/errors.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
+import type { LogStoreState } from '../../../packages/consensus/src/ports/log-store.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import type { TailFault } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
 import { SimDisk } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
 import { addressOf } from '../../../packages/testing/src/simulated/network/addresses.ts';
 import type { SimFabric } from '../../../packages/testing/src/simulated/network/sim-fabric.ts';
@@ -81,6 +85,10 @@ export class SimNode implements NodeView {
   #isLeaving = false;
   /** Something on the disk is not as it was written. */
   #isDamaged = false;
+  #tailLosses = 0;
+  #hasReplacedDisk = false;
+  /** Acknowledged entries were lost. `hidden`: the node has not had the chance to notice yet. */
+  #loss: 'none' | 'hidden' | 'revealed' = 'none';
   readonly #onEnd = new Set<() => void>();
 
   constructor(id: NodeId, parts: SimNodeParts) {
@@ -115,6 +123,11 @@ export class SimNode implements NodeView {
     return this.#status === 'up';
   }
 
+  /** What the core knows as a leader; `null` in other roles. */
+  get leadership(): Leader | null {
+    return this.#core?.role.name === 'leader' ? this.#core.role.leader : null;
+  }
+
   get core(): CoreView | null {
     return this.#core;
   }
@@ -147,6 +160,22 @@ export class SimNode implements NodeView {
 
   get isDamaged(): boolean {
     return this.#isDamaged;
+  }
+
+  get hasReplacedDisk(): boolean {
+    return this.#hasReplacedDisk;
+  }
+
+  get tailLosses(): number {
+    return this.#tailLosses;
+  }
+
+  /** True from a real loss of entries until the node has recovered them. A torn write that was never acknowledged is none. */
+  get hasLostEntries(): boolean {
+    if (this.#loss === 'revealed' && this.disk.hardState.lostUpTo === null) {
+      this.#loss = 'none';
+    }
+    return this.#loss !== 'none';
   }
 
   get simDisk(): SimDisk<KvState> {
@@ -237,9 +266,38 @@ export class SimNode implements NodeView {
     return this.#isDamaged;
   }
 
+  /** Only while no process runs. */
+  corruptTail(fault: TailFault): void {
+    if (this.#disk.corruptTail(fault)) {
+      this.#oldDisks.push(this.#journal.issued.copy(), this.disk.copy());
+      this.#journal.loseTail();
+      this.#tailLosses += 1;
+      this.#loss = 'hidden';
+    }
+  }
+
+  /** Copies the disk. The returned function puts the copy in its place, while no process runs. */
+  snapshotDisk(): () => void {
+    const [restore, journal] = [this.#disk.snapshot(), this.#journal.copy()];
+    return () => {
+      this.#oldDisks.push(this.disk);
+      this.#diskNumber += 1;
+      this.#journal = journal;
+      this.#loss = 'hidden';
+      restore();
+    };
+  }
+
+  /** From now on, the node itself must know whether it has lost entries. */
+  revealLoss(): void {
+    this.#loss = 'revealed';
+  }
+
   /** The disk is replaced by an empty one. Only while no process runs. */
   loseDisk(): void {
     this.#isDamaged = false;
+    this.#hasReplacedDisk = true;
+    this.#loss = 'none';
     this.#lastMembership = null;
     this.#oldDisks.push(this.disk);
     this.#diskNumber += 1;
@@ -294,7 +352,7 @@ export class SimNode implements NodeView {
       },
     });
     const watched = new WatchedLogStore(logStore, {
-      opened: (state, found) => isCurrent() && board.opened(this, journal.reopen(state, found)),
+      opened: (state, found) => isCurrent() && this.#onOpened(state, found),
       issued: (write) => {
         if (isCurrent()) {
           journal.issue(write);
@@ -320,6 +378,13 @@ export class SimNode implements NodeView {
         (node) => isCurrent() && this.#onBuilt(node),
         (error: unknown) => isCurrent() && this.#onStopped(error),
       );
+  }
+
+  #onOpened(state: LogStoreState, found: LogImage | null): void {
+    if (this.#journal.hasLostTail) {
+      this.revealLoss();
+    }
+    this.#parts.board.opened(this, this.#journal.reopen(state, found));
   }
 
   #onBuilt(node: KvNode): void {
@@ -375,6 +440,9 @@ export class SimNode implements NodeView {
     if (trace.isOn) {
       trace.line(this.id, `stops: ${error instanceof Error ? error.message : String(error)}`);
     }
+    // If the lost write was a purge, its segments are gone already. The log then refuses to open, as after other damage.
+    const mayHaveLostPurge = this.#journal.hasLostTail && this.log.purged.index > 0;
+    this.#isDamaged ||= mayHaveLostPurge && error instanceof CorruptionError;
     this.#end('failed');
     onFailed(this, error);
   }

@@ -39,7 +39,7 @@ export interface ViewInit {
 export function viewOf(init: ViewInit = {}): NodeView {
   const { id = 1, life = 1, diskNumber = 1, disk = new LogImage(), log = disk } = init;
   const { clock = { wallMs: 0, aheadMs: 0 }, quietMs = 0 } = init;
-  return { id, life, diskNumber, core: coreOf(init), disk, log, clock, quietMs };
+  return { id, tailLosses: 0, life, diskNumber, core: coreOf(init), disk, log, clock, quietMs };
 }
 
 function coreOf(init: ViewInit): CoreView {
@@ -67,7 +67,12 @@ export function diskOf(parts: {
   readonly promiseMs?: number;
   readonly entries?: readonly Entry[];
 }): LogImage {
-  const hardState = { term: parts.term ?? 0, votedFor: parts.votedFor ?? null, promiseMs: parts.promiseMs ?? 0 };
+  const hardState = {
+    term: parts.term ?? 0,
+    votedFor: parts.votedFor ?? null,
+    promiseMs: parts.promiseMs ?? 0,
+    lostUpTo: null,
+  };
   return LogImage.of({ hardState, purged: NO_LOG_ID, entries: parts.entries ?? [] });
 }
 
