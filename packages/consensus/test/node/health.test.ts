@@ -66,7 +66,7 @@ describe('health', () => {
   test('a follower misses its leader also when it can elect no other', async () => {
     const { node, time } = await new ScriptedPeers().follow();
     const { health } = node.runtime.host;
-    assert.equal(health.read().ready, true);
+    assert.ok(health.read().reasons.every(({ code }) => code !== 'NO_LEADER'));
     node.runtime.group.post({ type: 'switch', tick: false, heartbeat: true, elect: false });
     await time.advance(node.runtime.host.config.electionTimeoutMaxMs + 1);
     assert.deepEqual(

@@ -36,6 +36,53 @@ test('a node that comes back far behind says so as soon as it hears of that, not
   await cluster.close();
 });
 
+for (const outage of ['a restart', 'a partition'] as const) {
+  test(`a follower that needs a snapshot after ${outage} is not ready until it has installed it`, async () => {
+    const cluster = await new FakeCluster({ config: { snapshotLogsSinceLast: 5, maxInSnapshotLogToKeep: 0 } }).form();
+    const { time, leader, hub } = cluster;
+    hub.isolate(cluster.node(2).runtime.host.address);
+    await time.advance(10_000);
+    for (let count = 0; count < 20; count += 1) {
+      await drive(time, leader.propose('a'));
+    }
+    await time.until(() => leader.runtime.status.purged.index > cluster.node(2).runtime.status.last.index);
+    if (outage === 'a restart') {
+      await cluster.node(2).shutdown();
+      await cluster.restart(2);
+    }
+    const follower = cluster.node(2);
+    const { index } = leader.runtime.status.committed;
+    hub.heal();
+    hub.delay({ minMs: 20, maxMs: 20 });
+    const seen = new Set<string>();
+    for (let ms = 0; ms < 5000 && follower.runtime.appliedLogId.index < index; ms += 5) {
+      seen.add(codesOf(follower).join());
+      await time.advance(5);
+    }
+    assert.deepEqual([...seen], ['NO_LEADER', 'CATCHING_UP']);
+    await time.until(() => follower.runtime.host.health.read().ready);
+    await cluster.close();
+  });
+}
+
+test('neither a new leader nor its follower is ready before it has applied an entry of the new term', async () => {
+  const cluster = await new FakeCluster().form();
+  const nodes = [cluster.node(2), cluster.node(3)];
+  for (const { stateMachine } of nodes) {
+    stateMachine.gate.hold('apply');
+  }
+  const { term } = cluster.leader.runtime.status;
+  await cluster.leader.shutdown();
+  await cluster.time.until(() => nodes.every(({ runtime }) => runtime.status.committed.term > term));
+  assert.deepEqual(nodes.map(codesOf), [['CATCHING_UP'], ['CATCHING_UP']]);
+  for (const { stateMachine } of nodes) {
+    stateMachine.gate.release();
+  }
+  await cluster.time.runTurns();
+  assert.deepEqual(nodes.map(codesOf), [[], []]);
+  await cluster.close();
+});
+
 test('a disk that stays slow is a warning, until it is fast again', async () => {
   const cluster = await new FakeCluster().form();
   const follower = cluster.node(2);

@@ -43,7 +43,9 @@ export class Health {
 
   read(): NodeHealth {
     const current = this.#current();
-    const reasons = [...(current === null ? [] : [current]), ...this.#stated.values()];
+    // Listed last, because a stated reason may explain why the node is behind.
+    const behind = current === null && !this.#stated.has('CATCHING_UP') ? this.#notCaughtUp() : null;
+    const reasons = [current, ...this.#stated.values(), behind].filter((reason) => reason !== null);
     return { ready: reasons.every(({ code }) => HEALTH_WARNINGS.has(code)), reasons };
   }
 
@@ -72,6 +74,18 @@ export class Health {
     return this.#leaderless();
   }
 
+  /**
+   * A node must reach the commit index that its leader had when they made contact; `CatchingUp` detects later lag. A new
+   * leader's commit index may itself be out of date, so the node must also have applied an entry of its term (§8).
+   */
+  #notCaughtUp(): HealthReason | null {
+    const { nodeId, group } = this.#parts;
+    const { role, term, catchUpIndex } = group.status;
+    const { applied } = group.applyQueue;
+    const hasReached = role === 'leader' || (catchUpIndex !== null && applied.index >= catchUpIndex);
+    return hasReached && applied.term >= term ? null : { code: 'CATCHING_UP', message: catchingUpMessage(nodeId) };
+  }
+
   /** A leader counts for as long as it may stay one without hearing from anybody. */
   #leaderless(): HealthReason | null {
     const { nodeId, group, clock, config } = this.#parts;
@@ -84,4 +98,9 @@ export class Health {
     const advice = 'wait for an election; if it lasts, check that a majority of the voters runs and can be reached';
     return { code: 'NO_LEADER', message: `node ${nodeId} knows no leader with a quorum: ${advice}` };
   }
+}
+
+export function catchingUpMessage(nodeId: number): string {
+  const advice = 'wait; if it lasts, its disk, its network or apply is too slow for the writes';
+  return `node ${nodeId} is catching up with its leader: ${advice}`;
 }

@@ -2,6 +2,7 @@
 import type { Group } from '../../group/group.ts';
 import { Lag } from '../../group/lag.ts';
 import type { Health } from '../report/health.ts';
+import { catchingUpMessage } from '../report/health.ts';
 import type { RuntimeParts } from '../runtime-parts.ts';
 
 export interface CatchingUpParts extends Pick<RuntimeParts, 'clock' | 'config'> {
@@ -9,15 +10,9 @@ export interface CatchingUpParts extends Pick<RuntimeParts, 'clock' | 'config'> 
   readonly health: Pick<Health, 'state' | 'withdraw'>;
 }
 
-/** A node that starts and lacks more entries than this says so at once. */
-const START_LAG_MAX = 1000;
-
 export class CatchingUp {
   readonly #parts: CatchingUpParts;
   readonly #lag = new Lag();
-  /** What was committed when this node first heard of its leader, if it lacked much of that. */
-  #startIndex = 0;
-  #hasHeard = false;
 
   constructor(parts: CatchingUpParts) {
     this.#parts = parts;
@@ -29,14 +24,9 @@ export class CatchingUp {
     const { nodeId, role, committed, leaderCommitIndex } = group.status;
     const index = role === 'leader' ? 0 : Math.max(committed.index, leaderCommitIndex);
     const nowMs = clock.nowMs();
-    if (!this.#hasHeard && index - appliedIndex > START_LAG_MAX) {
-      this.#startIndex = index;
-    }
-    this.#hasHeard ||= leaderCommitIndex > 0;
     this.#lag.note(nowMs, appliedIndex, index);
-    if (appliedIndex < Math.min(index, this.#startIndex) || this.#lag.ageMs(nowMs) > config.electionTimeoutMaxMs) {
-      const advice = 'wait; if it lasts, its disk, its network or apply is too slow for the writes';
-      health.state('CATCHING_UP', `node ${nodeId} is catching up with its leader: ${advice}`);
+    if (this.#lag.ageMs(nowMs) > config.electionTimeoutMaxMs) {
+      health.state('CATCHING_UP', catchingUpMessage(nodeId));
     } else {
       health.withdraw('CATCHING_UP');
     }
