@@ -41,7 +41,7 @@ export interface RaftMetrics {
   readonly committedMembership: StoredMembership;
   /** Leader only: how long ago a quorum was last heard; 0 for the only voter. */
   readonly millisSinceQuorumAck: number | null;
-  /** How far `timeMs` of the log is ahead of this node's wall clock, ms; negative if it is behind. */
+  /** How far `timeMs` of the log is ahead of this node's wall clock, ms; negative if behind, 0 once stopped. */
   readonly clockSkewMs: number;
   /** Leader only: all other members. */
   readonly replication: ReadonlyMap<NodeId, ReplicationStatus> | null;

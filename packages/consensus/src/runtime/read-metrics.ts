@@ -32,7 +32,7 @@ export function readMetrics(host: Host, { peers, disk }: Loops): RaftMetrics {
     membership: status.membership,
     committedMembership: status.committedMembership,
     millisSinceQuorumAck: contactMs === null ? null : Math.max(0, nowMs - contactMs),
-    clockSkewMs: core.clockSkewMs({ nowMs, wallMs: host.clock.wallMs() }),
+    clockSkewMs: stopped === null ? core.clockSkewMs({ nowMs, wallMs: host.clock.wallMs() }) : 0,
     replication: stopped === null ? readReplication(core, peers.lines, nowMs) : null,
     draining: peers.drains.granted,
     pendingProposals: calls.requestCount,
