@@ -52,7 +52,7 @@ const APIS: Record<string, (database: Database, t: TestContext) => Promise<Api>>
       transaction: (body) => db.transaction((tx) => body(async (text) => await tx.raw(text))),
     };
   },
-  // Below Prisma Client, which goes on with the statements of a query after it has rolled back on a timeout.
+  // The adapter itself, so that the test does not depend on the checks of Prisma Client.
   async Prisma(database) {
     const adapter = await new PrismaReplicated(database).connect();
     return {
@@ -187,19 +187,14 @@ describe('an asynchronous transaction that has ended', () => {
   test('yields no more rows, which would be those of the next transaction', async (t) => {
     const database = await openAlone(t);
     await database.run(raw(insert("'a'), ('b'")));
-    const controller = new AbortController();
-    let rows: Iterator<unknown> | undefined;
-    const aborted = database.transactionAsync(
-      (tx) => {
-        rows = tx.iterate(sql`SELECT * FROM item`);
-        rows.next();
-        controller.abort(new Error('the user left'));
-        return new Promise(() => undefined);
-      },
-      { signal: controller.signal },
-    );
-    await assert.rejects(aborted, /the user left/);
-    assert.throws(() => rows?.next(), TypeError);
+    const expired = await database.begin({ limitMs: 200 });
+    const rows = expired.iterate(sql`SELECT * FROM item`);
+    rows.next();
+    // It begins when the time of the first one is over.
+    const next = await database.begin();
+    next.run(sql`UPDATE item SET text = 'uncommitted'`);
+    assert.throws(() => rows.next(), TypeError);
+    next.rollBack();
   });
 
   test('does not end the iterators of the next transaction', async (t) => {

@@ -59,7 +59,7 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
   readonly #stopping = new AbortController();
   #instanceId: string | null = null;
   #applied: AppliedState = NOTHING_APPLIED;
-  /** Of the open database and of SQLite's log. Null while this node itself may replace or remove them. */
+  /** The inodes of `db` and `db-wal`. Null while this node itself may replace or remove them. */
   #fileIds: readonly (string | null)[] | null = null;
   /** Entries and copies change the file one after the other. */
   #lastChange: Promise<unknown> = Promise.resolve();

@@ -26,7 +26,7 @@ type Method = Parameters<AsyncRemoteCallback>[2];
 /** How long migrations may take, ms. */
 const MIGRATION_MS = 600_000;
 
-/** What Drizzle builds a transaction from. Its types hide the first two. */
+/** The fields of a Drizzle database that a transaction is built from. Its types hide the first two. */
 interface DrizzleInternals {
   readonly dialect: ConstructorParameters<typeof SQLiteProxyTransaction>[1];
   readonly session: ConstructorParameters<typeof SQLiteProxyTransaction>[2];

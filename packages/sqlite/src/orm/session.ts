@@ -31,7 +31,7 @@ export interface ExecuteOptions {
   readonly readsBigInts?: boolean;
 }
 
-/** What all three classes do. */
+/** Runs one statement. All three classes implement it. */
 export interface Executor {
   execute(text: string, values?: readonly unknown[], options?: ExecuteOptions): Promise<StatementResult>;
 }

@@ -58,7 +58,7 @@ export class DatabaseNode {
     if (!(result instanceof Promise)) {
       return result;
     }
-    // Nobody awaits it, and a later rejection must not end the process.
+    // The promise is discarded, so a later rejection would end the process.
     result.catch(() => undefined);
     throw new TypeError('the query returned a promise: it must be synchronous, or later writes mix in');
   }

@@ -29,7 +29,7 @@ function throwIfFailure(result: unknown, request: unknown): void {
   }
   const { then, success, ok, valid, _tag: tag, issues, errors, error } = Object(result);
   if (typeof then === 'function') {
-    // Nobody awaits it, and a later rejection must not end the process.
+    // The promise is discarded, so a later rejection would end the process.
     Promise.resolve(result).catch(() => undefined);
     throw new TypeError('validate returned a promise: it must be synchronous');
   }
