@@ -59,7 +59,6 @@ const MICROSECONDS_PER_MS = 1000;
  * Returns the checked `bumpIndex` for data that ends at `lastIndex`. The default comes from the clock, because a backup
  * does not know how far the cluster got afterwards, nor whether it was restored before.
  * @throws RangeError when it is not above `lastIndex`, or too large
- * @internal
  */
 export function recoveryIndex({ lastIndex, bumpIndex }: BumpOptions & { readonly lastIndex: LogIndex }): LogIndex {
   const index = bumpIndex ?? Math.floor(systemClock.wallMs()) * MICROSECONDS_PER_MS;
