@@ -8,7 +8,7 @@ export { msgpackCodec } from './codec/msgpack-codec.ts';
 export type { ConsensusConfig } from './config.ts';
 export { DEFAULT_CONFIG, resolveConfig } from './config.ts';
 export type { Entry, EntryKind } from './core/entry.ts';
-export type { HardState } from './core/hard-state.ts';
+export type { HardState, LossMark } from './core/hard-state.ts';
 export type { LogId, LogIndex, NodeId, Term } from './core/ids.ts';
 export type { ProgressState } from './core/leader/progress.ts';
 export type { MembershipChange } from './core/membership/change.ts';

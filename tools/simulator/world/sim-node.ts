@@ -86,6 +86,7 @@ export class SimNode implements NodeView {
   /** Something on the disk is not as it was written. */
   #isDamaged = false;
   #tailLosses = 0;
+  #hasHadFailedWrite = false;
   #hasReplacedDisk = false;
   /** Acknowledged entries were lost. `hidden`: the node has not had the chance to notice yet. */
   #loss: 'none' | 'hidden' | 'revealed' = 'none';
@@ -440,15 +441,17 @@ export class SimNode implements NodeView {
     if (trace.isOn) {
       trace.line(this.id, `stops: ${error instanceof Error ? error.message : String(error)}`);
     }
-    // If the lost write was a purge, its segments are gone already. The log then refuses to open, as after other damage.
-    const mayHaveLostPurge = this.#journal.hasLostTail && this.log.purged.index > 0;
-    this.#isDamaged ||= mayHaveLostPurge && error instanceof CorruptionError;
+    // A log with a lost tail refuses to open in two cases: the lost write was a purge whose segments are gone, or a failed
+    // write has corrupted the high-water mark too.
+    const mayRefuse = this.#journal.hasLostTail && (this.log.purged.index > 0 || this.#hasHadFailedWrite);
+    this.#isDamaged ||= mayRefuse && error instanceof CorruptionError;
     this.#end('failed');
     onFailed(this, error);
   }
 
   #end(status: 'down' | 'failed'): void {
     this.#lastMembership = this.lastMembership;
+    this.#hasHadFailedWrite ||= this.#disk.conditions.failures > 0;
     this.#process?.kill();
     this.#network?.crash();
     this.#disk.crash();

@@ -65,6 +65,9 @@ function meaning(plan: RecoveryPlan): string {
   const points = [
     ...(skipped === null ? [] : [skippedText(skipped)]),
     ...(isAlone ? [] : [lossText(nodeId, lost)]),
+    ...(before.hardState.lostUpTo === null
+      ? []
+      : [`Node ${nodeId} may have lost entries that it acknowledged, so it may lack writes that it once had.`]),
     resurrected === null
       ? 'Brought back: nothing; all entries are known to be committed.'
       : `Brought back: ${entriesText(resurrected.fromIndex, resurrected.toIndex)} (${countOf(resurrected.toIndex - resurrected.fromIndex, 'entry', 'entries')}) may never have been committed, and take effect now. Callers may have been told that they failed.`,

@@ -8,13 +8,21 @@ export function writeHardState(writer: ByteWriter, { term, votedFor, promiseMs, 
   writer.counter(term);
   writer.optional(votedFor, (id) => writer.nodeId(id));
   writer.counter(promiseMs);
-  writer.optional(lostUpTo, (mark) => writer.logId(mark));
+  writer.optional(lostUpTo, (mark) => {
+    writer.logId(mark);
+    writer.boolean(mark.isConfirmed);
+  });
 }
 
 export function readHardState(reader: ByteReader): HardState {
   const term = reader.counter();
   const votedFor = reader.optional(() => reader.nodeId());
-  return { term, votedFor, promiseMs: reader.counter(), lostUpTo: reader.optional(() => reader.logId()) };
+  return {
+    term,
+    votedFor,
+    promiseMs: reader.counter(),
+    lostUpTo: reader.optional(() => ({ ...reader.logId(), isConfirmed: reader.boolean() })),
+  };
 }
 
 export function writeStoreIdentity(writer: ByteWriter, identity: StoreIdentity): void {

@@ -16,18 +16,34 @@ export interface HardState {
    * has lost nothing. While the mark is set, the node's vote counts only where no committed entry can be lost (see
    * `log-loss.ts`). A log store that discards an incomplete or corrupt write sets it.
    */
-  readonly lostUpTo: LogId | null;
+  readonly lostUpTo: LossMark | null;
+}
+
+/** The last entry that a node may have lost. */
+export interface LossMark extends LogId {
+  /** True if a completed write is known to be lost. False if the cause may be a torn write that was never acknowledged. */
+  readonly isConfirmed: boolean;
 }
 
 /**
  * Returns `hardState` with a loss mark that covers the entries up to `upTo`, and any earlier loss. For log stores.
- * @param upTo The last entry that may be lost. By default, every entry of the current term.
+ * @param loss.upTo The last entry that may be lost. By default, every entry of the current term.
+ * @param loss.isConfirmed See `LossMark`. Default `false`.
  */
-export function withLossMark(hardState: HardState, upTo: LogId = endOfTerm(hardState.term)): HardState {
-  const { term, lostUpTo } = hardState;
+export function withLossMark(
+  hardState: HardState,
+  {
+    upTo = endOfTerm(hardState.term),
+    isConfirmed = false,
+  }: { readonly upTo?: LogId | undefined; readonly isConfirmed?: boolean } = {},
+): HardState {
   // Term 0 has no leader, so nothing was acknowledged in it.
-  const isCovered = term === 0 || (lostUpTo !== null && compareLogIds(lostUpTo, upTo) >= 0);
-  return isCovered ? hardState : { ...hardState, lostUpTo: upTo };
+  if (hardState.term === 0) {
+    return hardState;
+  }
+  const before = hardState.lostUpTo;
+  const { term, index } = before !== null && compareLogIds(before, upTo) > 0 ? before : upTo;
+  return { ...hardState, lostUpTo: { term, index, isConfirmed: isConfirmed || before?.isConfirmed === true } };
 }
 
 /** A LogId that is later than every entry of `term`, and earlier than every entry of the next term. */

@@ -14,7 +14,7 @@ export type {
 } from './effect.ts';
 export type { Entry, EntryKind } from './entry.ts';
 export { blankEntry, membershipEntry, normalEntry } from './entry.ts';
-export type { HardState } from './hard-state.ts';
+export type { HardState, LossMark } from './hard-state.ts';
 export { INITIAL_HARD_STATE, withLossMark } from './hard-state.ts';
 export type { LogId, LogIndex, NodeId, Term } from './ids.ts';
 export { compareLogIds, isSameLogId, logId, NO_LOG_ID } from './ids.ts';

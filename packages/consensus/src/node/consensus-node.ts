@@ -354,8 +354,8 @@ export class ConsensusNode<Request, Response, out View = unknown> {
 
   /**
    * Lets this node vote normally although it may have lost entries that it acknowledged (health code `LOG_INCOMPLETE`).
-   * **This can lose acknowledged writes.** Use it only when no leader can be elected because a voter is permanently lost;
-   * in all other cases the node recovers by itself. Resolves when the vote counts again.
+   * **This can lose acknowledged writes.** Use it only when no leader can be elected because a voter is permanently lost,
+   * or if this is the only voter; in all other cases the node recovers by itself. Resolves when the vote counts again.
    * @throws ProtocolError if this node has lost no entries, or follows a leader
    */
   async acceptLogLoss(options: CallOptions = NO_OPTIONS): Promise<void> {

@@ -29,6 +29,8 @@ export interface ComparedStorage {
   /** Where the log ends. */
   readonly lastLogId: LogId;
   readonly committed: LogId;
+  /** True if the node may have acknowledged entries after `end` and lost them. */
+  readonly mayHaveLostEntries: boolean;
   /** Why it can't be recovered; `null` when it can. */
   readonly problem: string | null;
 }
@@ -73,7 +75,9 @@ async function look(directory: string, work: Work): Promise<ComparedStorage> {
     const survey = conclude(await readStorage({ paths, view, work, choose: chooseNewest(work) }));
     const { records, end, lastLogId, committed } = survey;
     const problem = problemOf(() => checkStartable(survey));
-    return { directory: paths.directory, isInUse, identity: records.identity, end, lastLogId, committed, problem };
+    const { identity, hardState } = records;
+    const mayHaveLostEntries = hardState.lostUpTo !== null && compareLogIds(hardState.lostUpTo, end) > 0;
+    return { directory: paths.directory, isInUse, identity, end, lastLogId, committed, mayHaveLostEntries, problem };
   });
 }
 

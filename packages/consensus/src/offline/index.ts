@@ -8,6 +8,7 @@ export type { BackupIntoOptions, BackupIntoReport } from './backup-into.ts';
 export { backupInto } from './backup-into.ts';
 export type { BackupOptions, BackupReport } from './backup-storage.ts';
 export { backupStorage } from './backup-storage.ts';
+export { clearLossMark } from './clear-loss-mark.ts';
 export type { ComparedStorage, CompareOptions, ComparisonReport } from './compare-storages.ts';
 export { compareStorages } from './compare-storages.ts';
 export type { Finding } from './finding.ts';

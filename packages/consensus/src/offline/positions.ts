@@ -1,6 +1,6 @@
 /** How log, snapshot and state of a directory fit together: the rules by which a node starts. */
 import type { LogId, LogIndex } from '../core/ids.ts';
-import { isSameLogId } from '../core/ids.ts';
+import { compareLogIds, isSameLogId } from '../core/ids.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { Finding } from './finding.ts';
 import type { StoredRecords } from './stored-records.ts';
@@ -46,13 +46,15 @@ export function placePositions({ place, isInUse, records, newest, covered, tail 
 
   const found = covered.index === lastPurged.index ? lastPurged : tail.logIdAt(covered.index);
   const isConflict = found !== null && covered.index > 0 && !isSameLogId(found, covered);
-  const isInstall = newest !== null && isSameLogId(newest.meta.lastLogId, covered) && found !== lastPurged;
+  // A start trusts the snapshot or state over the log after an interrupted installation, and after a loss of entries.
+  const isInstall = newest !== null && isSameLogId(newest.meta.lastLogId, covered);
+  const isLogOutdated = (isInstall || hardState.lostUpTo !== null) && found !== lastPurged;
   const isShort = last.index < covered.index;
   // The snapshots of a running node are looked at after its log: it has gone on since.
   const isBehind = isShort && !isInUse;
-  if (isConflict && !isInstall) {
+  if (isConflict && !isLogOutdated) {
     add('damage', `the log has ${text(found)} where snapshot or state have ${text(covered)}`, covered.index);
-  } else if (isBehind && !isInstall) {
+  } else if (isBehind && !isLogOutdated) {
     add('damage', `the log ends at ${text(last)}, but the state is at ${text(covered)}: the log is an older copy`);
   } else if (isConflict || isBehind) {
     add(
@@ -60,13 +62,16 @@ export function placePositions({ place, isInUse, records, newest, covered, tail 
       `the log ends at ${text(last)} or differs from ${text(covered)}, which a snapshot or the state covers: the next start discards it`,
     );
   }
-  const isLogSuperseded = isBehind || (isConflict && isInstall);
+  const isLogSuperseded = isBehind || (isConflict && isLogOutdated);
   const end = isLogSuperseded || isShort ? covered : last;
 
   const saved = records.committed;
   const atSaved = tail.logIdAt(saved.index);
   const isKnown = atSaved !== null && isSameLogId(atSaved, saved) && !isLogSuperseded;
   const committed = isKnown && saved.index > covered.index ? saved : covered;
+  if (hardState.lostUpTo !== null && compareLogIds(hardState.lostUpTo, end) > 0) {
+    add('note', `the node may have lost acknowledged entries after ${text(end)}, which only other nodes can supply`);
+  }
   if (saved.index > end.index) {
     add('note', `the saved committed position is ${text(saved)}, beyond the end of the log: a start learns it anew`);
   }

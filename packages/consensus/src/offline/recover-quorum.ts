@@ -100,7 +100,7 @@ export interface RecoveryReport {
  * start the node moves its log to `bumpIndex`, so that no position or fencing token of the old cluster is used again.
  *
  * Of several survivors, take the one that `compareStorages` names: it has every write that was acknowledged by a majority
- * which included one of them.
+ * which included one of them, unless that survivor has lost entries (`mayHaveLostEntries`).
  * @throws StorageError when the directory is in use, or can't be read or written
  * @throws CorruptionError when the node could not start from what is there
  * @throws IdentityError when it is another node's
@@ -207,7 +207,8 @@ function checkOwner(survey: StorageSurvey, { nodeId, skipEntry }: RecoverQuorumO
   if (configs.length === 0) {
     throw new MembershipError(`node ${nodeId} belongs to no cluster: there is nothing to recover; bootstrap it`);
   }
-  const isStartable = records.hardState.term < COUNTER_MAX && skipEntry === undefined;
+  const { term, lostUpTo } = records.hardState;
+  const isStartable = term < COUNTER_MAX && lostUpTo?.isConfirmed !== true && skipEntry === undefined;
   if (isStartable && configs.flat().every((id) => id === nodeId)) {
     throw new MembershipError(`node ${nodeId} is the only voter of its cluster already: start it, it needs no other`);
   }

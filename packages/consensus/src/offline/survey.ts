@@ -85,8 +85,7 @@ export async function readStorage(options: ReadStorageOptions): Promise<StorageC
   await walkLog({ view, fromIndex, work }, tail);
   work.end();
   if (view.log.loss !== null && !view.isInUse) {
-    const problem = `${view.log.loss}: the node will fetch any lost entries from the leader`;
-    onFinding({ severity: 'note', file: view.place, index: null, problem });
+    onFinding({ severity: 'note', file: view.place, index: null, problem: view.log.loss });
   }
   return { paths, isInUse: view.isInUse, records, snapshots, state, tail, findings };
 }

@@ -2,8 +2,9 @@
 import { ConsensusError, StorageError } from '../errors.ts';
 
 /** A backup that is restored beside a cluster that lives makes a second one. */
-export const DAMAGE_CURE =
-  'remove this node from the cluster and add it as new; restore a backup only if the whole cluster is lost';
+export const DAMAGE_CURE: string =
+  'remove this node from the cluster and add it as new; restore a backup only if the whole cluster is lost; ' +
+  'keep these files until the other nodes have a leader, as they may hold the only copy of some writes';
 
 const CURES = new Map<unknown, string>([
   ['EPERM', 'give the process the right to write there (EPERM)'],

@@ -239,7 +239,7 @@ describe('verifyStorage', () => {
     assert.equal(report.isSound, true);
     assert.deepEqual(
       report.findings.map(({ severity }) => severity),
-      Array(3).fill('note'),
+      Array(4).fill('note'),
     );
   });
 

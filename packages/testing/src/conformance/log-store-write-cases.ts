@@ -108,7 +108,7 @@ export const writeChecks: Checks<LogStoreWorld> = {
 /** For stores that keep their data. */
 export const reopenedWriteChecks: Checks<LogStoreWorld> = {
   'keeps the loss mark of a hard state, and its removal': async (world) => {
-    for (const lostUpTo of [logId(2, 11), null]) {
+    for (const lostUpTo of [{ ...logId(2, 11), isConfirmed: true }, null]) {
       const hardState = { term: 2, votedFor: 7, promiseMs: 1500, lostUpTo };
       await world.store.saveHardState(hardState);
       assert.deepEqual((await world.reopen()).hardState, hardState);

@@ -1,4 +1,5 @@
 /** `add`, `remove`, `transfer` and `snapshot`: what a person changes in a running cluster. */
+import { clearLossMark } from '../../offline/clear-loss-mark.ts';
 import type { OptionSpec } from '../arguments.ts';
 import { checkAddress } from '../arguments.ts';
 import { CLUSTER_OPTIONS, ClusterClient } from '../cluster-client.ts';
@@ -109,13 +110,21 @@ export const snapshotCommand: Command = {
 export const acceptLogLossCommand: Command = {
   name: 'accept-log-loss',
   summary: 'let a node that may have lost entries vote normally, at the risk of losing writes',
-  usage: ['--url URL --token-file FILE'],
+  usage: ['--url URL --token-file FILE', 'DIRECTORY'],
   about: [
-    'For the node at the URL, which must report LOG_INCOMPLETE and have no leader. Such a node recovers by itself once all voters are running, so use this only if a voter is permanently lost.',
+    'For a node that reports LOG_INCOMPLETE and has no leader: give its URL, or stop it and give its data directory. Such a node recovers by itself once all voters are running, so use this only if a voter is permanently lost, or if it is the only voter.',
     'Acknowledged writes that only this node and the lost voter had are then lost.',
   ],
   options: [...CLUSTER_OPTIONS, TIMEOUT],
-  run: async (call) => await change(call, 'accept-log-loss', {}, 'the node votes normally again'),
+  run: async (call) => {
+    const done = 'the node votes normally again';
+    if (call.args.has('url')) {
+      return await change(call, 'accept-log-loss', {}, done);
+    }
+    await clearLossMark(call.args.only('--url or the data directory'));
+    call.print({ done }, () => done);
+    return EXIT_CODES.ok;
+  },
 };
 
 export const acceptClockJumpCommand: Command = {

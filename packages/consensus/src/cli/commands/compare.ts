@@ -43,7 +43,10 @@ function comparisonText({ storages, best }: ComparisonReport): string {
     problem === null ? [] : [`- ${directory}: ${problem}`],
   );
   const damaged = problems.length === 0 ? [] : [`Left out, though it may hold more:\n${problems.join('\n')}`];
-  return [indented(headedTable(headings, rows)), ...damaged, adviceOf(best)].join('\n\n');
+  const incomplete = storages
+    .filter(({ mayHaveLostEntries }) => mayHaveLostEntries)
+    .map(({ identity }) => `Node ${identity.nodeId} may have lost entries that it acknowledged.`);
+  return [indented(headedTable(headings, rows)), ...incomplete, ...damaged, adviceOf(best)].join('\n\n');
 }
 
 function adviceOf(best: ComparisonReport['best']): string {

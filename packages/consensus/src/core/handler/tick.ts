@@ -8,6 +8,7 @@ import { dropRemoved } from '../leader/sync-progress.ts';
 import { isQuorum } from '../quorum/joint.ts';
 import { campaign } from '../role/candidate.ts';
 import { becomeFollower } from '../role/follower.ts';
+import { isSoleVoterWithLoss } from '../role/log-loss.ts';
 import { followClocks } from '../role/log-time.ts';
 import { expireReads } from './read-index.ts';
 import { expireTransfer } from './transfer.ts';
@@ -31,8 +32,9 @@ export function nextDeadlineMs(core: Core): number {
  * Only a voter campaigns, and not while it installs a snapshot, writes its first entry or is bound by a promise. A
  * promise from before a restart may outlast the current timeout. A sole voter skips the timeout.
  */
-function electionDeadlineMs({ state }: Core): number {
-  if (!state.electEnabled || state.role.name === 'learner') {
+function electionDeadlineMs(core: Core): number {
+  const { state } = core;
+  if (!state.electEnabled || state.role.name === 'learner' || isSoleVoterWithLoss(core)) {
     return Number.POSITIVE_INFINITY;
   }
   if (state.installing !== null || state.initializing !== null) {

@@ -19,6 +19,8 @@ export interface LogTime {
   aheadMs: number;
   /** How far the median has jumped away from the cluster clock; negative if backwards, 0 if no jump is held back. */
   heldJumpMs: number;
+  /** How many voters' clocks the median was last taken from. */
+  clockCount: number;
   /** The log's time, which never decreases, as of the monotonic time `atMs`. */
   timeMs: number;
   atMs: number;

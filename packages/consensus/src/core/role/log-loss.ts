@@ -14,10 +14,11 @@
  * 3. The node clears the mark when its durable log reaches the mark, or when it wins an election.
  */
 import type { Core } from '../context.ts';
-import { endOfTerm } from '../hard-state.ts';
+import { endOfTerm, withLossMark } from '../hard-state.ts';
 import type { LogId, NodeId } from '../ids.ts';
 import { compareLogIds, isSameLogId } from '../ids.ts';
 import type { HeartbeatRequest } from '../message.ts';
+import { isQuorum } from '../quorum/joint.ts';
 import { isMajority } from '../quorum/majority.ts';
 import type { Ballot } from './role.ts';
 import { saveHardState } from './save-hard-state.ts';
@@ -31,7 +32,7 @@ import { saveHardState } from './save-hard-state.ts';
  */
 export function isSafeMajority({ state }: Core, { votes, lossMarks }: Ballot): boolean {
   const last = state.log.lastLogId();
-  // A leader keeps all entries of its term that can be committed, unless it restarts.
+  // If this process was the leader of the mark's term, it sent the lost entries itself, and has all committed ones.
   const covers = (mark: LogId | undefined): boolean =>
     mark === undefined || compareLogIds(last, mark) >= 0 || mark.term <= state.lastLedTerm;
   const hasGranted = (id: NodeId): boolean => votes.get(id) === true;
@@ -40,18 +41,27 @@ export function isSafeMajority({ state }: Core, { votes, lossMarks }: Ballot): b
   );
 }
 
+/**
+ * True for the only voter of a cluster if it has certainly lost a write. No other voter would check its log, and the lost
+ * entries may even have added voters. It must not campaign until a leader refills it or an operator accepts the loss.
+ */
+export function isSoleVoterWithLoss({ state }: Core): boolean {
+  const { configs } = state.membership.effective.membership;
+  return state.hardState.lostUpTo?.isConfirmed === true && isQuorum(configs, (id) => id === state.nodeId);
+}
+
 /** Compares a heartbeat of the current leader with this node's log, and sets or lowers the loss mark. */
 export function checkForLoss(core: Core, leaderId: NodeId, { acknowledged, recovery }: HeartbeatRequest): void {
   const { state } = core;
   const { term, votedFor, lostUpTo } = state.hardState;
   if (!hasEntry(core, acknowledged)) {
     state.recoveryId = 0;
-    if (lostUpTo === null || !isSameLogId(lostUpTo, endOfTerm(term))) {
+    if (lostUpTo?.isConfirmed !== true || !isSameLogId(lostUpTo, endOfTerm(term))) {
       // The vote of this term may be lost too. Recording one for the leader prevents a second vote.
-      saveHardState(core, { votedFor: votedFor ?? leaderId, lostUpTo: endOfTerm(term) });
+      saveHardState(core, { ...withLossMark(state.hardState, { isConfirmed: true }), votedFor: votedFor ?? leaderId });
     }
   } else if (lostUpTo !== null && recovery?.id === state.recoveryId && compareLogIds(recovery.upTo, lostUpTo) < 0) {
-    saveHardState(core, { lostUpTo: recovery.upTo });
+    saveHardState(core, { lostUpTo: { ...lostUpTo, ...recovery.upTo } });
   }
   clearLossMarkIfRefilled(core);
   if (state.hardState.lostUpTo !== null && state.recoveryId === 0) {

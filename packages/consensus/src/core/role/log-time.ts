@@ -6,7 +6,7 @@
  * therefore keeps a cluster clock: the last accepted median, advanced by its own monotonic clock. When the median jumps
  * away from the cluster clock, the log follows the cluster clock until the median returns or an operator accepts the
  * jump. Heartbeats and votes carry the cluster clock, so it survives elections and rolling restarts. It is not stored:
- * after all nodes were stopped, the median is accepted as it is.
+ * if a majority restarts together and elects a leader, the median is accepted as it is.
  */
 import type { Core } from '../context.ts';
 import type { NodeId } from '../ids.ts';
@@ -85,15 +85,19 @@ export function followClocks(core: Core, leader: Leader): void {
   if (medianMs === undefined) {
     return;
   }
-  const acceptedMs = state.clusterOffsetMs ?? medianMs;
+  // Without a cluster clock, compare with the previous median, unless another voter's clock has just become known.
+  const acceptedMs =
+    state.clusterOffsetMs ?? (clocks.length === leader.time.clockCount ? leader.time.aheadMs : medianMs);
+  leader.time.clockCount = clocks.length;
   const isJump = !isNear(medianMs, acceptedMs);
-  // After a jump back, `nextTimeMs` keeps the time moving. The cluster clock alone never moves it forward.
+  // The log never follows a cluster clock that is ahead of the median, since that one may be the wrong one.
   leader.time.aheadMs = isJump ? Math.min(acceptedMs, medianMs) : medianMs;
   leader.time.heldJumpMs = isJump ? Math.round(medianMs - acceptedMs) : 0;
-  // The median of only some clocks may be a wrong one. It must not become the reference that rejects the right one.
+  // If few clocks are known and they disagree, the median may be a faulty clock. As the cluster clock, it would make the
+  // correct median look like a jump.
   const voterCount = voterIds(state.membership.effective.membership).length;
   const agreeing = clocks.filter(({ aheadMs }) => isNear(aheadMs, medianMs));
-  if (state.clusterOffsetMs !== null || clocks.length === voterCount || 2 * agreeing.length > voterCount) {
+  if (state.clusterOffsetMs !== null || isJump || clocks.length === voterCount || 2 * agreeing.length > voterCount) {
     state.clusterOffsetMs = isJump ? acceptedMs : medianMs;
   }
   for (const { id, aheadMs } of clocks) {

@@ -60,7 +60,8 @@ export async function loadInitialState(parts: RecoveryParts): Promise<StartState
   if (purged.index > lastApplied.index) {
     throw missingEntries(lastApplied, purged, { ...parts, damage });
   }
-  // The state may have applied entries that were lost with the end of the log. They are committed, so it stands.
+  // The state may have applied entries that were lost with the end of the log. They were committed, so the
+  // state is kept and the log continues after it.
   const hasLostTail = logState.hardState.lostUpTo !== null;
   if (last.index < lastApplied.index) {
     if (parts.stateMachine.isDurable && !isEndOf(restored, lastApplied) && !hasLostTail) {
@@ -226,7 +227,8 @@ function isEndOf(snapshot: StoredSnapshot | null, applied: LogId): boolean {
 function olderLog(applied: LogId, last: LogId): CorruptionError {
   return new CorruptionError(
     `the state machine applied ${applied.term}:${applied.index}, but the log ends at ${last.term}:${last.index}: it is an older ` +
-      'copy of what it was; put the newest one back, or remove all that this node has and add it as a new one',
+      'copy of what it was; put the newest one back. Otherwise, ' +
+      DAMAGE_CURE,
   );
 }
 

@@ -12,7 +12,7 @@ export function checkLossMark({ nodeId, group, health }: Dependencies): void {
   health.state(
     'LOG_INCOMPLETE',
     `node ${nodeId} may have lost entries that it acknowledged. It recovers them from a leader, but electing one may ` +
-      'require all voters to be running. If a voter is permanently lost, run `zlayer-consensus accept-log-loss` ' +
+      'require all voters to be running. If a voter is permanently lost, or this is the only one, run `zlayer-consensus accept-log-loss` ' +
       'against this node; that can lose the latest writes',
   );
 }

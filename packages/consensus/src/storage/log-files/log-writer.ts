@@ -44,7 +44,7 @@ export class LogWriter {
   #underWay: readonly WaitingWrite[] = [];
   /** Goes with the next batch, whichever that is. */
   #carried: LogChange | null = null;
-  /** The last durable batch with its hard state. The segments and the image change at different moments. */
+  /** The number and hard state of the last durable batch, captured together so that they always match. */
   #written: HighWaterMark;
   #isRunning = false;
   #failure: { readonly error: unknown } | null = null;

@@ -156,20 +156,22 @@ function warningOf({ directory }: SegmentWriterParts, recovered: RecoveredLog | 
   }
   const { segment, loss, image } = recovered;
   const outcome =
-    image.hardState.lostUpTo === null ? 'no entries were lost' : 'any lost entries will be fetched from the leader';
+    image.hardState.lostUpTo === null
+      ? 'no entries were lost'
+      : 'entries may be lost, and are recovered if another node has them';
   return `${join(directory, segmentName(segment.number))}: ${loss}; ${outcome}`;
 }
 
 /**
- * Continues a recovered log. Continuing overwrites the evidence of a loss, so the high-water mark takes the loss mark
- * first. It stays ahead of the log until the log has the loss mark too, which makes a crash in between harmless.
+ * Prepares a recovered log for new writes. That overwrites the evidence of a loss, so the loss mark is saved in the
+ * high-water file first, and in the log afterwards. After a crash in between, the next start finds it in that file.
  */
 async function repair(files: LogFiles, parts: SegmentWriterParts, recovered: RecoveredLog): Promise<void> {
   const { segments, highWater } = files;
   const { image, end, loss } = recovered;
   const { hardState } = image;
   if (loss !== null) {
-    await highWater.save({ batchNumber: end.batchNumber, hardState });
+    await highWater.save({ batchNumber: end.batchNumber - 1, hardState });
   }
   await goOn(files, parts, recovered);
   if (loss !== null) {

@@ -1,5 +1,6 @@
 /** Finds out what the files of a log hold, and where it goes on. */
 import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { withLossMark } from '../../core/hard-state.ts';
 import { compareLogIds } from '../../core/ids.ts';
 import { CorruptionError } from '../../errors.ts';
@@ -95,8 +96,8 @@ export class LogRecovery {
   }
 
   /**
-   * Checks that nothing was written after the end. Otherwise, puts the newest hard state and a loss mark into the image,
-   * and returns the reason. An incomplete write cannot be told from one that was acknowledged and corrupted later.
+   * Looks for evidence that writes after the last valid batch were lost: a missing end marker, or a higher high-water
+   * mark. If there is any, adds a loss mark to the image's hard state and returns a description; otherwise `null`.
    */
   #markLoss(
     image: LogImage,
@@ -113,16 +114,17 @@ export class LogRecovery {
       image.hardState = withLossMark(image.hardState);
       return problem;
     }
-    const isBelowMark = highWater.batchNumber >= end.batchNumber;
-    if (hasEndMarker && !isBelowMark) {
-      return null;
+    const isConfirmed = highWater.batchNumber >= end.batchNumber;
+    const logged = image.hardState;
+    image.hardState = highWater.batchNumber >= end.batchNumber - 1 ? highWater.hardState : logged;
+    if (hasEndMarker && !isConfirmed) {
+      return isDeepStrictEqual(logged, image.hardState) ? null : 'an earlier repair of the log was interrupted';
     }
-    image.hardState = isBelowMark ? highWater.hardState : image.hardState;
     // If only the content of one batch is corrupt, its end marker still says which entries it had.
     const batchEnd = highWater.batchNumber > end.batchNumber ? undefined : batchAt(bytes, end.offset, header.crc)?.end;
     const upTo = batchEnd === undefined ? null : endMarkerAt(bytes, batchEnd, end.batchNumber, header.crc);
     if (upTo === null || compareLogIds(upTo, image.outline.last) > 0) {
-      image.hardState = withLossMark(image.hardState, upTo ?? undefined);
+      image.hardState = withLossMark(image.hardState, { upTo: upTo ?? undefined, isConfirmed });
     }
     return hasEndMarker
       ? `the log ends at batch ${end.batchNumber - 1}, but ${highWater.batchNumber} were written`

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import type { LossMark } from '../../../src/core/hard-state.ts';
 import { endOfTerm } from '../../../src/core/hard-state.ts';
 import type { LogId, NodeId } from '../../../src/core/ids.ts';
 import { logId } from '../../../src/core/ids.ts';
@@ -19,9 +20,9 @@ import {
 import { appendsTo, SoloCore } from '../../support/solo-core.ts';
 
 const LOG = { voters: [1, 2, 3], logTerms: [1, 2, 2] };
-const UNKNOWN = endOfTerm(2);
+const UNKNOWN: LossMark = { ...endOfTerm(2), isConfirmed: true };
 
-function marked(lostUpTo: LogId): InitialStateInit {
+function marked(lostUpTo: LossMark): InitialStateInit {
   return { ...LOG, hardState: { term: 2, votedFor: null, lostUpTo } };
 }
 
@@ -107,6 +108,23 @@ describe('a vote with a loss mark', () => {
   });
 });
 
+describe('the only voter', () => {
+  test('elects itself after a write that may have been torn', () => {
+    const node = new SoloCore({ ...marked({ ...UNKNOWN, isConfirmed: false }), voters: [1] });
+    node.tickAt(5000);
+    assert.deepEqual([roleOf(node.core), node.core.state.hardState.lostUpTo], ['leader', null]);
+  });
+
+  test('waits for an operator after a confirmed loss, which may have hidden other voters', () => {
+    const node = new SoloCore({ ...marked(UNKNOWN), voters: [1] });
+    node.tickAt(5000);
+    node.step({ type: 'elect' });
+    assert.deepEqual([roleOf(node.core), node.core.deadlineMs], ['follower', Number.POSITIVE_INFINITY]);
+    node.step({ type: 'accept-log-loss' }, { type: 'tick' });
+    assert.equal(roleOf(node.core), 'leader');
+  });
+});
+
 describe('a follower', () => {
   const lost = heartbeatRequest(2, { acknowledged: logId(2, 4) });
   const markOf = (node: SoloCore): LogId | null => node.core.state.hardState.lostUpTo;
@@ -140,7 +158,7 @@ describe('a follower', () => {
     node.isDiskSlow = true;
     node.receive(2, appendRequest(2, { prevLogId: logId(2, 4), entries: entriesOf([2], 5) }));
     node.receive(2, heartbeatRequest(2));
-    assert.deepEqual(markOf(node), logId(2, 5));
+    assert.deepEqual(markOf(node), { ...UNKNOWN, index: 5 });
     node.flushDisk();
     assert.equal(markOf(node), null);
   });

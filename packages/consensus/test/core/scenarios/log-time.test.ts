@@ -104,6 +104,17 @@ describe('a jump of most wall clocks', () => {
     assert.equal(skewAt(leader, 0, 0), 0);
   });
 
+  test('is held back although the only two known clocks disagree', () => {
+    const leader = new SoloCore({ voters: [1, 2, 3] }, { checkQuorum: false });
+    leader.receive(2, { type: 'timeout-now', term: 0 });
+    leader.receive(2, { ...voteResponse(1, true), clockMs: START_MS + 20_000 });
+    const { epoch } = leader.progressOf(2);
+    leader.receive(2, heartbeatResponse(1, { epoch, round: 1, clockMs: START_MS + 20_000 + YEAR_MS }));
+    const jumped = { nowMs: 100, wallMs: START_MS + 100 + YEAR_MS };
+    tick(leader, jumped);
+    assert.equal(stamp(leader, jumped), START_MS + 100);
+  });
+
   test('is not assumed from a heartbeat that was delayed while the follower was paused', () => {
     const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1] });
     const heartbeat = heartbeatRequest(1, { clusterClockMs: START_MS });

@@ -10,6 +10,7 @@ import { framesOf } from './segment-file.ts';
 
 const SEGMENT = '/node/log/0000000001.log';
 const HIGH_WATER = '/node/log/high-water';
+const MAYBE_LOST = { ...endOfTerm(2), isConfirmed: false };
 const VOTED = { term: 2, votedFor: 7, promiseMs: 1500, lostUpTo: null };
 
 /** A log in term 2 with three entries, one batch each. */
@@ -42,7 +43,8 @@ describe('a log in files', () => {
       kill(lab);
       lab.fileSystem.flipBit(SEGMENT, 8 * at);
       const isContent = at < start + 4 || (at >= start + BATCH_HEAD_BYTES && at < end);
-      assert.deepEqual((await lab.open()).hardState.lostUpTo, isContent ? logId(2, 3) : endOfTerm(2), `byte ${at}`);
+      const { term, index } = (await lab.open()).hardState.lostUpTo ?? logId(0, 0);
+      assert.deepEqual({ term, index }, isContent ? logId(2, 3) : endOfTerm(2), `byte ${at}`);
     }
   });
 
@@ -52,8 +54,8 @@ describe('a log in files', () => {
     lab.fileSystem.overwrite(SEGMENT, start, new Uint8Array(end + BATCH_HEAD_BYTES - start));
     const { lastLogId, warning } = await lab.open();
     assert.deepEqual(lastLogId, logId(2, 2));
-    assert.match(warning ?? '', /is incomplete or corrupt; any lost entries will be fetched/);
-    assert.deepEqual((await lab.killAndOpen()).hardState, { ...VOTED, lostUpTo: endOfTerm(2) });
+    assert.match(warning ?? '', /is incomplete or corrupt; entries may be lost/);
+    assert.deepEqual((await lab.killAndOpen()).hardState, { ...VOTED, lostUpTo: MAYBE_LOST });
   });
 
   test('detects dropped writes by the high-water mark, which appends do not wait for', async () => {
@@ -67,7 +69,7 @@ describe('a log in files', () => {
     }
     kill(lab);
     await lab.put(SEGMENT, before);
-    assert.deepEqual((await lab.open()).hardState.lostUpTo, endOfTerm(2));
+    assert.deepEqual((await lab.open()).hardState.lostUpTo, { ...MAYBE_LOST, isConfirmed: true });
   });
 
   test('keeps a term and vote that were in the corrupt last write', async () => {
@@ -83,7 +85,7 @@ describe('a log in files', () => {
     const lab = await filled();
     kill(lab);
     await lab.fileSystem.remove(HIGH_WATER);
-    assert.deepEqual((await lab.open()).hardState.lostUpTo, endOfTerm(2));
+    assert.deepEqual((await lab.open()).hardState.lostUpTo, MAYBE_LOST);
     const [, end] = kill(lab);
     lab.fileSystem.flipBit(SEGMENT, 8 * (end - 1));
     lab.fileSystem.flipBit(HIGH_WATER, 100);
@@ -104,6 +106,7 @@ describe('a log in files', () => {
       await opening;
       const { lostUpTo } = (await lab.open()).hardState;
       assert.ok(lostUpTo !== null && compareLogIds(lostUpTo, logId(2, 3)) >= 0, `after ${calls} calls`);
+      assert.equal(lostUpTo.isConfirmed, false);
     }
   });
 });
