@@ -21,6 +21,8 @@ export interface Question {
   readonly isRead: boolean;
   /** If set, only this node may answer. */
   readonly address?: string | undefined;
+  /** See `AskOptions.isLongPoll`. */
+  readonly isLongPoll?: boolean | undefined;
   /** For reads: such an answer is taken only if no other node has a better one. */
   readonly isLastResort?: (answer: Answered) => boolean;
 }
@@ -43,6 +45,9 @@ const ELSEWHERE: ReadonlySet<string> = new Set([
 ]);
 
 const PAUSE_MS = 100;
+
+/** The timeout of a long poll after a failure. Only an answer shows that a node serves again, so it must come soon. */
+const POLL_AFTER_FAILURE_MS = 1000;
 
 export function closedError(): ConsensusError {
   return new ConsensusError('STOPPED', 'this client was closed: make another one');
@@ -164,7 +169,9 @@ export class Asker {
   async #askOne(address: string, question: Question, attempt: Attempt): Promise<Answered> {
     const { call, payload, isRead } = question;
     const { signal } = attempt;
-    const timeoutMs = Math.max(1, attempt.deadlineMs - this.#parts.clock.nowMs());
+    const leftMs = Math.max(1, attempt.deadlineMs - this.#parts.clock.nowMs());
+    const isShortened = question.isLongPoll === true && this.#lastFailure !== null;
+    const timeoutMs = isShortened ? Math.min(leftMs, POLL_AFTER_FAILURE_MS) : leftMs;
     attempt.asked.add(address);
     // A cast: the compiler can't see that an interface is JSON.
     const request: PeerRequest = { type: 'call', call: call as unknown as JsonValue, payload, timeoutMs };

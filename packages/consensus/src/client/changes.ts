@@ -20,7 +20,7 @@ export async function askNow(asker: Asker, signal: AbortSignal | undefined): Pro
 
 /** Retries indefinitely, on any node: positions are the same on all. */
 export async function askPiece(asker: Asker, from: LogIndex, signal: AbortSignal | undefined): Promise<AppliedPiece> {
-  const question = { call: { type: 'changes', from }, payload: NOTHING, isRead: true } as const;
+  const question = { call: { type: 'changes', from }, payload: NOTHING, isRead: true, isLongPoll: true } as const;
   for (;;) {
     try {
       const { payload, logId } = await asker.ask(question, { signal, timeoutMs: ASK_MS });

@@ -27,11 +27,16 @@ import { resolveClientOptions } from './options.ts';
 export interface AskOptions extends CallOptions {
   /** `host:port` of the node that is to answer. Default: any, the leader if possible. */
   readonly address?: string | undefined;
+  /**
+   * Set it if the handler waits for news, and returns an empty answer before its `timeoutMs` ends. After a failure the
+   * handler then gets at most 1000 ms, so that `freshness()` shows the recovery soon. Default `false`.
+   */
+  readonly isLongPoll?: boolean | undefined;
 }
 
 const NOTHING = new Uint8Array(0);
 
-const ASK_OPTIONS: OptionNames<AskOptions> = { ...CALL_OPTIONS, address: 'text?' };
+const ASK_OPTIONS: OptionNames<AskOptions> = { ...CALL_OPTIONS, address: 'text?', isLongPoll: 'flag?' };
 const QUERY_OPTIONS: OptionNames<ReadOptions> = { ...CALL_OPTIONS, consistency: true, maxAgeMs: true };
 const CHANGE_OPTIONS: OptionNames<AddLearnerOptions & ChangeMembershipOptions> = {
   ...CALL_OPTIONS,
@@ -130,7 +135,8 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
     const { codec, timeoutMs } = this.#parts;
     const pending = pendingOptions(options, timeoutMs, ASK_OPTIONS);
     const asked = { call: { type: 'ask' }, payload: codec.encodeRequest(question), isRead: true } as const;
-    const { payload } = await this.#asker.ask({ ...asked, address: options.address }, pending);
+    const { address, isLongPoll } = options;
+    const { payload } = await this.#asker.ask({ ...asked, address, isLongPoll }, pending);
     // What the application answers to this question is an Answer.
     return codec.decodeResponse(payload) as Answer;
   }

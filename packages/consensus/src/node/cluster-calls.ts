@@ -202,6 +202,8 @@ export class ClusterCalls {
       return this.#told(encodeEntries(requests), { term, index: nextIndex - 1 });
     } catch (error) {
       if (ConsensusError.is(error) && error.code === 'TIMEOUT') {
+        // A short wait can end before the first periodic check.
+        this.#led.assertReady();
         return this.#told(NOTHING, { term, index: from - 1 });
       }
       throw error;

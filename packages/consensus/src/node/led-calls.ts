@@ -51,14 +51,27 @@ export class LedCalls {
     return timers.setTimer(config.heartbeatIntervalMs, () => this.#check());
   }
 
-  #check(): void {
+  /** @throws NotLeaderError if the node is not ready, and so cannot know that nothing has changed */
+  assertReady(): void {
+    const reason = this.#unreadyReason();
+    if (reason !== undefined) {
+      throw this.#errorFor(reason);
+    }
+  }
+
+  #unreadyReason(): HealthReason | undefined {
     const { runtime } = this.#raft;
     // Not by the leader's id: a learner never campaigns, and so remembers a leader that it no longer hears.
-    const reason = this.#raft.health().reasons.find(({ code }) => {
+    return this.#raft.health().reasons.find(({ code }) => {
       // No other node is ahead of the leader.
       const isStillBest = (code === 'CATCHING_UP' || code === 'DRAINING') && isCoreLeader(runtime);
       return !HEALTH_WARNINGS.has(code) && !isStillBest;
     });
+  }
+
+  #check(): void {
+    const { runtime } = this.#raft;
+    const reason = this.#unreadyReason();
     if (reason !== undefined) {
       const error = this.#errorFor(reason);
       for (const call of this.#running) {

@@ -199,3 +199,35 @@ describe('a client leaves a node that is cut off from the others', () => {
     assert.deepEqual([nodeId, leader], [1, null]);
   });
 });
+
+test('an empty answer of a node without a leader does not make a feed fresh', async (t) => {
+  const { cluster, client, time, run } = await start(t, [1]);
+  const feed = new AbortController();
+  const next = client.changes({ signal: feed.signal }).next();
+  await time.advance(1000);
+  cluster.cut(1, 2);
+  cluster.cut(1, 3);
+  cluster.cut(2, 3);
+  await time.until(() => !cluster.node(1).health().ready);
+  await time.advance(65_000);
+  assert.ok(client.freshness().staleMs > 60_000);
+  assert.ok(client.freshness().error instanceof Error);
+  feed.abort();
+  await run(next);
+});
+
+test('the error of a feed is cleared soon after a node serves it again', async (t) => {
+  const { cluster, client, time, run } = await start(t);
+  const feed = new AbortController();
+  const next = client.changes({ signal: feed.signal }).next();
+  await time.advance(1000);
+  // No entry follows, which would end the next long poll early.
+  const reasons = [{ code: 'NO_LEADER', message: 'no leader is known' }];
+  const { mock } = t.mock.method(cluster.node(1).raft, 'health', () => ({ ready: false, reasons }));
+  await time.until(() => client.freshness().error !== null);
+  mock.restore();
+  await time.advance(3000);
+  assert.equal(client.freshness().error, null);
+  feed.abort();
+  await run(next);
+});

@@ -130,7 +130,8 @@ function accessOf(client: ConsensusClient<Request, Response>, ports: Ports): Key
     changes.flush();
     return translated(client.propose(request, options));
   };
-  const ask = <T>(call: ClientCall, options: CallOptions): Promise<T> => translated(client.ask<T>(call, options));
+  const ask = <T>(call: ClientCall, options: CallOptions): Promise<T> =>
+    translated(client.ask<T>(call, { ...options, isLongPoll: call.type === 'watch' }));
   const range = (request: RangeRequest, options?: ReadOptions): Promise<RangeResponse> =>
     translated(ranges(request, options));
   const renew = (leases: readonly bigint[], options: CallOptions): Promise<readonly bigint[] | null> =>

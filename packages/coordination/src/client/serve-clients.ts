@@ -1,5 +1,6 @@
 /** What a node does for clients: reads, and what one waits for, so that nobody has to ask again and again. */
 import type { AskFunction, ConsensusNode } from 'zlayer-consensus';
+import { NotLeaderError } from 'zlayer-consensus';
 import type { RangeRequest, Request, Response, TransactionRequest } from '../core/requests.ts';
 import type { LeaseClock } from '../lease/lease-clock.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
@@ -77,6 +78,7 @@ export function serveClients(served: ServedNode): void {
         if (piece.revisions.length === 0) {
           // "Nothing happened" would keep the client at a node that is cut off.
           signal.throwIfAborted();
+          assertReady(node);
         }
         return piece;
       }
@@ -90,6 +92,15 @@ export function serveClients(served: ServedNode): void {
     }
   };
   node.answerCalls(answer, { needsLeader: true });
+}
+
+/** A short wait can end before the node has aborted the signal of the call. */
+function assertReady(node: ServedNode['node']): void {
+  const { ready, reasons } = node.health();
+  if (!ready) {
+    const message = reasons.map((reason) => reason.message).join('; ');
+    throw Object.assign(new NotLeaderError(node.nodeId, null, null), { message });
+  }
 }
 
 async function watchOn(

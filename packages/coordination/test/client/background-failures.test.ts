@@ -1,4 +1,4 @@
-/** What runs in the background retries or reports, and holders learn that their key is gone. */
+/** Background loops retry or report their errors, and holders learn that their key is gone. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { TestContext } from 'node:test';
@@ -113,6 +113,14 @@ describe('a config', () => {
     assert.match(String(config.error), /client was closed/);
   });
 
+  test('of a client watches with long polls, which are shortened after a failure', SOON, async (t) => {
+    const cluster = await Cluster.start(t);
+    const client = clientOf(t, cluster);
+    const ask = t.mock.method(client.client, 'ask');
+    await client.config('limit', Number);
+    await t.waitFor(() => assert.equal(ask.mock.calls[0]?.arguments[1]?.isLongPoll, true), SOON);
+  });
+
   test('of a node reports since when the node is removed', SOON, async (t) => {
     const [leader, { keys, node, time }] = await (await Cluster.start(t)).roles();
     const config = await keys.config('limit', Number);
@@ -135,4 +143,18 @@ test('follow continues when the history was compacted while its reader was busy'
   await node.propose({ type: 'compact', revision: await keys.put('jobs/2', '') });
   assert.equal((await lists.next()).value?.length, 2);
   await lists.return();
+});
+
+test('a node that is not ready does not answer a watch with an empty result', SOON, async (t) => {
+  const cluster = await Cluster.start(t);
+  const [, { node, time }] = await cluster.roles();
+  const { client } = clientOf(t, cluster);
+  const revision = await client.ask<number>({ type: 'revision' });
+  const reasons = [{ code: 'NO_LEADER', message: 'no leader is known' }];
+  // Only this check sees it: the periodic one uses the health of `node.raft`.
+  t.mock.method(node, 'health', () => ({ ready: false, reasons }));
+  const call = { type: 'watch', request: { key: Buffer.from('limit'), fromRevision: revision + 1 } };
+  const ticking = setInterval(() => time.advance(1000), 5);
+  t.after(() => clearInterval(ticking));
+  await assert.rejects(client.ask(call, { address: node.address, timeoutMs: 500 }), { code: 'NOT_LEADER' });
 });
