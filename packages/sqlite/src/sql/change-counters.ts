@@ -8,6 +8,9 @@
  */
 import type { DatabaseSync, StatementResultingChanges, StatementSync } from 'node:sqlite';
 
+/** The temporary table that `reset` writes. Callers must not change it. */
+export const COUNTERS_TABLE = 'zlayer_counters';
+
 /** The row id that `reset` inserts. */
 const NO_ROW_ID = -(2n ** 63n) + 1n;
 
@@ -29,8 +32,8 @@ export class ChangeCounters {
 
   /** To be called once on the connection that writes, outside of a transaction. */
   enableReset(): void {
-    this.#database.exec('CREATE TEMP TABLE zlayer_counters (id INTEGER PRIMARY KEY)');
-    this.#reset = this.#database.prepare(`REPLACE INTO temp.zlayer_counters VALUES (${NO_ROW_ID})`);
+    this.#database.exec(`CREATE TEMP TABLE ${COUNTERS_TABLE} (id INTEGER PRIMARY KEY)`);
+    this.#reset = this.#database.prepare(`REPLACE INTO temp.${COUNTERS_TABLE} VALUES (${NO_ROW_ID})`);
   }
 
   /** To be called before the first statement of each transaction. */
@@ -54,7 +57,10 @@ export class ChangeCounters {
     };
   }
 
-  /** `reset` leaves a count of 1. A later statement that counts 1 as well has increased the total. */
+  /**
+   * Whether a statement of this transaction has set `changes`. `reset` itself sets it to 1, so that value is accepted only
+   * if `total_changes()` has increased since then.
+   */
   #isOwnCount(changes: number | bigint): boolean {
     return this.#reset !== null && (changes !== 1n || this.total() !== this.#totalAtReset);
   }

@@ -5,11 +5,12 @@
  * versions the same actions are recognized in the statement's text. Both feed the same rules, `reasonToReject`.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { COUNTERS_TABLE } from './change-counters.ts';
 import { prepareFirst } from './prepare-first.ts';
 
-/** What a statement does, as far as a rule depends on it. Names are in lower case. */
+/** An action of a statement that a rule checks. Names are in lower case. */
 type Action =
-  | { readonly type: 'transaction' | 'attach' | 'temporary' | 'total-changes' }
+  | { readonly type: 'transaction' | 'attach' | 'temporary' | 'counters-table' | 'total-changes' }
   | { readonly type: 'savepoint'; readonly name: string }
   | { readonly type: 'pragma'; readonly name: string; readonly value: string | null };
 
@@ -29,11 +30,15 @@ export interface CheckedStatement {
 const SQLITE = {
   OK: 0,
   DENY: 1,
+  DELETE: 9,
+  DROP_TEMP_TABLE: 13,
   INSERT: 18,
   PRAGMA: 19,
   TRANSACTION: 22,
+  UPDATE: 23,
   ATTACH: 24,
   DETACH: 25,
+  ALTER_TABLE: 26,
   FUNCTION: 31,
   SAVEPOINT: 32,
 };
@@ -119,7 +124,7 @@ export class StatementChecker {
     // First, because SQLite sets most pragmas while it prepares them, even under EXPLAIN.
     this.#require(actionOfKeywords(text));
     const statement = prepareFirst(this.#database, text);
-    this.#require(writesTemporary(this.#database, statement.sourceSQL) ? { type: 'temporary' } : null);
+    this.#require(actionOnTemporary(this.#database, statement.sourceSQL));
     return statement;
   }
 
@@ -162,6 +167,8 @@ function reasonToReject(action: Action, allowsSavepoints: boolean): string | nul
       return unusable('ATTACH or DETACH', 'only one file is replicated');
     case 'temporary':
       return unusable('a temporary object', 'it would exist on one node only; use an ordinary table, or WITH');
+    case 'counters-table':
+      return unusable(`a statement that changes ${COUNTERS_TABLE}`, 'the table is internal');
     case 'total-changes':
       return unusable('total_changes()', 'it counts the changes of other callers; add up `changes` of the results');
     case 'pragma':
@@ -197,6 +204,13 @@ function actionOfCall(...[code, first, second, schema]: AuthorizerArguments): Ac
     case SQLITE.INSERT:
       // Every way to create a temporary object inserts a row into the schema table of `temp`.
       return schema === 'temp' ? { type: 'temporary' } : null;
+    case SQLITE.UPDATE:
+    case SQLITE.DELETE:
+    case SQLITE.DROP_TEMP_TABLE:
+      // By name, because ALTER TABLE on any table also updates the schema table of `temp`.
+      return schema === 'temp' && first === COUNTERS_TABLE ? { type: 'counters-table' } : null;
+    case SQLITE.ALTER_TABLE:
+      return first === 'temp' ? { type: 'counters-table' } : null;
     case SQLITE.PRAGMA: {
       const name = first?.toLowerCase() ?? '';
       const isTemporary = schema === 'temp' && FILE_PRAGMAS.has(name);
@@ -227,7 +241,7 @@ const HEAD_TOKENS = 14;
 const EXPLAIN = /^explain (?:query plan )?/;
 const PRAGMA = /^pragma (?:\w+ \. )?(\w*)(?: [=(]([^;]*))?/;
 const SAVEPOINT = /^(?:savepoint|release(?: savepoint)?|rollback(?: transaction)? to(?: savepoint)?) (?:["'[`] )?(\w*)/;
-/** Only these can be the first to write into the temporary database. */
+/** Only these statements can write to the temporary database without naming its only table. */
 const MAY_MAKE_TEMPORARY = /^(?:create|analyze|pragma)\b/i;
 /** Its number among the databases of a connection. */
 const TEMPORARY_DATABASE = 1;
@@ -254,7 +268,9 @@ function actionOfKeywords(text: string): Action | null {
 }
 
 /** There are many ways to spell the temporary database, so SQLite is asked: https://sqlite.org/opcode.html#Transaction */
-function writesTemporary(database: DatabaseSync, text: string): boolean {
-  const steps = MAY_MAKE_TEMPORARY.test(text) ? database.prepare(`EXPLAIN ${text}`).all() : [];
-  return steps.some(({ opcode, p1, p2 }) => opcode === 'Transaction' && p1 === TEMPORARY_DATABASE && p2 !== 0);
+function actionOnTemporary(database: DatabaseSync, text: string): Action | null {
+  const namesTable = text.toLowerCase().includes(COUNTERS_TABLE) && !/^explain\b/i.test(text);
+  const steps = namesTable || MAY_MAKE_TEMPORARY.test(text) ? database.prepare(`EXPLAIN ${text}`).all() : [];
+  const writes = steps.some(({ opcode, p1, p2 }) => opcode === 'Transaction' && p1 === TEMPORARY_DATABASE && p2 !== 0);
+  return writes ? { type: namesTable ? 'counters-table' : 'temporary' } : null;
 }

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
+import { ChangeCounters } from '../../src/sql/change-counters.ts';
 import { StatementChecker } from '../../src/sql/check-statement.ts';
 
 const REJECTED = [
@@ -46,6 +47,24 @@ for (const hasAuthorizer of HAS_AUTHORIZER ? [true, false] : [false]) {
         assert.throws(() => checker.prepare(text, true), { name: 'TypeError', message: /can't be used/ }, text);
       }
       assert.equal(database.prepare('PRAGMA foreign_keys').get()?.['foreign_keys'], 1);
+    });
+
+    test('rejects every change of the internal temporary table', (t) => {
+      const { database, checker } = open(t, hasAuthorizer);
+      new ChangeCounters(database).enableReset();
+      for (const text of [
+        ...['DROP TABLE zlayer_counters', 'DROP TABLE IF EXISTS temp."ZLAYER_counters"'],
+        ...['ALTER TABLE zlayer_counters ADD COLUMN a', "ALTER TABLE 'zlayer_counters' RENAME TO other"],
+        ...['ALTER TABLE zlayer_counters RENAME id TO other', 'CREATE UNIQUE INDEX a ON zlayer_counters (id)'],
+        ...['INSERT INTO zlayer_counters VALUES (1)', 'UPDATE zlayer_counters SET id = ?'],
+        ...['DELETE FROM zlayer_counters', 'WITH a AS (SELECT 1) DELETE FROM [zlayer_counters] WHERE id'],
+        'CREATE TRIGGER a BEFORE INSERT ON zlayer_counters BEGIN SELECT 1; END',
+      ]) {
+        assert.throws(() => checker.prepare(text, true), { name: 'TypeError', message: /can't be used/ }, text);
+      }
+      for (const text of ["INSERT INTO item VALUES ('zlayer_counters')", 'ALTER TABLE item RENAME TO other']) {
+        checker.prepare(text, true);
+      }
     });
 
     test('accepts statements that only resemble them', (t) => {
