@@ -223,7 +223,7 @@ describe('an asynchronous transaction that has ended', () => {
 describe('a nested transaction of Drizzle', () => {
   const add = (text: string) => drizzleSql.raw(insert(`'${text}'`));
 
-  test('rejects statements once it has ended, while the enclosing one goes on', async (t) => {
+  test('rejects statements once it has ended, while the enclosing one continues', async (t) => {
     const database = await openAlone(t);
     await drizzle(database).transaction(async (tx) => {
       let ended = tx;
@@ -260,5 +260,42 @@ describe('a nested transaction of Drizzle', () => {
     resume();
     await assert.rejects(slow, /was committed/);
     assert.deepEqual(stored(database), ['outer']);
+  });
+});
+
+describe('a statement of a transaction is rejected while a nested transaction is open', () => {
+  const failure = new Error('the nested transaction fails');
+
+  test('with Drizzle', async (t) => {
+    const database = await openAlone(t);
+    const add = (text: string) => drizzleSql.raw(insert(`'${text}'`));
+    await drizzle(database).transaction(async (tx) => {
+      const nested = tx.transaction(async () => {
+        await assert.rejects(async () => await tx.run(add('lost')), saying(/nested transaction is open/));
+        throw failure;
+      });
+      await assert.rejects(nested, failure);
+      await tx.run(add('kept'));
+    });
+    assert.deepEqual(stored(database), ['kept']);
+  });
+
+  test('with Knex, which does not commit a part of a nested transaction either', async (t) => {
+    const database = await openAlone(t);
+    const db = knex(knexConfig(database));
+    t.after(() => db.destroy());
+    await db.transaction(async (tx) => {
+      const nested = tx.transaction(async (child) => {
+        await child.transaction(async (grandchild) => await grandchild.raw(insert("'undone'")));
+        await assert.rejects(tx.raw(insert("'lost'")), /nested transaction is open/);
+        throw failure;
+      });
+      await assert.rejects(nested, failure);
+      await tx.transaction(async (child) => await child.raw(insert("'kept'")));
+      const unfinished = await tx.transaction();
+      unfinished.executionPromise.catch(() => undefined);
+      await unfinished.raw(insert("'half'"));
+    });
+    assert.deepEqual(stored(database), ['kept']);
   });
 });

@@ -35,7 +35,8 @@ interface DrizzleInternals {
 
 /**
  * Results of `db.run` have `changes` and `lastInsertRowid`. A `batch` is one transaction. A `tx`, nested or not, rejects
- * every query once its callback has settled. Nested transactions of one `tx` must run one after the other.
+ * every query once its callback has settled. It also rejects queries and nested transactions while one of its nested
+ * transactions is open.
  */
 export function drizzle<Schema extends Record<string, unknown> = Record<string, never>>(
   database: Database,

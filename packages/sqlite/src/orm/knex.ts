@@ -8,7 +8,7 @@
 import { createRequire } from 'node:module';
 import type { Knex } from 'knex';
 import type { Database } from '../database/database.ts';
-import type { OrmOptions } from './session.ts';
+import type { OrmOptions, SessionTransaction } from './session.ts';
 import { checkOrmOptions, ExclusiveSession, toObjects } from './session.ts';
 
 export type { OrmOptions } from './session.ts';
@@ -31,6 +31,11 @@ const TRANSACTION_CONTROL: ReadonlyMap<string, 'begin' | 'commit' | 'rollBack'> 
   ['COMMIT;', 'commit'],
   ['ROLLBACK', 'rollBack'],
 ]);
+
+const NESTED_CONTROL = /^(?:SAVEPOINT|RELEASE|ROLLBACK TO)\b/;
+
+/** Knex creates one client for each transaction, which identifies the nested transaction that a query belongs to. */
+const nestedByClient = new WeakMap<object, SessionTransaction>();
 
 /** To be spread into a configuration that has more, such as `migrations`. */
 export function knexConfig(database: Database, options: OrmOptions = {}): Knex.Config {
@@ -67,7 +72,11 @@ export function knexConfig(database: Database, options: OrmOptions = {}): Knex.C
         await session[control]();
         return query;
       }
-      const result = await session.execute(query.sql, query.bindings?.map(toValue));
+      if (query.method === undefined && NESTED_CONTROL.test(query.sql)) {
+        await controlNested(this, session, query.sql);
+        return query;
+      }
+      const result = await (nestedByClient.get(this) ?? session).execute(query.sql, query.bindings?.map(toValue));
       query.response = toObjects(result);
       if (result.changes !== null) {
         const { lastInsertRowid: lastID, changes } = result.changes;
@@ -77,6 +86,16 @@ export function knexConfig(database: Database, options: OrmOptions = {}): Knex.C
     }
   }
   return { client: ReplicatedClient, connection: { filename: 'replicated' }, useNullAsDefault: true };
+}
+
+async function controlNested(client: object, session: ExclusiveSession, text: string): Promise<void> {
+  if (text.startsWith('SAVEPOINT')) {
+    nestedByClient.set(client, session.nest());
+  } else if (text.startsWith('RELEASE')) {
+    await nestedByClient.get(client)?.commit();
+  } else {
+    nestedByClient.get(client)?.rollBack();
+  }
 }
 
 /** As Knex does it for other drivers. */

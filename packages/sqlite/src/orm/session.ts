@@ -127,8 +127,17 @@ export class SessionTransaction implements Executor {
     this.#parent = parent;
   }
 
+  /** This transaction, or the most deeply nested one that is open in it. */
+  get innermost(): SessionTransaction {
+    return this.#child?.innermost ?? this;
+  }
+
+  /** @throws TypeError while a nested transaction is open, because its rollback would undo the statement */
   async execute(text: string, values?: readonly unknown[], options?: ExecuteOptions): Promise<StatementResult> {
     this.#assertOpen();
+    if (this.#child !== null) {
+      throw new TypeError('a nested transaction is open: run the statement in it, or await it first');
+    }
     return (
       answerForeignKeys(text, this.#enforcesForeignKeys) ?? this.#transaction.execute(toSql(text, values, options))
     );
@@ -225,6 +234,14 @@ export class ExclusiveSession implements Executor {
     }
     this.#hasUnusedSwitch = false;
     this.#open = { executor: await this.#session.begin(), isRaw };
+  }
+
+  /** Starts a transaction in the most deeply nested one that is open. */
+  nest(): SessionTransaction {
+    if (this.#open === null) {
+      throw new TypeError('no transaction is open');
+    }
+    return this.#open.executor.innermost.nest();
   }
 
   async commit(): Promise<void> {
