@@ -104,10 +104,10 @@ export interface StateMachine<Request, Response, View = unknown> {
    * and sees no state. `apply` can't rely on it, since an older release may have accepted what this one refuses.
    * Without it, every decodable request is appended.
    *
-   * To accept, return nothing or `true`. To reject, throw, or return a failure: `false` or another falsy value, a message,
-   * an `Error`, a list of errors, or a result object with `success`, `ok` or `valid` set to `false`, or with `error`,
-   * `errors` or `issues`, as those of zod, valibot, Joi and Standard Schema are. A promise also rejects the request. Do not
-   * return a parsed copy of a request that has such fields itself.
+   * The request is accepted only if this returns nothing, `true`, a result with `success`, `ok` or `valid` set to `true`,
+   * or the request itself, of which a copy may omit properties. Throwing or any other result rejects it, including a
+   * promise and a copy with `success`, `ok` or `valid` set to `false`. If a parser adds defaults or converts values, do
+   * not return its result: `(request) => { schema.parse(request); }`. `apply` always gets the original request.
    */
   validate?(request: Request): unknown;
   /**

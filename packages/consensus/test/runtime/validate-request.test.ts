@@ -52,17 +52,30 @@ test('rejects a request for which validate returns a promise, of any realm', () 
   }
 });
 
-test('accepts a request for which validate returns nothing, a success, or the parsed request', () => {
-  const successes = [
-    { success: true, data: {} },
-    { value: {}, issues: undefined },
-    { valid: true, errors: [] },
+test('rejects a request for which validate returns anything that is not a known success', () => {
+  const cases = [
+    [[new Error('bad')], ['set', 'key']],
+    [ISSUES, [1]],
+    [['bad item'], [1]],
+    [{ isValid: false }, {}],
+    [{ key: 'is required' }, {}],
+    [{ cents: 'is negative' }, { cents: -1 }],
+    [new Set(['bad']), {}],
+    [{ cents: 1, currency: 'a default' }, { cents: 1 }],
   ];
-  for (const result of [undefined, true, [], { cents: 1 }, ...successes]) {
+  for (const [result, request] of cases) {
+    assert.throws(() => validateWith(result, request), { code: 'INVALID_REQUEST' }, inspect(result));
+  }
+  assert.throws(() => validateWith({ cents: '1' }), /use a block body/);
+});
+
+test('accepts a request for which validate returns nothing, a success, or the parsed request', () => {
+  for (const result of [undefined, true, { success: true, data: {} }, { valid: true, errors: [] }, { cents: 1 }]) {
     validateWith(result);
   }
-  for (const request of ['take', 0, null, { error: 'a field of the request' }]) {
+  for (const request of ['take', 0, null, [1, 2], { error: 'a field of the request', at: new Date(1) }]) {
     validateWith(request, request);
+    validateWith(structuredClone(request), request);
   }
-  validateWith([1, 2], [1, 2]);
+  validateWith({ items: [{ id: 1 }] }, { items: [{ id: 1, stripped: true }], stripped: true });
 });
