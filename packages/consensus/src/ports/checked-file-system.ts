@@ -7,6 +7,7 @@ export function checkedFileSystem(inner: FileSystem): FileSystem {
   return {
     makeDirectory: (path) => attempt('make the directory', path, () => inner.makeDirectory(path)),
     list: (path) => attempt('list it', path, () => inner.list(path)),
+    exists: (path) => attempt('check it', path, async () => (await inner.exists?.(path)) ?? true),
     openForReading: async (path) => checked(path, await attempt('open it', path, () => inner.openForReading(path))),
     openForWriting: async (path) => checked(path, await attempt('open it', path, () => inner.openForWriting(path))),
     openForDurableWriting: async (path) =>

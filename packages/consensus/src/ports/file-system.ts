@@ -31,6 +31,8 @@ export interface FileSystem {
   makeDirectory(path: string): Promise<void>;
   /** The names in the directory, sorted. */
   list(path: string): Promise<readonly string[]>;
+  /** Whether a file or directory is at `path`. Must not need a file descriptor. Optional. */
+  exists?(path: string): Promise<boolean>;
   /** Opens an existing file. Rejects with `ENOENT` when there is none. */
   openForReading(path: string): Promise<OpenFile>;
   /** Opens a file for reading and writing, with what it holds; makes an empty one when there is none. */

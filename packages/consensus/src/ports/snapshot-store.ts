@@ -65,6 +65,8 @@ export interface SnapshotStore {
   discardLatest?(reason: unknown): Promise<StoredSnapshot | null>;
   /** The damaged snapshots that the store has kept, oldest first, for error messages. */
   damaged?(): readonly DamagedSnapshot[];
+  /** Rejects if the newest snapshot was removed, which stops the node. See `LogStore.checkFiles`. */
+  checkFiles?(): Promise<void>;
   /** See `LogStore.freeBytes`. */
   freeBytes?(): Promise<number>;
   /** See `LogStore.usedBytes`. */

@@ -5,7 +5,7 @@ import type { FileSystem, OpenFile } from '../ports/file-system.ts';
 import { openForDurableWriting } from './durable-file.ts';
 import type { Retry } from './retry-transient.ts';
 import { retryTransient } from './retry-transient.ts';
-import { SystemFile } from './system-file.ts';
+import { fileId, SystemFile } from './system-file.ts';
 
 /**
  * Files through Node.js's thread pool.
@@ -22,6 +22,7 @@ export function systemFileSystemWith(retry: Retry): FileSystem {
   return Object.freeze({
     makeDirectory: (path: string) => makeDirectory(resolve(path), retry),
     list: async (path: string) => (await retry(() => readdir(path))).sort(),
+    exists: async (path: string) => (await retry(() => fileId(path))) !== null,
     openForReading: (path: string) => openFile(path, constants.O_RDONLY),
     openForWriting: (path: string) => openFile(path, constants.O_RDWR | constants.O_CREAT),
     openForDurableWriting: (path: string) => openForDurableWriting(path, retry),

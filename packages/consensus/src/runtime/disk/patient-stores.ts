@@ -45,6 +45,7 @@ function patientSnapshots(store: SnapshotStore, parts: PatienceParts): SnapshotS
       discardLatest: (reason) => answered(parts, 'set a snapshot aside', discardLatest.call(store, reason)),
     }),
     damaged: () => store.damaged?.() ?? [],
+    checkFiles: async () => await store.checkFiles?.(),
     freeBytes: async () => (await store.freeBytes?.()) ?? Number.POSITIVE_INFINITY,
     ...(store.usedBytes !== undefined && { usedBytes: store.usedBytes.bind(store) }),
     close: () => store.close(),

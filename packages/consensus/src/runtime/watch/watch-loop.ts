@@ -52,13 +52,15 @@ export function watchLoop(host: Host, peers: PeerLoop, disk: DiskLoop, builder: 
 }
 
 /** Stops the node if its files were removed or replaced. At most one check is in flight. */
-function filesCheck({ logStore, stateMachine, fail }: Host): { look(): void } {
+function filesCheck({ logStore, snapshotStore, stateMachine, fail }: Host): { look(): void } {
+  // A state that is synced in place restarts without a snapshot.
+  const snapshots = stateMachine.syncInPlace === undefined ? snapshotStore : null;
   let isChecking = false;
   return {
     look: () => {
       if (!isChecking) {
         isChecking = true;
-        Promise.all([logStore.checkFiles?.(), stateMachine.checkFiles()]).then(() => {
+        Promise.all([logStore.checkFiles?.(), snapshots?.checkFiles?.(), stateMachine.checkFiles()]).then(() => {
           isChecking = false;
         }, fail);
       }

@@ -206,6 +206,16 @@ export class FileSnapshotStore implements SnapshotStore {
     return verified;
   }
 
+  /** @throws StorageError if the newest snapshot or the directory was removed */
+  async checkFiles(): Promise<void> {
+    const newest = this.#kept.newest();
+    const path = newest?.path ?? this.#directory;
+    // The store itself removes or renames a snapshot only after it has ceased to be the newest.
+    if ((await this.#fileSystem.exists?.(path)) === false && this.#isOpen && this.#kept.newest() === newest) {
+      throw new StorageError(`${path} was removed or replaced while in use`);
+    }
+  }
+
   freeBytes(): Promise<number> {
     return this.#fileSystem.freeBytes(this.#directory);
   }

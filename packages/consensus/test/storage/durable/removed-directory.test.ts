@@ -1,11 +1,15 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
+import { existsSync } from 'node:fs';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { freeAddresses } from '../../../../../tools/shared/free-addresses.ts';
 import { diskStateMachine } from '../../../../coordination/src/index.ts';
 import { startNode } from '../../../src/index.ts';
+import { FileSnapshotStore } from '../../../src/storage/snapshot-files/file-snapshot-store.ts';
+import { systemFileSystem } from '../../../src/system/system-file-system.ts';
+import { snapshotMeta } from '../../support/core-kit.ts';
 import { temporaryDirectory } from './run-log-process.ts';
 
 const logger = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
@@ -45,3 +49,44 @@ for (const [name, command] of Object.entries(CHANGES)) {
     await node.shutdown();
   });
 }
+
+for (const command of ['rm -r data/snapshots', 'rm data/snapshots/*']) {
+  test(`a node with a state in memory stops after ${command}`, { timeout: 30_000 }, async (t) => {
+    const root = temporaryDirectory(t);
+    const [address = ''] = await freeAddresses(1);
+    const options = { id: 1, address, peers: [address], directory: `${root}/data`, logger };
+    const node = await startNode({ ...options, initialState: () => null, apply: () => 0 });
+    t.after(async () => {
+      await node.shutdown();
+      process.exitCode = undefined;
+    });
+    await node.propose(null);
+    await node.raft.trigger().snapshot();
+    execFileSync('sh', ['-c', command], { cwd: root });
+    await once(node.raft.shutdownSignal, 'abort');
+    await assert.rejects(node.propose(null), {
+      code: 'FATAL',
+      message: /snapshots.* was removed or replaced while in use/,
+    });
+    await node.shutdown();
+  });
+}
+
+test('a check that overlaps the replacement of a snapshot does not fail', async (t) => {
+  const { promise: replaced, resolve } = Promise.withResolvers<void>();
+  const exists = (path: string): Promise<boolean> => replaced.then(() => existsSync(path));
+  const fileSystem = { ...systemFileSystem, exists };
+  const store = new FileSnapshotStore({ directory: temporaryDirectory(t), keepOlder: 0, fileSystem });
+  const publish = async (index: number): Promise<void> => {
+    const writer = await store.create(snapshotMeta({ term: 1, index }, [1]), 'test');
+    await writer.publish();
+    await writer.close({ keep: false });
+  };
+  await store.open();
+  await publish(1);
+  const checked = store.checkFiles();
+  await publish(2);
+  resolve();
+  await checked;
+  await store.close();
+});
