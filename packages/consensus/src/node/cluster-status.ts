@@ -42,6 +42,8 @@ export interface ClusterStatus {
   /** When this was so, in ms since 1970, by the clock of the node. */
   readonly atMs: number;
   readonly clusterName: string;
+  /** Distinguishes clusters that have the same name; `null` until the node has joined one. */
+  readonly clusterId: string | null;
   readonly nodeId: NodeId;
   readonly address: string;
   readonly state: RaftMetrics['state'];
@@ -71,6 +73,7 @@ export function clusterStatus(raft: Raft<unknown, unknown>): ClusterStatus {
   return {
     atMs: clock.wallMs(),
     clusterName: config.clusterName,
+    clusterId: runtime.host.identity.local.clusterId,
     nodeId: metrics.id,
     address,
     state: metrics.state,

@@ -8,14 +8,13 @@ import type { OptionNames } from '../ports/option-names.ts';
 import { checkOptionNames } from '../ports/option-names.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import { systemClock, systemRandom } from '../system/system-ports.ts';
-import { BackupReader } from './backup-reader.ts';
 import type { BackupReport } from './backup-storage.ts';
 import { backupStorage } from './backup-storage.ts';
 import { findingText } from './finding.ts';
 import type { InspectBackupOptions } from './inspect-backup.ts';
 import { inspectBackup } from './inspect-backup.ts';
 import type { KeepRules } from './kept-backups.ts';
-import { backupName, backupsIn, outdated } from './kept-backups.ts';
+import { backupName, outdated } from './kept-backups.ts';
 import { restoreBackup } from './restore-backup.ts';
 import { verifyStorage } from './verify-storage.ts';
 import type { OfflineOptions } from './work.ts';
@@ -33,10 +32,12 @@ export interface BackupIntoOptions extends OfflineOptions, KeepRules {
    */
   readonly restoreIn?: string | undefined;
   /**
-   * The cluster's current commit index, confirmed by the caller; the backup must reach it. By default the backup must
-   * end after the newest one in the folder, because the files of a stale node look like those of an idle cluster.
+   * The cluster's current commit index, confirmed by the caller; the backup must reach it. Without it no older backup is
+   * deleted, because the files of a stale node look like those of an idle cluster.
    */
   readonly minIndex?: number | undefined;
+  /** The id of the cluster that `minIndex` is from, as in its status; the directory must belong to it. Default: any. */
+  readonly clusterId?: string | null | undefined;
 }
 
 /** What the new backup holds, and the names of those that went. */
@@ -54,6 +55,7 @@ const OPTIONS: OptionNames<BackupIntoOptions> = {
   keepMs: 'count?',
   restoreIn: 'text?',
   minIndex: 'count?',
+  clusterId: true,
 };
 
 const PARTIAL = /^backup-\d{8}T\d{6}Z\.[\da-f-]+\.partial$/;
@@ -65,7 +67,8 @@ const fileSystem = checkedFileSystem(systemFileSystem);
 /**
  * As `backupStorage`, into a file named after the time. When all of it was read again, or restored, and is sound, the
  * oldest go that need not stay; else the new one does, and this throws. One that could only be read stays: see `untried`.
- * @throws StorageError if the backup may be stale (see `minIndex`); it is discarded, and no other is deleted
+ * Older backups are deleted only if `minIndex` is set.
+ * @throws StorageError if the backup is stale (`minIndex`) or of another cluster (`clusterId`); it is discarded, and no other is deleted
  */
 export async function backupInto(options: BackupIntoOptions): Promise<BackupIntoReport> {
   checkOptionNames('backupInto', options, OPTIONS);
@@ -75,11 +78,10 @@ export async function backupInto(options: BackupIntoOptions): Promise<BackupInto
   const nowMs = systemClock.wallMs();
   await removeAbandoned(folder, nowMs);
   const file = join(folder, backupName(nowMs));
-  const previousIndex = minIndex === undefined ? await newestIndex(folder, nowMs) : 0;
   const report = await backupStorage({ directory, file, enoughIndex: minIndex, signal, onProgress });
   let untried: StorageError | null = null;
   try {
-    checkFreshness(report, { minIndex, previousIndex });
+    checkFreshness(report, options);
     await inspectBackup({ file, signal, onProgress });
     if (options.restoreIn !== undefined) {
       untried = await tryRestore(options.restoreIn, { file, signal, onProgress });
@@ -88,7 +90,7 @@ export async function backupInto(options: BackupIntoOptions): Promise<BackupInto
     await fileSystem.remove(file);
     throw error;
   }
-  const removed = outdated(await fileSystem.list(folder), options, nowMs);
+  const removed = minIndex === undefined ? [] : outdated(await fileSystem.list(folder), options, nowMs);
   for (const name of removed) {
     await fileSystem.remove(join(folder, name));
   }
@@ -96,38 +98,17 @@ export async function backupInto(options: BackupIntoOptions): Promise<BackupInto
 }
 
 /** Without this check, a stale node would replace every good backup by a copy of the same old state. */
-function checkFreshness(
-  { directory, header }: BackupReport,
-  { minIndex, previousIndex }: { readonly minIndex: number | undefined; readonly previousIndex: number },
-): void {
-  const { index } = header.lastLogId;
-  const problem = `backup discarded, and none deleted: ${directory} ends at index ${index}`;
-  if (minIndex !== undefined && index < minIndex) {
-    throw new StorageError(`${problem}, but the cluster has committed index ${minIndex}`);
+function checkFreshness({ directory, header }: BackupReport, { minIndex, clusterId }: BackupIntoOptions): void {
+  const { lastLogId, source } = header;
+  const problem = `backup discarded, and none deleted: ${directory}`;
+  if (clusterId !== undefined && source.clusterId !== clusterId) {
+    throw new StorageError(`${problem} belongs to cluster ${source.clusterId}, not to cluster ${clusterId}`);
   }
-  if (minIndex === undefined && index <= previousIndex) {
+  if (minIndex !== undefined && lastLogId.index < minIndex) {
     throw new StorageError(
-      `${problem}, and the previous backup at ${previousIndex}, so its node may be stopped, partitioned or removed; ` +
-        'if the cluster is only idle, confirm that with --url (minIndex)',
+      `${problem} ends at index ${lastLogId.index}, but the cluster has committed index ${minIndex}`,
     );
   }
-}
-
-/** The last index of the newest backup that is not corrupt; 0 if there is none. */
-async function newestIndex(folder: string, nowMs: number): Promise<number> {
-  for (const name of backupsIn(await fileSystem.list(folder), nowMs).toReversed()) {
-    try {
-      const reader = await BackupReader.open(fileSystem, join(folder, name));
-      await reader.close();
-      return reader.header.lastLogId.index;
-    } catch (error) {
-      // An I/O error has a cause. A file with invalid content must not block all later backups.
-      if (error instanceof StorageError && error.cause !== undefined) {
-        throw error;
-      }
-    }
-  }
-  return 0;
 }
 
 async function removeAbandoned(folder: string, nowMs: number): Promise<void> {

@@ -21,7 +21,7 @@ export function newestMs(names: readonly string[], nowMs: number): number | null
 }
 
 /** The backups among these files, oldest first. */
-export function backupsIn(names: readonly string[], nowMs: number): readonly string[] {
+function backupsIn(names: readonly string[], nowMs: number): readonly string[] {
   return names.filter((name) => timeOf(name, nowMs) !== null).sort();
 }
 

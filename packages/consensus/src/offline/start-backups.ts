@@ -16,13 +16,19 @@ export interface BackedUpNode {
   metrics(): { readonly lastApplied: { readonly index: number } };
   readonly raft: {
     readonly shutdownSignal: AbortSignal;
-    readonly runtime: { readonly host: { readonly nodeId: number; readonly logger: Logger } };
+    readonly runtime: {
+      readonly host: {
+        readonly nodeId: number;
+        readonly logger: Logger;
+        readonly identity: { readonly local: { readonly clusterId: string | null } };
+      };
+    };
     trigger(): { snapshot(): Promise<StoredSnapshot | null> };
   };
 }
 
 /** Where the data is, where backups go, and how often. */
-export interface BackupsOptions extends Omit<BackupIntoOptions, 'signal' | 'onProgress' | 'minIndex'> {
+export interface BackupsOptions extends Omit<BackupIntoOptions, 'signal' | 'onProgress' | 'minIndex' | 'clusterId'> {
   /** From one to the next, also over restarts, ms, at least 1000. Default 86,400,000: a day. */
   readonly everyMs?: number | undefined;
   /**
@@ -109,7 +115,7 @@ async function backUp(
   { send: _send, everyMs: _everyMs, ...options }: BackupsOptions,
   signal: AbortSignal,
 ): Promise<BackupIntoReport> {
-  const { nodeId, logger } = node.raft.runtime.host;
+  const { nodeId, logger, identity } = node.raft.runtime.host;
   await node.read(() => null);
   const { ready, reasons } = node.health();
   if (!ready) {
@@ -117,7 +123,7 @@ async function backUp(
   }
   const minIndex = node.metrics().lastApplied.index;
   await node.raft.trigger().snapshot();
-  const report = await backupInto({ ...options, minIndex, signal });
+  const report = await backupInto({ ...options, minIndex, clusterId: identity.local.clusterId, signal });
   if (report.untried !== null) {
     const reason = `the backup ${report.file} was read, but could not be restored as a proof: ${report.untried.message}`;
     logger.error({ nodeId, file: report.file, error: report.untried }, reason);

@@ -1,6 +1,6 @@
 /** Backups that are made again and again, and how many of them stay. */
 import assert from 'node:assert/strict';
-import { mkdir, readdir, rename, unlink, utimes, writeFile } from 'node:fs/promises';
+import { cp, mkdir, readdir, rename, unlink, utimes, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
@@ -9,7 +9,6 @@ import { runCli } from '../../src/cli/run-cli.ts';
 import { startNode } from '../../src/index.ts';
 import type { BackupIntoReport } from '../../src/offline/backup-into.ts';
 import { backupInto } from '../../src/offline/backup-into.ts';
-import { backupStorage } from '../../src/offline/backup-storage.ts';
 import { inspectBackup } from '../../src/offline/inspect-backup.ts';
 import { backupName, newestMs, outdated } from '../../src/offline/kept-backups.ts';
 import type { BackedUpNode, BackupsOptions } from '../../src/offline/start-backups.ts';
@@ -75,7 +74,9 @@ async function pausesOf(
     queueMicrotask(pauses.push(ms) < count ? end : done.resolve);
   });
   const ignore = (): void => undefined;
-  const host = { nodeId: 1, logger: { debug: ignore, info: ignore, warn: ignore, error: ignore } };
+  // A cast: without an id, the directory may belong to any cluster.
+  const identity = { local: {} as { clusterId: null } };
+  const host = { nodeId: 1, identity, logger: { debug: ignore, info: ignore, warn: ignore, error: ignore } };
   const node: BackedUpNode = {
     read: async () => null,
     health: () => ({ ready: true, reasons: [] }),
@@ -172,7 +173,11 @@ async function failedBackup(ground: Ground, node: KvNode, directory: string): Pr
     read: (query) => node.read(query, { timeoutMs: 2000 }),
     health: () => node.health(),
     metrics: () => node.metrics(),
-    raft: { shutdownSignal: raft.shutdownSignal, runtime: { host: { nodeId, logger } }, trigger: () => raft.trigger() },
+    raft: {
+      shutdownSignal: raft.shutdownSignal,
+      runtime: { host: { nodeId, logger, identity: raft.runtime.host.identity } },
+      trigger: () => raft.trigger(),
+    },
   };
   const stop = startBackups(observed, { directory, folder, keepCount: 1, send: async () => resolve('sent') });
   const message = await promise.finally(stop);
@@ -204,40 +209,54 @@ test('a node that is current but not ready reports an error and deletes no backu
 
 test('a backup of an outdated copy of the directory is discarded', async (t) => {
   const ground = await Ground.prepare(t);
-  await ground.stop(await ground.single(1, { directory: ground.at('copy') }));
-  const { node } = await ground.single(5);
+  const { node } = await ground.single(1);
+  await node.raft.trigger().snapshot();
+  const filter = (path: string): boolean => !basename(path).startsWith('lock');
+  await cp(ground.directory(1), ground.at('copy'), { recursive: true, filter });
+  await write(node, 5);
   assert.match(await failedBackup(ground, node, ground.at('copy')), /but the cluster has committed index \d+/);
 });
 
-test('backup --into deletes nothing unless the backup is newer than the last, or --url confirms it', async (t) => {
+test('a backup of a directory of another cluster is discarded', async (t) => {
   const ground = await Ground.prepare(t);
-  const [directory, folder, [address = '']] = [ground.directory(1), ground.at('backups'), await freeAddresses(1)];
-  const options = { id: 1, address, peers: [address], directory, logger: SILENT };
-  const node = await startNode({ ...options, initialState: () => null, apply: () => 0 });
-  t.after(() => node.shutdown());
-  const [old, corrupt] = [backupName(0), backupName(1000)];
+  await ground.stop(await ground.single(9, { directory: ground.at('other') }));
+  const { node } = await ground.single(1);
+  assert.match(await failedBackup(ground, node, ground.at('other')), /belongs to cluster/);
+});
+
+test('backup --into deletes nothing unless a ready node of the same cluster confirms the backup', async (t) => {
+  const ground = await Ground.prepare(t);
+  const [directory, folder] = [ground.directory(1), ground.at('backups')];
+  const [address = '', otherAddress = ''] = await freeAddresses(2);
+  const common = { id: 1, logger: SILENT, initialState: () => null, apply: () => 0 };
+  const node = await startNode({ ...common, address, peers: [address], directory });
+  const other = await startNode({ ...common, address: otherAddress, peers: [otherAddress] });
+  t.after(() => Promise.all([node.shutdown(), other.shutdown()]));
+  const old = backupName(0);
   await mkdir(folder);
+  await writeFile(join(folder, old), 'old');
+  await node.propose(null);
   await node.raft.trigger().snapshot();
-  await backupStorage({ directory, file: join(folder, old) });
-  await writeFile(join(folder, corrupt), 'corrupt');
   const backUp = (...more: string[]) =>
     runCli(['backup', directory, '--into', folder, '--keep', '1', ...more], {
       terminal: fakeTerminal(),
       signal: t.signal,
     });
 
-  assert.equal(await backUp(), 1);
-  assert.deepEqual(await readdir(folder), [old, corrupt]);
+  assert.equal(await backUp('--url', otherAddress), 1);
+  assert.deepEqual(await readdir(folder), [old]);
+
+  assert.equal(await backUp(), 0);
+  const [kept, unconfirmed = ''] = await readdir(folder);
+  assert.equal(kept, old);
+  await rename(join(folder, unconfirmed), join(folder, backupName(1000)));
 
   assert.equal(await backUp('--url', address), 0);
   const [confirmed = '', ...others] = await readdir(folder);
-  assert.deepEqual([confirmed > corrupt, others], [true, []]);
+  assert.deepEqual([confirmed > backupName(1000), others], [true, []]);
 
   await rename(join(folder, confirmed), join(folder, old));
-  await node.propose(null);
   node.raft.runtime.host.health.state('STATE_DIVERGED', 'its state differs');
   assert.equal(await backUp('--url', address), 1);
-  await node.shutdown();
-  assert.equal(await backUp(), 0);
-  assert.notDeepEqual(await readdir(folder), [old]);
+  assert.deepEqual(await readdir(folder), [old]);
 });

@@ -244,7 +244,7 @@ test('a scheduled backup is of its snapshot alone when the node is faster, and c
   };
   const made = Promise.withResolvers<string>();
   const logger = { ...raft.runtime.host.logger, info: () => undefined, error: made.reject };
-  const runtime = { host: { nodeId: 1, logger } };
+  const runtime = { host: { nodeId: 1, logger, identity: raft.runtime.host.identity } };
   const end = startBackups(
     {
       read: (query) => member.node.read(query),

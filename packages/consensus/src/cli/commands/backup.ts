@@ -1,4 +1,5 @@
 /** `backup`: a data directory in one file. */
+import type { BackupIntoOptions } from '../../offline/backup-into.ts';
 import { backupInto } from '../../offline/backup-into.ts';
 import { backupStorage } from '../../offline/backup-storage.ts';
 import type { BackupReport } from '../../offline/index.ts';
@@ -23,15 +24,15 @@ export const backupCommand: Command = {
   usage: ['[options] DIRECTORY --to FILE', 'DIRECTORY --into FOLDER [--keep N] [--keep-days N]', '--verify FILE'],
   about: [
     'Copies the newest sound snapshot and the committed entries behind it. Works while a node runs on the directory, and does not hold it up. The file gets its name when all of it is on the disk; one that exists is not overwritten.',
-    'With --into, for a timer: the file is named after the time and read again, and then the oldest of such files go that need not stay.',
-    'A stale backup is discarded with exit code 1, and nothing is deleted. With --url, it must reach what the cluster had committed a second earlier. Without, it must end after the previous one, which fails on an idle cluster.',
+    'With --into, for a timer: the file is named after the time and read again. Older backups are deleted only if --url confirms that the new one is current.',
+    'With --url, the backup must belong to that cluster and include everything that it had committed a second earlier. Otherwise the backup is discarded, nothing is deleted, and the exit code is 1.',
     'The backup ends with the last entry that is known to be committed. A node that was shut down has noted all of them; a running one is a few behind: have it build a snapshot first (trigger().snapshot()) when the newest writes matter.',
   ],
   options: [
     { name: 'to', value: 'FILE', text: 'the file to write' },
     { name: 'into', value: 'FOLDER', text: 'where one backup after the other is written; each node needs its own' },
-    { name: 'keep', value: 'N', text: 'with --into: the newest so many stay (7)' },
-    { name: 'keep-days', value: 'N', text: 'with --into: younger ones stay, too (0)' },
+    { name: 'keep', value: 'N', text: 'with --into and --url: how many backups to keep (7)' },
+    { name: 'keep-days', value: 'N', text: 'with --into and --url: also keep those younger than N days (0)' },
     {
       name: 'restore-in',
       value: 'DIRECTORY',
@@ -82,23 +83,28 @@ async function backUpInto(
   const keepCount = args.integer('keep', 1);
   const keepMs = (args.integer('keep-days', 0) ?? 0) * DAY_MS;
   const restoreIn = args.text('restore-in');
-  const minIndex = args.has('url') ? await commitIndexOfCluster({ args, work }) : undefined;
-  const report = await backupInto({ directory, folder, keepCount, keepMs, restoreIn, minIndex, ...work });
+  const confirmed = args.has('url') ? await askCluster({ args, work }) : null;
+  const report = await backupInto({ directory, folder, keepCount, keepMs, restoreIn, ...confirmed, ...work });
   const { removed, untried } = report;
   const gone = removed.length === 0 ? '' : `\n\nRemoved: ${removed.join(', ')}`;
   const rest = untried === null ? '' : `\n\nRead, but not restored as a proof: ${untried.message}`;
-  print(report, () => reportText(report, false) + gone + rest);
+  const kept = confirmed === null ? '\n\nNo older backup was deleted: that requires --url.' : '';
+  print(report, () => reportText(report, false) + gone + kept + rest);
   return untried === null ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
-async function commitIndexOfCluster({ args, work }: Pick<Call, 'args' | 'work'>): Promise<number> {
-  const { nodeId, health, committedIndex } = await (await ClusterClient.fromOptions(args, work.signal)).status();
+async function askCluster({
+  args,
+  work,
+}: Pick<Call, 'args' | 'work'>): Promise<Pick<BackupIntoOptions, 'minIndex' | 'clusterId'>> {
+  const client = await ClusterClient.fromOptions(args, work.signal);
+  const { nodeId, health, committedIndex, clusterId } = await client.status();
   if (!health.ready) {
     const reasons = health.reasons.map(({ message }) => message).join('; ');
     throw new Error(`no backup was made, because node ${nodeId} cannot confirm the commit index: ${reasons}`);
   }
   await new Promise<void>((resolve) => systemTimers.setTimer(LAG_MS_MAX, resolve));
-  return committedIndex;
+  return { minIndex: committedIndex, clusterId };
 }
 
 function reportText({ file, header, sizeBytes, lastLogId }: BackupReport, isDryRun: boolean): string {

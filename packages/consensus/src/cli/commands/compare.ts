@@ -9,7 +9,7 @@ import { positionText } from '../values.ts';
 
 export const compareCommand: Command = {
   name: 'compare',
-  summary: 'name the survivor to recover, when a majority is lost for good',
+  summary: 'name the survivor to recover, when a majority is permanently lost',
   usage: ['[options] DIRECTORY DIRECTORY...'],
   about: [
     'Looks at the data directories of all survivors, or at copies of them, and names the one whose data reaches furthest: the one to give to recover-quorum. A snapshot that a node received counts, also when its log ends long before.',

@@ -10,7 +10,7 @@ import type { Terminal } from '../terminal.ts';
 
 export const recoverQuorumCommand: Command = {
   name: 'recover-quorum',
-  summary: 'let a survivor go on alone, when a majority is lost for good',
+  summary: 'let a survivor continue alone, when a majority is permanently lost',
   usage: ['[options] DIRECTORY --node-id ID'],
   about: [
     'The last resort, for when so many voters are gone for ever that no majority can come back. Makes the stopped survivor the only voter of a new cluster. Restart or repair the lost nodes instead, if that is possible in any way.',
