@@ -85,10 +85,13 @@ const MUTATIONS: readonly (readonly [path: string, mutate: (state: State) => unk
   ['state.at', ({ at }) => at.setFullYear(2000)],
   ['state.bytes', ({ bytes }) => bytes.subarray(1).fill(0)],
   ['state.floats', ({ floats }) => floats.sort()],
-  ['state.large.fill()', ({ large }) => large.fill(1)],
-  ['state.large[7]', ({ large }) => Object.assign(large, { 7: 1 })],
-  ['state.large.subarray(0, 2)', ({ large }) => large.subarray(0, 2).fill(1)],
-  ['state.large.buffer', ({ large }) => new Uint8Array(large.buffer).fill(1)],
+  ...(['union', 'intersection'] as const).map(
+    (name) =>
+      [
+        "state.admins.keys()[{ name: 'Ada', tags: [Array] }].tags.pop()",
+        ({ admins }: State) => [...Object(admins)[name](admins)][0].tags.pop(),
+      ] as const,
+  ),
   ['state.view.setUint8()', ({ view }) => view.setUint8(0, 1)],
   ['state.shelf.books.sort()', ({ shelf }) => shelf.first()],
   ['state.vault.coins.sort()', ({ vault }) => vault.coins.sort()],
@@ -101,11 +104,13 @@ const READS: readonly ((state: State) => unknown)[] = [
   ({ queue }) => [queue.toSorted(), [...queue].sort(), queue.concat(queue), Array.isArray(queue), Object.keys(queue)],
   ({ users, admins }) => [...users.values()].map((user) => [admins.has(user), [...admins].includes(user)]),
   ({ users, admins }) => [users.size, new Map(users), new Set(admins), [...users.keys()], users instanceof Map],
-  ({ users }) => [users.get('nobody'), Object.fromEntries(users), Object.prototype.toString.call(users)],
+  ({ users }) => [users.get('missing'), Object.fromEntries(users), Object.prototype.toString.call(users)],
   ({ limits, frozen }) => [Object.entries(limits), 'per day' in limits, { ...frozen }, [...frozen.list]],
   ({ at, floats }) => [new Date(at), at.toISOString(), floats.length],
   ({ bytes }) => [bytes.toString(), new TextDecoder().decode(bytes), createHash('sha1').update(bytes).digest('hex')],
   ({ large, view }) => [large[0], large.length, large.slice(0, 2).fill(1), view.getUint16(0)],
+  ({ large }) => [Buffer.concat([large]).length, new TextDecoder().decode(large).length],
+  ({ admins }) => [Object(admins).isSubsetOf(new Set(admins)), Object(admins).union(new Set(admins)).add(1)],
   ({ shelf, vault }) => [shelf.count, shelf instanceof Shelf, vault.copied().sort(), vault.equals(vault)],
   ({ large: _, ...rest }) => [JSON.stringify(rest), inspect(rest.users)],
   ({ users, frozen }) => [structuredClone(users).set('bob', { name: 'Bob', tags: [] }), structuredClone({ frozen })],
@@ -165,6 +170,11 @@ describe('a query', () => {
       machine.read(({ users, list }) => [users.get('ada'), users.values().next().value, list[0]]),
       [{ age: 36 }, { age: 36 }, { age: 1 }],
     );
+  });
+
+  test('does not copy large binary data', () => {
+    const state = { buffer: new ArrayBuffer(1024 * 1024 + 1) };
+    assert.ok(machineOf(state).read(({ buffer }) => buffer === state.buffer));
   });
 
   test('is checked by default, unless NODE_ENV is production', (t) => {

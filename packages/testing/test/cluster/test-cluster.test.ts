@@ -36,7 +36,7 @@ describe('a test cluster', () => {
     const leader = await cluster.leader();
     // @ts-expect-error: the query gets a ReadonlyMap.
     const read = leader.read((seats) => seats.set('A1', 'Eve'));
-    await assert.rejects(cluster.run(read), /tried to at state\.set\(\)/);
+    await assert.rejects(cluster.run(read), /tried to change the state at state\.set\(\)/);
     assert.deepEqual(await cluster.agreedState(), new Map());
   });
 

@@ -5,6 +5,7 @@
  * query reads, not on the size of the state. Freezing the state would stop `apply` too, and does not work for a `Map`.
  *
  * Dates and binary data are passed as copies and compared afterwards, because native functions reject or misread a proxy.
+ * Binary data above 1 MiB is not guarded.
  */
 import { inspect, isDeepStrictEqual, types } from 'node:util';
 
@@ -13,12 +14,13 @@ type Method = (this: unknown, ...given: unknown[]) => unknown;
 /** Describes how the query reached a value. It is a function because it is needed only for the error. */
 type Path = () => string;
 
-/** Larger typed arrays get a proxy, so that reading one byte of a large state does not copy all of it. */
+/** Larger binary data is passed as it is, so that reading one byte of a large state does not copy all of it. */
 const COPIED_BYTES_MAX = 1024 * 1024;
 
 const ARRAY_MUTATORS = /^(?:copyWithin|fill|pop|push|reverse|shift|sort|splice|unshift)$/;
 const COLLECTION_MUTATORS = /^(?:add|clear|delete|set|getOrInsert|getOrInsertComputed)$/;
-const VALUE_MUTATORS = /^(?:copyWithin|fill|reverse|sort|(?:set|swap|write).*)$/;
+const VALUE_MUTATORS = /^set/;
+const SET_OPERATIONS = /^(?:union|intersection|difference|symmetricDifference|isSubsetOf|isSupersetOf|isDisjointFrom)$/;
 
 /** The source of a function that fails on a proxy: it is native, or uses private fields, possibly compiled to a WeakMap. */
 const NEEDS_ORIGINAL = /\[native code\]|\.#|#[\w$]+ in\b|\bsuper\b|_(?:class)?private|\.get\(this\)/i;
@@ -50,7 +52,7 @@ class QueryGuard {
   #violation: TypeError | null = null;
 
   wrap<T>(value: T, path: Path): T {
-    if (typeof value !== 'object' || value === null || this.#originals.has(value)) {
+    if (typeof value !== 'object' || value === null || this.#originals.has(value) || isLargeBinary(value)) {
       return value;
     }
     let view = this.#views.get(value);
@@ -102,7 +104,7 @@ class QueryGuard {
 
   #reject(path: string): never {
     this.#violation ??= new TypeError(
-      `a query must not change the state, but tried to at ${path}: change a copy, or propose a request`,
+      `a query tried to change the state at ${path}: change a copy, or propose a request`,
     );
     throw this.#violation;
   }
@@ -191,22 +193,19 @@ class QueryGuard {
         return (visit: Method, self: unknown) =>
           original.forEach((value, key) => void visit.call(self, wrapValue(key, value), wrapKey(key), proxy));
       default:
-        return null;
+        return SET_OPERATIONS.test(method.name) ? (other: unknown) => method.call(new Set(each(wrapKey)), other) : null;
     }
   }
 
   /**
-   * What the method itself does can't be checked. Its result is guarded if it is a part of the state, which shows in a
-   * second call returning the same object. A result that it has created belongs to the query, which may change it.
+   * The method itself runs unchecked. If a second call returns the same object, the result is a part of the state and
+   * is guarded. Otherwise the method has created it, and the query may change it.
    */
   #callOnOriginal(original: object, method: Method, given: readonly unknown[], path: Path): unknown {
     const unwrapped = given.map((argument) => this.#unwrap(argument));
     const result = method.apply(original, unwrapped);
     if (typeof result !== 'object' || result === null) {
       return result;
-    }
-    if (ArrayBuffer.isView(original) && ArrayBuffer.isView(result)) {
-      return result.buffer === original.buffer ? this.wrap(result, path) : result;
     }
     const hasCallback = given.some((argument) => typeof argument === 'function');
     return !hasCallback && method.apply(original, unwrapped) === result ? this.wrap(result, path) : result;
@@ -237,11 +236,15 @@ function mutatorsOf(object: object): RegExp | null {
   return ArrayBuffer.isView(object) || types.isDate(object) ? VALUE_MUTATORS : null;
 }
 
+function isLargeBinary(value: object): boolean {
+  return (ArrayBuffer.isView(value) || types.isAnyArrayBuffer(value)) && value.byteLength > COPIED_BYTES_MAX;
+}
+
 /** Null for a value that gets a proxy. */
 function copyOfValue(value: object): object | null {
   if (types.isTypedArray(value)) {
     // `Buffer`'s own `slice` does not copy.
-    return value.byteLength <= COPIED_BYTES_MAX ? Uint8Array.prototype.slice.call(value) : null;
+    return Uint8Array.prototype.slice.call(value);
   }
   if (types.isArrayBuffer(value)) {
     return value.slice(0);
