@@ -93,6 +93,16 @@ export class DatabaseNode {
     return this.#change('transferLeadership', [to], options);
   }
 
+  /** As `ConsensusNode.acceptLogLoss`. **This can lose acknowledged writes.** */
+  acceptLogLoss(options?: CallOptions): Promise<void> {
+    return this.#change('acceptLogLoss', [], options);
+  }
+
+  /** As `ConsensusNode.acceptClockJump`. */
+  acceptClockJump(options?: CallOptions): Promise<void> {
+    return this.#change('acceptClockJump', [], options);
+  }
+
   /** For the database: appends a group of transactions to the log. */
   async propose(entry: Uint8Array): Promise<Applied> {
     const sent = new Uint8Array(entry);

@@ -79,6 +79,8 @@ function nodeHandlers(node: ConsensusNode<Uint8Array, Applied>, onlooker: Onlook
       node.removeMember(nodeId, { ...options, signal }),
     transferLeadership: (signal, to: NodeId | null, options: CallOptions) =>
       node.transferLeadership(to, { ...options, signal }),
+    acceptLogLoss: (signal, options: CallOptions) => node.acceptLogLoss({ ...options, signal }),
+    acceptClockJump: (signal, options: CallOptions) => node.acceptClockJump({ ...options, signal }),
     shutdown: () => node.shutdown(),
   };
 }

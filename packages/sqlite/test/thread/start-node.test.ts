@@ -65,6 +65,12 @@ describe('the node of a database', () => {
     await assert.rejects(aborted, { message: 'enough' });
   });
 
+  test('passes acceptLogLoss and acceptClockJump to the node', async (t) => {
+    const { node } = await (await newCluster(t, 1))(1);
+    await assert.rejects(node.acceptLogLoss(), { code: 'PROTOCOL', message: /entries/ });
+    await assert.rejects(node.acceptClockJump({ timeoutMs: 5000 }), { code: 'PROTOCOL', message: /jump/ });
+  });
+
   test('frees the copies of a large group at once, and gives the disk its log before a checkpoint', async (t) => {
     const database = await openAlone(t, IN_THIS_THREAD);
     const apply = t.mock.method(SqliteStateMachine.prototype, 'apply');
