@@ -1,4 +1,4 @@
-/** What a member does in the background is reported when it fails. */
+/** A member reports the failures of its background tasks. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Member } from '../src/member/member.ts';

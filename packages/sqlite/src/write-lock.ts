@@ -41,7 +41,7 @@ export class WriteLock {
     return { salt1: Number(drawn?.['salt1']), salt2: Number(drawn?.['salt2']) };
   }
 
-  /** Here and below `get`, because `run` of Node.js 26 throws if the last inserted row id exceeds 2^53. */
+  /** Statements in this class are executed with `get`: on Node.js 26, `run` throws if the last row id exceeds 2^53. */
   take(): void {
     this.#begin.get();
   }

@@ -159,7 +159,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * synchronous: it sees one moment of the state. Plain data that it returns comes as a copy; instances of classes
    * don't, so return nothing of the state that is one.
    * @throws TypeError if the query tries to change a state in memory; not checked when `NODE_ENV` is `production`
-   * @typeParam Shown - Leave it out. With `DeepReadonly<View>`, a node would not be assignable to one with a wider `View`.
+   * @typeParam Shown - Do not specify it. It exists so that a node stays assignable to a node type with a wider `View`.
    */
   read<T, Shown extends View = View>(
     query: (view: DeepReadonly<Shown>) => T,

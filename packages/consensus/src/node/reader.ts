@@ -172,7 +172,7 @@ export class Reader {
     this.#runtime.assertRunning();
     const result = stateMachine.read === undefined ? query(undefined) : stateMachine.read(query);
     if (result instanceof Promise) {
-      // Nobody awaits it, and a later rejection must not end the process.
+      // The promise is discarded, so a later rejection would end the process.
       result.catch(() => undefined);
       throw new TypeError('the query returned a promise: it must read the state synchronously, or later writes mix in');
     }

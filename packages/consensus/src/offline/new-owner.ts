@@ -82,7 +82,7 @@ export interface RecoveredEnd {
 }
 
 /**
- * Plans the entries after `last`. Their term is one that nobody used, unless such terms have come to an end. It is bumped
+ * Plans the entries after `last`. They get an unused term, unless the range of terms is exhausted. The term is bumped
  * along with the index, by default to the time in milliseconds, since applications use terms as fencing tokens, too.
  * @throws RangeError as `recoveryIndex`
  */

@@ -14,7 +14,7 @@ export interface StoreIdentity {
   readonly clusterName: string;
 }
 
-/** What a node passes to each of its stores when it opens them. */
+/** The options that a node passes to each of its stores when it opens them. */
 export interface StoreOptions {
   /** The node stops if a call takes this many milliseconds. Until then a store may retry a failure that wrote nothing. */
   readonly storageTimeoutMs?: number | undefined;

@@ -212,7 +212,7 @@ export abstract class Keys {
     const put = { key: bytesOf('key', key), value: bytesOf('value', value) };
     const attempt = async (signal: AbortSignal): Promise<void> => {
       const lease = await this.#grant({ ...options, signal }, put);
-      // Whose key it is does not count: two who took it back from each other would never end.
+      // Only a deletion aborts the lease. If an overwrite did, two owners of one key would overwrite each other forever.
       void abortWhenGone(this.#lockParts, lease, { key: put.key });
       try {
         // If the lease or the key was lost, all begins again.

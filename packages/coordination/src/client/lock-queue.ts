@@ -33,7 +33,7 @@ export class LockQueue {
     this.#waiting.set(key, outcome);
     const onAbort = (): void => {
       outcome.reject(signal.reason);
-      // A client that lost its connection may have asked again for the same key. That call goes on waiting.
+      // A client that lost its connection may have asked again for the same key. That call keeps waiting.
       if (this.#waiting.get(key) === outcome) {
         this.#settle(key, () => undefined);
       }

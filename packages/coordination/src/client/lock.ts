@@ -35,8 +35,8 @@ export interface HeldLock {
    */
   readonly token: number;
   /**
-   * Aborted before anybody else can get the lock, by this node's clock; also when the caller's signal is. If somebody
-   * deletes the lock's key or revokes its lease, it is aborted right after that.
+   * Aborted before anybody else can get the lock, by this node's clock; also when the caller's signal is. If the
+   * lock's key is deleted or its lease is revoked, the signal aborts immediately afterwards.
    */
   readonly signal: AbortSignal;
   /** For `txn`: holds only as long as the lock does, whatever the holder believes. */

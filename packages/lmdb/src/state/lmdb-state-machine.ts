@@ -152,7 +152,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     }
     const result = runRead(store, read);
     if (result instanceof Promise) {
-      // It rejects when it goes on to use the transaction, which must not end the process.
+      // The promise rejects if the query uses the transaction later. That must not end the process.
       result.catch(() => undefined);
       throw new TypeError('the function of a read returned a promise: it must be synchronous');
     }

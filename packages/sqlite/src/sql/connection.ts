@@ -148,7 +148,7 @@ export class Connection {
   }
 
   #runForChanges(statement: StatementSync, { values, readsBigInts }: Sql): StatementResultingChanges {
-    // Of a row id that no number can hold, Node.js 24 makes another one; Node.js 26 throws, though the row is written.
+    // Without bigints, Node.js 24 rounds a row id above 2^53, and Node.js 26 throws although the row was written.
     statement.setReadBigInts(true);
     const { changes, lastInsertRowid } = this.counters.ownOf(statement.run(...values));
     if (readsBigInts) {

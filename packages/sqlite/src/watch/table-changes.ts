@@ -14,7 +14,7 @@ import { Sleepers } from './sleepers.ts';
 export interface TableChange {
   /** Of those that are watched. */
   readonly tables: readonly string[];
-  /** As `Database.position`: all up to here was told. To go on from it, also on another node: `{ from: position }`. */
+  /** All changes up to this `Database.position` were reported. Pass `{ from: position }` to resume, on any node. */
   readonly position: LogIndex;
 }
 

@@ -80,7 +80,7 @@ class Autopilot {
     this.#make(next).then(
       () => this.#lookAgain(config.heartbeatIntervalMs),
       (error: unknown) => {
-        // Usually somebody else changes the members, or leads by now: what is to be done is seen anew.
+        // Usually another membership change is in progress, or the leader has changed. The next check plans again.
         this.#report(error);
         this.#lookAgain(config.electionTimeoutMaxMs);
       },

@@ -323,7 +323,7 @@ export class SessionStateMachine implements AnyStateMachine {
     return run;
   }
 
-  /** What the state machine gets in place of a recovery entry. */
+  /** The entry that the state machine receives in place of a recovery entry. */
   #recoveryEntry({ logId, timeMs }: Entry, bumpIndex: number): Entry {
     return this.#inner.recoveryRequest === undefined
       ? blankEntry(logId, timeMs)
