@@ -124,7 +124,7 @@ export class SimNode implements NodeView {
     return this.#status === 'up';
   }
 
-  /** What the core knows as a leader; `null` in other roles. */
+  /** The core's leader state; `null` in other roles. */
   get leadership(): Leader | null {
     return this.#core?.role.name === 'leader' ? this.#core.role.leader : null;
   }

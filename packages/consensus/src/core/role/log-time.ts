@@ -132,7 +132,7 @@ function voterClocks({ state, time }: Core, leader: Leader): readonly VoterClock
   return clocks.sort((a, b) => a.aheadMs - b.aheadMs);
 }
 
-/** Of two middle clocks the earlier one counts, so that a single fast clock never does, even among two. */
+/** With an even number of clocks, uses the earlier middle one, so that a single fast clock is never the median. */
 function medianOf(clocks: readonly VoterClock[]): VoterClock | undefined {
   return clocks[Math.floor((clocks.length - 1) / 2)];
 }
