@@ -21,7 +21,7 @@ import type { Random } from '../ports/random.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import { Runtime } from '../runtime/runtime.ts';
 import type { StartProgress } from '../runtime/start/start-progress.ts';
-import { publishEvent, traceOfEnvironment } from '../system/diagnostics.ts';
+import { publishEvent } from '../system/diagnostics.ts';
 import { systemClock, systemRandom, systemTimers } from '../system/system-ports.ts';
 import { guardListener, guardLogger, guardObserver } from '../system/watchers.ts';
 import { addressProblem } from './node-info.ts';
@@ -93,7 +93,6 @@ export async function startRuntime<Request, Response>(options: RaftOptions<Reque
     codec: (options.codec ?? msgpackCodec<Request, Response>()) as Codec<unknown, unknown>,
     logger: guardLogger(options.logger),
     observer: guardObserver(options.observer),
-    trace: traceOfEnvironment(),
     onStartProgress: guardListener(options.onStartProgress),
     clock: options.clock ?? systemClock,
     timers: options.timers ?? systemTimers,

@@ -27,8 +27,7 @@ export class EffectRouter {
   }
 
   execute(effect: HostEffect): void {
-    const { disk, peers, applier, snapshots, writeTrace } = this.#parts;
-    writeTrace?.onEffect(effect);
+    const { disk, peers, applier, snapshots } = this.#parts;
     switch (effect.type) {
       case 'persist':
         disk.persist(effect);

@@ -9,7 +9,6 @@ import type { Lookout } from './lookout.ts';
 import type { RaftMetrics } from './metrics.ts';
 import type { Events } from './report/events.ts';
 import type { Health } from './report/health.ts';
-import type { WriteTrace } from './report/write-trace.ts';
 import type { CheckedParts } from './runtime-parts.ts';
 import type { Switches } from './switches.ts';
 
@@ -22,8 +21,6 @@ export interface Host extends CheckedParts {
   readonly events: Events;
   readonly health: Health;
   readonly lookout: Lookout;
-  /** `undefined` unless `ZLAYER_TRACE` asks for it. */
-  readonly writeTrace: WriteTrace | undefined;
   readonly metrics: () => RaftMetrics;
   /** Puts an input into the group's mailbox. */
   readonly post: (input: Input) => void;

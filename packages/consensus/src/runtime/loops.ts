@@ -39,7 +39,7 @@ export interface Loops {
 
 /** Each gets those that are made before it; peers and applier also call back to the snapshots. None runs yet. */
 export function makeLoops(host: Host, found: FoundSnapshot): Loops {
-  const { group, lookout, writeTrace } = host;
+  const { group, lookout } = host;
   const peers = new PeerLoop(host, (index) => snapshots.replaceEntry(index));
   const applier = applyLoop(host, () => snapshots);
   const snapshots: Snapshots = new Snapshots({ ...host, applier, connection: peers.connection }, found);
@@ -53,7 +53,6 @@ export function makeLoops(host: Host, found: FoundSnapshot): Loops {
     ...host,
     execute: (effect) => router.execute(effect),
     onTurn: () => {
-      writeTrace?.onTurn();
       ticker.arm(group.core.deadlineMs);
       applier.advance();
       peers.forwarder.onTurn();

@@ -13,7 +13,6 @@ import type { SnapshotStore } from '../ports/snapshot-store.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import type { CheckedCodec } from './apply/checked-codec.ts';
 import type { Meter } from './report/meter.ts';
-import type { TraceOptions } from './report/write-trace.ts';
 import type { SessionStateMachine } from './sessions/session-state-machine.ts';
 import type { StartProgress } from './start/start-progress.ts';
 
@@ -32,7 +31,6 @@ export interface RuntimeParts {
   readonly random: Random;
   readonly logger: Logger;
   readonly observer: Observer;
-  readonly trace?: TraceOptions | undefined;
   readonly onStartProgress: (progress: StartProgress) => void;
 }
 

@@ -24,7 +24,6 @@ import type { NodeEvent } from './report/events.ts';
 import { Events } from './report/events.ts';
 import { Health } from './report/health.ts';
 import { Meter } from './report/meter.ts';
-import { WriteTrace } from './report/write-trace.ts';
 import type { CheckedParts, RuntimeParts } from './runtime-parts.ts';
 import { SessionStateMachine } from './sessions/session-state-machine.ts';
 import { closeOpened, closeRunning } from './start/closing.ts';
@@ -117,9 +116,8 @@ export class Runtime {
     return {
       hint: () => this.leaderHint(),
       check: (payload) => {
-        const { writeTrace, stateMachine, codec } = this.host;
+        const { stateMachine, codec } = this.host;
         const { disk, peers } = this.loops;
-        writeTrace?.onProposal();
         disk.room.check();
         stateMachine.checkTaken(payload);
         codec.check(peers.lines.requireFitting(payload));
@@ -132,14 +130,10 @@ export class Runtime {
   #makeHost(parts: CheckedParts, { identity, initial }: OpenedStores): Host {
     const { group } = this;
     const events = new Events();
-    const writeTrace = parts.trace && new WriteTrace(parts.nodeId, parts.trace);
     const fail = (error: unknown): void => this.fail(error);
     const metrics = (): RaftMetrics => this.metrics();
-    const post = (input: Input): void => {
-      writeTrace?.onInput(input);
-      group.post(input);
-    };
-    const shared = { ...parts, group, events, writeTrace, fail, metrics, post, stopped: () => this.#stopped };
+    const post = (input: Input): void => group.post(input);
+    const shared = { ...parts, group, events, fail, metrics, post, stopped: () => this.#stopped };
     parts.observer.follow(events, parts);
     return {
       ...shared,

@@ -9,18 +9,3 @@ export function publishEvent(nodeId: number, event: object): void {
     events.publish({ nodeId, event });
   }
 }
-
-/** `ZLAYER_TRACE=N` has every Nth write traced to the standard error. Anything but a positive integer turns that off. */
-export function traceOfEnvironment():
-  | { every: number; nowMs: () => number; print: (table: string) => void }
-  | undefined {
-  const every = Number(process.env['ZLAYER_TRACE']);
-  if (!Number.isSafeInteger(every) || every < 1) {
-    return undefined;
-  }
-  return {
-    every,
-    nowMs: () => performance.timeOrigin + performance.now(),
-    print: (table) => process.stderr.write(`${table}\n`),
-  };
-}

@@ -12,7 +12,7 @@ interface SnapshotsOfState {
 }
 
 export function applyLoop(host: Host, snapshots: () => SnapshotsOfState): Applier {
-  const { group, responses, events, lookout, writeTrace } = host;
+  const { group, responses, events, lookout } = host;
   return new Applier(
     {
       ...host,
@@ -25,7 +25,6 @@ export function applyLoop(host: Host, snapshots: () => SnapshotsOfState): Applie
         }
       },
       onApplied: ({ index }) => {
-        writeTrace?.onApplied(index);
         group.onApplied();
         snapshots().onApplied(index);
         lookout.onChange();

@@ -30,7 +30,6 @@ export class DiskLoop {
       ...host,
       install: (effect) => snapshots.install(effect),
       onDurable: (seq, messages) => {
-        host.writeTrace?.onDurable(seq, messages);
         for (const outgoing of messages) {
           peers.send(outgoing);
         }
