@@ -51,8 +51,7 @@ export const FORMATS: Readonly<Record<FormatName, Format>> = {
   message: format({ read: decodeMessage, write: writeMessage, repair: repairMessage }),
   envelope: format({ read: decodeEnvelope, write: encodeEnvelope }),
   'local identity': format({ read: decodeLocalIdentity, write: encodeLocalIdentity }),
-  // That of a node of the release before is shorter.
-  introduction: format({ read: decodeIntroduction, write: (value) => encodeIntroduction(value), isCanonical: false }),
+  introduction: format({ read: decodeIntroduction, write: encodeIntroduction }),
   'peer request': format({
     read: decodePeerRequest,
     write: (request) => Buffer.concat(encodePeerRequest(request)),

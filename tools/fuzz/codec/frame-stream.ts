@@ -21,9 +21,7 @@ export function tryStream(recording: Recording, random: SeededRandom): FrameOutc
   const bodies = recording.of(random.pick(['message', 'peer request', 'peer response', 'envelope']));
   const frames = Array.from({ length: random.integer(1, 4) }, () => {
     const body = random.chance(0.1) ? [] : [random.pick(bodies)];
-    return Buffer.concat(
-      encodeFrame({ type: random.pick(TYPES), id: random.below(2 ** 32), body }, random.pick([4, 5])),
-    );
+    return Buffer.concat(encodeFrame({ type: random.pick(TYPES), id: random.below(2 ** 32), body }));
   });
   const bytes = mutateBytes(Buffer.concat(frames), random, random.pick(frames));
   if (random.chance(0.9)) {
@@ -40,8 +38,7 @@ function readStream(bytes: Uint8Array, random: SeededRandom): FrameOutcome {
     const end = at + random.integer(1, random.pick([1, 30, 5000]));
     try {
       for (const { type, id, body } of reader.push(bytes.slice(at, end))) {
-        const hasHeaderCheck = bytes[writtenBytes + 14] !== 0;
-        const written = Buffer.concat(encodeFrame({ type, id, body: [body] }, hasHeaderCheck ? 5 : 4));
+        const written = Buffer.concat(encodeFrame({ type, id, body: [body] }));
         if (written.compare(bytes, writtenBytes, writtenBytes + written.byteLength) !== 0) {
           if (type === 'message') {
             // The payloads of large records are checked here, and not with the frame.

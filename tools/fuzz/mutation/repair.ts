@@ -52,6 +52,8 @@ export function repairFrames(bytes: Uint8Array): void {
   let at = 0;
   while (at + FRAME_HEADER_BYTES <= bytes.byteLength) {
     const end = at + FRAME_HEADER_BYTES + readU32(bytes, at + 8);
+    const checkAt = at + FRAME_CRC_AT - 2;
+    new DataView(bytes.buffer, bytes.byteOffset).setUint16(checkAt, crc32(bytes.subarray(at, checkAt)) & 0xffff, true);
     const headCrc = crc32(bytes.subarray(at, at + FRAME_CRC_AT));
     putCrc(bytes, at + FRAME_CRC_AT, bytes.subarray(at + FRAME_HEADER_BYTES, end), headCrc);
     at = end;

@@ -50,14 +50,6 @@ const RESPONSE_TYPES = {
   placed: 10,
 } as const;
 
-/** The protocol version that introduced each later request. */
-const REQUESTS_SINCE: Partial<Record<PeerRequest['type'], number>> = { call: 2, drain: 2, place: 3, drained: 4 };
-
-/** The oldest protocol version that knows this request; older nodes would see it as damage. */
-export function protocolOf({ type }: PeerRequest): number {
-  return REQUESTS_SINCE[type] ?? 1;
-}
-
 /** Its format never changes: a peer of another protocol version must be able to read it, to say what does not fit. */
 export function encodeEnvelope(envelope: Envelope): Uint8Array {
   const writer = beginSealed('envelope');

@@ -1,8 +1,6 @@
 /** What a node tells whoever asks at its address, as sealed bytes. */
 import type { NodeId } from '../core/ids.ts';
 import type { Founding, Introduction } from '../ports/network.ts';
-import { PROTOCOL_MAX } from '../ports/network.ts';
-import { FIRST_VERSION } from '../ports/state-machine.ts';
 import type { ByteReader } from './byte-reader.ts';
 import type { ByteWriter } from './byte-writer.ts';
 import { protocolErrorIn } from './make-error.ts';
@@ -15,8 +13,7 @@ const TEXT_BYTES_MIN = 4;
 /** An id and a text. */
 const MEMBER_BYTES_MIN = 8 + TEXT_BYTES_MIN;
 
-/** `protocolMax`: the newest version that the reader speaks. */
-export function encodeIntroduction(introduction: Introduction, protocolMax: number = PROTOCOL_MAX): Uint8Array {
+export function encodeIntroduction(introduction: Introduction): Uint8Array {
   const { nodeId, instanceId, clusterId, clusterName, startId, members, addresses, founding } = introduction;
   const writer = beginSealed('introduction');
   writer.nodeId(nodeId);
@@ -31,10 +28,8 @@ export function encodeIntroduction(introduction: Introduction, protocolMax: numb
   }
   writeTexts(writer, addresses);
   writer.optional(founding, (value) => writeFounding(writer, value));
-  if (protocolMax >= 2) {
-    writer.u32(introduction.versions.min);
-    writer.u32(introduction.versions.max);
-  }
+  writer.u32(introduction.versions.min);
+  writer.u32(introduction.versions.max);
   return seal(writer);
 }
 
@@ -50,7 +45,7 @@ export function decodeIntroduction(bytes: Uint8Array): Introduction {
     members: readMembers(reader),
     addresses: readTexts(reader),
     founding: reader.optional(() => readFounding(reader)),
-    versions: reader.remaining === 0 ? FIRST_VERSION : { min: reader.u32(), max: reader.u32() },
+    versions: { min: reader.u32(), max: reader.u32() },
   };
   reader.end();
   return introduction;

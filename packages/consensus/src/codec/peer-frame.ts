@@ -5,7 +5,7 @@
  *    0  magic : u8 | frame version : u8 | type : u8 | flags : u8 (0)
  *    4  id : u32        tells streams and requests of one connection apart
  *    8  body bytes : u32
- *   12  group : u16 (0) | check of the bytes before, 0 before protocol 5 : u16
+ *   12  group : u16 (0) | check of the bytes before : u16
  *   16  CRC-32 of the bytes before and of the body : u32
  *   20  body
  * ```
@@ -77,7 +77,7 @@ export function frameBytes(body: readonly Uint8Array[]): number {
 }
 
 /** The chunks to write, in order. Large chunks of the body are among them as they are, and must not change any more. */
-export function encodeFrame({ type, id, body }: OutgoingFrame, protocolMax = 1): Uint8Array[] {
+export function encodeFrame({ type, id, body }: OutgoingFrame): Uint8Array[] {
   const bodyBytes = frameBytes(body) - FRAME_HEADER_BYTES;
   if (!Number.isInteger(id) || id < 0 || id > U32_MAX || bodyBytes > U32_MAX) {
     throw new RangeError(`a frame with id ${id} and a body of ${bodyBytes} bytes`);
@@ -91,9 +91,7 @@ export function encodeFrame({ type, id, body }: OutgoingFrame, protocolMax = 1):
   putU32(head, 4, id);
   putU32(head, 8, bodyBytes);
   putU32(head, GROUP_AT, 0);
-  if (protocolMax >= 5) {
-    head.writeUInt16LE(headerCheck(head, 0), CHECK_AT);
-  }
+  head.writeUInt16LE(headerCheck(head, 0), CHECK_AT);
   let offset = FRAME_HEADER_BYTES;
   for (const chunk of body.slice(0, joinedChunks)) {
     head.set(chunk, offset);
@@ -104,9 +102,9 @@ export function encodeFrame({ type, id, body }: OutgoingFrame, protocolMax = 1):
   return [head, ...rest];
 }
 
-/** Never 0. Without it, a damaged length swallows all that follows, up to `maxFrameBytes`. */
+/** Without this check, a corrupt length would make the reader wait for up to `maxFrameBytes` of body. */
 function headerCheck(bytes: Uint8Array, at: number): number {
-  return (crcIn(bytes, at, at + CHECK_AT) & 0xffff) | 1;
+  return crcIn(bytes, at, at + CHECK_AT) & 0xffff;
 }
 
 function countJoined(body: readonly Uint8Array[]): { joinedChunks: number; joinedBytes: number } {
@@ -264,7 +262,7 @@ export class FrameReader {
       throw new ProtocolError(`a frame of version ${version}, but this release reads only version ${FRAME_VERSION}`);
     }
     const check = u32At(bytes, at + GROUP_AT) >>> 16;
-    if (check !== 0 && check !== headerCheck(bytes, at)) {
+    if (check !== headerCheck(bytes, at)) {
       throw new ProtocolError('a damaged frame: its header fails its check');
     }
     if (type === undefined || !typesByNumber.has(type) || flags !== 0) {

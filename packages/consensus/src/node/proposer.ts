@@ -1,6 +1,6 @@
 /** Brings a request to the leader, here or elsewhere. */
 import type { LogId } from '../core/ids.ts';
-import type { ApplyFailedError, BusyError, PeerRefusedError } from '../errors.ts';
+import type { ApplyFailedError, BusyError } from '../errors.ts';
 import { ConsensusError, IndeterminateError } from '../errors.ts';
 import type { PendingOptions } from '../group/calls.ts';
 import type { ProposalOptions } from '../group/proposals.ts';
@@ -116,7 +116,7 @@ export class Proposer {
       try {
         return await group.proposals.forward(payload, pending, responses.copying(answer, payload));
       } catch (error) {
-        if ((!mayRetry(error) && !isVersionRefused(error)) || clock.nowMs() >= pending.deadlineMs) {
+        if (!mayRetry(error) || clock.nowMs() >= pending.deadlineMs) {
           throw error;
         }
       } finally {
@@ -197,11 +197,6 @@ const asProposed = (logId: LogId, response: unknown): { readonly logId: LogId; r
 
 function isApplyFailed(error: unknown): error is ApplyFailedError {
   return ConsensusError.is(error) && error.code === 'APPLY_FAILED';
-}
-
-/** The leader is of an earlier release, and has to be asked for each request. */
-function isVersionRefused(error: unknown): boolean {
-  return ConsensusError.is(error) && error.code === 'PEER_REFUSED' && (error as PeerRefusedError).reason === 'version';
 }
 
 function mayRetry(error: unknown): boolean {

@@ -239,20 +239,10 @@ export interface Network {
   close(): Promise<void>;
 }
 
-/**
- * The oldest version of the messages that this release speaks: the newest of the release before, so that the nodes of a
- * cluster can be updated one after the other.
- */
+/** The oldest peer protocol version that this release supports. Nodes connect only if their version ranges overlap. */
 export const PROTOCOL_MIN = 1;
-/**
- * The newest version of the messages that this release speaks. Additions go only to nodes that speak them:
- *
- * 2: the requests `call` and `drain`; `versions` of an introduction
- * 3: the request `place`
- * 4: the request `drained`
- * 5: the check in the header of a frame
- */
-export const PROTOCOL_MAX = 5;
+/** The newest peer protocol version that this release supports. */
+export const PROTOCOL_MAX = 1;
 
 /** The envelope that `own` sends to a peer first. */
 export function envelopeTo(peer: Peer, own: LocalIdentity): Envelope {

@@ -5,7 +5,6 @@
  */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { decodeIntroduction, encodeIntroduction } from '../../src/codec/introduction-bytes.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
 import type { OutgoingFrame } from '../../src/codec/peer-frame.ts';
 import { encodeFrame, FRAME_TYPES, FrameReader } from '../../src/codec/peer-frame.ts';
@@ -216,15 +215,6 @@ describe('golden bytes', () => {
       response: 6,
       error: 7,
     });
-  });
-
-  test('an introduction for a node that speaks protocol 1 is as that release wrote it, and is read', () => {
-    const hex =
-      '142ad4760d01010000000000000002000000693100060000007a6c617965720200000073310000000000000000010200' +
-      '000006000000613a3930303006000000623a393030300100000006000000623a39303030040000006e756c6c';
-    const introduction = decodeIntroduction(fromHex(hex));
-    assert.deepEqual(introduction, others['introduction']?.[0]);
-    assert.equal(toHex(encodeIntroduction(introduction, 1)), hex);
   });
 
   test('there is one for every kind of value', () => {

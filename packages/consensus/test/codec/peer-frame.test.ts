@@ -108,20 +108,16 @@ describe('frames', () => {
     );
   });
 
-  test('of protocol 5 are refused for any flipped bit in the header, without waiting for the body', () => {
+  test('are rejected for any flipped bit in the header, without waiting for the body', () => {
     const decode = (bytes: Uint8Array): Frame[] => new FrameReader({ maxFrameBytes }).push(bytes);
     const sent: Sent = { type: 'response', id: 7, body: [new Uint8Array(50)] };
-    const bytes = join(encodeFrame(sent, 5));
+    const bytes = join(encodeFrame(sent));
     assert.deepStrictEqual(decode(bytes), expected([sent]));
     for (let bit = 0; bit < 8 * 16; bit += 1) {
       const header = bytes.slice(0, FRAME_HEADER_BYTES);
       header[bit >>> 3] = (header[bit >>> 3] ?? 0) ^ (1 << (bit & 7));
       assertRefused(header, { decode, error: ProtocolError }, `bit ${bit} flipped`);
     }
-  });
-
-  test('for a peer of protocol 4 have no check in the header, which it would take for a group', () => {
-    assert.equal(Buffer.concat(encodeFrame({ type: 'hello', id: 0, body: [] }, 4)).readUInt32LE(12), 0);
   });
 
   test('cut short are never taken for frames', () => {
@@ -152,6 +148,7 @@ describe('frames', () => {
     reasons.forEach(([at, reason]) => {
       const bytes = streamOf([{ type: 'message', id: 7, body: [] }]);
       bytes[at] = 255;
+      new DataView(bytes.buffer).setUint16(14, crc32(bytes.subarray(0, 14)) & 0xffff, true);
       new DataView(bytes.buffer).setUint32(16, crc32(bytes.subarray(0, 16)), true);
       assert.throws(
         () => readWhole(bytes),

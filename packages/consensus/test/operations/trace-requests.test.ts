@@ -5,12 +5,9 @@ import { test } from 'node:test';
 import type { Context, Span, SpanContext, TextMapPropagator } from '@opentelemetry/api';
 import * as openTelemetry from '@opentelemetry/api';
 import { ConsensusClient } from '../../src/client/index.ts';
-import { PeerRefusedError } from '../../src/errors.ts';
 import { traceRequests } from '../../src/operations/index.ts';
-import type { Network, PeerConnection } from '../../src/ports/network.ts';
 import type { KvRequest, KvResponse } from '../support/cluster.ts';
 import { addressOf, startCluster } from '../support/cluster.ts';
-import { override } from '../support/override.ts';
 
 const { context, propagation, ROOT_CONTEXT, trace } = openTelemetry;
 
@@ -119,25 +116,4 @@ test('a request of a client is one trace with what the node does for it', async 
     [there?.name, there?.node, there?.parent, here?.name, here?.node, here?.parent],
     ['zlayer.consensus.append', 1, here?.id, 'zlayer.consensus.propose', undefined, undefined],
   );
-});
-
-test('a leader of the release before gets the request without a trace', async (t) => {
-  const refuse = (network: Network): Network =>
-    override(network, {
-      connect(peer, events): PeerConnection {
-        const connection = network.connect(peer, events);
-        return override(connection, {
-          request: (request, options) =>
-            request.type === 'call'
-              ? Promise.reject(new PeerRefusedError('version', 'an older release without this'))
-              : connection.request(request, options),
-        });
-      },
-    });
-  const cluster = await startCluster(t, {
-    ids: [1, 2],
-    adapt: (parts) => ({ ...parts, network: refuse(parts.network) }),
-  });
-  traceRequests(cluster.node(2), openTelemetry);
-  assert.equal(await cluster.node(2).propose({ key: 'a', value: 1 }), null);
 });

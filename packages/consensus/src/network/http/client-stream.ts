@@ -18,14 +18,13 @@ import {
   decodeRemoteFailure,
   encodeEnvelope,
   encodePeerRequest,
-  protocolOf,
 } from '../../codec/envelope-bytes.ts';
 import { decodeMessage, encodeMessage } from '../../codec/message-bytes.ts';
 import type { Frame } from '../../codec/peer-frame.ts';
 import { frameBytes } from '../../codec/peer-frame.ts';
 import { fromRemoteFailure } from '../../codec/remote-error.ts';
 import type { Message } from '../../core/message.ts';
-import { BusyError, IndeterminateError, PayloadTooLargeError, PeerRefusedError, ProtocolError } from '../../errors.ts';
+import { BusyError, IndeterminateError, PayloadTooLargeError, ProtocolError } from '../../errors.ts';
 import type { PeerRequest, PeerResponse } from '../../ports/network.ts';
 import { envelopeTo } from '../../ports/network.ts';
 import { FrameIntake, TURN_BYTES } from './frame-intake.ts';
@@ -65,7 +64,7 @@ export class ClientStream {
     this.#line = line;
     this.#opened = opened;
     this.#onLost = onLost;
-    this.#writer = new FrameWriter(socket, config, opened.protocolMax);
+    this.#writer = new FrameWriter(socket, config);
     this.#silence = new Silence({
       ...config,
       onProbe: () => this.#sendHello(),
@@ -141,11 +140,7 @@ export class ClientStream {
   /** Throws when the request must not be sent: the peer would end the stream, and all that is under way on it. */
   #encode(request: PeerRequest): readonly Uint8Array[] {
     const { config, peer } = this.#line;
-    const { protocolMax, maxSendBytes } = this.#opened;
-    if (protocolOf(request) > protocolMax) {
-      const message = `node ${peer.nodeId} at ${peer.addr} runs an older release without this: update it`;
-      throw new PeerRefusedError('version', message);
-    }
+    const { maxSendBytes } = this.#opened;
     if (this.#asked.size >= config.maxPendingRequests) {
       const what = `${config.maxPendingRequests} requests to ${peer.addr} are unanswered`;
       throw new BusyError('maxPendingRequests', `${what}; retry later`);

@@ -40,17 +40,15 @@ const RESOLVED = Promise.resolve();
 export class FrameWriter {
   readonly #socket: Duplex;
   readonly #maxQueueBytes: number;
-  readonly #protocolMax: number;
   #small: Uint8Array[] = [];
   #large: WaitingFrame[] = [];
   #queuedBytes = 0;
   #isScheduled = false;
   #isClosed = false;
 
-  constructor(socket: Duplex, options: { readonly maxQueueBytes: number }, protocolMax = 1) {
+  constructor(socket: Duplex, options: { readonly maxQueueBytes: number }) {
     this.#socket = socket;
     this.#maxQueueBytes = options.maxQueueBytes;
-    this.#protocolMax = protocolMax;
     socket.on('drain', this.flush);
   }
 
@@ -70,7 +68,7 @@ export class FrameWriter {
     if (this.#isClosed || (waitingBytes > 0 && waitingBytes + bytes > limit)) {
       return false;
     }
-    const chunks = encodeFrame(frame, this.#protocolMax);
+    const chunks = encodeFrame(frame);
     this.#queuedBytes += bytes;
     if (lane === 'small') {
       this.#small.push(...chunks);

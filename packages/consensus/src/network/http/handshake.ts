@@ -45,13 +45,13 @@ export async function answerGreeting(
   nodeFor: NodeFor,
   signal: AbortSignal,
 ): Promise<Uint8Array> {
-  const { protocolMax } = requireProtocol(headers);
+  requireProtocol(headers);
   const caller = headers[HEADERS.callBack] === undefined ? null : callerIn(headers);
   const inbound = nodeFor(caller?.nodeId ?? null);
   if (caller !== null) {
     await inbound.callBack(caller, { signal });
   }
-  return encodeIntroduction(inbound.introduce(), protocolMax);
+  return encodeIntroduction(inbound.introduce());
 }
 
 function callerIn(headers: IncomingHttpHeaders): Peer {

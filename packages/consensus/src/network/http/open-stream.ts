@@ -31,8 +31,6 @@ import {
 /** A stream to a peer that has admitted this node. */
 export interface OpenedStream {
   readonly socket: Duplex;
-  /** The newest protocol version that the peer speaks. */
-  readonly protocolMax: number;
   /** The largest frame that both ends take. */
   readonly maxSendBytes: number;
 }
@@ -61,7 +59,8 @@ export async function openStream({ config, peer, identity }: LineParts, signal: 
   try {
     requireIdentity(introduction, peer, own);
     const maxSendBytes = Math.min(config.maxFrameBytes, maxFrameBytesOf(headers));
-    return { socket, protocolMax: requireProtocol(headers).protocolMax, maxSendBytes };
+    requireProtocol(headers);
+    return { socket, maxSendBytes };
   } catch (error) {
     socket.destroy();
     throw error;

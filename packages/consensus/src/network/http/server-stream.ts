@@ -22,7 +22,7 @@ import { FrameIntake } from './frame-intake.ts';
 import { FrameWriter, LARGE } from './frame-writer.ts';
 import type { PeerStream, PeerStreams } from './peer-streams.ts';
 import { LOOK_INTERVAL_MS } from './peer-streams.ts';
-import { maxFrameBytesOf, NO_REQUEST, requireProtocol } from './wire.ts';
+import { maxFrameBytesOf, NO_REQUEST } from './wire.ts';
 
 /** How long the reason of a refusal may take to reach the peer. */
 const LINGER_MS = 1000;
@@ -73,7 +73,7 @@ export class ServerStream implements PeerStream {
     this.from = options.from;
     this.#options = options;
     this.#maxSendBytes = maxFrameBytesOf(request.headers);
-    this.#writer = new FrameWriter(socket, streams.config, requireProtocol(request.headers).protocolMax);
+    this.#writer = new FrameWriter(socket, streams.config);
     this.#intake = new FrameIntake(socket, {
       ...streams.config,
       shareBytes: () => streams.shareBytes,

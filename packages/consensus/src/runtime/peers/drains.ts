@@ -184,9 +184,7 @@ export class Drains {
     const timeoutMs = config.rpcTimeoutMs;
     const { signal, release } = deadlineSignal(timers, { timeoutMs, signal: stopSignal });
     try {
-      const ask = (type: 'drain' | 'drained'): Promise<PeerResponse> => line.request({ type, timeoutMs }, { signal });
-      // A leader of an earlier release knows only the question.
-      const response = await (this.#isGranted ? ask('drained').catch(() => ask('drain')) : ask('drain'));
+      const response = await line.request({ type: this.#isGranted ? 'drained' : 'drain', timeoutMs }, { signal });
       return response.type === 'drain' && response.isSafe;
     } finally {
       release();

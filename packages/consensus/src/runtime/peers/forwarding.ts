@@ -101,27 +101,19 @@ export class Forwarder {
 
   /** Proposes on the leader; the response comes back as the leader's state machine gave it. */
   async propose(payload: Uint8Array, options: PendingOptions): Promise<{ logId: LogId; response: unknown }> {
-    const traced = this.tracing === null ? null : await this.#askTraced(this.tracing, payload, options);
-    const answer = traced ?? (await this.#ask((timeoutMs) => ({ type: 'propose', payload, timeoutMs }), options));
+    // Only a `call` request has a field for the trace context.
+    const call = this.tracing && { type: 'propose', trace: this.tracing.carrier() };
+    const answer = await this.#ask(
+      (timeoutMs) =>
+        call === null ? { type: 'propose', payload, timeoutMs } : { type: 'call', call, payload, timeoutMs },
+      options,
+    );
     if (answer.type !== 'proposed' && answer.type !== 'answered') {
       throw new IndeterminateError(`the leader answered "${answer.type}" to a proposal`);
     }
     const { logId } = answer;
     const response = answer.type === 'proposed' ? answer.response : answer.payload;
     return { logId, response: this.#parts.responses.decode(logId, response) };
-  }
-
-  /** Only a call has room for the name of a span. `null` when the leader is of the release before, and takes none. */
-  async #askTraced(tracing: Tracing, payload: Uint8Array, options: PendingOptions): Promise<PeerResponse | null> {
-    const call = { type: 'propose', trace: tracing.carrier() };
-    try {
-      return await this.#ask((timeoutMs) => ({ type: 'call', call, payload, timeoutMs }), options);
-    } catch (error) {
-      if (ConsensusError.is(error) && error.code === 'PEER_REFUSED') {
-        return null;
-      }
-      throw error;
-    }
   }
 
   /** Only the leader of this node's current term is asked, and relies on that. */

@@ -83,7 +83,7 @@ describe('admission of peers', () => {
     const answer = await call(addr, { headers: { ...GOOD_HEADERS, 'x-zlayer-protocol': '7-9' } });
     const { code, message } = JSON.parse(answer.body.toString());
     assert.equal(code, 'PEER_REFUSED');
-    assert.match(message, /protocol version mismatch.*7-9.*supported are 1-5/);
+    assert.match(message, /protocol version mismatch.*7-9.*supported are 1-1/);
     // A peer of another release answers the client like this.
     const other = createServer((_request, response) => {
       response.writeHead(426, { 'x-zlayer-protocol': '7-9' });
