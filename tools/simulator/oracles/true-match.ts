@@ -38,6 +38,14 @@ export class TrueMatch implements Oracle {
     }
   }
 
+  /** A new epoch may begin without any other change of the leader, and the peer's disk must be noted then. */
+  sent(node: NodeView, to: NodeId): void {
+    const progress = node.core?.role.leader?.progress.get(to);
+    if (progress !== undefined) {
+      this.#look(node, to, progress);
+    }
+  }
+
   #look(leader: NodeView, peerId: NodeId, { epoch, matchIndex }: ProgressView): void {
     const peer = this.#nodeOf(peerId);
     const term = leader.core?.hardState.term ?? 0;
