@@ -1,6 +1,6 @@
 /**
- * Puts the page, with its style and libraries, into one module of the library: `npm run page -w zlayer-consensus-dashboard`.
- * A test says when that was forgotten.
+ * Bundles the page, with its style and libraries, into one generated module of the library. `npm ci` and the library's
+ * build run this. After changing the page, run `npm run page -w zlayer-consensus-dashboard`.
  */
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
