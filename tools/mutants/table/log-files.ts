@@ -17,7 +17,7 @@ export const LOG_FILES_MUTANTS: readonly Mutant[] = [
         replace: 'segment.file.write(this.#offset, bytes.slice()).catch(() => undefined);',
       },
     ],
-    pinned: [14],
+    pinned: [4],
   },
   {
     name: 'log-segment-without-vote',
@@ -30,7 +30,7 @@ export const LOG_FILES_MUTANTS: readonly Mutant[] = [
         replace: "      { type: 'hard-state', hardState: { ...hardState, votedFor: null } },\n",
       },
     ],
-    pinned: [4],
+    pinned: [2],
   },
   {
     name: 'vote-after-corrupt-tail',
@@ -56,7 +56,7 @@ export const LOG_FILES_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [1],
+    pinned: [3],
   },
   {
     name: 'vote-after-rollback',

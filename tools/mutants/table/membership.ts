@@ -52,7 +52,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [18, 16, 4],
+    pinned: [48],
   },
   {
     name: 'joint-commit-with-one-majority',

@@ -15,7 +15,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
         replace: 'if (call.logId === null) {',
       },
     ],
-    pinned: [2],
+    pinned: [17],
   },
   {
     name: 'timed-out-as-not-applied',

@@ -76,7 +76,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [1],
+    pinned: [12],
   },
   {
     name: 'vote-beside-live-leader',
@@ -139,7 +139,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         faults: [[0, { type: 'partition', side: ['leader'], isOneWay: false, forMs: 6000 }]],
       }),
     },
-    pinned: [12],
+    pinned: [11],
   },
   {
     name: 'lease-kept-after-transfer',
@@ -176,7 +176,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         replace: 'return Math.max(core.state.commitIndex, Math.min(leader.blankIndex, 0));',
       },
     ],
-    pinned: [17],
+    pinned: [2],
   },
   {
     name: 'read-index-by-earlier-round',

@@ -20,8 +20,15 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
         replace: 'if (last.index <= state.snapshot.index || state.installing !== null) {',
       },
     ],
-    options: { nodes: 3, durationMs: 8000, faults: ['delay', 'duplicate', 'reorder', 'snapshot', 'loss', 'flap'] },
-    pinned: [113],
+    // The leader keeps no entries before its snapshot, so a delayed rejection makes it send one that is already outdated.
+    options: {
+      nodes: 3,
+      durationMs: 6000,
+      faults: ['delay', 'reorder', 'snapshot'],
+      intensity: 4,
+      settings: { config: { snapshotLogsSinceLast: 0, maxInSnapshotLogToKeep: 0 } },
+    },
+    pinned: [10],
   },
   {
     name: 'membership-of-snapshot-ignored',
@@ -34,7 +41,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
         replace: '  if (state.membership.effective.logId.index === 0) state.membership.resetTo(membership);\n',
       },
     ],
-    pinned: [55],
+    pinned: [2],
   },
   {
     name: 'purge-beyond-snapshot',
@@ -63,7 +70,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
           '    await this.#disk.save({ state, applied });\n',
       },
     ],
-    pinned: [2],
+    pinned: [7],
   },
   {
     name: 'result-by-grouping',
@@ -94,7 +101,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
           '    await new Promise<void>((resolve) => void this.#timers.setTimer(5, resolve));\n    const failedEntries',
       },
     ],
-    pinned: [18],
+    pinned: [5],
   },
   {
     name: 'snapshot-ahead-of-log',
