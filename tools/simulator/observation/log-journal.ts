@@ -67,9 +67,10 @@ export class LogJournal {
       expected.apply(write);
     }
     const result = isExplained() || (this.#hasLostTail && this.#isLossMarked({ hardState, lastLogId }, pending));
-    // Without the entries, the image stays that of before the loss.
+    // If a read failed, only the end of the log is known, so the next start may still reveal a lost purge.
     this.#hasLostTail &&= found === null;
     this.#durable = (found ?? expected).copy();
+    this.#durable.apply({ type: 'truncate', fromIndex: lastLogId.index + 1 });
     this.#durable.apply({ type: 'hard-state', hardState });
     this.#issued = this.#durable.copy();
     return result;

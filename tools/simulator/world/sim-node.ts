@@ -441,9 +441,11 @@ export class SimNode implements NodeView {
     if (trace.isOn) {
       trace.line(this.id, `stops: ${error instanceof Error ? error.message : String(error)}`);
     }
-    // A log with a lost tail refuses to open in two cases: the lost write was a purge whose segments are gone, or a failed
-    // write has corrupted the high-water mark too.
-    const mayRefuse = this.#journal.hasLostTail && (this.log.purged.index > 0 || this.#hasHadFailedWrite);
+    // A log with a lost or torn tail refuses to open in two cases: the lost write was a purge whose segments are gone,
+    // or a failed write has corrupted the high-water mark too.
+    const mayRefuse =
+      (this.#journal.hasLostTail && this.log.purged.index > 0) ||
+      (this.#hasHadFailedWrite && this.#disk.isHighWaterMarkCorrupt());
     this.#isDamaged ||= mayRefuse && error instanceof CorruptionError;
     this.#end('failed');
     onFailed(this, error);

@@ -83,6 +83,16 @@ export class SimDisk<State = never> {
     return true;
   }
 
+  /** True if the log's high-water mark cannot be decoded, for example after a short write. */
+  isHighWaterMarkCorrupt(): boolean {
+    const path = this.#fileSystem.filePaths().findLast((each) => each.endsWith('.log'));
+    if (path === undefined) {
+      return false;
+    }
+    const { storeCrc } = readSegmentHeader(this.#fileSystem.fileBytes(path), corruptionErrorIn('segment'));
+    return decodeHighWaterMark(this.#fileSystem.fileBytes(`${LOG_DIRECTORY}/${HIGH_WATER_NAME}`), storeCrc) === null;
+  }
+
   /**
    * Corrupts or removes the last writes to the log, in a way that the log can detect: a dropped write must be below the
    * high-water mark. Returns false if there are no such writes.
