@@ -1,7 +1,6 @@
 /** Jobs that never run twice: whoever wants to run one claims it first, and all nodes agree on whose claim came first. */
 import { randomUUID } from 'node:crypto';
-import type { ConsensusNode } from 'zlayer-consensus';
-import { IndeterminateError } from 'zlayer-consensus';
+import { type ConsensusNode, IndeterminateError } from 'zlayer-consensus';
 
 export interface Claim {
   /** Of one attempt, not of a node: one that was restarted does not know how far it came. */

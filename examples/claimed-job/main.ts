@@ -1,8 +1,7 @@
 /** Every minute a report is sent by one of three machines: `node examples/claimed-job/main.ts 1`, and with 2 and 3. */
 import { setInterval, setTimeout } from 'node:timers/promises';
 import { startNode } from 'zlayer-consensus';
-import type { Claims } from './claims.ts';
-import { applyClaim, runOnce } from './claims.ts';
+import { applyClaim, type Claims, runOnce } from './claims.ts';
 
 const id = Number(process.argv[2]);
 const { PEERS = '127.0.0.1:9001,127.0.0.1:9002,127.0.0.1:9003', DATA = 'data' } = process.env;

@@ -1,8 +1,7 @@
 /** The key-value service as JSON over HTTP. Any node answers: writes and reads find the leader by themselves. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { ConsensusNode, ReadConsistency } from 'zlayer-consensus';
-import type { Answer } from './http-json.ts';
-import { BadRequest, errorAnswer, readJson, send } from './http-json.ts';
+import { type Answer, BadRequest, errorAnswer, readJson, send } from './http-json.ts';
 import type { KvRequest, KvResponse, KvState, KvStateMachine } from './kv-state.ts';
 
 type KvNode = ConsensusNode<KvRequest, KvResponse>;

@@ -13,8 +13,7 @@ import { ConsensusError, ConsensusNodeBuilder, openDurableStorage } from 'zlayer
 import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
 import { MemStorage } from 'zlayer-consensus/storage/memory';
 import { KvService } from './kv-service.ts';
-import type { KvRequest, KvResponse } from './kv-state.ts';
-import { kvStateMachine } from './kv-state.ts';
+import { type KvRequest, type KvResponse, kvStateMachine } from './kv-state.ts';
 
 const { values } = parseArgs({
   options: {

@@ -3,8 +3,16 @@
  * take 12.5 MB, of which a snapshot is made in some milliseconds.
  */
 import { createHash } from 'node:crypto';
-import type { AppliedState, Codec, Entry, SnapshotMeta, StateMachine, StateSnapshot } from 'zlayer-consensus';
-import { SnapshotError, StorageError } from 'zlayer-consensus';
+import {
+  type AppliedState,
+  type Codec,
+  type Entry,
+  SnapshotError,
+  type SnapshotMeta,
+  type StateMachine,
+  type StateSnapshot,
+  StorageError,
+} from 'zlayer-consensus';
 import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
 
 export type Redemption = 'redeemed' | 'was redeemed before' | 'no such coupon';

@@ -1,22 +1,23 @@
 /** A log store in one file of text: short enough to read, and it keeps the whole contract. */
-import type { FileHandle } from 'node:fs/promises';
-import { open } from 'node:fs/promises';
+import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { tryLock } from 'fs-native-extensions';
-import type {
-  Entry,
-  HardState,
-  LogId,
-  LogIndex,
-  LogStore,
-  LogStoreOpenOptions,
-  LogStoreState,
-  StoreIdentity,
+import {
+  ConsensusError,
+  CorruptionError,
+  type Entry,
+  type HardState,
+  IdentityError,
+  type LogId,
+  type LogIndex,
+  type LogStore,
+  type LogStoreOpenOptions,
+  type LogStoreState,
+  StorageError,
+  type StoreIdentity,
 } from 'zlayer-consensus';
-import { ConsensusError, CorruptionError, IdentityError, StorageError } from 'zlayer-consensus';
 import { withLossMark } from 'zlayer-consensus/core';
-import type { LogWrite } from './log-lines.ts';
-import { decodeLine, encodeLine, linesOf, wasClosed } from './log-lines.ts';
+import { decodeLine, encodeLine, type LogWrite, linesOf, wasClosed } from './log-lines.ts';
 
 const NOTHING: LogId = { term: 0, index: 0 };
 

@@ -3,8 +3,7 @@ import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } f
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { LogStoreDamage, LogStorePlace } from 'zlayer-consensus-testing';
-import type { LogWrite } from './log-lines.ts';
-import { decodeLine, linesOf } from './log-lines.ts';
+import { decodeLine, type LogWrite, linesOf } from './log-lines.ts';
 import { OwnLogStore } from './own-log-store.ts';
 
 export class OwnStorePlace implements LogStorePlace {

@@ -1,8 +1,7 @@
 /** What the examples in docstrings take for granted: the reader has it, or it is none of the library's. */
 export const WORLD = `
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import type { IncomingMessage, ServerResponse } from 'node:http';
-import { createServer } from 'node:http';
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { test } from 'node:test';
 
 interface Put { readonly type: 'set'; readonly key: string; readonly value: number }

@@ -1,9 +1,14 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { TestCluster } from 'zlayer-consensus-testing';
-import { startTestCluster } from 'zlayer-consensus-testing';
-import type { Claim, ClaimRequest, Claims } from '../../examples/claimed-job/claims.ts';
-import { applyClaim, release, runOnce } from '../../examples/claimed-job/claims.ts';
+import { startTestCluster, type TestCluster } from 'zlayer-consensus-testing';
+import {
+  applyClaim,
+  type Claim,
+  type ClaimRequest,
+  type Claims,
+  release,
+  runOnce,
+} from '../../examples/claimed-job/claims.ts';
 import { startExample } from '../support/example-nodes.ts';
 
 const start = (): Promise<TestCluster<Claims, ClaimRequest, Claim | undefined>> =>

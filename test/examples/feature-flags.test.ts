@@ -2,8 +2,7 @@ import assert from 'node:assert/strict';
 import { createInterface } from 'node:readline';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
-import type { ExampleNode } from '../support/example-nodes.ts';
-import { startExample } from '../support/example-nodes.ts';
+import { type ExampleNode, startExample } from '../support/example-nodes.ts';
 
 /** What a browser gets from a node, each time that it gets something. */
 async function* flagsSeen({ url }: ExampleNode): AsyncGenerator<unknown, void> {

@@ -4,8 +4,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
-import type { ConsensusNode } from 'zlayer-consensus';
-import { ConsensusNodeBuilder } from 'zlayer-consensus';
+import { type ConsensusNode, ConsensusNodeBuilder } from 'zlayer-consensus';
 import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
 import { MemStateMachine, MemStorage } from 'zlayer-consensus/storage/memory';
 

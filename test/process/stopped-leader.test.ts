@@ -1,8 +1,7 @@
 /** The leader's node has stopped, but its process lives on and its server answers: over sockets. */
 import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
-import type { TestContext } from 'node:test';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { HttpNetwork, raftService } from '../../packages/consensus/src/network/http/index.ts';
 import type { ConsensusNode } from '../../packages/consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../packages/consensus/src/node/consensus-node-builder.ts';

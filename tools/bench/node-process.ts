@@ -2,13 +2,11 @@
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
-import type { ConsensusNode } from 'zlayer-consensus';
-import { ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
+import { type ConsensusNode, ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
 import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
 import { MemStorage } from 'zlayer-consensus/storage/memory';
 import { answerCommands } from '../shared/channel.ts';
-import type { KvRequest, KvResponse } from './support/key-value.ts';
-import { keyOf, kvInMemory, kvOnDisk, requestSource } from './support/key-value.ts';
+import { type KvRequest, type KvResponse, keyOf, kvInMemory, kvOnDisk, requestSource } from './support/key-value.ts';
 import { ownMemoryBytes } from './support/linux-process.ts';
 import { runLoad } from './support/load.ts';
 import { liveBytes } from './support/memory.ts';

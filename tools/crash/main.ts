@@ -3,8 +3,7 @@ import { decimal, flag, integer, oneOf, readArguments } from '../shared/argument
 import { runCommand } from '../shared/command.ts';
 import { tableLine } from '../shared/table.ts';
 import { CRASH_WORKLOADS } from './crash-workloads.ts';
-import type { CrashRunOptions, CrashWorkload } from './support/crash-run.ts';
-import { runCrashPoints } from './support/crash-run.ts';
+import { type CrashRunOptions, type CrashWorkload, runCrashPoints } from './support/crash-run.ts';
 import { describeKillPoint } from './support/kill-point.ts';
 
 const NAMES = CRASH_WORKLOADS.map(({ name }) => name);

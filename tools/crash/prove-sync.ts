@@ -5,8 +5,7 @@
  */
 import { integer, readArguments } from '../shared/arguments.ts';
 import { cutPower } from './trace/cut-log.ts';
-import type { SyncOrder } from './trace/sync-order.ts';
-import { checkPublishOrder } from './trace/sync-order.ts';
+import { checkPublishOrder, type SyncOrder } from './trace/sync-order.ts';
 import { canTrace, runTraced } from './trace/traced-run.ts';
 
 const { cuts, seed } = readArguments(process.argv.slice(2), {

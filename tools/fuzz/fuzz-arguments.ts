@@ -1,8 +1,7 @@
 /** The command line of the fuzzer. */
 import { decimal, integer, oneOf, readArguments } from '../shared/arguments.ts';
 import type { FuzzJob } from './run/fuzz-job.ts';
-import type { TargetName } from './targets.ts';
-import { TARGET_NAMES } from './targets.ts';
+import { TARGET_NAMES, type TargetName } from './targets.ts';
 
 const SECONDS = 10;
 

@@ -2,8 +2,7 @@
 import { runCommand } from '../shared/command.ts';
 import { tableLine } from '../shared/table.ts';
 import { HELP, parseArguments } from './fuzz-arguments.ts';
-import type { TargetResult } from './run/run-target.ts';
-import { runTarget } from './run/run-target.ts';
+import { runTarget, type TargetResult } from './run/run-target.ts';
 import { TARGETS } from './targets.ts';
 
 const EXIT_FOUND = 2;

@@ -4,8 +4,7 @@ import { WorkerPool } from '../shared/worker-pool.ts';
 import { SEED_WORKERS } from '../simulator/cli/run-seeds.ts';
 import type { SeedSummary } from '../simulator/cli/seed-summary.ts';
 import type { SeedCommands } from '../simulator/cli/worker.ts';
-import type { Mutant } from './mutant.ts';
-import { countsAsCaught } from './mutant.ts';
+import { countsAsCaught, type Mutant } from './mutant.ts';
 
 export interface HuntOptions {
   /** To run in this order. */

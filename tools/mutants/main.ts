@@ -5,8 +5,7 @@ import { EXIT_CODES, runCommand } from '../shared/command.ts';
 import { UsageError } from '../shared/usage-error.ts';
 import { MUTANTS } from './all-mutants.ts';
 import type { Mutant } from './mutant.ts';
-import type { MutantArguments } from './mutant-arguments.ts';
-import { HELP, parseMutantArguments } from './mutant-arguments.ts';
+import { HELP, type MutantArguments, parseMutantArguments } from './mutant-arguments.ts';
 import { readMutants } from './mutant-file.ts';
 import { reportJson, runMutants } from './run-mutants.ts';
 

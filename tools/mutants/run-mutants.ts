@@ -1,9 +1,7 @@
 /** Hunts all mutants, then lets the unchanged library pass the same seeds. */
 import { inParallel } from '../shared/in-parallel.ts';
-import type { BaselineFailure } from './baseline.ts';
-import { baselineRuns, runBaseline } from './baseline.ts';
-import type { HuntResult } from './hunt.ts';
-import { hunt } from './hunt.ts';
+import { type BaselineFailure, baselineRuns, runBaseline } from './baseline.ts';
+import { type HuntResult, hunt } from './hunt.ts';
 import type { Mutant } from './mutant.ts';
 import type { MutantArguments } from './mutant-arguments.ts';
 import { baselineLine, resultJson, resultLine, stalePinLine } from './result-text.ts';

@@ -1,7 +1,6 @@
 /** For programs that must know where the others are before any of them runs. */
 import { once } from 'node:events';
-import type { AddressInfo } from 'node:net';
-import { createServer } from 'node:net';
+import { type AddressInfo, createServer } from 'node:net';
 
 /** Addresses on this machine that were free a moment ago. */
 export async function freeAddresses(count: number): Promise<string[]> {

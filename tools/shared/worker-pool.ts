@@ -1,8 +1,6 @@
 /** Processes that answer the same commands, each one at a time: as many are started as are asked at the same time. */
-import type { ChildProcess } from 'node:child_process';
-import { fork } from 'node:child_process';
-import type { CommandTable } from './channel.ts';
-import { Asker } from './channel.ts';
+import { type ChildProcess, fork } from 'node:child_process';
+import { Asker, type CommandTable } from './channel.ts';
 
 export interface WorkerPoolOptions {
   /** Of a program that calls `answerCommands`. */

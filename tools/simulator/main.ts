@@ -5,10 +5,8 @@ import process from 'node:process';
 import { EXIT_CODES as COMMON_CODES, runCommand } from '../shared/command.ts';
 import { replayCommand, reportFailure, shrinkCommand, traceSeed } from './cli/failure-report.ts';
 import { runSeeds } from './cli/run-seeds.ts';
-import type { SeedSummary } from './cli/seed-summary.ts';
-import { summaryOf } from './cli/seed-summary.ts';
-import type { SimArguments } from './cli/sim-arguments.ts';
-import { HELP, parseArguments } from './cli/sim-arguments.ts';
+import { type SeedSummary, summaryOf } from './cli/seed-summary.ts';
+import { HELP, parseArguments, type SimArguments } from './cli/sim-arguments.ts';
 
 /** The more certain a failure is a mistake in the library, the lower. */
 const EXIT_CODES = { ...COMMON_CODES, safety: 2, liveness: 3 } as const;

@@ -1,15 +1,12 @@
 /** The demo's nodes: real processes on loopback, started, killed and asked. */
-import type { ChildProcess } from 'node:child_process';
-import { fork } from 'node:child_process';
+import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { readFile, writeFile } from 'node:fs/promises';
-import type { AddressInfo } from 'node:net';
-import { createServer } from 'node:net';
+import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import type { NodeStatus } from '../kv-client.ts';
-import { KvClient, KvError } from '../kv-client.ts';
+import { KvClient, KvError, type NodeStatus } from '../kv-client.ts';
 
 const NODE_FILE = fileURLToPath(new URL('../node.ts', import.meta.url));
 const PORTS_FILE = 'ports.json';

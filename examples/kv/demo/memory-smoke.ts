@@ -1,6 +1,5 @@
 /** The demo in memory, without a person: writes, a leader killed in the middle, a replacement, a check of every key. */
-import type { DemoCluster, DemoNode } from './cluster.ts';
-import { retrying } from './cluster.ts';
+import { type DemoCluster, type DemoNode, retrying } from './cluster.ts';
 import { differencesOn, writeKeys } from './writes.ts';
 
 const KEYS_BEFORE = 1000;

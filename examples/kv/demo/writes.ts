@@ -1,6 +1,5 @@
 /** Writes that are repeated until they are acknowledged, and what became of them. */
-import type { DemoNode } from './cluster.ts';
-import { retrying } from './cluster.ts';
+import { type DemoNode, retrying } from './cluster.ts';
 
 const WRITERS = 16;
 

@@ -2,8 +2,7 @@
 import type { LogId, LogIndex, NodeId } from './core/ids.ts';
 import type { BasicNode, JsonValue } from './core/membership/membership.ts';
 import type { MembershipRefusal } from './core/refusal.ts';
-import type { ErrorCode, Retry } from './error-codes.ts';
-import { ERROR_CODES } from './error-codes.ts';
+import { ERROR_CODES, type ErrorCode, type Retry } from './error-codes.ts';
 
 const BRAND: unique symbol = Symbol.for('zlayer-consensus.ConsensusError') as never;
 

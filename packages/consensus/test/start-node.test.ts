@@ -8,8 +8,7 @@ import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { LmdbStateMachine } from '../../lmdb/src/index.ts';
-import type { ConsensusNode, Logger } from '../src/index.ts';
-import { ConfigError, startNode } from '../src/index.ts';
+import { ConfigError, type ConsensusNode, type Logger, startNode } from '../src/index.ts';
 import { MemStateMachine } from '../src/storage/memory/index.ts';
 
 const silent: Logger = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };

@@ -2,8 +2,7 @@
 import { ConsensusNodeBuilder } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
 import { MemStorage } from 'zlayer-consensus/storage/memory';
-import type { Coordination } from 'zlayer-coordination';
-import { coordinate, memoryStateMachine } from 'zlayer-coordination';
+import { type Coordination, coordinate, memoryStateMachine } from 'zlayer-coordination';
 
 export interface BenchCluster {
   readonly leader: Coordination;

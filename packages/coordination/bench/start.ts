@@ -2,8 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Coordination } from 'zlayer-coordination';
-import { startCoordination } from 'zlayer-coordination';
+import { type Coordination, startCoordination } from 'zlayer-coordination';
 import { print, timeMs } from './figures.ts';
 
 const KEYS = 1_000_000;

@@ -1,6 +1,5 @@
 /** What all examples begin with: node 1, 2 or 3 of a cluster on this machine, as the first argument says. */
-import type { Coordination } from 'zlayer-coordination';
-import { startCoordination } from 'zlayer-coordination';
+import { type Coordination, startCoordination } from 'zlayer-coordination';
 
 const [number, ...addresses] = process.argv.slice(2);
 const peers = addresses.length > 0 ? addresses : ['127.0.0.1:9001', '127.0.0.1:9002', '127.0.0.1:9003'];

@@ -1,9 +1,7 @@
 /** The usual node with its keys, in one call. */
 import { join } from 'node:path';
-import type { CommonNodeOptions } from 'zlayer-consensus';
-import { startNode, stopOnSignals } from 'zlayer-consensus';
-import type { CoordinateOptions, Coordination } from './client/coordination.ts';
-import { coordinate } from './client/coordination.ts';
+import { type CommonNodeOptions, startNode, stopOnSignals } from 'zlayer-consensus';
+import { type CoordinateOptions, type Coordination, coordinate } from './client/coordination.ts';
 import { diskStateMachine } from './disk/disk-state-machine.ts';
 import { memoryStateMachine } from './memory/memory-state-machine.ts';
 

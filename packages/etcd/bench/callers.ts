@@ -1,6 +1,5 @@
 /** The clients of the comparison. */
-import type { ClientHttp2Session, IncomingHttpHeaders } from 'node:http2';
-import { connect } from 'node:http2';
+import { type ClientHttp2Session, connect, type IncomingHttpHeaders } from 'node:http2';
 import { ConsensusClient } from 'zlayer-consensus/client';
 import { KeysClient } from 'zlayer-coordination';
 import { encodeMessage } from '../src/wire/schema.ts';

@@ -8,10 +8,8 @@ import { decimal, flag, integer, oneOf, readArguments, several, text } from '../
 import { runCommand } from '../../../tools/shared/command.ts';
 import { percentile } from '../../../tools/shared/percentile.ts';
 import { tableLine } from '../../../tools/shared/table.ts';
-import type { Program } from '../test/support/cluster.ts';
-import { Cluster, OWN_PROGRAM } from '../test/support/cluster.ts';
-import type { Caller } from './callers.ts';
-import { bareCaller, grpcCaller, KEYS, keysCaller } from './callers.ts';
+import { Cluster, OWN_PROGRAM, type Program } from '../test/support/cluster.ts';
+import { bareCaller, type Caller, grpcCaller, KEYS, keysCaller } from './callers.ts';
 
 const HELP = `Compares the speed of etcd with that of zlayer-etcd, over gRPC and through KeysClient, in turns.
 

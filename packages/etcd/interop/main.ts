@@ -1,6 +1,5 @@
 /** `npm run interop`: this package beside the releases of etcd that Debian lacks, and under their clients. Needs Go. */
-import type { ChildProcess, SpawnOptions } from 'node:child_process';
-import { execFile, spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, execFile, type SpawnOptions, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { copyFileSync, mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { delimiter, join, resolve } from 'node:path';
@@ -9,8 +8,7 @@ import { oneOf, readArguments, several, text } from '../../../tools/shared/argum
 import { runCommand } from '../../../tools/shared/command.ts';
 import { percentile } from '../../../tools/shared/percentile.ts';
 import { UsageError } from '../../../tools/shared/usage-error.ts';
-import type { Program } from '../test/support/cluster.ts';
-import { Cluster, OWN_PROGRAM } from '../test/support/cluster.ts';
+import { Cluster, OWN_PROGRAM, type Program } from '../test/support/cluster.ts';
 
 const RELEASES = ['3.6.8', '3.7.3'];
 const PARTS = ['answers', 'client', 'benchmark'] as const;

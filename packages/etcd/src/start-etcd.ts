@@ -2,10 +2,8 @@
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import type { JsonValue, Logger } from 'zlayer-consensus';
-import { ConfigError } from 'zlayer-consensus';
-import type { Coordination } from 'zlayer-coordination';
-import { coordinate, diskStateMachine, OPERATIONS_MAX } from 'zlayer-coordination';
+import { ConfigError, type JsonValue, type Logger } from 'zlayer-consensus';
+import { type Coordination, coordinate, diskStateMachine, OPERATIONS_MAX } from 'zlayer-coordination';
 import { httpPages } from './http/http-pages.ts';
 import { checkPeerUrl } from './member/check-peer-url.ts';
 import { inEtcdWords } from './member/etcd-words.ts';
@@ -14,8 +12,7 @@ import { compactByCount, compactPeriodically } from './member/periodic-compactio
 import { startMemberNode } from './member/start-member-node.ts';
 import type { EtcdOptions } from './options.ts';
 import { resolveOptions } from './resolve-options.ts';
-import type { ClientPort, ClientPortOptions } from './rpc/client-port.ts';
-import { openClientPort } from './rpc/client-port.ts';
+import { type ClientPort, type ClientPortOptions, openClientPort } from './rpc/client-port.ts';
 import { clusterService } from './rpc/cluster-service.ts';
 import { GrpcServer } from './rpc/grpc-server.ts';
 import { kvService } from './rpc/kv-service.ts';

@@ -1,14 +1,12 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
-import type { ClientHttp2Session } from 'node:http2';
-import { connect } from 'node:http2';
+import { type ClientHttp2Session, connect } from 'node:http2';
 import { connect as connectSocket } from 'node:net';
 import { platform } from 'node:process';
 import { buffer } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
-import type { ClientPort } from '../src/rpc/client-port.ts';
-import { openClientPort } from '../src/rpc/client-port.ts';
+import { type ClientPort, openClientPort } from '../src/rpc/client-port.ts';
 import type { Accept } from '../src/rpc/http2-stream.ts';
 
 describe('a port for clients', () => {

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, test } from 'node:test';
-import type { Program } from './support/cluster.ts';
-import { OWN_PROGRAM } from './support/cluster.ts';
+import { OWN_PROGRAM, type Program } from './support/cluster.ts';
 import { probeOne, probeThree } from './support/probes.ts';
 import { etcdVersion } from './support/real-etcd.ts';
 

@@ -1,11 +1,9 @@
 /** Looks at a database file before LMDB maps it: LMDB trusts its file, and a process that maps a damaged one may die. */
-import type { FileHandle } from 'node:fs/promises';
-import { open } from 'node:fs/promises';
+import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CorruptionError } from 'zlayer-consensus';
 import { DAMAGE_CURE } from 'zlayer-consensus/internal';
-import type { PageRoots } from './lmdb-pages.ts';
-import { findPageProblem, isRootOf, NO_PAGE } from './lmdb-pages.ts';
+import { findPageProblem, isRootOf, NO_PAGE, type PageRoots } from './lmdb-pages.ts';
 
 const DATA_FILE = 'data.mdb';
 

@@ -1,6 +1,5 @@
 /** The copies of one database that are being read: each of them hears of every group. */
-import type { FrozenFileOptions } from './frozen-file.ts';
-import { FrozenFile } from './frozen-file.ts';
+import { FrozenFile, type FrozenFileOptions } from './frozen-file.ts';
 import type { Group } from './read-group.ts';
 
 export class FrozenFiles {

@@ -1,7 +1,6 @@
 /** Puts a copy of a node's file in the place of another one, or of none; or nothing at all. */
 import { existsSync, renameSync, rmSync, statSync } from 'node:fs';
-import type { FileHandle } from 'node:fs/promises';
-import { open, rm } from 'node:fs/promises';
+import { type FileHandle, open, rm } from 'node:fs/promises';
 import { DatabaseSync } from 'node:sqlite';
 import { SnapshotError } from 'zlayer-consensus';
 import { HEADER_BYTES, readDatabaseBytes } from './database-file.ts';

@@ -1,11 +1,9 @@
 /** The usual node with a SQLite database as its state, in one call. */
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import type { CommonNodeOptions } from 'zlayer-consensus';
-import { ConsensusError, consoleLogger, DEFAULT_CONFIG } from 'zlayer-consensus';
+import { type CommonNodeOptions, ConsensusError, consoleLogger, DEFAULT_CONFIG } from 'zlayer-consensus';
 import { Database } from './database/database.ts';
-import type { Migrations } from './database/migrations.ts';
-import { migrate, START_TIMEOUT_MS } from './database/migrations.ts';
+import { type Migrations, migrate, START_TIMEOUT_MS } from './database/migrations.ts';
 import { readMigrations } from './database/read-migrations.ts';
 import { importDatabase } from './import/import-database.ts';
 import { checkFinished, checkRestored, RESTORED_NAME } from './import/restored-file.ts';

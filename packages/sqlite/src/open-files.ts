@@ -6,8 +6,7 @@
  * has deleted the index, which it does when the last connection of all processes has closed.
  */
 import type * as nodeFs from 'node:fs';
-import type { WalEnd } from './wal/index-header.ts';
-import { BACKFILLED_AT, decodeIndexHeader, INDEX_HEADER_BYTES } from './wal/index-header.ts';
+import { BACKFILLED_AT, decodeIndexHeader, INDEX_HEADER_BYTES, type WalEnd } from './wal/index-header.ts';
 
 /** The calls of `node:fs` that are used; a test may stand in for some of them. */
 export interface FileSystemCalls

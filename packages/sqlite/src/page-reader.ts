@@ -2,8 +2,7 @@
 import type { OpenFiles } from './open-files.ts';
 import type { ReusedBytes } from './reused-bytes.ts';
 import type { WalEnd } from './wal/index-header.ts';
-import type { Page, WalFrameHead } from './wal/wal-format.ts';
-import { decodeFrameHead, FRAME_HEADER_BYTES, frameOffset } from './wal/wal-format.ts';
+import { decodeFrameHead, FRAME_HEADER_BYTES, frameOffset, type Page, type WalFrameHead } from './wal/wal-format.ts';
 
 export interface WalFrame {
   readonly number: number;

@@ -1,6 +1,5 @@
 /** A connection that always is in a read transaction, so that it sees one state until it is told to go on. */
-import type { StatementSync } from 'node:sqlite';
-import { DatabaseSync } from 'node:sqlite';
+import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { Connection } from './sql/connection.ts';
 
 export class ReadTransaction {

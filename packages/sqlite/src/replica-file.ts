@@ -16,24 +16,19 @@
  */
 import * as nodeFs from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
-import type { ReplicaFileErrorCode } from './errors.ts';
-import { CHANGED, LOCKED, ReplicaFileError } from './errors.ts';
+import { CHANGED, LOCKED, ReplicaFileError, type ReplicaFileErrorCode } from './errors.ts';
 import type { FrozenFile } from './frozen-file.ts';
 import { FrozenFiles } from './frozen-files.ts';
-import type { FileSystemCalls } from './open-files.ts';
-import { OpenFiles } from './open-files.ts';
+import { type FileSystemCalls, OpenFiles } from './open-files.ts';
 import { PageReader } from './page-reader.ts';
 import { checkPlatform, currentPlatform } from './platform.ts';
-import type { Group } from './read-group.ts';
-import { groupOf, readGroup } from './read-group.ts';
+import { type Group, groupOf, readGroup } from './read-group.ts';
 import { ReadTransaction } from './read-transaction.ts';
 import { ReusedBytes } from './reused-bytes.ts';
 import { SchemaVersion } from './schema-version.ts';
 import type { Connection } from './sql/connection.ts';
-import type { WalEnd } from './wal/index-header.ts';
-import { hasSameContent, isSameLog } from './wal/index-header.ts';
-import type { Page, PageCommit } from './wal/wal-format.ts';
-import { encodeCommit, encodeWalHeader, frameOffset } from './wal/wal-format.ts';
+import { hasSameContent, isSameLog, type WalEnd } from './wal/index-header.ts';
+import { encodeCommit, encodeWalHeader, frameOffset, type Page, type PageCommit } from './wal/wal-format.ts';
 import { isBusy, WriteLock } from './write-lock.ts';
 
 export interface ReplicaFileOptions {

@@ -1,6 +1,5 @@
 /** The connection that writes. It keeps SQLite's write lock by staying in a write transaction, also without changes. */
-import type { StatementSync } from 'node:sqlite';
-import { DatabaseSync } from 'node:sqlite';
+import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { Connection } from './sql/connection.ts';
 import type { WalSalt } from './wal/wal-format.ts';
 

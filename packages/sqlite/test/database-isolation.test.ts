@@ -1,7 +1,6 @@
 /** All callers of a node share two connections of SQLite. None of them may notice, through any API. */
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { sql as drizzleSql } from 'drizzle-orm';
 import knex from 'knex';
 import { Kysely, sql as kyselySql } from 'kysely';
@@ -10,8 +9,7 @@ import { drizzle } from '../src/orm/drizzle.ts';
 import { knexConfig } from '../src/orm/knex.ts';
 import { ReplicatedDialect } from '../src/orm/kysely.ts';
 import { PrismaReplicated } from '../src/orm/prisma.ts';
-import type { Sql } from '../src/sql/sql.ts';
-import { sql } from '../src/sql/sql.ts';
+import { type Sql, sql } from '../src/sql/sql.ts';
 import { openAlone } from './support/databases.ts';
 
 type Run = (text: string) => Promise<unknown>;

@@ -3,8 +3,7 @@ import { describe, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import type { Transaction } from '../src/database/transaction.ts';
 import { checkOrmOptions, Session, toObjects } from '../src/orm/session.ts';
-import type { SqlValue } from '../src/sql/sql.ts';
-import { sql } from '../src/sql/sql.ts';
+import { type SqlValue, sql } from '../src/sql/sql.ts';
 import { openAlone } from './support/databases.ts';
 import { newPath } from './support/replica.ts';
 

@@ -1,10 +1,8 @@
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { sql } from '../src/sql/sql.ts';
-import type { OpenNode } from './support/databases.ts';
-import { IN_THIS_THREAD, newCluster } from './support/databases.ts';
+import { IN_THIS_THREAD, newCluster, type OpenNode } from './support/databases.ts';
 import { newPath } from './support/replica.ts';
 
 /** Book 2 and label 'b' are on a shelf that is not there. */

@@ -1,8 +1,7 @@
 /** Positions that applications remember keep increasing, so that a watch that resumes misses no change. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
-import type { TestContext } from 'node:test';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { backupStorage, recoverQuorum, restoreBackup } from 'zlayer-consensus/offline';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import type { Database } from '../src/database/database.ts';

@@ -1,15 +1,13 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import type { Server } from 'node:http';
-import { createServer } from 'node:http';
+import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { after, before, describe, test } from 'node:test';
 import { ConsensusNodeBuilder } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
 import { MemStorage } from 'zlayer-consensus/storage/memory';
 import { KvService } from '../../../examples/kv/kv-service.ts';
-import type { KvRequest, KvResponse } from '../../../examples/kv/kv-state.ts';
-import { kvStateMachine } from '../../../examples/kv/kv-state.ts';
+import { type KvRequest, type KvResponse, kvStateMachine } from '../../../examples/kv/kv-state.ts';
 
 describe('the key-value service over HTTP', () => {
   let server: Server;

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { KvState } from '../../../examples/kv/kv-state.ts';
-import { applyRequest } from '../../../examples/kv/kv-state.ts';
+import { applyRequest, type KvState } from '../../../examples/kv/kv-state.ts';
 
 test('a set counts the versions of its key', () => {
   const state: KvState = new Map();

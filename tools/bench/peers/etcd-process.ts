@@ -1,8 +1,7 @@
 /** A member of the etcd that this machine has, with its callers beside it: they take the commands of a node. */
 import { spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import type { ClientHttp2Session } from 'node:http2';
-import { connect } from 'node:http2';
+import { type ClientHttp2Session, connect } from 'node:http2';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { BusyError } from 'zlayer-consensus';

@@ -4,8 +4,7 @@
  */
 import { once } from 'node:events';
 import { constants, openSync, write, writeFileSync } from 'node:fs';
-import type { Socket } from 'node:net';
-import { connect, createServer } from 'node:net';
+import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { answerCommands } from '../../shared/channel.ts';
 import { runLoad } from '../support/load.ts';

@@ -1,6 +1,5 @@
 /** The library and the other Raft systems that this machine can run, each as three processes that take the same commands. */
-import type { ChildProcess } from 'node:child_process';
-import { execFileSync, fork, spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, execFileSync, fork, spawn, spawnSync } from 'node:child_process';
 import { mkdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';

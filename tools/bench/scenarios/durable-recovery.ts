@@ -1,7 +1,6 @@
 /** Restarts from the disk, a purge while writes go on, and memory: what must not grow with the log. */
 import { join } from 'node:path';
-import type { Figure } from '../support/figure.ts';
-import { plainFigure } from '../support/figure.ts';
+import { type Figure, plainFigure } from '../support/figure.ts';
 import { HttpCluster } from '../support/http-cluster.ts';
 import { HOT_KEYS } from '../support/key-value.ts';
 import type { LoadResult } from '../support/load.ts';

@@ -2,8 +2,7 @@
 import { join } from 'node:path';
 import { commitCount } from '../support/commit-count.ts';
 import { measureDisk } from '../support/disk-limit.ts';
-import type { Figure } from '../support/figure.ts';
-import { loadFigure, plainFigure } from '../support/figure.ts';
+import { type Figure, loadFigure, plainFigure } from '../support/figure.ts';
 import { HttpCluster } from '../support/http-cluster.ts';
 import { HOT_KEYS } from '../support/key-value.ts';
 import { deviceBytes } from '../support/linux-process.ts';

@@ -1,7 +1,6 @@
 /** How long nobody can write when the leader is lost, or goes. */
 import type { ConsensusConfig } from 'zlayer-consensus';
-import type { Figure } from '../support/figure.ts';
-import { plainFigure } from '../support/figure.ts';
+import { type Figure, plainFigure } from '../support/figure.ts';
 import { requestSource } from '../support/key-value.ts';
 import { repeat, timeMs } from '../support/measure.ts';
 import { MemCluster } from '../support/mem-cluster.ts';

@@ -2,8 +2,7 @@
 import type { Duplex } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LocalIdentity } from 'zlayer-consensus';
-import type { Figure, Floor } from '../support/figure.ts';
-import { plainFigure } from '../support/figure.ts';
+import { type Figure, type Floor, plainFigure } from '../support/figure.ts';
 import { askWithoutReading, neverFinish, openHostileStream } from '../support/hostile-stream.ts';
 import { HttpCluster } from '../support/http-cluster.ts';
 import { HOT_KEYS } from '../support/key-value.ts';

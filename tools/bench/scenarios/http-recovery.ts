@@ -1,8 +1,7 @@
 /** A killed leader, and a learner that starts with nothing, over HTTP. */
 import type { ConsensusConfig } from 'zlayer-consensus';
 import { ONE_SECOND } from '../peers/systems.ts';
-import type { Figure } from '../support/figure.ts';
-import { plainFigure } from '../support/figure.ts';
+import { type Figure, plainFigure } from '../support/figure.ts';
 import { HttpCluster } from '../support/http-cluster.ts';
 import { repeat, timeMs } from '../support/measure.ts';
 import { NodeHandle } from '../support/node-handle.ts';

@@ -1,10 +1,8 @@
 /** What grows with the log: nothing but the log itself, until it is compacted. */
 import type { ConsensusConfig } from 'zlayer-consensus';
-import type { Figure, Floor } from '../support/figure.ts';
-import { loadFigure, plainFigure } from '../support/figure.ts';
+import { type Figure, type Floor, loadFigure, plainFigure } from '../support/figure.ts';
 import { requestSource } from '../support/key-value.ts';
-import type { LoadResult } from '../support/load.ts';
-import { runLoad } from '../support/load.ts';
+import { type LoadResult, runLoad } from '../support/load.ts';
 import { repeat } from '../support/measure.ts';
 import { MemCluster } from '../support/mem-cluster.ts';
 import { liveBytes } from '../support/memory.ts';

@@ -3,8 +3,7 @@ import type { Figure } from '../support/figure.ts';
 import { HOT_KEYS, keyOf, requestSource } from '../support/key-value.ts';
 import { runLoad } from '../support/load.ts';
 import { chosenLevels, measureLoad } from '../support/measure.ts';
-import type { MemMember } from '../support/mem-cluster.ts';
-import { MemCluster } from '../support/mem-cluster.ts';
+import { MemCluster, type MemMember } from '../support/mem-cluster.ts';
 import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
 
 const IN_FLIGHT = [1, 64, 256];

@@ -2,8 +2,7 @@
  * What metrics cost a proposal. They can't be switched off, and cost less than two runs differ by: so all that a node
  * measured under load is measured again, alone, with a look at the clock for each value.
  */
-import type { Figure } from '../support/figure.ts';
-import { plainFigure } from '../support/figure.ts';
+import { type Figure, plainFigure } from '../support/figure.ts';
 import { requestSource } from '../support/key-value.ts';
 import { runLoad } from '../support/load.ts';
 import { MemCluster } from '../support/mem-cluster.ts';

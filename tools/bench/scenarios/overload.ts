@@ -2,17 +2,14 @@
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DEFAULT_CONFIG } from 'zlayer-consensus';
-import type { System } from '../peers/systems.ts';
-import { findPeers, onCluster } from '../peers/systems.ts';
-import type { Figure, Floor } from '../support/figure.ts';
-import { plainFigure } from '../support/figure.ts';
+import { findPeers, onCluster, type System } from '../peers/systems.ts';
+import { type Figure, type Floor, plainFigure } from '../support/figure.ts';
 import { HttpCluster } from '../support/http-cluster.ts';
 import { HOT_KEYS } from '../support/key-value.ts';
 import { chosenCases, repeat } from '../support/measure.ts';
 import type { NodeSetup } from '../support/node-commands.ts';
 import { NodeHandle } from '../support/node-handle.ts';
-import type { OfferResult } from '../support/offer.ts';
-import { commonP99Ms } from '../support/offer.ts';
+import { commonP99Ms, type OfferResult } from '../support/offer.ts';
 import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
 
 interface Case {

@@ -1,10 +1,8 @@
 /** The library beside other Raft systems and beside disk and bare Node.js: the same load on each, in turns. */
 import { join } from 'node:path';
-import type { System } from '../peers/systems.ts';
-import { FLOOR, findPeers, OURS, onCluster } from '../peers/systems.ts';
+import { FLOOR, findPeers, OURS, onCluster, type System } from '../peers/systems.ts';
 import { measureDisk } from '../support/disk-limit.ts';
-import type { Figure } from '../support/figure.ts';
-import { loadFigure, plainFigure } from '../support/figure.ts';
+import { type Figure, loadFigure, plainFigure } from '../support/figure.ts';
 import type { HttpCluster } from '../support/http-cluster.ts';
 import { HOT_KEYS } from '../support/key-value.ts';
 import type { LoadResult } from '../support/load.ts';

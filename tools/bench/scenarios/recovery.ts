@@ -1,7 +1,6 @@
 /** Snapshots, and how long a node takes to come back or to catch up. */
 import type { ConsensusConfig } from 'zlayer-consensus';
-import type { Figure } from '../support/figure.ts';
-import { plainFigure } from '../support/figure.ts';
+import { type Figure, plainFigure } from '../support/figure.ts';
 import { requestSource } from '../support/key-value.ts';
 import { runLoad } from '../support/load.ts';
 import { repeat, timeMs } from '../support/measure.ts';

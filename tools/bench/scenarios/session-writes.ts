@@ -1,6 +1,5 @@
 /** What a client session costs: the same requests with one and without, in turn, on a node that has nobody to ask. */
-import type { Figure } from '../support/figure.ts';
-import { plainFigure } from '../support/figure.ts';
+import { type Figure, plainFigure } from '../support/figure.ts';
 import { requestSource } from '../support/key-value.ts';
 import { runLoad } from '../support/load.ts';
 import { MemCluster } from '../support/mem-cluster.ts';

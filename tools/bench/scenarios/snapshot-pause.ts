@@ -1,11 +1,9 @@
 /** What a snapshot of a large state in memory holds up: the event loop, and proposals. */
 import { PerformanceObserver } from 'node:perf_hooks';
-import type { ConsensusConfig, ConsensusNode } from 'zlayer-consensus';
-import { ConsensusNodeBuilder } from 'zlayer-consensus';
+import { type ConsensusConfig, type ConsensusNode, ConsensusNodeBuilder } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
 import { MemStateMachine, MemStorage } from 'zlayer-consensus/storage/memory';
-import type { Figure, Floor } from '../support/figure.ts';
-import { plainFigure } from '../support/figure.ts';
+import { type Figure, type Floor, plainFigure } from '../support/figure.ts';
 import { Latencies } from '../support/latencies.ts';
 import { repeat, timeMs } from '../support/measure.ts';
 import type { Scenario, ScenarioSettings } from '../support/scenario.ts';

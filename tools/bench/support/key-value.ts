@@ -1,7 +1,6 @@
 /** What the nodes replicate: a map from keys to text, and requests of a given size. */
 
-import type { StateMachine } from 'zlayer-consensus';
-import { msgpackCodec } from 'zlayer-consensus';
+import { msgpackCodec, type StateMachine } from 'zlayer-consensus';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
 

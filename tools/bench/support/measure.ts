@@ -1,6 +1,5 @@
 /** Warm-up and repeats: how each figure is measured. */
-import type { Figure, Floor } from './figure.ts';
-import { loadFigure } from './figure.ts';
+import { type Figure, type Floor, loadFigure } from './figure.ts';
 import type { LoadOptions, LoadResult, RunLength } from './load.ts';
 import type { ScenarioSettings } from './scenario.ts';
 

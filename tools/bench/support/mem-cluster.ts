@@ -1,10 +1,8 @@
 /** A cluster in this process: nodes that talk over the network in memory and keep everything in memory. */
-import type { ConsensusConfig, ConsensusNode } from 'zlayer-consensus';
-import { ConsensusNodeBuilder } from 'zlayer-consensus';
+import { type ConsensusConfig, type ConsensusNode, ConsensusNodeBuilder } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
 import { MemStorage } from 'zlayer-consensus/storage/memory';
-import type { KvRequest, KvResponse, KvStateMachine } from './key-value.ts';
-import { kvStateMachine } from './key-value.ts';
+import { type KvRequest, type KvResponse, type KvStateMachine, kvStateMachine } from './key-value.ts';
 
 /** A node with what it is made of. */
 export interface MemMember {

@@ -1,6 +1,5 @@
 /** The process of a node, seen from the process that measures. */
-import type { ChildProcess } from 'node:child_process';
-import { fork } from 'node:child_process';
+import { type ChildProcess, fork } from 'node:child_process';
 import { Asker } from '../../shared/channel.ts';
 import type { NodeCommands, NodeSetup } from './node-commands.ts';
 

@@ -4,8 +4,7 @@ import { rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import { canRun } from '../support/run-program.ts';
-import type { RunMark } from './run-mark.ts';
-import { isOwnerAlive, MARK_VARIABLE, markIn, ownMark, PREFIX, workDirectory } from './run-mark.ts';
+import { isOwnerAlive, MARK_VARIABLE, markIn, ownMark, PREFIX, type RunMark, workDirectory } from './run-mark.ts';
 
 const NAMESPACE_FOLDER = '/run/netns';
 

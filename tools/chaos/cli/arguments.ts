@@ -1,8 +1,7 @@
 /** The command line of the chaos run. */
 import { flag, integer, oneOf, readArguments, text } from '../../shared/arguments.ts';
 import { UsageError } from '../../shared/usage-error.ts';
-import type { FaultName } from '../nemesis/fault.ts';
-import { DEFAULT_FAULTS, FAULTS } from '../nemesis/fault.ts';
+import { DEFAULT_FAULTS, FAULTS, type FaultName } from '../nemesis/fault.ts';
 
 export type NetworkChoice = 'auto' | 'namespaces' | 'loopback';
 export type StateChoice = 'memory' | 'disk';

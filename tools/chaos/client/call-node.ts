@@ -1,6 +1,5 @@
 /** One operation over HTTP, and what its caller may conclude. */
-import type { Agent, IncomingMessage } from 'node:http';
-import { request } from 'node:http';
+import { type Agent, type IncomingMessage, request } from 'node:http';
 import type { ClientTarget } from './client-commands.ts';
 import type { ClientOutput, OperationAnswer, OperationRequest } from './operation.ts';
 

@@ -2,12 +2,10 @@
 import { Agent } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import type { CallOutcome } from './call-node.ts';
-import { callNode } from './call-node.ts';
+import { type CallOutcome, callNode } from './call-node.ts';
 import type { ClientSetup, ClientTarget, OperationCounts } from './client-commands.ts';
 import type { HistoryFile } from './history-file.ts';
-import type { ClientInput, ClientOutput, OperationRequest, ReadLevel } from './operation.ts';
-import { isRead } from './operation.ts';
+import { type ClientInput, type ClientOutput, isRead, type OperationRequest, type ReadLevel } from './operation.ts';
 import { Workload } from './workload.ts';
 
 /** Clients mostly stay with a node, and leave it when it fails them. */

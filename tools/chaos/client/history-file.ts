@@ -1,7 +1,6 @@
 /** The history of the clients as a file: what the checker reads, with notes for people. */
 import { closeSync, openSync, writeSync } from 'node:fs';
-import type { HistoryEvent, OpenOperation } from 'zlayer-consensus-testing';
-import { HistoryRecorder } from 'zlayer-consensus-testing';
+import { type HistoryEvent, HistoryRecorder, type OpenOperation } from 'zlayer-consensus-testing';
 import type { ClientInput, ClientOutput, ReadLevel } from './operation.ts';
 
 /** What is written besides; the checker does not look at it. */

@@ -1,13 +1,11 @@
 /** One node as a process of its own: serves peers and clients, and does what the run tells it. */
-import type { RequestListener, Server } from 'node:http';
-import { createServer } from 'node:http';
+import { createServer, type RequestListener, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { ConsensusError, ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
 import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
 import { answerCommands, sayNews } from '../../shared/channel.ts';
 import type { NodeCommands, NodeSetup, NodeStatus, NodeStopped } from './node-commands.ts';
-import type { Replica } from './replica.ts';
-import { startReplica } from './replica.ts';
+import { type Replica, startReplica } from './replica.ts';
 
 /** A change of the members waits for a learner to catch up. */
 const CHANGE_MS = 8000;

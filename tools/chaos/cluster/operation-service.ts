@@ -1,7 +1,6 @@
 /** The nodes' side of the clients: `POST /RUN/NODE` with an operation, answered with its outcome. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { ConsensusNode } from 'zlayer-consensus';
-import { ConsensusError } from 'zlayer-consensus';
+import { ConsensusError, type ConsensusNode } from 'zlayer-consensus';
 import type { ClientOutput, OperationAnswer, OperationRequest } from '../client/operation.ts';
 import type { ChaosRequest, ChaosResponse, ChaosState } from './chaos-state.ts';
 

@@ -1,14 +1,12 @@
 /** Clients that want one lock, write while they have it, and now and then are gone with it. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { ConsensusError } from 'zlayer-consensus';
-import type { HeldLock } from 'zlayer-coordination';
-import { CoordinationError, KeysClient } from 'zlayer-coordination';
+import { CoordinationError, type HeldLock, KeysClient } from 'zlayer-coordination';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { NOT_APPLIED } from '../client/call-node.ts';
 import type { ClientSetup, OperationCounts } from '../client/client-commands.ts';
 import type { HistoryFile, RecordedOperation } from '../client/history-file.ts';
-import type { LockInput } from './lock-operation.ts';
-import { GUARDED, seenIn, textOf } from './lock-operation.ts';
+import { GUARDED, type LockInput, seenIn, textOf } from './lock-operation.ts';
 
 const WRITES_MAX = 10;
 const PAUSE_MS_MAX = 50;

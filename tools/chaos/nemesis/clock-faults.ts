@@ -2,8 +2,7 @@
 import { rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { inOrder, victimChoice } from './victims.ts';
-import type { Clocks, Nemesis } from './world.ts';
-import { names } from './world.ts';
+import { type Clocks, type Nemesis, names } from './world.ts';
 
 /** Seconds. From a little to a day. */
 const OFFSETS = [-86_400, -3600, -60, -5, 5, 60, 3600, 86_400];

@@ -6,8 +6,7 @@ import type { Cluster } from '../cluster/cluster.ts';
 import type { Member } from '../cluster/member.ts';
 import { endAll } from './process-faults.ts';
 import { claimVictims } from './victims.ts';
-import type { Nemesis } from './world.ts';
-import { names } from './world.ts';
+import { type Nemesis, names } from './world.ts';
 
 const FILLER = 'filler';
 const BLOCK_BYTES = [1024 * 1024, 4096, 1];

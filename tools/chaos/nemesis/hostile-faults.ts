@@ -2,8 +2,7 @@
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { inOrder } from './victims.ts';
-import type { Nemesis } from './world.ts';
-import { names } from './world.ts';
+import { type Nemesis, names } from './world.ts';
 
 /** Nothing happens to the processes: others may do to them what they like meanwhile. */
 export const hostile: Nemesis = async (fault, { cluster, network, launcher, logDirectory, run }) => {

@@ -5,8 +5,7 @@ import type { Cluster, MemberStatus } from '../cluster/cluster.ts';
 import type { Member } from '../cluster/member.ts';
 import type { PlannedFault } from './fault.ts';
 import { inOrder } from './victims.ts';
-import type { Nemesis, OngoingFault } from './world.ts';
-import { names } from './world.ts';
+import { type Nemesis, names, type OngoingFault } from './world.ts';
 
 const LEADER_MS = 5000;
 

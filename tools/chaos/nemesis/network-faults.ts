@@ -1,11 +1,9 @@
 /** Lines between nodes that are cut, slow or unreliable. */
 import type { Member } from '../cluster/member.ts';
-import type { Line, LineCondition } from '../network/line.ts';
-import { linesAmong, linesBetween, linesFrom } from '../network/line.ts';
+import { type Line, type LineCondition, linesAmong, linesBetween, linesFrom } from '../network/line.ts';
 import type { PlannedFault } from './fault.ts';
 import { inOrder } from './victims.ts';
-import type { Nemesis, World } from './world.ts';
-import { names } from './world.ts';
+import { type Nemesis, names, type World } from './world.ts';
 
 interface Cut {
   readonly what: string;

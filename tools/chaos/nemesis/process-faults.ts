@@ -2,8 +2,7 @@
 import type { Cluster } from '../cluster/cluster.ts';
 import type { Member } from '../cluster/member.ts';
 import { claimVictims, inOrder, release } from './victims.ts';
-import type { Nemesis } from './world.ts';
-import { names } from './world.ts';
+import { type Nemesis, names } from './world.ts';
 
 /** Longer than an election; what takes longer is for the end of the run to complain about. */
 const SERVES_MS = 10_000;

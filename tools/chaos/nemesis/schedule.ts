@@ -1,8 +1,7 @@
 /** When which fault happens: drawn from the seed alone, before anything is started. */
 
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import type { FaultName, PlannedFault } from './fault.ts';
-import { FAULTS } from './fault.ts';
+import { FAULTS, type FaultName, type PlannedFault } from './fault.ts';
 
 export interface ScheduleOptions {
   readonly seed: number;

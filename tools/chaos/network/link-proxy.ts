@@ -1,8 +1,6 @@
 /** Stands before one node, and lets its peers through as well as the lines between them allow. */
-import type { AddressInfo, Server, Socket } from 'node:net';
-import { connect, createServer } from 'node:net';
-import type { LineCondition } from './line.ts';
-import { CLEAR } from './line.ts';
+import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
+import { CLEAR, type LineCondition } from './line.ts';
 import { Pump } from './pump.ts';
 
 export interface Endpoint {

@@ -1,10 +1,8 @@
 /** All nodes on 127.0.0.1, each behind a proxy: needs no privileges. */
 import type { ClusterNetwork, NodePlace } from './cluster-network.ts';
-import type { Line, LineCondition } from './line.ts';
-import { LineTable, linesBetween } from './line.ts';
+import { type Line, type LineCondition, LineTable, linesBetween } from './line.ts';
 import type { LinkProxyCounts } from './link-proxy.ts';
-import type { ProxiesOptions } from './proxies.ts';
-import { Proxies } from './proxies.ts';
+import { Proxies, type ProxiesOptions } from './proxies.ts';
 
 const HOST = '127.0.0.1';
 

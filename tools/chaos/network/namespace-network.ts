@@ -10,15 +10,12 @@
  * Nothing of it is in the machine's own namespace. A line is cut where it begins: the sender is told a hardware address
  * that nobody has, so what it sends vanishes. Nobody is told, as with a cable that is cut.
  */
-import type { RunMark } from '../cleanup/run-mark.ts';
-import { PREFIX } from '../cleanup/run-mark.ts';
+import { PREFIX, type RunMark } from '../cleanup/run-mark.ts';
 import { canRun, runProgram } from '../support/run-program.ts';
 import type { ClusterNetwork, NodePlace } from './cluster-network.ts';
-import type { Line, LineCondition } from './line.ts';
-import { LineTable, linesAmong } from './line.ts';
+import { type Line, type LineCondition, LineTable, linesAmong } from './line.ts';
 import type { LinkProxyCounts } from './link-proxy.ts';
-import type { ProxiesOptions } from './proxies.ts';
-import { Proxies } from './proxies.ts';
+import { Proxies, type ProxiesOptions } from './proxies.ts';
 
 const PEER_PORT = 7000;
 /** Where a node listens that has a proxy before it. */

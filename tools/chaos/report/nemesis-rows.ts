@@ -1,7 +1,6 @@
 /** The table of the report: one row for each kind of fault. */
 import type { FaultName } from '../nemesis/fault.ts';
-import type { EndedCall, Span } from './availability.ts';
-import { countIn, longestGapMs, percentilesOf, successGaps } from './availability.ts';
+import { countIn, type EndedCall, longestGapMs, percentilesOf, type Span, successGaps } from './availability.ts';
 import type { NemesisRow, ReportedFault } from './result.ts';
 
 /** A fault is felt for a while after it is over. */

@@ -1,8 +1,7 @@
 /** Where a run takes place: directories, disks, network, launcher. Everything is marked, and swept at the end. */
 import { cpSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import type { RunMark } from '../cleanup/run-mark.ts';
-import { workDirectory } from '../cleanup/run-mark.ts';
+import { type RunMark, workDirectory } from '../cleanup/run-mark.ts';
 import type { ChaosArguments } from '../cli/arguments.ts';
 import { ClockFiles } from '../nemesis/clock-faults.ts';
 import type { FaultName } from '../nemesis/fault.ts';
@@ -10,8 +9,7 @@ import type { ClusterNetwork } from '../network/cluster-network.ts';
 import { LoopbackNetwork } from '../network/loopback-network.ts';
 import { NamespaceNetwork } from '../network/namespace-network.ts';
 import type { Launcher } from '../support/launch.ts';
-import type { Environment } from './environment.ts';
-import { mountDisk } from './environment.ts';
+import { type Environment, mountDisk } from './environment.ts';
 
 /** Lines that are worse than cut need a proxy. */
 const PROXIED: readonly FaultName[] = ['delay', 'loss'];

@@ -1,12 +1,10 @@
 /** Starts one of the harness's own processes, wherever it belongs, with a channel to it. */
-import type { ChildProcess } from 'node:child_process';
-import { spawn } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
-import type { RunMark } from '../cleanup/run-mark.ts';
-import { MARK_VARIABLE, workDirectory } from '../cleanup/run-mark.ts';
+import { MARK_VARIABLE, type RunMark, workDirectory } from '../cleanup/run-mark.ts';
 import { canRun } from './run-program.ts';
 
 export interface LaunchOptions {

@@ -4,8 +4,7 @@
  * source, and core, which is a plain function, may not even wait.
  */
 import ts from 'typescript';
-import type { Violation } from './source-files.ts';
-import { lineOf } from './source-files.ts';
+import { lineOf, type Violation } from './source-files.ts';
 
 const timeAdvice = 'time comes from the clock port, or into core as nowMs';
 const randomAdvice = 'randomness comes from the random port, or into core with its input';

@@ -1,10 +1,8 @@
 /** Writes to a durable log until the process is killed. */
-import type { OpenedLog } from '../../../packages/testing/src/conformance/log-model.ts';
-import { issueWrite } from '../../../packages/testing/src/conformance/log-model.ts';
+import { issueWrite, type OpenedLog } from '../../../packages/testing/src/conformance/log-model.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { Reporter } from '../support/reporter.ts';
-import type { VictimTask } from '../support/victim.ts';
-import { FINISHED } from '../support/victim.ts';
+import { FINISHED, type VictimTask } from '../support/victim.ts';
 import { LAZY_WRITE, LogPlan } from './log-plan.ts';
 import { modelOf, openLog } from './opened-log.ts';
 

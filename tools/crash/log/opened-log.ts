@@ -1,7 +1,6 @@
 /** A durable log on real files, and what is in it. */
 import { FileLogStore } from '../../../packages/consensus/src/storage/log-files/file-log-store.ts';
-import type { FoundLog, OpenedLog } from '../../../packages/testing/src/conformance/log-model.ts';
-import { LogModel } from '../../../packages/testing/src/conformance/log-model.ts';
+import { type FoundLog, LogModel, type OpenedLog } from '../../../packages/testing/src/conformance/log-model.ts';
 
 /** Small, so that many are begun and given back. */
 const SEGMENT_BYTES: number = 256 * 1024;

@@ -10,8 +10,7 @@ import { openDurableStorage } from '../../../packages/consensus/src/storage/dura
 import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshot-files/file-snapshot-store.ts';
 import { systemFileSystem } from '../../../packages/consensus/src/system/system-file-system.ts';
 import type { Reporter } from '../support/reporter.ts';
-import type { LedgerKind, LedgerRequest, LedgerResponse, LedgerRow } from './ledger.ts';
-import { makeLedger } from './ledger.ts';
+import { type LedgerKind, type LedgerRequest, type LedgerResponse, type LedgerRow, makeLedger } from './ledger.ts';
 
 export type LedgerNode = ConsensusNode<LedgerRequest, LedgerResponse>;
 

@@ -7,12 +7,9 @@ import { MemHub } from '../../../packages/consensus/src/network/memory/index.ts'
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { Reporter } from '../support/reporter.ts';
 import { reportingFileSystem } from '../support/reporting-file-system.ts';
-import type { VictimTask } from '../support/victim.ts';
-import { FINISHED } from '../support/victim.ts';
-import type { DurableNode, LedgerNode } from './durable-node.ts';
-import { addressOf, startDurableNode, whenLeading } from './durable-node.ts';
-import type { LedgerKind } from './ledger.ts';
-import { nextIds } from './ledger.ts';
+import { FINISHED, type VictimTask } from '../support/victim.ts';
+import { addressOf, type DurableNode, type LedgerNode, startDurableNode, whenLeading } from './durable-node.ts';
+import { type LedgerKind, nextIds } from './ledger.ts';
 import { proposeOne, reportEvents, untilDeposed } from './node-workload.ts';
 
 const ROUNDS = 30;

@@ -3,8 +3,7 @@ import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
 import type { Checked } from '../support/crash-run.ts';
 import type { Report } from '../support/victim.ts';
-import type { LedgerRow } from './ledger.ts';
-import { IDS_PER_PROCESS, ledgerRequest } from './ledger.ts';
+import { IDS_PER_PROCESS, type LedgerRow, ledgerRequest } from './ledger.ts';
 
 export class LedgerAccount {
   /** In the order of the calls; what is known not to be in the log is taken out. */

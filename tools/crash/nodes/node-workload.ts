@@ -3,12 +3,9 @@ import { IndeterminateError } from '../../../packages/consensus/src/errors.ts';
 import { MemHub } from '../../../packages/consensus/src/network/memory/index.ts';
 import type { Reporter } from '../support/reporter.ts';
 import { reportingFileSystem } from '../support/reporting-file-system.ts';
-import type { VictimTask } from '../support/victim.ts';
-import { FINISHED } from '../support/victim.ts';
-import type { LedgerNode } from './durable-node.ts';
-import { startDurableNode, whenLeading } from './durable-node.ts';
-import type { LedgerKind } from './ledger.ts';
-import { ledgerRequest, nextIds } from './ledger.ts';
+import { FINISHED, type VictimTask } from '../support/victim.ts';
+import { type LedgerNode, startDurableNode, whenLeading } from './durable-node.ts';
+import { type LedgerKind, ledgerRequest, nextIds } from './ledger.ts';
 
 const PROPOSALS_MAX = 1500;
 const IN_FLIGHT_MAX = 24;

@@ -1,6 +1,5 @@
 /** A real ext4 whose disk can lose power: ext4 on a loop device, on a FUSE file, on a `CachedDisk`. Needs root. */
-import type { ChildProcess } from 'node:child_process';
-import { fork } from 'node:child_process';
+import { type ChildProcess, fork } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { Asker } from '../../shared/channel.ts';

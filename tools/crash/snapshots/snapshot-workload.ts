@@ -11,8 +11,7 @@ import { LOG_IDENTITY } from '../../../packages/testing/src/conformance/place.ts
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { Reporter } from '../support/reporter.ts';
 import { reportingFileSystem } from '../support/reporting-file-system.ts';
-import type { VictimTask } from '../support/victim.ts';
-import { FINISHED } from '../support/victim.ts';
+import { FINISHED, type VictimTask } from '../support/victim.ts';
 import { CRASH_CODEC_ID, crashBytes, crashMeta } from './crash-snapshot.ts';
 
 const SNAPSHOTS_MAX = 60;

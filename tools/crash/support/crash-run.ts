@@ -5,10 +5,8 @@ import { join } from 'node:path';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { inParallel } from '../../shared/in-parallel.ts';
 import { Volume } from '../power/volume.ts';
-import type { KillPoint, KillTargets } from './kill-point.ts';
-import { describeKillPoint, pickKillPoint } from './kill-point.ts';
-import type { Report } from './victim.ts';
-import { makeCompileCache, runVictim } from './victim.ts';
+import { describeKillPoint, type KillPoint, type KillTargets, pickKillPoint } from './kill-point.ts';
+import { makeCompileCache, type Report, runVictim } from './victim.ts';
 
 /** Knows what a directory must hold, from one process to the next. */
 export interface CrashChecker {

@@ -1,7 +1,6 @@
 /** What a process that is about to be killed says. A line is with the parent before anything after it happens. */
 import { writeSync } from 'node:fs';
-import type { KillPoint } from './kill-point.ts';
-import { spin } from './kill-point.ts';
+import { type KillPoint, spin } from './kill-point.ts';
 
 const STDOUT = 1;
 

@@ -1,8 +1,7 @@
 /** Runs a process and kills it. */
 import { execFileSync, spawn } from 'node:child_process';
 import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
-import type { KillPoint } from './kill-point.ts';
-import { spin } from './kill-point.ts';
+import { type KillPoint, spin } from './kill-point.ts';
 
 export interface Report {
   readonly name: string;

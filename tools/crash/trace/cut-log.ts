@@ -4,10 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { logCrashes } from '../log/log-crashes.ts';
-import type { DiskHonesty } from './traced-disk.ts';
-import { diskAfter, writeOut } from './traced-disk.ts';
-import type { TracedRun } from './traced-run.ts';
-import { reportsUpTo } from './traced-run.ts';
+import { type DiskHonesty, diskAfter, writeOut } from './traced-disk.ts';
+import { reportsUpTo, type TracedRun } from './traced-run.ts';
 
 export interface PowerCuts {
   readonly cuts: number;

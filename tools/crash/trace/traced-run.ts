@@ -3,10 +3,8 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Report, VictimTask } from '../support/victim.ts';
-import { readReports, WORKLOAD_COMMAND } from '../support/victim.ts';
-import type { TracedCall } from './strace-reader.ts';
-import { readTrace, TRACED_CALLS } from './strace-reader.ts';
+import { type Report, readReports, type VictimTask, WORKLOAD_COMMAND } from '../support/victim.ts';
+import { readTrace, TRACED_CALLS, type TracedCall } from './strace-reader.ts';
 
 /** Of Linux, if at all. */
 const TRACER = 'strace';

@@ -1,15 +1,18 @@
 /** Frames one after the other, as a connection has them, cut into chunks anywhere. */
 
 import { decodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
-import type { FrameType } from '../../../packages/consensus/src/codec/peer-frame.ts';
-import { encodeFrame, FRAME_TYPES, FrameReader } from '../../../packages/consensus/src/codec/peer-frame.ts';
+import {
+  encodeFrame,
+  FRAME_TYPES,
+  FrameReader,
+  type FrameType,
+} from '../../../packages/consensus/src/codec/peer-frame.ts';
 import { ConsensusError } from '../../../packages/consensus/src/errors.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { mutateBytes } from '../mutation/mutate-bytes.ts';
 import { repairFrames } from '../mutation/repair.ts';
 import type { Recording } from '../recording/recording.ts';
-import type { FrameOutcome } from '../run/target.ts';
-import { Finding } from '../run/target.ts';
+import { Finding, type FrameOutcome } from '../run/target.ts';
 
 const MAX_FRAME_BYTES = 64 * 1024;
 

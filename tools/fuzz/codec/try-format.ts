@@ -3,8 +3,7 @@
  * that nothing in them was overlooked.
  */
 import { ConsensusError } from '../../../packages/consensus/src/errors.ts';
-import type { FrameOutcome } from '../run/target.ts';
-import { Finding } from '../run/target.ts';
+import { Finding, type FrameOutcome } from '../run/target.ts';
 import type { Format } from './formats.ts';
 
 /** @throws Finding */

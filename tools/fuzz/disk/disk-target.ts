@@ -7,8 +7,7 @@ import { ConsensusError } from '../../../packages/consensus/src/errors.ts';
 import { recordCluster } from '../recording/record-cluster.ts';
 import { SOME_CODEC } from '../recording/some-requests.ts';
 import { VirtualWorld } from '../recording/virtual-node.ts';
-import type { FuzzTarget } from '../run/target.ts';
-import { Finding } from '../run/target.ts';
+import { Finding, type FuzzTarget } from '../run/target.ts';
 import { damageDisk } from './damage-disk.ts';
 
 /** Of virtual time, alone: it campaigns in vain. */

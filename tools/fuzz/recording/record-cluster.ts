@@ -10,8 +10,7 @@ import { Recording } from './recording.ts';
 import { recordingCodec } from './recording-codec.ts';
 import { RecordingNetwork } from './recording-network.ts';
 import { someRequest } from './some-requests.ts';
-import type { SomeNode } from './virtual-node.ts';
-import { VirtualWorld } from './virtual-node.ts';
+import { type SomeNode, VirtualWorld } from './virtual-node.ts';
 
 const FIRST_VOTERS: readonly NodeId[] = [1, 2, 3];
 const LATE_MEMBER: NodeId = 4;

@@ -1,8 +1,7 @@
 /** The codec of an application, which also writes down what it encodes. */
 import type { Codec } from '../../../packages/consensus/src/ports/codec.ts';
 import type { Recording } from './recording.ts';
-import type { SomeRequest } from './some-requests.ts';
-import { SOME_CODEC } from './some-requests.ts';
+import { SOME_CODEC, type SomeRequest } from './some-requests.ts';
 
 export function recordingCodec(recording: Recording): Codec<SomeRequest, unknown> {
   return {

@@ -14,8 +14,7 @@ import { addressOf } from '../../../packages/testing/src/simulated/network/addre
 import { SimFabric } from '../../../packages/testing/src/simulated/network/sim-fabric.ts';
 import { SimNetwork } from '../../../packages/testing/src/simulated/network/sim-network.ts';
 import { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
-import type { SomeRequest } from './some-requests.ts';
-import { applySome } from './some-requests.ts';
+import { applySome, type SomeRequest } from './some-requests.ts';
 
 export type SomeNode = ConsensusNode<SomeRequest, unknown>;
 

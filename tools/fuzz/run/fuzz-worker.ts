@@ -2,10 +2,8 @@
 import process from 'node:process';
 import { parentPort, workerData } from 'node:worker_threads';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import type { FuzzNews, FuzzWork } from './fuzz-job.ts';
-import { PROGRESS } from './fuzz-job.ts';
-import type { FuzzTarget, TryFrame } from './target.ts';
-import { Finding } from './target.ts';
+import { type FuzzNews, type FuzzWork, PROGRESS } from './fuzz-job.ts';
+import { Finding, type FuzzTarget, type TryFrame } from './target.ts';
 
 /** The whole process; usual is a third of it. */
 const MEMORY_MAX_MIB = 1024;

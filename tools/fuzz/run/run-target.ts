@@ -1,7 +1,6 @@
 /** Runs a target in a thread of its own: one that hangs, or takes too much memory, is found as well as one that throws. */
 import { Worker } from 'node:worker_threads';
-import type { FuzzJob, FuzzNews, FuzzWork } from './fuzz-job.ts';
-import { PROGRESS } from './fuzz-job.ts';
+import { type FuzzJob, type FuzzNews, type FuzzWork, PROGRESS } from './fuzz-job.ts';
 
 export interface TargetResult {
   readonly refused: number;

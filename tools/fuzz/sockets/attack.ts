@@ -2,12 +2,10 @@
 import { once } from 'node:events';
 import type { Duplex } from 'node:stream';
 import { FrameReader } from '../../../packages/consensus/src/codec/peer-frame.ts';
-import type { Introduction } from '../../../packages/consensus/src/ports/network.ts';
-import { envelopeTo } from '../../../packages/consensus/src/ports/network.ts';
+import { envelopeTo, type Introduction } from '../../../packages/consensus/src/ports/network.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { FrameOutcome } from '../run/target.ts';
-import type { Target } from './hostile-line.ts';
-import { openStream } from './hostile-line.ts';
+import { openStream, type Target } from './hostile-line.ts';
 
 export interface Victim {
   readonly target: Target;

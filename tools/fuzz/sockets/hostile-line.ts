@@ -1,7 +1,6 @@
 /** Calls a node over its port as anybody can who may connect: it says by itself all that one must know to open a stream. */
 import { once } from 'node:events';
-import type { ClientRequest, IncomingMessage } from 'node:http';
-import { request } from 'node:http';
+import { type ClientRequest, type IncomingMessage, request } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { decodeIntroduction } from '../../../packages/consensus/src/codec/introduction-bytes.ts';
 import { nodeHeaders, ROUTES, STREAM_PROTOCOL, toHeaders } from '../../../packages/consensus/src/network/http/wire.ts';

@@ -1,7 +1,6 @@
 /** Runs many seeds, in several processes at a time. */
 import { inParallel } from '../../shared/in-parallel.ts';
-import type { WorkerPoolOptions } from '../../shared/worker-pool.ts';
-import { WorkerPool } from '../../shared/worker-pool.ts';
+import { WorkerPool, type WorkerPoolOptions } from '../../shared/worker-pool.ts';
 import type { SimOptions } from '../run/sim-options.ts';
 import type { SeedSummary } from './seed-summary.ts';
 import type { SeedCommands } from './worker.ts';

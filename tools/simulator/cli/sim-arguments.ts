@@ -2,11 +2,9 @@
 import { readFileSync } from 'node:fs';
 import { decimal, flag, integer, readArguments, text } from '../../shared/arguments.ts';
 import { UsageError } from '../../shared/usage-error.ts';
-import type { SimOptions } from '../run/sim-options.ts';
-import { DEFAULT_DURATION_MS } from '../run/sim-options.ts';
+import { DEFAULT_DURATION_MS, type SimOptions } from '../run/sim-options.ts';
 import { checkQuorumLeft, parseSchedule, ScheduleError } from '../schedule/check-schedule.ts';
-import type { FaultKind } from '../schedule/fault-item.ts';
-import { DESTRUCTIVE_KINDS, FAULT_KINDS } from '../schedule/fault-item.ts';
+import { DESTRUCTIVE_KINDS, FAULT_KINDS, type FaultKind } from '../schedule/fault-item.ts';
 
 export const HELP: string = `Runs simulated clusters, one seed after the other, and checks that they keep what Raft promises.
 

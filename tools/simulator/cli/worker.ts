@@ -3,8 +3,7 @@ import process from 'node:process';
 import { answerCommands } from '../../shared/channel.ts';
 import type { SimOptions } from '../run/sim-options.ts';
 import { runGuarded } from './run-guarded.ts';
-import type { SeedSummary } from './seed-summary.ts';
-import { summaryOf } from './seed-summary.ts';
+import { type SeedSummary, summaryOf } from './seed-summary.ts';
 
 export type SeedCommands = {
   /** `cpuMs`: what the run cost, in ms of a processor. */

@@ -4,8 +4,7 @@ import type { SeededRandom } from '../../../packages/testing/src/seeded-random.t
 import type { Timeline } from '../../../packages/testing/src/simulated/time/timeline.ts';
 import type { KvOperation, KvRequest } from '../kv/kv-types.ts';
 import type { ReadLevel, SettledCall } from '../observation/client-call.ts';
-import type { SimSettings } from '../settings.ts';
-import { timeUnitMs } from '../settings.ts';
+import { type SimSettings, timeUnitMs } from '../settings.ts';
 import type { SimNode } from '../world/sim-node.ts';
 import type { CallPlan, ClientCalls } from './client-calls.ts';
 

@@ -1,7 +1,15 @@
 /** What a request does to the state: the same on every node and in the reference. */
 import type { LogId } from '../../../packages/consensus/src/core/ids.ts';
-import type { KvRequest, KvResponse, KvState, KvValue } from './kv-types.ts';
-import { DIGEST_KEY, RECORD_KEY, THREW, WRONG_KEY } from './kv-types.ts';
+import {
+  DIGEST_KEY,
+  type KvRequest,
+  type KvResponse,
+  type KvState,
+  type KvValue,
+  RECORD_KEY,
+  THREW,
+  WRONG_KEY,
+} from './kv-types.ts';
 
 export interface KvApplyContext {
   readonly logId: LogId;

@@ -21,8 +21,7 @@ import type {
 import type { StateDisk } from '../../../packages/testing/src/simulated/disk/state-disk.ts';
 import { applyKv, listOf } from './apply-kv.ts';
 import { kvCodec } from './kv-codec.ts';
-import type { KvRequest, KvResponse, KvState, KvValue } from './kv-types.ts';
-import { isListKey, RECORD_KEY } from './kv-types.ts';
+import { isListKey, type KvRequest, type KvResponse, type KvState, type KvValue, RECORD_KEY } from './kv-types.ts';
 
 const CODEC_ID = 'simulator-durable-kv/1';
 

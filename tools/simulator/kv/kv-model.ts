@@ -2,12 +2,10 @@
 import { assertNever } from '../../../packages/consensus/src/core/invariants.ts';
 import { checkLinearizability } from '../../../packages/testing/src/linearizability/check-linearizability.ts';
 import type { CheckResult } from '../../../packages/testing/src/linearizability/check-result.ts';
-import type { Model } from '../../../packages/testing/src/linearizability/model.ts';
-import { accepted, perKey, REFUSED } from '../../../packages/testing/src/linearizability/model.ts';
+import { accepted, type Model, perKey, REFUSED } from '../../../packages/testing/src/linearizability/model.ts';
 import type { Operation } from '../../../packages/testing/src/linearizability/operation.ts';
 import type { SettledCall, StartedCall } from '../observation/client-call.ts';
-import type { KvResponse } from './kv-types.ts';
-import { isListKey, THREW } from './kv-types.ts';
+import { isListKey, type KvResponse, THREW } from './kv-types.ts';
 
 /** What a call asks of its key. */
 export type KvInput =

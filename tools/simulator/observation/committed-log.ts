@@ -1,13 +1,16 @@
 /** The log that the cluster agreed on, and the state that follows from it: what every node is compared with. */
 import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
-import type { LogId, LogIndex, NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
-import { NO_LOG_ID } from '../../../packages/consensus/src/core/ids.ts';
+import {
+  type LogId,
+  type LogIndex,
+  NO_LOG_ID,
+  type NodeId,
+  type Term,
+} from '../../../packages/consensus/src/core/ids.ts';
 import type { StoredMembership } from '../../../packages/consensus/src/core/membership/membership.ts';
-import type { KvApplyContext } from '../kv/apply-kv.ts';
-import { applyKv, digestOf, KvRefusal, listOf } from '../kv/apply-kv.ts';
+import { applyKv, digestOf, type KvApplyContext, KvRefusal, listOf } from '../kv/apply-kv.ts';
 import { kvCodec } from '../kv/kv-codec.ts';
-import type { KvRequest, KvResponse, KvState } from '../kv/kv-types.ts';
-import { isListKey, THREW } from '../kv/kv-types.ts';
+import { isListKey, type KvRequest, type KvResponse, type KvState, THREW } from '../kv/kv-types.ts';
 import { SafetyViolation } from '../oracles/oracle.ts';
 import { SessionModel } from './session-model.ts';
 

@@ -1,9 +1,7 @@
 /** What a log store holds, as the sum of what was written to it. */
 import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
-import type { HardState } from '../../../packages/consensus/src/core/hard-state.ts';
-import { INITIAL_HARD_STATE } from '../../../packages/consensus/src/core/hard-state.ts';
-import type { LogId, LogIndex } from '../../../packages/consensus/src/core/ids.ts';
-import { isSameLogId, NO_LOG_ID } from '../../../packages/consensus/src/core/ids.ts';
+import { type HardState, INITIAL_HARD_STATE } from '../../../packages/consensus/src/core/hard-state.ts';
+import { isSameLogId, type LogId, type LogIndex, NO_LOG_ID } from '../../../packages/consensus/src/core/ids.ts';
 import type { LogStoreState } from '../../../packages/consensus/src/ports/log-store.ts';
 
 export type LogWrite =

@@ -1,8 +1,7 @@
 /** What was written to one disk: what is certainly on it, and what may be. Outlives the processes that write. */
 import { compareLogIds } from '../../../packages/consensus/src/core/ids.ts';
 import type { LogStoreState } from '../../../packages/consensus/src/ports/log-store.ts';
-import type { LogWrite } from './log-image.ts';
-import { LogImage } from './log-image.ts';
+import { LogImage, type LogWrite } from './log-image.ts';
 
 export class LogJournal {
   /** As the running process believes it to be. */

@@ -3,8 +3,7 @@
  * its own, which forgets nothing but what the thesis lets go.
  */
 import { isWrapped, unwrap } from '../../../packages/consensus/src/codec/session-bytes.ts';
-import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
-import { blankEntry, normalEntry } from '../../../packages/consensus/src/core/entry.ts';
+import { blankEntry, type Entry, normalEntry } from '../../../packages/consensus/src/core/entry.ts';
 
 interface KnownSession {
   readonly ttlMs: number;

@@ -8,8 +8,7 @@ import type {
   LogStoreState,
   StoreIdentity,
 } from '../../../packages/consensus/src/ports/log-store.ts';
-import type { LogWrite } from './log-image.ts';
-import { LogImage } from './log-image.ts';
+import { LogImage, type LogWrite } from './log-image.ts';
 
 export interface LogStoreWatcher {
   /** `found`: all that the store holds; `null` when some of it can't be read. */

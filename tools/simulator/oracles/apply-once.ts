@@ -3,8 +3,7 @@ import type { LogId, LogIndex, NodeId } from '../../../packages/consensus/src/co
 import { kvCodec } from '../kv/kv-codec.ts';
 import type { StartedCall } from '../observation/client-call.ts';
 import type { AppliedEntry, NodeView } from '../observation/node-view.ts';
-import type { Oracle, RestoredState } from './oracle.ts';
-import { check } from './oracle.ts';
+import { check, type Oracle, type RestoredState } from './oracle.ts';
 
 const PROPERTY = 'applied once, in order';
 

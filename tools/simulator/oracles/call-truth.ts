@@ -4,8 +4,7 @@
  */
 import type { SettledCall, StartedCall } from '../observation/client-call.ts';
 import type { CommittedLog } from '../observation/committed-log.ts';
-import type { Oracle } from './oracle.ts';
-import { check } from './oracle.ts';
+import { check, type Oracle } from './oracle.ts';
 
 const TRUTH = 'calls are answered truthfully';
 const ONCE = 'calls are answered once';

@@ -8,8 +8,7 @@ import type { SettledCall } from '../observation/client-call.ts';
 import type { CommittedLog } from '../observation/committed-log.ts';
 import type { LogWrite } from '../observation/log-image.ts';
 import type { NodeView } from '../observation/node-view.ts';
-import type { Oracle, RestoredState } from './oracle.ts';
-import { check } from './oracle.ts';
+import { check, type Oracle, type RestoredState } from './oracle.ts';
 
 const STORED = 'durable log';
 const SNAPSHOTS = 'snapshots follow the log';

@@ -5,8 +5,7 @@
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import type { NodeView } from '../observation/node-view.ts';
-import type { Oracle } from './oracle.ts';
-import { check } from './oracle.ts';
+import { check, type Oracle } from './oracle.ts';
 
 const PROPERTY = 'durable promises';
 

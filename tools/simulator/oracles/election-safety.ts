@@ -3,15 +3,12 @@
  * in it, also across restarts. A term begins with a candidate that votes for itself, never by asking (thesis §9.6), or with
  * somebody's claim; then it is not so far ahead that the terms come to their end.
  */
-import type { HardState } from '../../../packages/consensus/src/core/hard-state.ts';
-import { INITIAL_HARD_STATE } from '../../../packages/consensus/src/core/hard-state.ts';
-import type { NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
-import { COUNTER_MAX } from '../../../packages/consensus/src/core/ids.ts';
+import { type HardState, INITIAL_HARD_STATE } from '../../../packages/consensus/src/core/hard-state.ts';
+import { COUNTER_MAX, type NodeId, type Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import type { LogWrite } from '../observation/log-image.ts';
 import type { NodeView } from '../observation/node-view.ts';
-import type { Oracle } from './oracle.ts';
-import { check } from './oracle.ts';
+import { check, type Oracle } from './oracle.ts';
 import { holdsQuorum } from './own-quorum.ts';
 
 const LEADER = 'election safety';

@@ -1,8 +1,7 @@
 /** Leader append-only (§5.3, figure 3): a leader never overwrites or removes entries of its log, it only adds to them. */
 import type { LogIndex, NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { NodeView } from '../observation/node-view.ts';
-import type { Oracle } from './oracle.ts';
-import { check } from './oracle.ts';
+import { check, type Oracle } from './oracle.ts';
 
 const PROPERTY = 'leader append-only';
 

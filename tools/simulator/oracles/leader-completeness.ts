@@ -5,8 +5,7 @@
 import type { LogIndex, NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { CommittedLog } from '../observation/committed-log.ts';
 import type { CoreView, NodeView } from '../observation/node-view.ts';
-import type { Oracle } from './oracle.ts';
-import { check } from './oracle.ts';
+import { check, type Oracle } from './oracle.ts';
 
 const PROPERTY = 'leader completeness';
 const COMMIT_RULE = 'commit rule';

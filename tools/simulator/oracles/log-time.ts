@@ -5,8 +5,7 @@
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { LogWrite } from '../observation/log-image.ts';
 import type { NodeView } from '../observation/node-view.ts';
-import type { Oracle } from './oracle.ts';
-import { check } from './oracle.ts';
+import { check, type Oracle } from './oracle.ts';
 
 /** Clocks are compared by messages, which take a while. */
 const TOLERANCE_MS = 5000;

@@ -5,16 +5,14 @@
  * entry of its own term (thesis §4.1).
  */
 import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
-import type { LogId, NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
-import { isSameLogId } from '../../../packages/consensus/src/core/ids.ts';
+import { isSameLogId, type LogId, type NodeId, type Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { Membership, StoredMembership } from '../../../packages/consensus/src/core/membership/membership.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import type { CommittedLog } from '../observation/committed-log.ts';
 import { describeMembership } from '../observation/entries.ts';
 import type { LogWrite } from '../observation/log-image.ts';
 import type { CoreView, NodeView } from '../observation/node-view.ts';
-import type { Oracle } from './oracle.ts';
-import { check } from './oracle.ts';
+import { check, type Oracle } from './oracle.ts';
 import { doQuorumsMeet } from './own-quorum.ts';
 
 const PROPERTY = 'membership safety';

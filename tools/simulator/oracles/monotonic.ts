@@ -1,8 +1,7 @@
 /** Terms, commit indexes and applied indexes never go back (figure 2); terms on a disk not even across restarts. */
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { CoreView, NodeView } from '../observation/node-view.ts';
-import type { Oracle } from './oracle.ts';
-import { check } from './oracle.ts';
+import { check, type Oracle } from './oracle.ts';
 
 const PROPERTY = 'monotonic';
 

@@ -5,8 +5,7 @@
 import type { LogIndex } from '../../../packages/consensus/src/core/ids.ts';
 import type { SettledCall, StartedCall } from '../observation/client-call.ts';
 import type { CommittedLog } from '../observation/committed-log.ts';
-import type { Oracle } from './oracle.ts';
-import { check } from './oracle.ts';
+import { check, type Oracle } from './oracle.ts';
 
 const FRESH = 'reads are linearizable';
 const TRUE = 'reads are true';

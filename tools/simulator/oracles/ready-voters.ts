@@ -8,8 +8,7 @@ import type { Membership } from '../../../packages/consensus/src/core/membership
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import type { LogWrite } from '../observation/log-image.ts';
 import type { NodeView } from '../observation/node-view.ts';
-import type { Oracle } from './oracle.ts';
-import { check } from './oracle.ts';
+import { check, type Oracle } from './oracle.ts';
 
 const PROPERTY = 'new voters have caught up';
 

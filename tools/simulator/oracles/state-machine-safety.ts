@@ -10,8 +10,7 @@ import { describeMembership, isSameEntry } from '../observation/entries.ts';
 import type { KnownEntries } from '../observation/known-entries.ts';
 import type { LogImage } from '../observation/log-image.ts';
 import type { AppliedEntry, NodeView } from '../observation/node-view.ts';
-import type { Oracle, RestoredState } from './oracle.ts';
-import { check } from './oracle.ts';
+import { check, type Oracle, type RestoredState } from './oracle.ts';
 import { holdsQuorum } from './own-quorum.ts';
 
 const PROPERTY = 'state machine safety';

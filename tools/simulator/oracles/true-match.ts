@@ -4,8 +4,7 @@
  */
 import type { LogIndex, NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { NodeView, ProgressView } from '../observation/node-view.ts';
-import type { Oracle } from './oracle.ts';
-import { check } from './oracle.ts';
+import { check, type Oracle } from './oracle.ts';
 
 const PROPERTY = 'match indexes are true';
 

@@ -1,7 +1,6 @@
 /** Runs one seed from its start to its end. */
 
-import type { OptionNames } from '../../../packages/consensus/src/ports/option-names.ts';
-import { checkOptionNames } from '../../../packages/consensus/src/ports/option-names.ts';
+import { checkOptionNames, type OptionNames } from '../../../packages/consensus/src/ports/option-names.ts';
 import { violationText } from '../../../packages/testing/src/linearizability/render/violation-text.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { StandstillError } from '../../../packages/testing/src/simulated/time/timeline.ts';
@@ -11,15 +10,18 @@ import { checkCalls } from '../kv/kv-model.ts';
 import { checkQuorumLeft } from '../schedule/check-schedule.ts';
 import { Director } from '../schedule/director.ts';
 import { drawSchedule } from '../schedule/draw-schedule.ts';
-import type { FaultItem } from '../schedule/fault-item.ts';
-import { FAULT_KINDS } from '../schedule/fault-item.ts';
-import type { SimSettings } from '../settings.ts';
-import { drawSettings, timeUnitMs } from '../settings.ts';
+import { FAULT_KINDS, type FaultItem } from '../schedule/fault-item.ts';
+import { drawSettings, type SimSettings, timeUnitMs } from '../settings.ts';
 import { Operator } from '../world/operator.ts';
 import { SimCluster } from '../world/sim-cluster.ts';
 import { HealedPhase, LivenessFailure, StateMismatch } from './healed-phase.ts';
-import type { SimCounts, SimOptions, SimOutcome, SimResult } from './sim-options.ts';
-import { DEFAULT_DURATION_MS } from './sim-options.ts';
+import {
+  DEFAULT_DURATION_MS,
+  type SimCounts,
+  type SimOptions,
+  type SimOutcome,
+  type SimResult,
+} from './sim-options.ts';
 
 const SIM_OPTIONS: OptionNames<SimOptions> = {
   seed: true,

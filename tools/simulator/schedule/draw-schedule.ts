@@ -2,10 +2,17 @@
 
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { CLAIMS } from '../../../packages/testing/src/simulated/network/stranger.ts';
-import type { SimSettings } from '../settings.ts';
-import { timeUnitMs } from '../settings.ts';
-import type { FaultAction, FaultItem, FaultKind, LinkSelection, Target } from './fault-item.ts';
-import { DESTRUCTIVE_KINDS, FAULT_KINDS, HOSTILE_ACTS } from './fault-item.ts';
+import { type SimSettings, timeUnitMs } from '../settings.ts';
+import {
+  DESTRUCTIVE_KINDS,
+  FAULT_KINDS,
+  type FaultAction,
+  type FaultItem,
+  type FaultKind,
+  HOSTILE_ACTS,
+  type LinkSelection,
+  type Target,
+} from './fault-item.ts';
 
 export interface DrawOptions {
   readonly settings: SimSettings;

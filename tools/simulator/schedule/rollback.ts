@@ -5,8 +5,7 @@
  * otherwise. So the node reaches only that leader until it has answered one heartbeat. If the leader loses its
  * leadership first, the rollback is undone. The oracles stay strict throughout.
  */
-import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
-import { compareLogIds } from '../../../packages/consensus/src/core/ids.ts';
+import { compareLogIds, type NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Membership } from '../../../packages/consensus/src/core/membership/membership.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import type { LogImage } from '../observation/log-image.ts';

@@ -8,8 +8,7 @@ import { learnerIds, voterIds } from '../../../packages/consensus/src/core/membe
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { addressOf } from '../../../packages/testing/src/simulated/network/addresses.ts';
 import { timeUnitMs } from '../settings.ts';
-import type { NodeAnswer } from './call-node.ts';
-import { callNode } from './call-node.ts';
+import { callNode, type NodeAnswer } from './call-node.ts';
 import { manageItself } from './manage-itself.ts';
 import type { SimCluster } from './sim-cluster.ts';
 import type { KvNode, SimNode } from './sim-node.ts';

@@ -10,13 +10,10 @@ import { describeMessage } from '../../../packages/testing/src/simulated/network
 import { SimFabric } from '../../../packages/testing/src/simulated/network/sim-fabric.ts';
 import { Timeline } from '../../../packages/testing/src/simulated/time/timeline.ts';
 import { OracleBoard } from '../oracles/oracle-board.ts';
-import type { SimSettings } from '../settings.ts';
-import { drawNodeConfig } from '../settings.ts';
-import type { TraceSink } from '../trace.ts';
-import { Trace } from '../trace.ts';
+import { drawNodeConfig, type SimSettings } from '../settings.ts';
+import { Trace, type TraceSink } from '../trace.ts';
 import { OverheardMessages } from './overheard.ts';
-import type { SimNodeParts } from './sim-node.ts';
-import { SimNode } from './sim-node.ts';
+import { SimNode, type SimNodeParts } from './sim-node.ts';
 
 /** A process ended, or a call failed, in a way that nothing explains. */
 export interface UnexplainedFailure {

@@ -11,8 +11,7 @@ import type { ConsensusNode } from '../../../packages/consensus/src/node/consens
 import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
 import type { LogStoreState } from '../../../packages/consensus/src/ports/log-store.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import type { TailFault } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
-import { SimDisk } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
+import { SimDisk, type TailFault } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
 import { addressOf } from '../../../packages/testing/src/simulated/network/addresses.ts';
 import type { SimFabric } from '../../../packages/testing/src/simulated/network/sim-fabric.ts';
 import { SimNetwork } from '../../../packages/testing/src/simulated/network/sim-network.ts';

@@ -17,8 +17,15 @@ import type {
 } from '../../../packages/consensus/src/ports/state-machine.ts';
 import type { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
 import { digestOf, listOf, registerOf, stateHash } from '../kv/apply-kv.ts';
-import type { KvRequest, KvResponse, KvState, KvValue } from '../kv/kv-types.ts';
-import { isListKey, THREW, WRONG_KEY } from '../kv/kv-types.ts';
+import {
+  isListKey,
+  type KvRequest,
+  type KvResponse,
+  type KvState,
+  type KvValue,
+  THREW,
+  WRONG_KEY,
+} from '../kv/kv-types.ts';
 import type { AppliedEntry } from '../observation/node-view.ts';
 import type { RestoredState } from '../oracles/oracle.ts';
 

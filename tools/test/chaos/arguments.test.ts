@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { ChaosArguments } from '../../chaos/cli/arguments.ts';
-import { HELP, parseArguments } from '../../chaos/cli/arguments.ts';
+import { type ChaosArguments, HELP, parseArguments } from '../../chaos/cli/arguments.ts';
 import { EXIT_CODES } from '../../chaos/cli/exit-codes.ts';
 import { DEFAULT_FAULTS } from '../../chaos/nemesis/fault.ts';
 import { commandOf, worstOf } from '../../chaos/run/summary.ts';

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Operation } from 'zlayer-consensus-testing';
-import type { EndedCall } from '../../chaos/report/availability.ts';
 import {
   countIn,
   countSteps,
+  type EndedCall,
   endedCalls,
   longestGapMs,
   percentilesOf,

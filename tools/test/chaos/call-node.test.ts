@@ -1,11 +1,9 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import type { RequestListener, Server } from 'node:http';
-import { Agent, createServer } from 'node:http';
+import { Agent, createServer, type RequestListener, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { describe, test } from 'node:test';
-import type { CallOutcome } from '../../chaos/client/call-node.ts';
-import { callNode } from '../../chaos/client/call-node.ts';
+import { type CallOutcome, callNode } from '../../chaos/client/call-node.ts';
 import type { OperationAnswer, OperationRequest } from '../../chaos/client/operation.ts';
 
 const OPERATION: OperationRequest = {

@@ -2,8 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Operation } from 'zlayer-consensus-testing';
 import { checkLocks } from '../../chaos/locks/check-locks.ts';
-import type { LockInput } from '../../chaos/locks/lock-operation.ts';
-import { seenIn, seenWrites, textOf } from '../../chaos/locks/lock-operation.ts';
+import { type LockInput, seenIn, seenWrites, textOf } from '../../chaos/locks/lock-operation.ts';
 
 type LockOperation = Operation<LockInput, null>;
 

@@ -2,8 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { Member } from '../../chaos/cluster/member.ts';
 import { cutOf } from '../../chaos/nemesis/network-faults.ts';
-import type { Line } from '../../chaos/network/line.ts';
-import { CLEAR, LineTable, linesAmong, linesBetween } from '../../chaos/network/line.ts';
+import { CLEAR, type Line, LineTable, linesAmong, linesBetween } from '../../chaos/network/line.ts';
 
 const FIVE = [3, 1, 0, 4, 2].map((place) => new Member(place));
 

@@ -1,9 +1,7 @@
 /** A node behind a proxy, and peers that talk to it: for the tests of the proxy. */
 import { once } from 'node:events';
-import type { AddressInfo, Server, Socket } from 'node:net';
-import { connect, createServer } from 'node:net';
-import type { LineCondition } from '../../chaos/network/line.ts';
-import { CLEAR } from '../../chaos/network/line.ts';
+import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
+import { CLEAR, type LineCondition } from '../../chaos/network/line.ts';
 import { LinkProxy } from '../../chaos/network/link-proxy.ts';
 
 const HOST = '127.0.0.1';

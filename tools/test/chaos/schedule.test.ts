@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import type { FaultName } from '../../chaos/nemesis/fault.ts';
-import { DEFAULT_FAULTS, FAULTS } from '../../chaos/nemesis/fault.ts';
+import { DEFAULT_FAULTS, FAULTS, type FaultName } from '../../chaos/nemesis/fault.ts';
 import { describeFault, makeSchedule } from '../../chaos/nemesis/schedule.ts';
 
 const nemeses = fc.subarray([...DEFAULT_FAULTS], { minLength: 1 });

@@ -5,8 +5,7 @@ import { logCrashes } from '../../crash/log/log-crashes.ts';
 import { installCrashes } from '../../crash/nodes/install-crashes.ts';
 import { nodeCrashes } from '../../crash/nodes/node-crashes.ts';
 import { snapshotCrashes } from '../../crash/snapshots/snapshot-crashes.ts';
-import type { CrashRunOptions } from '../../crash/support/crash-run.ts';
-import { runCrashPoints } from '../../crash/support/crash-run.ts';
+import { type CrashRunOptions, runCrashPoints } from '../../crash/support/crash-run.ts';
 
 interface Killed extends Omit<CrashRunOptions, 'fromSeed'> {
   /** As otherwise the kills came too early to show anything. */

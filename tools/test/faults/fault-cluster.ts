@@ -8,8 +8,7 @@ import type { ConsensusNode } from '../../../packages/consensus/src/node/consens
 import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
 import type { NodeEvent } from '../../../packages/consensus/src/runtime/report/events.ts';
 import { MemStateMachine } from '../../../packages/consensus/src/storage/memory/index.ts';
-import type { Watched } from '../../../packages/consensus/test/support/fake-node.ts';
-import { watch } from '../../../packages/consensus/test/support/fake-node.ts';
+import { type Watched, watch } from '../../../packages/consensus/test/support/fake-node.ts';
 import { FakeTime } from '../../../packages/consensus/test/support/fake-time.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { FaultDisk } from './fault-disk.ts';

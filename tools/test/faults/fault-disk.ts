@@ -7,8 +7,12 @@ import { SPARE_NAME } from '../../../packages/consensus/src/storage/log-files/se
 import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshot-files/file-snapshot-store.ts';
 import { damagedSegment } from '../../../packages/consensus/test/storage/log-files/damaged-segment.ts';
 import type { LogStoreDamage } from '../../../packages/testing/src/conformance/log-store-place.ts';
-import type { DiskFault, DiskFaults, DiskOperation } from '../../../packages/testing/src/simulated/disk/disk-faults.ts';
-import { systemError } from '../../../packages/testing/src/simulated/disk/disk-faults.ts';
+import {
+  type DiskFault,
+  type DiskFaults,
+  type DiskOperation,
+  systemError,
+} from '../../../packages/testing/src/simulated/disk/disk-faults.ts';
 import { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-file-system.ts';
 
 const SNAPSHOTS = '/node/snapshots';

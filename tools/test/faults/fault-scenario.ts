@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import type { ConsensusConfig } from '../../../packages/consensus/src/config.ts';
 import { FatalError } from '../../../packages/consensus/src/errors.ts';
-import type { FaultMember } from './fault-cluster.ts';
-import { causesOf, FaultCluster } from './fault-cluster.ts';
+import { causesOf, FaultCluster, type FaultMember } from './fault-cluster.ts';
 
 export type FaultRole = 'leader' | 'follower';
 

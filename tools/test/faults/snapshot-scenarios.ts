@@ -1,7 +1,6 @@
 /** What can happen to the disk of the snapshots. */
 import type { FaultCluster, FaultMember } from './fault-cluster.ts';
-import type { DiskCall } from './fault-disk.ts';
-import { FaultDisk } from './fault-disk.ts';
+import { type DiskCall, FaultDisk } from './fault-disk.ts';
 import type { FaultScenario, FaultSeen } from './fault-scenario.ts';
 import { restart } from './log-scenarios.ts';
 

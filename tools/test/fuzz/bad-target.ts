@@ -1,6 +1,5 @@
 /** A target of which some frames go wrong, each in its own way. */
-import type { FuzzTarget } from '../../fuzz/run/target.ts';
-import { Finding } from '../../fuzz/run/target.ts';
+import { Finding, type FuzzTarget } from '../../fuzz/run/target.ts';
 
 /** The frame that is tried last, by what is wrong with it. */
 export const BAD_SEEDS = { throws: 1, hangs: 2, hoards: 3 } as const;

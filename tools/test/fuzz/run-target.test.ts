@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { TargetResult } from '../../fuzz/run/run-target.ts';
-import { runTarget } from '../../fuzz/run/run-target.ts';
+import { runTarget, type TargetResult } from '../../fuzz/run/run-target.ts';
 import { TARGETS } from '../../fuzz/targets.ts';
 import { BAD_SEEDS } from './bad-target.ts';
 

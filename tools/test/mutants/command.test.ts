@@ -5,8 +5,7 @@ import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { MUTANTS } from '../../mutants/all-mutants.ts';
 import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
 

@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { HuntResult } from '../../mutants/hunt.ts';
-import type { Mutant } from '../../mutants/mutant.ts';
-import { countsAsCaught } from '../../mutants/mutant.ts';
+import { countsAsCaught, type Mutant } from '../../mutants/mutant.ts';
 import { resultLine, stalePinLine } from '../../mutants/result-text.ts';
 import type { SeedSummary } from '../../simulator/cli/seed-summary.ts';
 

@@ -3,14 +3,11 @@
  * have `zlayer-consensus/client`.
  */
 import { readFile } from 'node:fs/promises';
-import type { ErrorCode } from '../index.ts';
-import { ConsensusError, ERROR_CODES, IndeterminateError } from '../index.ts';
+import { ConsensusError, ERROR_CODES, type ErrorCode, IndeterminateError } from '../index.ts';
 import type { ClusterStatus, StatusUpdate } from '../operations/index.ts';
 import { backgroundTimers, systemTimers } from '../system/system-ports.ts';
-import type { Arguments, OptionSpec } from './arguments.ts';
-import { UsageError } from './arguments.ts';
-import type { Certificates, NodeRequest } from './ask-node.ts';
-import { askNode } from './ask-node.ts';
+import { type Arguments, type OptionSpec, UsageError } from './arguments.ts';
+import { askNode, type Certificates, type NodeRequest } from './ask-node.ts';
 
 /** Of all commands for running clusters. */
 export const CLUSTER_OPTIONS: readonly OptionSpec[] = Object.freeze([

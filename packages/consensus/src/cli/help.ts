@@ -1,6 +1,5 @@
 /** The help of the program and of its commands. */
-import type { OptionSpec } from './arguments.ts';
-import { COMMON_OPTIONS } from './arguments.ts';
+import { COMMON_OPTIONS, type OptionSpec } from './arguments.ts';
 import type { Command } from './command.ts';
 import { indented, table, wrapped } from './layout.ts';
 

@@ -2,8 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { ConsensusError } from '../index.ts';
 import { Arguments, UsageError } from './arguments.ts';
-import type { Command } from './command.ts';
-import { EXIT_CODES } from './command.ts';
+import { type Command, EXIT_CODES } from './command.ts';
 import { backupCommand } from './commands/backup.ts';
 import {
   acceptClockJumpCommand,

@@ -2,8 +2,7 @@
 import type { InspectedEntry, StorageReport } from '../offline/index.ts';
 import { MEMBER_HEADINGS } from './backup-text.ts';
 import { findingsText } from './findings-text.ts';
-import type { Row } from './layout.ts';
-import { countOf, countText, headedTable, indented, table } from './layout.ts';
+import { countOf, countText, headedTable, indented, type Row, table } from './layout.ts';
 import { payloadText } from './payload-text.ts';
 import { checksumText, membershipRows, positionText, sizeText, timeText, votersText } from './values.ts';
 

@@ -1,8 +1,15 @@
 /** Gets a call answered by any node that can, within the caller's deadline. */
 import { fromRemoteFailure } from '../codec/remote-error.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
-import type { BusyError, CompactedError, NotLeaderError, UnreachableError } from '../errors.ts';
-import { ConsensusError, IndeterminateError, TimeoutError } from '../errors.ts';
+import {
+  type BusyError,
+  type CompactedError,
+  ConsensusError,
+  IndeterminateError,
+  type NotLeaderError,
+  TimeoutError,
+  type UnreachableError,
+} from '../errors.ts';
 import type { PendingOptions } from '../group/calls.ts';
 import { abortable } from '../network/http/abortable.ts';
 import type { ClusterCall } from '../node/cluster-calls.ts';

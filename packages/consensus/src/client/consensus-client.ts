@@ -2,26 +2,25 @@
 import { encodeForSession } from '../codec/session-bytes.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { PendingOptions } from '../group/calls.ts';
-import type { AppliedRequest, ChangesOptions } from '../node/applied-requests.ts';
-import { appliedRequests } from '../node/applied-requests.ts';
+import { type AppliedRequest, appliedRequests, type ChangesOptions } from '../node/applied-requests.ts';
 import type { ClusterStatus } from '../node/cluster-status.ts';
 import type { ReadOptions } from '../node/reader.ts';
-import type { ChangeArgs, ChangeName } from '../ports/change-call.ts';
-import { changeCall } from '../ports/change-call.ts';
-import type { OptionNames } from '../ports/option-names.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
+import { type ChangeArgs, type ChangeName, changeCall } from '../ports/change-call.ts';
+import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
 import type { TraceCarrier, Tracing } from '../ports/tracing.ts';
-import type { CallOptions } from '../raft/call-options.ts';
-import { CALL_OPTIONS, NO_OPTIONS, pendingOptions } from '../raft/call-options.ts';
+import { CALL_OPTIONS, type CallOptions, NO_OPTIONS, pendingOptions } from '../raft/call-options.ts';
 import type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from '../raft/members.ts';
 import type { ChangeMembershipOptions } from '../raft/raft-calls.ts';
-import type { SessionAnswer, SessionOptions } from '../session/session.ts';
-import { DEFAULT_SESSION_TTL_MS, SESSION_OPTIONS, Session } from '../session/session.ts';
-import type { Answered, Freshness } from './asker.ts';
-import { Asker, closedError } from './asker.ts';
+import {
+  DEFAULT_SESSION_TTL_MS,
+  SESSION_OPTIONS,
+  Session,
+  type SessionAnswer,
+  type SessionOptions,
+} from '../session/session.ts';
+import { type Answered, Asker, closedError, type Freshness } from './asker.ts';
 import { askNow, askPiece } from './changes.ts';
-import type { ClientOptions, ClientParts } from './options.ts';
-import { resolveClientOptions } from './options.ts';
+import { type ClientOptions, type ClientParts, resolveClientOptions } from './options.ts';
 
 /** The options of `ask`. */
 export interface AskOptions extends CallOptions {

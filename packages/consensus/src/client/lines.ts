@@ -2,8 +2,14 @@
 import { DEFAULT_CONFIG } from '../config.ts';
 import { NoClusterError, PeerRefusedError, ProtocolError, UnreachableError } from '../errors.ts';
 import { hasTakenOver } from '../ports/cluster-id.ts';
-import type { InboundHandler, Introduction, LocalIdentity, PeerConnection, PeerEvents } from '../ports/network.ts';
-import { clientId } from '../ports/network.ts';
+import {
+  clientId,
+  type InboundHandler,
+  type Introduction,
+  type LocalIdentity,
+  type PeerConnection,
+  type PeerEvents,
+} from '../ports/network.ts';
 import type { ClientParts } from './options.ts';
 
 type LinesParts = Pick<ClientParts, 'network' | 'random' | 'timers' | 'clusterName'>;

@@ -1,6 +1,5 @@
 /** Reads what `ByteWriter` wrote, and trusts nothing: every length and every value is checked before it is used. */
-import type { LogId, NodeId } from '../core/ids.ts';
-import { isNodeId, logId } from '../core/ids.ts';
+import { isNodeId, type LogId, logId, type NodeId } from '../core/ids.ts';
 import type { MakeError } from './make-error.ts';
 
 const TWO_TO_32 = 0x1_0000_0000;

@@ -1,6 +1,5 @@
 /** Writes integers, strings and bytes one after the other, little-endian, into a buffer that grows. */
-import type { LogId, NodeId } from '../core/ids.ts';
-import { isCounter, isNodeId } from '../core/ids.ts';
+import { isCounter, isNodeId, type LogId, type NodeId } from '../core/ids.ts';
 
 const TWO_TO_32 = 0x1_0000_0000;
 

@@ -3,25 +3,23 @@
  * of clients and their answers. All of it is sealed (`sealed-bytes.ts`); all decoders throw a `ProtocolError` for
  * anything but whole, undamaged bytes.
  */
-import type { LogId } from '../core/ids.ts';
-import { COUNTER_MAX } from '../core/ids.ts';
-import type {
-  Envelope,
-  LocalIdentity,
-  PeerRequest,
-  PeerResponse,
-  RemoteFailure,
-  SnapshotHeader,
-  StateChecksum,
+import { COUNTER_MAX, type LogId } from '../core/ids.ts';
+import {
+  type Envelope,
+  type LocalIdentity,
+  type PeerRequest,
+  type PeerResponse,
+  PLACED_MAX,
+  type RemoteFailure,
+  type SnapshotHeader,
+  type StateChecksum,
 } from '../ports/network.ts';
-import { PLACED_MAX } from '../ports/network.ts';
 import type { ByteReader } from './byte-reader.ts';
 import type { ByteWriter } from './byte-writer.ts';
 import { protocolErrorIn } from './make-error.ts';
 import { readJson, writeJson } from './membership-bytes.ts';
 import { decodeMessage, encodeMessage } from './message-bytes.ts';
-import type { SealedKind } from './sealed-bytes.ts';
-import { beginSealed, openSealed, seal } from './sealed-bytes.ts';
+import { beginSealed, openSealed, type SealedKind, seal } from './sealed-bytes.ts';
 import { readSnapshotMeta, readStoredSnapshot, writeSnapshotMeta, writeStoredSnapshot } from './snapshot-meta-bytes.ts';
 
 /** Numbers are never reused. */

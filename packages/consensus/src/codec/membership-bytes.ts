@@ -7,8 +7,7 @@
  *   nodes: u32, each   id: u64 | addr | instanceId | metadata? as JSON text      ascending
  * ```
  */
-import type { NodeId } from '../core/ids.ts';
-import { isNodeId } from '../core/ids.ts';
+import { isNodeId, type NodeId } from '../core/ids.ts';
 import type { BasicNode, JsonValue, Membership, StoredMembership } from '../core/membership/membership.ts';
 import { SerializationError } from '../errors.ts';
 import { ByteReader } from './byte-reader.ts';

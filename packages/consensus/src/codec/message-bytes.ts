@@ -4,15 +4,12 @@
  * ends before them.
  */
 import type { Entry } from '../core/entry.ts';
-import type { LogId } from '../core/ids.ts';
-import { COUNTER_MAX } from '../core/ids.ts';
+import { COUNTER_MAX, type LogId } from '../core/ids.ts';
 import type { AppendRequest, AppendResponse, HeartbeatRequest, Message, PreVoteResponse } from '../core/message.ts';
-import type { ByteReader } from './byte-reader.ts';
-import { u32At } from './byte-reader.ts';
+import { type ByteReader, u32At } from './byte-reader.ts';
 import type { ByteWriter } from './byte-writer.ts';
 import { crcIn } from './crc.ts';
-import type { MakeError } from './make-error.ts';
-import { protocolErrorIn } from './make-error.ts';
+import { type MakeError, protocolErrorIn } from './make-error.ts';
 import { crcOfRecords, decodeEntries, encodeEntries } from './record.ts';
 import { beginSealed, openSealed, SEAL_BYTES, seal } from './sealed-bytes.ts';
 

@@ -3,8 +3,7 @@ import { SerializationError } from '../errors.ts';
 import type { Codec } from '../ports/codec.ts';
 import { ByteSlabs } from './byte-slabs.ts';
 import { errorOfFields, fieldsOfError } from './error-response.ts';
-import type { ValueRules } from './value-format.ts';
-import { REQUEST_RULES, VALUE_RULES } from './value-format.ts';
+import { REQUEST_RULES, VALUE_RULES, type ValueRules } from './value-format.ts';
 import { ValueReader } from './value-reader.ts';
 import { ValueFault, ValueWriter } from './value-writer.ts';
 

@@ -12,14 +12,12 @@
  * The first five bytes mean this in all versions, for ever. The checksum comes first so that it is one call over one
  * range.
  */
-import type { Entry, EntryKind } from '../core/entry.ts';
-import { blankEntry, membershipEntry, normalEntry, partsOf } from '../core/entry.ts';
+import { blankEntry, type Entry, type EntryKind, membershipEntry, normalEntry, partsOf } from '../core/entry.ts';
 import { logId } from '../core/ids.ts';
 import { u32At } from './byte-reader.ts';
 import { putCounter, putU32 } from './byte-writer.ts';
 import { crcIn, joinCrcs, noteCrc } from './crc.ts';
-import type { MakeError } from './make-error.ts';
-import { corruptionErrorIn } from './make-error.ts';
+import { corruptionErrorIn, type MakeError } from './make-error.ts';
 import { decodeMembership, encodeMembership } from './membership-bytes.ts';
 import { hex } from './sealed-bytes.ts';
 

@@ -1,9 +1,7 @@
 /** Errors across the network: what a peer threw comes out at the other end as an error of the same kind. */
-import type { LogId, NodeId } from '../core/ids.ts';
-import { isCounter, isNodeId, logId, NO_LOG_ID } from '../core/ids.ts';
+import { isCounter, isNodeId, type LogId, logId, NO_LOG_ID, type NodeId } from '../core/ids.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
 import type { ErrorCode } from '../error-codes.ts';
-import type { LeaderNode, PeerRefusal, ThrownError } from '../errors.ts';
 import {
   ApplyFailedError,
   BusyError,
@@ -11,16 +9,19 @@ import {
   ConsensusError,
   IndeterminateError,
   InvalidRequestError,
+  type LeaderNode,
   LeaseExpiredError,
   NoSpaceError,
   NotLeaderError,
   PayloadTooLargeError,
+  type PeerRefusal,
   PeerRefusedError,
   ProtocolError,
   QuorumNotEnoughError,
   SerializationError,
   SessionExpiredError,
   SnapshotError,
+  type ThrownError,
   TimeoutError,
   TransferError,
   UnauthenticatedError,

@@ -17,8 +17,7 @@ import { SerializationError } from '../errors.ts';
 import type { Codec } from '../ports/codec.ts';
 import { ByteReader, u32At } from './byte-reader.ts';
 import { putCounter } from './byte-writer.ts';
-import type { ValueCodec } from './msgpack-codec.ts';
-import { requestCodecOf } from './msgpack-codec.ts';
+import { requestCodecOf, type ValueCodec } from './msgpack-codec.ts';
 
 type AnyCodec = Codec<unknown, unknown>;
 

@@ -2,8 +2,7 @@
 import { Buffer, isUtf8 } from 'node:buffer';
 import { SerializationError } from '../errors.ts';
 import { textIn } from './text-bytes.ts';
-import type { ValueRules } from './value-format.ts';
-import { EXT, MEMORY_TYPES } from './value-format.ts';
+import { EXT, MEMORY_TYPES, type ValueRules } from './value-format.ts';
 
 /** Names of fields up to this length are kept: most are met again and again. */
 const CACHED_NAME = 24;

@@ -2,8 +2,7 @@
 
 import { ObjectIds } from './object-ids.ts';
 import { bytesOf, containerTypeOf, extraFieldOf, Holes, hasHoles, itemsAndHoles, nameOfClass } from './plain-data.ts';
-import type { ContainerType, ValueRules } from './value-format.ts';
-import { EXT, MEMORY_TYPES } from './value-format.ts';
+import { type ContainerType, EXT, MEMORY_TYPES, type ValueRules } from './value-format.ts';
 import { describePath } from './value-path.ts';
 
 /** A text of so many characters is written character by character: that is faster than a call of a native function. */

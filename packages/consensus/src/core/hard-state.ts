@@ -1,6 +1,5 @@
 /** What must be on disk before a node speaks of it (§5, figure 2). */
-import type { LogId, NodeId, Term } from './ids.ts';
-import { COUNTER_MAX, compareLogIds, logId } from './ids.ts';
+import { COUNTER_MAX, compareLogIds, type LogId, logId, type NodeId, type Term } from './ids.ts';
 
 /** One atomic record: a term without its vote would let a node vote twice. A promise binds like a vote. */
 export interface HardState {

@@ -1,7 +1,6 @@
 /** Collects the effects of one batch: a single persist for all that must be durable, then the rest in order. */
 import type { Effect, OutgoingMessage } from './effect.ts';
-import type { Entry } from './entry.ts';
-import { joinEntries } from './entry.ts';
+import { type Entry, joinEntries } from './entry.ts';
 import type { HardState } from './hard-state.ts';
 import type { LogIndex, NodeId } from './ids.ts';
 import type { DurableLog } from './log/durable-log.ts';

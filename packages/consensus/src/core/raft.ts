@@ -21,8 +21,7 @@ import { abandonTransfer, advanceTransfer, handleTransfer } from './handler/tran
 import type { LogId, LogIndex, NodeId } from './ids.ts';
 import { createState } from './initial-state.ts';
 import type { Input, StepTime } from './input.ts';
-import type { Watermark } from './invariants.ts';
-import { assertNever, checkState } from './invariants.ts';
+import { assertNever, checkState, type Watermark } from './invariants.ts';
 import { sendCommitNotices, startRound } from './leader/heartbeat-round.ts';
 import type { Leader } from './leader/leader.ts';
 import { leaseUntilMs, quorumContactMs } from './leader/lease.ts';
@@ -40,8 +39,7 @@ import { acceptClockJump, clockSkewMs } from './role/log-time.ts';
 import { isOnlyLeader } from './role/only-leader.ts';
 import { isLeaderLive } from './role/own-role.ts';
 import type { InitialState } from './state.ts';
-import type { PeerStatus } from './status.ts';
-import { peersOf, Status } from './status.ts';
+import { type PeerStatus, peersOf, Status } from './status.ts';
 
 /** The inputs that come from the runtime's loops or from the user, other than requests. */
 type ControlInput = Extract<

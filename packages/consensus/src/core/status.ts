@@ -1,6 +1,5 @@
 /** The view of the core on which the rest of the library bases its decisions. */
-import type { LogId, LogIndex, NodeId, Term } from './ids.ts';
-import { logId } from './ids.ts';
+import { type LogId, type LogIndex, logId, type NodeId, type Term } from './ids.ts';
 import type { Leader } from './leader/leader.ts';
 import type { ProgressState } from './leader/progress.ts';
 import type { StoredMembership } from './membership/membership.ts';

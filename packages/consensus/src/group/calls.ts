@@ -8,8 +8,7 @@ import { BusyError, ConsensusError, IndeterminateError, TimeoutError } from '../
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { Backlog, CallerPlace, Waiting } from './backlog.ts';
-import type { Awaited } from './call.ts';
-import { Call } from './call.ts';
+import { type Awaited, Call } from './call.ts';
 import { Deadlines } from './deadlines.ts';
 import { IndexQueue } from './index-queue.ts';
 import type { LeaderHint } from './refusal-error.ts';

@@ -14,15 +14,13 @@ import type { Clock, Timers } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { Random } from '../ports/random.ts';
 import { DAMAGE_CURE } from '../ports/storage-failure.ts';
-import type { ApplyQueueParts } from './apply-queue.ts';
-import { ApplyQueue } from './apply-queue.ts';
+import { ApplyQueue, type ApplyQueueParts } from './apply-queue.ts';
 import { Backlog } from './backlog.ts';
 import { Calls } from './calls.ts';
 import { Changes } from './changes.ts';
 import { DurableGate } from './durable-gate.ts';
 import { Mailbox } from './mailbox.ts';
-import type { Proposal } from './proposals.ts';
-import { Proposals } from './proposals.ts';
+import { type Proposal, Proposals } from './proposals.ts';
 import { Reads } from './reads.ts';
 import type { LeaderHint } from './refusal-error.ts';
 

@@ -3,13 +3,11 @@
  * until this node applies what stands there.
  */
 import type { Effect } from '../core/effect.ts';
-import type { LogId, LogIndex } from '../core/ids.ts';
-import { logId, NO_LOG_ID } from '../core/ids.ts';
+import { type LogId, type LogIndex, logId, NO_LOG_ID } from '../core/ids.ts';
 import { NotLeaderError } from '../errors.ts';
 import type { Awaited, Call } from './call.ts';
 import type { Calls, PendingOptions } from './calls.ts';
-import type { LeaderHint } from './refusal-error.ts';
-import { refusalError } from './refusal-error.ts';
+import { type LeaderHint, refusalError } from './refusal-error.ts';
 import { SerialMap } from './serial-map.ts';
 import { UnclaimedResults } from './unclaimed-results.ts';
 

@@ -3,11 +3,11 @@ import type { NodeId } from '../core/ids.ts';
 import { assertNever } from '../core/invariants.ts';
 import type { BasicNode } from '../core/membership/membership.ts';
 import type { MembershipRefusal, ProposalRefusal, ReadRefusal, TransferRefusal } from '../core/refusal.ts';
-import type { ConsensusError } from '../errors.ts';
 import {
   AlreadyInitializedError,
   BusyError,
   ChangeInProgressError,
+  type ConsensusError,
   LeaseExpiredError,
   MembershipError,
   NotLeaderError,

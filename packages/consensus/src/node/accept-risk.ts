@@ -1,8 +1,7 @@
 /** The two decisions that only an operator may make. Each is rejected unless the node is waiting for it. */
 import type { Input } from '../core/input.ts';
 import { NotLeaderError, ProtocolError } from '../errors.ts';
-import type { CallOptions } from '../raft/call-options.ts';
-import { pendingOptions } from '../raft/call-options.ts';
+import { type CallOptions, pendingOptions } from '../raft/call-options.ts';
 import { Wait } from '../raft/wait.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 

@@ -1,8 +1,7 @@
 /** What was applied, as an application reads it: the requests themselves, one after the other. */
 import type { Entry } from '../core/entry.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
-import type { OptionNames } from '../ports/option-names.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
+import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
 
 /** One that was applied, and where it stands in the log of every node. */
 export interface AppliedRequest<Request> {

@@ -2,15 +2,13 @@
 
 import { encodeEntries } from '../codec/record.ts';
 import { isWrapped } from '../codec/session-bytes.ts';
-import type { LogId, LogIndex } from '../core/ids.ts';
-import { isCounter } from '../core/ids.ts';
+import { isCounter, type LogId, type LogIndex } from '../core/ids.ts';
 import { ConsensusError, InvalidRequestError, NotLeaderError, ProtocolError } from '../errors.ts';
 import type { PendingOptions } from '../group/calls.ts';
 import type { ChangeCall } from '../ports/change-call.ts';
 import { thrownOf } from '../ports/failed-request.ts';
 import type { PeerRequest, PeerResponse } from '../ports/network.ts';
-import type { OptionNames } from '../ports/option-names.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
+import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
 import type { TraceCarrier } from '../ports/tracing.ts';
 import { checkFunction } from '../raft/arguments.ts';
 import type { CallBudget } from '../raft/call-options.ts';

@@ -2,14 +2,11 @@
 import type { JsonValue } from '../core/membership/membership.ts';
 import { ConsensusError } from '../errors.ts';
 import type { PendingOptions } from '../group/calls.ts';
-import type { ChangeArgs, ChangeCall, ChangeName } from '../ports/change-call.ts';
-import { changeCall } from '../ports/change-call.ts';
+import { type ChangeArgs, type ChangeCall, type ChangeName, changeCall } from '../ports/change-call.ts';
 import type { OptionNames } from '../ports/option-names.ts';
-import type { CallOptions } from '../raft/call-options.ts';
-import { CALL_OPTIONS, CallBudget } from '../raft/call-options.ts';
+import { CALL_OPTIONS, CallBudget, type CallOptions } from '../raft/call-options.ts';
 import { isCoreLeader } from '../raft/leadership.ts';
-import type { AddLearnerOptions, RemoveMemberOptions } from '../raft/members.ts';
-import { Members } from '../raft/members.ts';
+import { type AddLearnerOptions, Members, type RemoveMemberOptions } from '../raft/members.ts';
 import type { ChangeMembershipOptions } from '../raft/raft-calls.ts';
 import { retry } from '../raft/retry.ts';
 import { Trigger } from '../raft/trigger.ts';

@@ -3,8 +3,7 @@ import type { JsonValue } from '../core/membership/membership.ts';
 import { ConfigError, ConsensusError, TimeoutError } from '../errors.ts';
 import type { Introduction } from '../ports/network.ts';
 import type { OptionNames } from '../ports/option-names.ts';
-import type { Greeting } from '../raft/admission-check.ts';
-import { ownPeer, shakeHands } from '../raft/admission-check.ts';
+import { type Greeting, ownPeer, shakeHands } from '../raft/admission-check.ts';
 import { CALL_OPTIONS, CallBudget } from '../raft/call-options.ts';
 import { formCluster, isInitialized, lostStoreError } from '../raft/cluster-birth.ts';
 import { checkedMetadata } from '../raft/metadata.ts';
@@ -12,8 +11,7 @@ import { addressProblem } from '../raft/node-info.ts';
 import { news } from '../raft/retry.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 import type { RuntimeParts } from '../runtime/runtime-parts.ts';
-import type { PeerAnswer } from './founding-verdict.ts';
-import { judgeFounding } from './founding-verdict.ts';
+import { judgeFounding, type PeerAnswer } from './founding-verdict.ts';
 
 /** What the first voters must agree on, and how long to wait for them. */
 export interface FoundingOptions {

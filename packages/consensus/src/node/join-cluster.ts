@@ -1,7 +1,6 @@
 /** A node that asks by itself to become a member, wherever the cluster has its leader. */
 import type { NodeId } from '../core/ids.ts';
-import type { PeerRefusedError } from '../errors.ts';
-import { ConsensusError } from '../errors.ts';
+import { ConsensusError, type PeerRefusedError } from '../errors.ts';
 import type { AddLearnerOptions } from '../raft/members.ts';
 import { news } from '../raft/retry.ts';
 import type { Runtime } from '../runtime/runtime.ts';

@@ -5,8 +5,7 @@ import { whenAborted } from '../group/when-aborted.ts';
 import type { TimerHandle } from '../ports/clock.ts';
 import { isCoreLeader } from '../raft/leadership.ts';
 import type { Raft } from '../raft/raft.ts';
-import type { HealthReason } from '../runtime/report/health-reason.ts';
-import { HEALTH_WARNINGS } from '../runtime/report/health-reason.ts';
+import { HEALTH_WARNINGS, type HealthReason } from '../runtime/report/health-reason.ts';
 
 /** @internal */
 export class LedCalls {

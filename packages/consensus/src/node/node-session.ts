@@ -2,10 +2,8 @@
 import { checkOptionNames } from '../ports/option-names.ts';
 import { NO_OPTIONS, pendingOptions } from '../raft/call-options.ts';
 import type { Runtime } from '../runtime/runtime.ts';
-import type { SessionOptions } from '../session/session.ts';
-import { DEFAULT_SESSION_TTL_MS, SESSION_OPTIONS, Session } from '../session/session.ts';
-import type { ProposeOptions, Proposer } from './proposer.ts';
-import { PROPOSE_OPTIONS } from './proposer.ts';
+import { DEFAULT_SESSION_TTL_MS, SESSION_OPTIONS, Session, type SessionOptions } from '../session/session.ts';
+import { PROPOSE_OPTIONS, type ProposeOptions, type Proposer } from './proposer.ts';
 
 export interface NodeSessionParts {
   readonly runtime: Runtime;

@@ -1,12 +1,10 @@
 /** Brings a request to the leader, here or elsewhere. */
 import type { LogId } from '../core/ids.ts';
-import type { ApplyFailedError, BusyError } from '../errors.ts';
-import { ConsensusError, IndeterminateError } from '../errors.ts';
+import { type ApplyFailedError, type BusyError, ConsensusError, IndeterminateError } from '../errors.ts';
 import type { PendingOptions } from '../group/calls.ts';
 import type { ProposalOptions } from '../group/proposals.ts';
 import type { OptionNames } from '../ports/option-names.ts';
-import type { CallOptions } from '../raft/call-options.ts';
-import { CALL_OPTIONS, CallBudget } from '../raft/call-options.ts';
+import { CALL_OPTIONS, CallBudget, type CallOptions } from '../raft/call-options.ts';
 import { explained, isCoreLeader } from '../raft/leadership.ts';
 import { retry } from '../raft/retry.ts';
 import type { PayloadAnswer } from '../runtime/apply/response-carrier.ts';

@@ -2,11 +2,9 @@
 import type { LogId, LogIndex } from '../core/ids.ts';
 import { ConsensusError, describeValue } from '../errors.ts';
 import type { ReadPosition } from '../group/reads.ts';
-import type { OptionNames } from '../ports/option-names.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
+import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
 import { checkFunction, checkIndex, checkLogId } from '../raft/arguments.ts';
-import type { CallOptions } from '../raft/call-options.ts';
-import { CALL_OPTIONS, CallBudget } from '../raft/call-options.ts';
+import { CALL_OPTIONS, CallBudget, type CallOptions } from '../raft/call-options.ts';
 import { isCoreLeader, isLiveLeader, notLeaderError } from '../raft/leadership.ts';
 import { retry } from '../raft/retry.ts';
 import type { Runtime } from '../runtime/runtime.ts';

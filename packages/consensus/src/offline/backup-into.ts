@@ -4,21 +4,16 @@ import { stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { ConsensusError, CorruptionError, StorageError } from '../errors.ts';
 import { checkedFileSystem } from '../ports/checked-file-system.ts';
-import type { OptionNames } from '../ports/option-names.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
+import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import { systemClock, systemRandom } from '../system/system-ports.ts';
-import type { BackupReport } from './backup-storage.ts';
-import { backupStorage } from './backup-storage.ts';
+import { type BackupReport, backupStorage } from './backup-storage.ts';
 import { findingText } from './finding.ts';
-import type { InspectBackupOptions } from './inspect-backup.ts';
-import { inspectBackup } from './inspect-backup.ts';
-import type { KeepRules } from './kept-backups.ts';
-import { backupName, outdated } from './kept-backups.ts';
+import { type InspectBackupOptions, inspectBackup } from './inspect-backup.ts';
+import { backupName, type KeepRules, outdated } from './kept-backups.ts';
 import { restoreBackup } from './restore-backup.ts';
 import { verifyStorage } from './verify-storage.ts';
-import type { OfflineOptions } from './work.ts';
-import { WORK_OPTIONS } from './work.ts';
+import { type OfflineOptions, WORK_OPTIONS } from './work.ts';
 
 /** What to back up, where to, and what stays there. */
 export interface BackupIntoOptions extends OfflineOptions, KeepRules {

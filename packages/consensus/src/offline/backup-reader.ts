@@ -5,13 +5,11 @@ import type { MakeError } from '../codec/make-error.ts';
 import { decodeEntries } from '../codec/record.ts';
 import { hex } from '../codec/sealed-bytes.ts';
 import type { Entry } from '../core/entry.ts';
-import type { LogId } from '../core/ids.ts';
-import { NO_LOG_ID } from '../core/ids.ts';
+import { type LogId, NO_LOG_ID } from '../core/ids.ts';
 import { CorruptionError, StorageError } from '../errors.ts';
 import type { FileSystem, OpenFile } from '../ports/file-system.ts';
 import { storageFailure } from '../ports/storage-failure.ts';
-import type { BackupFrame, BackupHeader } from './backup-format.ts';
-import { BACKUP_MAGIC, decodeFrame, FRAME_BYTES_MAX } from './backup-format.ts';
+import { BACKUP_MAGIC, type BackupFrame, type BackupHeader, decodeFrame, FRAME_BYTES_MAX } from './backup-format.ts';
 import type { Work } from './work.ts';
 
 export type BackupPart =

@@ -15,17 +15,13 @@ import { systemClock } from '../system/system-ports.ts';
 import type { BackupHeader } from './backup-format.ts';
 import { BackupWriter, checkFree } from './backup-writer.ts';
 import { findingText } from './finding.ts';
-import type { SnapshotStatus } from './snapshot-survey.ts';
-import { readSnapshot } from './snapshot-survey.ts';
+import { readSnapshot, type SnapshotStatus } from './snapshot-survey.ts';
 import { surveyState } from './state-survey.ts';
-import type { StoragePaths } from './storage-paths.ts';
-import { findStorage } from './storage-paths.ts';
+import { findStorage, type StoragePaths } from './storage-paths.ts';
 import { recordsOf } from './stored-records.ts';
-import type { StorageSurvey } from './survey.ts';
-import { conclude, readStorage } from './survey.ts';
+import { conclude, readStorage, type StorageSurvey } from './survey.ts';
 import { walkLog } from './walk-log.ts';
-import type { OfflineOptions } from './work.ts';
-import { WORK_OPTIONS, Work } from './work.ts';
+import { type OfflineOptions, WORK_OPTIONS, Work } from './work.ts';
 
 /** What to back up, and where to. */
 export interface BackupOptions extends OfflineOptions {

@@ -7,8 +7,7 @@ import { StorageError } from '../errors.ts';
 import type { FileSystem, OpenFile } from '../ports/file-system.ts';
 import { storageFailure } from '../ports/storage-failure.ts';
 import { systemRandom } from '../system/system-ports.ts';
-import type { BackupFrame, BackupHeader } from './backup-format.ts';
-import { BACKUP_MAGIC, encodeFrame } from './backup-format.ts';
+import { BACKUP_MAGIC, type BackupFrame, type BackupHeader, encodeFrame } from './backup-format.ts';
 
 /** Entries are collected until they have this size. */
 const ENTRIES_BYTES = 256 * 1024;

@@ -1,6 +1,5 @@
 /** Finds the survivor that holds the most, after a majority was lost for good. */
-import type { LogId } from '../core/ids.ts';
-import { compareLogIds } from '../core/ids.ts';
+import { compareLogIds, type LogId } from '../core/ids.ts';
 import { ConsensusError, describeValue, IdentityError } from '../errors.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
 import { checkOptionNames } from '../ports/option-names.ts';
@@ -9,8 +8,7 @@ import { isDirectoryInUse } from '../system/directory-lock.ts';
 import { checkStartable, chooseNewest } from './recover-quorum.ts';
 import { findStorage } from './storage-paths.ts';
 import { conclude, readStorage } from './survey.ts';
-import type { OfflineOptions } from './work.ts';
-import { WORK_OPTIONS, Work } from './work.ts';
+import { type OfflineOptions, WORK_OPTIONS, Work } from './work.ts';
 
 /** Which directories to compare. */
 export interface CompareOptions extends OfflineOptions {

@@ -1,14 +1,12 @@
 /** Shows what is in a backup, after it has read all of it. */
 
 import { resolve } from 'node:path';
-import type { StoredMembership } from '../core/membership/membership.ts';
-import { NO_MEMBERSHIP } from '../core/membership/membership.ts';
+import { NO_MEMBERSHIP, type StoredMembership } from '../core/membership/membership.ts';
 import { checkOptionNames } from '../ports/option-names.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import type { BackupHeader } from './backup-format.ts';
 import { BackupReader } from './backup-reader.ts';
-import type { OfflineOptions } from './work.ts';
-import { WORK_OPTIONS, Work } from './work.ts';
+import { type OfflineOptions, WORK_OPTIONS, Work } from './work.ts';
 
 /** Which backup to look at. */
 export interface InspectBackupOptions extends OfflineOptions {

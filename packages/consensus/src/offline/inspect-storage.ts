@@ -9,15 +9,12 @@ import { checkOptionNames } from '../ports/option-names.ts';
 import { LogView } from '../storage/log-files/log-view.ts';
 import { isDirectoryInUse } from '../system/directory-lock.ts';
 import type { Finding } from './finding.ts';
-import type { RecoveryNote } from './recovery-note.ts';
-import { readRecoveryNote } from './recovery-note.ts';
+import { type RecoveryNote, readRecoveryNote } from './recovery-note.ts';
 import type { SnapshotStatus } from './snapshot-survey.ts';
 import { findStorage } from './storage-paths.ts';
-import type { StorageSurvey } from './survey.ts';
-import { conclude, readStorage } from './survey.ts';
+import { conclude, readStorage, type StorageSurvey } from './survey.ts';
 import { walkLog } from './walk-log.ts';
-import type { OfflineOptions } from './work.ts';
-import { WORK_OPTIONS, Work } from './work.ts';
+import { type OfflineOptions, WORK_OPTIONS, Work } from './work.ts';
 
 /** What to show. */
 export interface InspectOptions extends OfflineOptions {

@@ -1,7 +1,6 @@
 /** What the walk through a log leaves behind: enough to know what a node would make of it. */
 import type { Entry } from '../core/entry.ts';
-import type { LogId, LogIndex } from '../core/ids.ts';
-import { logId } from '../core/ids.ts';
+import { type LogId, type LogIndex, logId } from '../core/ids.ts';
 import type { StoredMembership } from '../core/membership/membership.ts';
 import type { Finding } from './finding.ts';
 import type { LogVisitor } from './walk-log.ts';

@@ -1,10 +1,8 @@
 /** What makes a store the beginning of a new cluster. */
 
 import { encodeRecovery } from '../codec/session-bytes.ts';
-import type { Entry } from '../core/entry.ts';
-import { membershipEntry, normalEntry } from '../core/entry.ts';
-import type { LogId, LogIndex, NodeId, Term } from '../core/ids.ts';
-import { COUNTER_MAX, isNodeId } from '../core/ids.ts';
+import { type Entry, membershipEntry, normalEntry } from '../core/entry.ts';
+import { COUNTER_MAX, isNodeId, type LogId, type LogIndex, type NodeId, type Term } from '../core/ids.ts';
 import type { BasicNode, JsonValue, Membership } from '../core/membership/membership.ts';
 import { describeValue } from '../errors.ts';
 import { makeClusterId } from '../ports/cluster-id.ts';

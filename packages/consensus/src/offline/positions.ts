@@ -1,6 +1,5 @@
 /** How log, snapshot and state of a directory fit together: the rules by which a node starts. */
-import type { LogId, LogIndex } from '../core/ids.ts';
-import { compareLogIds, isSameLogId } from '../core/ids.ts';
+import { compareLogIds, isSameLogId, type LogId, type LogIndex } from '../core/ids.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { Finding } from './finding.ts';
 import type { StoredRecords } from './stored-records.ts';

@@ -1,33 +1,24 @@
 /** Makes a survivor go on alone, after a majority of the voters is lost for good. */
 
 import type { HardState } from '../core/hard-state.ts';
-import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
-import { COUNTER_MAX } from '../core/ids.ts';
+import { COUNTER_MAX, type LogId, type LogIndex, type NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
 import { CorruptionError, IdentityError, MembershipError } from '../errors.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
-import type { OptionNames } from '../ports/option-names.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
+import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
 import { amendLog } from '../storage/log-files/amend-log.ts';
 import { LogView } from '../storage/log-files/log-view.ts';
 import type { LogWrite } from '../storage/log-files/log-writer.ts';
 import { isDirectoryInUse, lockDirectory } from '../system/directory-lock.ts';
 import { systemClock } from '../system/system-ports.ts';
-import type { Finding } from './finding.ts';
-import { findingText } from './finding.ts';
-import type { BumpOptions } from './new-owner.ts';
-import { checkNode, membershipOf, newClusterId, recoveredEnd, recoveryEntries } from './new-owner.ts';
+import { type Finding, findingText } from './finding.ts';
+import { type BumpOptions, checkNode, membershipOf, newClusterId, recoveredEnd, recoveryEntries } from './new-owner.ts';
 import { writeRecoveryNote } from './recovery-note.ts';
-import type { SkippedEntry } from './skipped-entry.ts';
-import { planSkip } from './skipped-entry.ts';
-import type { SnapshotStatus } from './snapshot-survey.ts';
-import { isSnapshotSound } from './snapshot-survey.ts';
-import type { StoragePaths } from './storage-paths.ts';
-import { findStorage } from './storage-paths.ts';
-import type { StorageSurvey } from './survey.ts';
-import { conclude, readStorage } from './survey.ts';
-import type { OfflineOptions } from './work.ts';
-import { WORK_OPTIONS, Work } from './work.ts';
+import { planSkip, type SkippedEntry } from './skipped-entry.ts';
+import { isSnapshotSound, type SnapshotStatus } from './snapshot-survey.ts';
+import { findStorage, type StoragePaths } from './storage-paths.ts';
+import { conclude, readStorage, type StorageSurvey } from './survey.ts';
+import { type OfflineOptions, WORK_OPTIONS, Work } from './work.ts';
 
 /** Which survivor goes on alone. */
 export interface RecoverQuorumOptions extends OfflineOptions, BumpOptions {

@@ -1,26 +1,30 @@
 /** Makes the data directory of a new cluster's first node out of a backup. */
 
 import { resolve } from 'node:path';
-import type { Entry } from '../core/entry.ts';
-import { blankEntry } from '../core/entry.ts';
+import { blankEntry, type Entry } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import { IdentityError } from '../errors.ts';
 import type { LogStore, StoreIdentity } from '../ports/log-store.ts';
-import type { OptionNames } from '../ports/option-names.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
+import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
 import type { SnapshotStore } from '../ports/snapshot-store.ts';
 import { openDurableStorage } from '../storage/durable/open-durable-storage.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import { systemRandom } from '../system/system-ports.ts';
 import type { BackupHeader } from './backup-format.ts';
-import type { BackupPart } from './backup-reader.ts';
-import { BackupReader } from './backup-reader.ts';
+import { type BackupPart, BackupReader } from './backup-reader.ts';
 import { checkEmpty, fillDirectory } from './fill-directory.ts';
-import type { BumpOptions, RecoveredEnd } from './new-owner.ts';
-import { checkNode, membershipOf, newClusterId, ownLogId, recoveredEnd, recoveryEntries } from './new-owner.ts';
-import type { OfflineOptions } from './work.ts';
-import { WORK_OPTIONS, Work } from './work.ts';
+import {
+  type BumpOptions,
+  checkNode,
+  membershipOf,
+  newClusterId,
+  ownLogId,
+  type RecoveredEnd,
+  recoveredEnd,
+  recoveryEntries,
+} from './new-owner.ts';
+import { type OfflineOptions, WORK_OPTIONS, Work } from './work.ts';
 
 /** What to restore, and whose data it becomes. */
 export interface RestoreOptions extends OfflineOptions, BumpOptions {

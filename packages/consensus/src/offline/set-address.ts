@@ -3,16 +3,14 @@
 import type { NodeId } from '../core/ids.ts';
 import type { BasicNode } from '../core/membership/membership.ts';
 import { MembershipError } from '../errors.ts';
-import type { OptionNames } from '../ports/option-names.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
+import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
 import { readMovedMembers, writeMovedMembers } from '../storage/durable/moved-members-file.ts';
 import { LogView } from '../storage/log-files/log-view.ts';
 import { lockDirectory } from '../system/directory-lock.ts';
 import { checkNode } from './new-owner.ts';
 import { findStorage } from './storage-paths.ts';
 import { conclude, readStorage } from './survey.ts';
-import type { OfflineOptions } from './work.ts';
-import { WORK_OPTIONS, Work } from './work.ts';
+import { type OfflineOptions, WORK_OPTIONS, Work } from './work.ts';
 
 /** Which member is elsewhere, and where. */
 export interface SetAddressOptions extends OfflineOptions {

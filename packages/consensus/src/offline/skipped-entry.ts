@@ -1,6 +1,5 @@
 /** Leaves an entry out of a log: a blank one takes its place, so that all others keep theirs. */
-import type { Entry } from '../core/entry.ts';
-import { blankEntry } from '../core/entry.ts';
+import { blankEntry, type Entry } from '../core/entry.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import { CorruptionError } from '../errors.ts';
 import type { LogView } from '../storage/log-files/log-view.ts';

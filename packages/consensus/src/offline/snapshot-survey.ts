@@ -6,11 +6,9 @@ import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import { isMissing } from '../ports/storage-failure.ts';
 import { checkKeptFor } from '../ports/store-identity.ts';
 import { listSnapshotFiles } from '../storage/snapshot-files/inspect-files.ts';
-import type { SnapshotFile } from '../storage/snapshot-files/snapshot-file.ts';
-import { openSnapshotFile, readChecked } from '../storage/snapshot-files/snapshot-file.ts';
+import { openSnapshotFile, readChecked, type SnapshotFile } from '../storage/snapshot-files/snapshot-file.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
-import type { Finding } from './finding.ts';
-import { messageOf } from './finding.ts';
+import { type Finding, messageOf } from './finding.ts';
 import type { Work } from './work.ts';
 
 /** A snapshot on the disk, and how far it was checked. */

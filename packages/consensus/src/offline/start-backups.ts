@@ -1,12 +1,10 @@
 /** Backs up a running node again and again. */
 import type { Logger } from '../ports/logger.ts';
-import type { OptionNames } from '../ports/option-names.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
+import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import { systemClock, systemTimers } from '../system/system-ports.ts';
-import type { BackupIntoOptions, BackupIntoReport } from './backup-into.ts';
-import { backupInto } from './backup-into.ts';
+import { type BackupIntoOptions, type BackupIntoReport, backupInto } from './backup-into.ts';
 import { newestMs } from './kept-backups.ts';
 
 /** What is needed of a `ConsensusNode`. */

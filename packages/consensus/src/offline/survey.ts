@@ -1,20 +1,15 @@
 /** What a data directory holds, and what a node would make of it at its next start. */
-import type { LogId, LogIndex } from '../core/ids.ts';
-import { NO_LOG_ID } from '../core/ids.ts';
-import type { StoredMembership } from '../core/membership/membership.ts';
-import { NO_MEMBERSHIP } from '../core/membership/membership.ts';
+import { type LogId, type LogIndex, NO_LOG_ID } from '../core/ids.ts';
+import { NO_MEMBERSHIP, type StoredMembership } from '../core/membership/membership.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { LogView } from '../storage/log-files/log-view.ts';
 import type { Finding } from './finding.ts';
 import { LogTail } from './log-tail.ts';
 import { placePositions } from './positions.ts';
-import type { SnapshotStatus } from './snapshot-survey.ts';
-import { surveySnapshots } from './snapshot-survey.ts';
-import type { StateStatus } from './state-survey.ts';
-import { surveyState } from './state-survey.ts';
+import { type SnapshotStatus, surveySnapshots } from './snapshot-survey.ts';
+import { type StateStatus, surveyState } from './state-survey.ts';
 import type { StoragePaths } from './storage-paths.ts';
-import type { StoredRecords } from './stored-records.ts';
-import { recordsOf } from './stored-records.ts';
+import { recordsOf, type StoredRecords } from './stored-records.ts';
 import { walkLog } from './walk-log.ts';
 import type { Work } from './work.ts';
 

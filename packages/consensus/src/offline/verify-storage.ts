@@ -5,17 +5,12 @@ import { checkOptionNames } from '../ports/option-names.ts';
 import { isMissing } from '../ports/storage-failure.ts';
 import { LogView } from '../storage/log-files/log-view.ts';
 import { isDirectoryInUse } from '../system/directory-lock.ts';
-import type { Finding } from './finding.ts';
-import { hasDamage } from './finding.ts';
-import type { SnapshotStatus } from './snapshot-survey.ts';
-import { isSnapshotSound } from './snapshot-survey.ts';
+import { type Finding, hasDamage } from './finding.ts';
+import { isSnapshotSound, type SnapshotStatus } from './snapshot-survey.ts';
 import { verifyState } from './state-survey.ts';
-import type { StoragePaths } from './storage-paths.ts';
-import { findStorage } from './storage-paths.ts';
-import type { StorageContent } from './survey.ts';
-import { conclude, readStorage } from './survey.ts';
-import type { OfflineOptions } from './work.ts';
-import { WORK_OPTIONS, Work } from './work.ts';
+import { findStorage, type StoragePaths } from './storage-paths.ts';
+import { conclude, readStorage, type StorageContent } from './survey.ts';
+import { type OfflineOptions, WORK_OPTIONS, Work } from './work.ts';
 
 /** What to check. */
 export interface VerifyOptions extends OfflineOptions {

@@ -4,8 +4,7 @@ import type { Entry } from '../core/entry.ts';
 import type { LogIndex } from '../core/ids.ts';
 import type { FoundInLog, LogView } from '../storage/log-files/log-view.ts';
 import { segmentName } from '../storage/log-files/segment-names.ts';
-import type { Finding } from './finding.ts';
-import { messageOf } from './finding.ts';
+import { type Finding, messageOf } from './finding.ts';
 import type { Work } from './work.ts';
 
 export interface LogVisitor {

@@ -2,11 +2,9 @@
 import type { IncomingMessage } from 'node:http';
 import { isIP } from 'node:net';
 import { UnauthenticatedError } from '../errors.ts';
-import type { AuthToken } from '../network/http/bearer-token.ts';
-import { isAuthorized } from '../network/http/bearer-token.ts';
+import { type AuthToken, isAuthorized } from '../network/http/bearer-token.ts';
 import { HttpRefusal } from '../network/http/refusal.ts';
-import type { TrustConfig } from '../network/http/trust.ts';
-import { requireCaller, requireMatch } from '../network/http/trust.ts';
+import { requireCaller, requireMatch, type TrustConfig } from '../network/http/trust.ts';
 
 /** `act` includes `read`. */
 export type Access = 'none' | 'read' | 'act';

@@ -1,7 +1,6 @@
 /** What a person may ask of a running cluster. Each is an event of the node, with who asked. */
 import type { IncomingMessage } from 'node:http';
-import type { NodeId } from '../core/ids.ts';
-import { isNodeId } from '../core/ids.ts';
+import { isNodeId, type NodeId } from '../core/ids.ts';
 import { ProtocolError } from '../errors.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
 

@@ -5,8 +5,7 @@
 import type { ConsensusConfig } from '../config.ts';
 import type { RaftMetrics } from '../runtime/metrics.ts';
 import { spareVoters } from '../runtime/peers/spare-voters.ts';
-import type { NodeHealth } from '../runtime/report/health-reason.ts';
-import { HEALTH_CODES } from '../runtime/report/health-reason.ts';
+import { HEALTH_CODES, type NodeHealth } from '../runtime/report/health-reason.ts';
 import type { Meter } from '../runtime/report/meter.ts';
 
 /** A node at one moment. */

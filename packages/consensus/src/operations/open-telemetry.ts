@@ -1,10 +1,8 @@
 /** The metrics of a node through the API of OpenTelemetry. It is the application's: the library never loads it. */
 import type { ConsensusNode } from '../node/consensus-node.ts';
 import { BUCKET_ENDS_MS } from '../ports/histogram.ts';
-import type { Attributes } from './measured.ts';
-import { attributeIn, attributesOf, pictureOf, readingsOf } from './measured.ts';
-import type { MetricSpec, NodePicture } from './metric-table.ts';
-import { METRIC_PREFIX, METRICS } from './metric-table.ts';
+import { type Attributes, attributeIn, attributesOf, pictureOf, readingsOf } from './measured.ts';
+import { METRIC_PREFIX, METRICS, type MetricSpec, type NodePicture } from './metric-table.ts';
 
 interface InstrumentOptions {
   readonly description: string;

@@ -1,19 +1,14 @@
 /** What people and their tools ask a node over HTTP, besides its peers: is it well, and how is it doing? */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ConfigError, ProtocolError } from '../errors.ts';
-import type { AuthToken } from '../network/http/bearer-token.ts';
-import { tokenProblems } from '../network/http/bearer-token.ts';
+import { type AuthToken, tokenProblems } from '../network/http/bearer-token.ts';
 import type { RaftService } from '../network/http/raft-service.ts';
 import { HttpRefusal, toRefusal } from '../network/http/refusal.ts';
-import type { IdentifyCertificate } from '../network/http/trust.ts';
-import { identifyByAltName } from '../network/http/trust.ts';
+import { type IdentifyCertificate, identifyByAltName } from '../network/http/trust.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
-import type { OptionNames } from '../ports/option-names.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
-import type { Access, AccessConfig } from './access.ts';
-import { accessOf, requireAccess } from './access.ts';
-import type { OperationsCall, Route } from './routes.ts';
-import { answer, ROUTES } from './routes.ts';
+import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
+import { type Access, type AccessConfig, accessOf, requireAccess } from './access.ts';
+import { answer, type OperationsCall, ROUTES, type Route } from './routes.ts';
 
 /** All optional. */
 export interface OperationsOptions {

@@ -1,10 +1,7 @@
 /** The metrics of a node in the text format of Prometheus, version 0.0.4. */
-import type { Histogram } from '../ports/histogram.ts';
-import { BUCKET_ENDS_MS } from '../ports/histogram.ts';
-import type { Attributes } from './measured.ts';
-import { attributesOf, histogramsOf, readingsOf } from './measured.ts';
-import type { MetricSpec, NodePicture } from './metric-table.ts';
-import { METRIC_PREFIX, METRICS } from './metric-table.ts';
+import { BUCKET_ENDS_MS, type Histogram } from '../ports/histogram.ts';
+import { type Attributes, attributesOf, histogramsOf, readingsOf } from './measured.ts';
+import { METRIC_PREFIX, METRICS, type MetricSpec, type NodePicture } from './metric-table.ts';
 
 export const PROMETHEUS_TYPE = 'text/plain; version=0.0.4; charset=utf-8';
 

@@ -1,7 +1,6 @@
 /** The status of a cluster as it changes, for those who keep looking: a JSON value a line, one every second. */
 import type { ServerResponse } from 'node:http';
-import type { ClusterStatus } from '../node/cluster-status.ts';
-import { clusterStatus } from '../node/cluster-status.ts';
+import { type ClusterStatus, clusterStatus } from '../node/cluster-status.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
 import type { HistoryLine } from '../runtime/report/meter.ts';
 

@@ -4,8 +4,7 @@
  */
 import type { LogId } from '../core/ids.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
-import type { ThrownError } from '../errors.ts';
-import { ConsensusError, StorageError } from '../errors.ts';
+import { ConsensusError, StorageError, type ThrownError } from '../errors.ts';
 
 /** The result of a request for which the application threw. */
 export class FailedRequest {

@@ -1,6 +1,5 @@
 /** Arguments as users give them, in JavaScript or from the environment: refused in the call that takes them. */
-import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
-import { isCounter, isNodeId } from '../core/ids.ts';
+import { isCounter, isNodeId, type LogId, type LogIndex, type NodeId } from '../core/ids.ts';
 import { describeValue } from '../errors.ts';
 
 /** @throws RangeError */

@@ -3,8 +3,7 @@
 import { describeValue, IndeterminateError } from '../errors.ts';
 import type { PendingOptions } from '../group/calls.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { OptionNames } from '../ports/option-names.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
+import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
 
 /** Options of every call that waits for something. */
 export interface CallOptions {

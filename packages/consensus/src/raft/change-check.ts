@@ -3,8 +3,7 @@ import type { MembershipChange } from '../core/membership/change.ts';
 import { describeValue } from '../errors.ts';
 import { checkOptionNames } from '../ports/option-names.ts';
 import { checkNodeIds, checkObject } from './arguments.ts';
-import type { NodeInfo } from './node-info.ts';
-import { checkNodeInfos } from './node-info.ts';
+import { checkNodeInfos, type NodeInfo } from './node-info.ts';
 
 /** What each change says besides its type. */
 const PARTS: { readonly [Type in MembershipChange['type']]: 'ids' | 'nodes' | 'changes' } = {

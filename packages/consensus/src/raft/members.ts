@@ -1,22 +1,19 @@
 /** Changes of the membership, with all that makes them safe to call. */
 import type { NodeId } from '../core/ids.ts';
 import type { MembershipChange } from '../core/membership/change.ts';
-import type { JsonValue, StoredMembership } from '../core/membership/membership.ts';
-import { isVoter } from '../core/membership/membership.ts';
+import { isVoter, type JsonValue, type StoredMembership } from '../core/membership/membership.ts';
 import { ConsensusError, MembershipError } from '../errors.ts';
 import type { ChangeManner } from '../group/changes.ts';
 import type { OptionNames } from '../ports/option-names.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 import { checkAdmission } from './admission-check.ts';
 import { checkNodeId, checkNodeIds } from './arguments.ts';
-import type { CallOptions } from './call-options.ts';
-import { CALL_OPTIONS, CallBudget } from './call-options.ts';
+import { CALL_OPTIONS, CallBudget, type CallOptions } from './call-options.ts';
 import { isCoreLeader, notLeaderError } from './leadership.ts';
 import { catchUp } from './learner-catch-up.ts';
 import { checkedMetadata } from './metadata.ts';
 import { basicNode, checkNode } from './node-info.ts';
-import type { ChangeMembershipOptions } from './raft-calls.ts';
-import { CHANGE_OPTIONS } from './raft-calls.ts';
+import { CHANGE_OPTIONS, type ChangeMembershipOptions } from './raft-calls.ts';
 import { reportSpareVoters } from './report-spare-voters.ts';
 import { retry } from './retry.ts';
 

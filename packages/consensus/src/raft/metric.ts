@@ -1,6 +1,5 @@
 /** The quantities that one can wait for: openraft's `Metric`. */
-import type { LogId, LogIndex, NodeId, Term } from '../core/ids.ts';
-import { compareLogIds } from '../core/ids.ts';
+import { compareLogIds, type LogId, type LogIndex, type NodeId, type Term } from '../core/ids.ts';
 import { describeValue } from '../errors.ts';
 import type { RaftMetrics } from '../runtime/metrics.ts';
 import { checkIndex, checkLogId, checkNodeId, checkObject } from './arguments.ts';

@@ -2,16 +2,14 @@
  * Members as users write them, with the store that each node has: a member without one could lose its disk, come back
  * empty, and count as if it still held what it had acknowledged.
  */
-import type { NodeId } from '../core/ids.ts';
-import { isNodeId } from '../core/ids.ts';
+import { isNodeId, type NodeId } from '../core/ids.ts';
 import type { MembershipChange } from '../core/membership/change.ts';
 import type { BasicNode } from '../core/membership/membership.ts';
 import { refusalError } from '../group/refusal-error.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 import { checkAdmission } from './admission-check.ts';
 import type { CallBudget } from './call-options.ts';
-import type { NodeInfo } from './node-info.ts';
-import { addressProblem, basicNode } from './node-info.ts';
+import { addressProblem, basicNode, type NodeInfo } from './node-info.ts';
 
 /**
  * The change as the leader plans it. Nothing is written meanwhile.

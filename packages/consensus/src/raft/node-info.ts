@@ -4,8 +4,7 @@ import type { NodeId } from '../core/ids.ts';
 import type { BasicNode, JsonValue } from '../core/membership/membership.ts';
 import { describeValue } from '../errors.ts';
 import type { Network } from '../ports/network.ts';
-import type { OptionNames } from '../ports/option-names.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
+import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
 import { checkNodeId } from './arguments.ts';
 import { checkedMetadata } from './metadata.ts';
 

@@ -4,8 +4,7 @@ import type { ReadPolicy } from '../core/input.ts';
 import type { ChangeManner } from '../group/changes.ts';
 import type { ProposalAnswer } from '../group/proposals.ts';
 import type { OptionNames } from '../ports/option-names.ts';
-import type { CallOptions } from './call-options.ts';
-import { CALL_OPTIONS } from './call-options.ts';
+import { CALL_OPTIONS, type CallOptions } from './call-options.ts';
 
 /** What became of a write: it is committed, and applied on this node. */
 export interface ClientWriteResponse<Response> {

@@ -1,22 +1,16 @@
 /** What a node is made of, and the start of its runtime. */
 
 import { msgpackCodec } from '../codec/msgpack-codec.ts';
-import type { ConsensusConfig } from '../config.ts';
-import { resolveConfig } from '../config.ts';
-import type { NodeId } from '../core/ids.ts';
-import { isNodeId } from '../core/ids.ts';
-import type { ConfigProblem } from '../errors.ts';
-import { ConfigError } from '../errors.ts';
+import { type ConsensusConfig, resolveConfig } from '../config.ts';
+import { isNodeId, type NodeId } from '../core/ids.ts';
+import { ConfigError, type ConfigProblem } from '../errors.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { Codec } from '../ports/codec.ts';
 import type { Logger } from '../ports/logger.ts';
-import type { Network } from '../ports/network.ts';
-import { isClientId } from '../ports/network.ts';
-import type { NodeStorage } from '../ports/node-storage.ts';
-import { storageProblems } from '../ports/node-storage.ts';
+import { isClientId, type Network } from '../ports/network.ts';
+import { type NodeStorage, storageProblems } from '../ports/node-storage.ts';
 import type { Observer } from '../ports/observer.ts';
-import type { OptionNames } from '../ports/option-names.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
+import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
 import type { Random } from '../ports/random.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import { Runtime } from '../runtime/runtime.ts';

@@ -23,30 +23,31 @@ import { assertInCluster } from '../group/no-cluster.ts';
 import type { ProposalAnswer } from '../group/proposals.ts';
 import type { InboundHandler, NetworkSettings, SnapshotHeader } from '../ports/network.ts';
 import type { Observer } from '../ports/observer.ts';
-import type { OptionNames } from '../ports/option-names.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
+import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
 import type { SnapshotReader } from '../ports/snapshot-store.ts';
 import type { RaftMetrics } from '../runtime/metrics.ts';
 import type { NodeEvent } from '../runtime/report/events.ts';
 import type { NodeHealth } from '../runtime/report/health-reason.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 import { checkFunction } from './arguments.ts';
-import type { CallOptions } from './call-options.ts';
-import { CallBudget, NO_OPTIONS, pendingOptions } from './call-options.ts';
+import { CallBudget, type CallOptions, NO_OPTIONS, pendingOptions } from './call-options.ts';
 import { checkChange } from './change-check.ts';
 import { initialize, isInitialized } from './cluster-birth.ts';
-import type { AddLearnerOptions } from './members.ts';
-import { Members } from './members.ts';
-import type { RaftDataMetrics, RaftServerMetrics } from './metrics-parts.ts';
-import { dataMetrics, serverMetrics } from './metrics-parts.ts';
+import { type AddLearnerOptions, Members } from './members.ts';
+import { dataMetrics, type RaftDataMetrics, type RaftServerMetrics, serverMetrics } from './metrics-parts.ts';
 import { MetricsWatch } from './metrics-watch.ts';
 import { nameStores } from './named-nodes.ts';
-import type { NodeInfo } from './node-info.ts';
-import { checkNodeInfo, checkNodeInfos } from './node-info.ts';
-import type { ChangeMembershipOptions, ClientWriteResponse, LinearizableOptions } from './raft-calls.ts';
-import { asWritten, CHANGE_OPTIONS, LINEARIZABLE_OPTIONS, POLICIES } from './raft-calls.ts';
-import type { RaftOptions } from './raft-options.ts';
-import { startRuntime } from './raft-options.ts';
+import { checkNodeInfo, checkNodeInfos, type NodeInfo } from './node-info.ts';
+import {
+  asWritten,
+  CHANGE_OPTIONS,
+  type ChangeMembershipOptions,
+  type ClientWriteResponse,
+  LINEARIZABLE_OPTIONS,
+  type LinearizableOptions,
+  POLICIES,
+} from './raft-calls.ts';
+import { type RaftOptions, startRuntime } from './raft-options.ts';
 import { reportSpareVoters } from './report-spare-voters.ts';
 import { RpcCalls } from './rpc-calls.ts';
 import { RuntimeSwitches } from './runtime-switches.ts';

@@ -5,8 +5,7 @@ import { ConsensusError, SnapshotError } from '../errors.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 import { checkIndex, checkNodeId } from './arguments.ts';
-import type { CallOptions } from './call-options.ts';
-import { NO_OPTIONS, pendingOptions } from './call-options.ts';
+import { type CallOptions, NO_OPTIONS, pendingOptions } from './call-options.ts';
 
 /** Every method rejects with `StoppedError` or `FatalError` once the node stopped. */
 export class Trigger {

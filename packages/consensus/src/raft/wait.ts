@@ -1,14 +1,12 @@
 /** Waits until a node is in a wanted condition, openraft's `Wait`: looked at after changes, as a rule after each one. */
-import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
-import { isSameLogId } from '../core/ids.ts';
+import { isSameLogId, type LogId, type LogIndex, type NodeId } from '../core/ids.ts';
 import { voterIds } from '../core/membership/membership.ts';
 import { describeValue, TimeoutError } from '../errors.ts';
 import type { PendingOptions } from '../group/calls.ts';
 import type { RaftMetrics } from '../runtime/metrics.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 import { checkFunction, checkIndex, checkLogId, checkNodeId, checkNodeIds } from './arguments.ts';
-import type { Metric, Vote } from './metric.ts';
-import { checkMetric, compareMetric, describeMetric } from './metric.ts';
+import { checkMetric, compareMetric, describeMetric, type Metric, type Vote } from './metric.ts';
 
 /**
  * Each method resolves with the first metrics that fulfil its condition, perhaps at once.

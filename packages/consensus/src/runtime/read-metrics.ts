@@ -1,7 +1,6 @@
 /** Gathers the metrics of a node. */
 import { frozen } from '../core/frozen.ts';
-import type { LogId, NodeId } from '../core/ids.ts';
-import { logId } from '../core/ids.ts';
+import { type LogId, logId, type NodeId } from '../core/ids.ts';
 import type { CoreView } from '../group/group.ts';
 import type { Host } from './host.ts';
 import type { Loops } from './loops.ts';

@@ -1,7 +1,6 @@
 /** Brings what another node asks to the loop that answers it. */
 import type { NodeId } from '../core/ids.ts';
-import type { PeerRequest, PeerResponse } from '../ports/network.ts';
-import { isClientId } from '../ports/network.ts';
+import { isClientId, type PeerRequest, type PeerResponse } from '../ports/network.ts';
 import type { EffectRouterParts } from './effect-router.ts';
 import { APPLY_TIME, answerApplyTime } from './watch/slow-apply.ts';
 

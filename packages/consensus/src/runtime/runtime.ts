@@ -2,10 +2,8 @@
 import type { LogId } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
 import type { Status } from '../core/status.ts';
-import type { ConsensusError } from '../errors.ts';
-import { StoppedError } from '../errors.ts';
-import type { GroupHooks } from '../group/group.ts';
-import { Group } from '../group/group.ts';
+import { type ConsensusError, StoppedError } from '../errors.ts';
+import { Group, type GroupHooks } from '../group/group.ts';
 import type { LeaderHint } from '../group/refusal-error.ts';
 import { CheckedCodec } from './apply/checked-codec.ts';
 import { ResponseCarrier } from './apply/response-carrier.ts';
@@ -16,19 +14,16 @@ import { fatalError } from './fatal-error.ts';
 import type { Host } from './host.ts';
 import { Identity } from './identity.ts';
 import { Lookout } from './lookout.ts';
-import type { Loops } from './loops.ts';
-import { makeLoops } from './loops.ts';
+import { type Loops, makeLoops } from './loops.ts';
 import type { RaftMetrics } from './metrics.ts';
 import { readMetrics } from './read-metrics.ts';
-import type { NodeEvent } from './report/events.ts';
-import { Events } from './report/events.ts';
+import { Events, type NodeEvent } from './report/events.ts';
 import { Health } from './report/health.ts';
 import { Meter } from './report/meter.ts';
 import type { CheckedParts, RuntimeParts } from './runtime-parts.ts';
 import { SessionStateMachine } from './sessions/session-state-machine.ts';
 import { closeOpened, closeRunning } from './start/closing.ts';
-import type { OpenedStores } from './start/open-stores.ts';
-import { openStores } from './start/open-stores.ts';
+import { type OpenedStores, openStores } from './start/open-stores.ts';
 import { Switches } from './switches.ts';
 
 export class Runtime {

@@ -1,7 +1,6 @@
 /** A file in which every write is on the disk when it resolves. */
 import { fdatasync, write } from 'node:fs';
-import type { FileHandle } from 'node:fs/promises';
-import { constants, open } from 'node:fs/promises';
+import { constants, type FileHandle, open } from 'node:fs/promises';
 import type { OpenFile } from '../ports/file-system.ts';
 import type { Retry } from './retry-transient.ts';
 import { SystemFile } from './system-file.ts';

@@ -3,8 +3,7 @@ import { constants, mkdir, open, readdir, rename, rm, stat, statfs } from 'node:
 import { dirname, resolve } from 'node:path';
 import type { FileSystem, OpenFile } from '../ports/file-system.ts';
 import { openForDurableWriting } from './durable-file.ts';
-import type { Retry } from './retry-transient.ts';
-import { retryTransient } from './retry-transient.ts';
+import { type Retry, retryTransient } from './retry-transient.ts';
 import { fileId, SystemFile } from './system-file.ts';
 
 /**

@@ -1,6 +1,5 @@
 /** A file of the real file system, open. */
-import type { FileHandle } from 'node:fs/promises';
-import { stat } from 'node:fs/promises';
+import { type FileHandle, stat } from 'node:fs/promises';
 import type { OpenFile } from '../ports/file-system.ts';
 import { isMissing } from '../ports/storage-failure.ts';
 import type { Retry } from './retry-transient.ts';

@@ -3,8 +3,7 @@ import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { describe, test } from 'node:test';
 import { Interruption, runCli } from '../../src/cli/run-cli.ts';
 import { addressOf, compact, contentOf, Ground, write } from '../offline/durable-cluster.ts';
-import type { FakeTerminal, FakeTerminalOptions } from './fake-terminal.ts';
-import { fakeTerminal } from './fake-terminal.ts';
+import { type FakeTerminal, type FakeTerminalOptions, fakeTerminal } from './fake-terminal.ts';
 import { runProgram } from './program.ts';
 
 interface Result {

@@ -1,7 +1,6 @@
 /** A client of a real cluster that is none of its members. */
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { ConsensusClient } from '../../src/client/index.ts';
 import {
   ConsensusError,
@@ -10,8 +9,14 @@ import {
   ProtocolError,
   UnreachableError,
 } from '../../src/errors.ts';
-import type { Cluster, ClusterOptions, KvRequest, KvResponse } from '../support/cluster.ts';
-import { addressOf, startCluster } from '../support/cluster.ts';
+import {
+  addressOf,
+  type Cluster,
+  type ClusterOptions,
+  type KvRequest,
+  type KvResponse,
+  startCluster,
+} from '../support/cluster.ts';
 
 type Client = ConsensusClient<KvRequest, KvResponse>;
 

@@ -1,12 +1,10 @@
 /** A client leaves a node that can't help it. In virtual time, with the default timeouts. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { ConsensusClient } from '../../src/client/index.ts';
 import { TimeoutError } from '../../src/errors.ts';
-import type { KvRequest, KvResponse } from '../support/cluster.ts';
-import { addressOf, Cluster } from '../support/cluster.ts';
+import { addressOf, Cluster, type KvRequest, type KvResponse } from '../support/cluster.ts';
 import { watch } from '../support/fake-node.ts';
 import { FakeTime } from '../support/fake-time.ts';
 

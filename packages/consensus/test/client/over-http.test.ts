@@ -1,14 +1,12 @@
 /** A client of nodes that are reached over HTTP, as they are in production. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { SOURCE_FLAGS } from '../../../../tools/shared/source-flags.ts';
 import { ConsensusClient } from '../../src/client/index.ts';
-import type { CommonNodeOptions } from '../../src/index.ts';
-import { ConfigError, startNode } from '../../src/index.ts';
+import { type CommonNodeOptions, ConfigError, startNode } from '../../src/index.ts';
 import { HttpNetwork } from '../../src/network/http/index.ts';
 import { makeCertificate } from '../network/http/self-signed.ts';
 import { SILENT } from '../support/cluster.ts';

@@ -1,9 +1,7 @@
 /** Arbitrary values of everything that has a format, all fields and all sizes of integers included. */
 import fc from 'fast-check';
-import type { Entry } from '../../src/core/entry.ts';
-import { blankEntry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
-import type { LogId, NodeId } from '../../src/core/ids.ts';
-import { COUNTER_MAX } from '../../src/core/ids.ts';
+import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
+import { COUNTER_MAX, type LogId, type NodeId } from '../../src/core/ids.ts';
 import type { BasicNode, JsonValue, Membership, StoredMembership } from '../../src/core/membership/membership.ts';
 import type { AppendRequest, Message, SnapshotMeta } from '../../src/core/message.ts';
 import type {

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import type { SealedKind } from '../../src/codec/sealed-bytes.ts';
-import { beginSealed, SEALED_FORMATS, seal } from '../../src/codec/sealed-bytes.ts';
+import { beginSealed, SEALED_FORMATS, type SealedKind, seal } from '../../src/codec/sealed-bytes.ts';
 import {
   assertDamageIsRefused,
   assertForgeryIsRefusedOrWhole,

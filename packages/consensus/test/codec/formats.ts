@@ -29,8 +29,7 @@ import {
   snapshotHeaders,
   storedSnapshots,
 } from './arbitraries.ts';
-import type { Refusal } from './damage.ts';
-import { join } from './damage.ts';
+import { join, type Refusal } from './damage.ts';
 
 export interface Format extends Refusal {
   readonly name: string;

@@ -6,11 +6,9 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
-import type { OutgoingFrame } from '../../src/codec/peer-frame.ts';
-import { encodeFrame, FRAME_TYPES, FrameReader } from '../../src/codec/peer-frame.ts';
+import { encodeFrame, FRAME_TYPES, FrameReader, type OutgoingFrame } from '../../src/codec/peer-frame.ts';
 import { decodeRecord, encodeRecord } from '../../src/codec/record.ts';
-import type { Entry } from '../../src/core/entry.ts';
-import { blankEntry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
+import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
 import type { Membership } from '../../src/core/membership/membership.ts';
 import type { Message } from '../../src/core/message.ts';
 import { fromHex, join, toHex } from './damage.ts';

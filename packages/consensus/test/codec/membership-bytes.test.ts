@@ -4,8 +4,12 @@ import fc from 'fast-check';
 import { ByteWriter } from '../../src/codec/byte-writer.ts';
 import { protocolErrorIn } from '../../src/codec/make-error.ts';
 import { decodeMembership, encodeMembership, nodesAsRead } from '../../src/codec/membership-bytes.ts';
-import type { BasicNode, JsonValue, Membership } from '../../src/core/membership/membership.ts';
-import { EMPTY_MEMBERSHIP } from '../../src/core/membership/membership.ts';
+import {
+  type BasicNode,
+  EMPTY_MEMBERSHIP,
+  type JsonValue,
+  type Membership,
+} from '../../src/core/membership/membership.ts';
 import { ProtocolError } from '../../src/errors.ts';
 import { memberships } from './arbitraries.ts';
 import { assertForgeryIsRefusedOrWhole, assertRefused, toHex } from './damage.ts';

@@ -2,8 +2,14 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
-import type { Frame, FrameType } from '../../src/codec/peer-frame.ts';
-import { encodeFrame, FRAME_HEADER_BYTES, FRAME_TYPES, FrameReader } from '../../src/codec/peer-frame.ts';
+import {
+  encodeFrame,
+  FRAME_HEADER_BYTES,
+  FRAME_TYPES,
+  type Frame,
+  FrameReader,
+  type FrameType,
+} from '../../src/codec/peer-frame.ts';
 import { ProtocolError } from '../../src/errors.ts';
 import { assertFlipsAreRefused, assertRefused, join } from './damage.ts';
 

@@ -10,8 +10,7 @@ import {
   MAX_RECORD_BYTES,
   RECORD_HEADER_BYTES,
 } from '../../src/codec/record.ts';
-import type { Entry } from '../../src/core/entry.ts';
-import { blankEntry, joinEntries, membershipEntry, normalEntry } from '../../src/core/entry.ts';
+import { blankEntry, type Entry, joinEntries, membershipEntry, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
 import { EMPTY_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import { CorruptionError } from '../../src/errors.ts';

@@ -2,8 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { decodeRemoteFailure, encodeRemoteFailure } from '../../src/codec/envelope-bytes.ts';
 import { fromRemoteFailure, toRemoteFailure } from '../../src/codec/remote-error.ts';
-import type { ErrorCode } from '../../src/error-codes.ts';
-import { ERROR_CODES } from '../../src/error-codes.ts';
+import { ERROR_CODES, type ErrorCode } from '../../src/error-codes.ts';
 import {
   ApplyFailedError,
   BusyError,

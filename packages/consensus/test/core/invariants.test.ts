@@ -3,19 +3,24 @@ import { describe, test } from 'node:test';
 import type { Core } from '../../src/core/context.ts';
 import { logId } from '../../src/core/ids.ts';
 import { createState } from '../../src/core/initial-state.ts';
-import type { InvariantId, Watermark } from '../../src/core/invariants.ts';
-import { assertNever, checkState, InvariantViolation } from '../../src/core/invariants.ts';
+import {
+  assertNever,
+  checkState,
+  type InvariantId,
+  InvariantViolation,
+  type Watermark,
+} from '../../src/core/invariants.ts';
 import { Outbox } from '../../src/core/outbox.ts';
 import { truncateLog } from '../../src/core/role/append.ts';
 import { becomeLeader } from '../../src/core/role/become-leader.ts';
 import type { CoreState } from '../../src/core/state.ts';
-import type { InitialStateInit } from '../support/core-kit.ts';
 import {
   appendRequest,
   at,
   coreOptions,
   entriesOf,
   heartbeatRequest,
+  type InitialStateInit,
   initialState,
   makeCore,
   snapshotMeta,

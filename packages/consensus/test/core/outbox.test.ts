@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Entry } from '../../src/core/entry.ts';
-import { partsOf } from '../../src/core/entry.ts';
+import { type Entry, partsOf } from '../../src/core/entry.ts';
 import { DurableLog } from '../../src/core/log/durable-log.ts';
 import { Outbox } from '../../src/core/outbox.ts';
 import { entries } from '../support/fake-node.ts';

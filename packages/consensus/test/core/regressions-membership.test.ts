@@ -3,8 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Effect } from '../../src/core/effect.ts';
 import { membershipEntry } from '../../src/core/entry.ts';
-import type { NodeId } from '../../src/core/ids.ts';
-import { logId } from '../../src/core/ids.ts';
+import { logId, type NodeId } from '../../src/core/ids.ts';
 import type { MembershipChange } from '../../src/core/membership/change.ts';
 import { CoreCluster } from '../support/core-cluster.ts';
 import {

@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { membershipEntry } from '../../src/core/entry.ts';
-import type { NodeId } from '../../src/core/ids.ts';
-import { logId, NO_LOG_ID } from '../../src/core/ids.ts';
+import { logId, NO_LOG_ID, type NodeId } from '../../src/core/ids.ts';
 import type { AppendResponse } from '../../src/core/message.ts';
 import { CoreCluster } from '../support/core-cluster.ts';
 import {

@@ -2,13 +2,11 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Entry } from '../../src/core/entry.ts';
-import type { NodeId, Term } from '../../src/core/ids.ts';
-import { NO_LOG_ID } from '../../src/core/ids.ts';
+import { NO_LOG_ID, type NodeId, type Term } from '../../src/core/ids.ts';
 import type { Message } from '../../src/core/message.ts';
 import type { RoleName } from '../../src/core/role/role.ts';
 import { appendRequest, appendResponse, entriesOf, entryOf, membershipOf, voteResponse } from '../support/core-kit.ts';
-import type { ObservedNode } from '../support/safety-oracle.ts';
-import { SafetyOracle } from '../support/safety-oracle.ts';
+import { type ObservedNode, SafetyOracle } from '../support/safety-oracle.ts';
 
 const CONFIG = { membership: membershipOf([1, 2, 3]) };
 

@@ -3,13 +3,11 @@
 import { sampleBytes } from '../../../testing/src/conformance/expect.ts';
 import { uniformMembership } from '../../../testing/src/conformance/sample-entries.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
-import type { Entry } from '../../src/core/entry.ts';
-import { membershipEntry, normalEntry } from '../../src/core/entry.ts';
+import { type Entry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
 import type { SnapshotMeta } from '../../src/core/message.ts';
 import type { Codec } from '../../src/ports/codec.ts';
-import type { MemStateMachineOptions } from '../../src/storage/memory/index.ts';
-import { MemStateMachine } from '../../src/storage/memory/index.ts';
+import { MemStateMachine, type MemStateMachineOptions } from '../../src/storage/memory/index.ts';
 import { FileSnapshotStore } from '../../src/storage/snapshot-files/file-snapshot-store.ts';
 import { describeValue } from './describe-value.ts';
 import type { GoldenStore } from './golden-store.ts';

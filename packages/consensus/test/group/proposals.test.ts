@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { test } from 'node:test';
-import type { LogId } from '../../src/core/ids.ts';
-import { logId } from '../../src/core/ids.ts';
+import { type LogId, logId } from '../../src/core/ids.ts';
 import { BusyError, FatalError, IndeterminateError, NotLeaderError, TimeoutError } from '../../src/errors.ts';
 import { basicNode, watch } from '../support/fake-node.ts';
 import { decodeText, encodeText } from '../support/fake-state-machine.ts';

@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { BusyError } from '../../src/errors.ts';
-import type { Waiting } from '../../src/group/backlog.ts';
-import { Backlog } from '../../src/group/backlog.ts';
+import { Backlog, type Waiting } from '../../src/group/backlog.ts';
 import { FakeTime } from '../support/fake-time.ts';
 import { SETTLED_LOG } from '../support/waiting-calls.ts';
 

@@ -1,12 +1,10 @@
 /** What leaves a node: nobody can change by it what is inside, and it is the same whichever node was asked. */
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { MemHub } from '../../src/network/memory/index.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
-import type { MemStateMachineOptions } from '../../src/storage/memory/index.ts';
-import { MemStateMachine, MemStorage } from '../../src/storage/memory/index.ts';
+import { MemStateMachine, type MemStateMachineOptions, MemStorage } from '../../src/storage/memory/index.ts';
 
 type Apply<State, Response> = MemStateMachineOptions<State, unknown, Response>['apply'];
 

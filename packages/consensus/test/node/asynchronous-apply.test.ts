@@ -4,8 +4,7 @@ import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import type { Entry } from '../../src/core/entry.ts';
 import type { ReadConsistency } from '../../src/node/reader.ts';
-import type { MemberParts } from '../support/cluster.ts';
-import { startCluster } from '../support/cluster.ts';
+import { type MemberParts, startCluster } from '../support/cluster.ts';
 import { override } from '../support/override.ts';
 
 const LEVELS: readonly ReadConsistency[] = ['linearizable', 'lease', 'stale', { atLeast: 1 }];

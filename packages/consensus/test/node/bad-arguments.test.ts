@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ConsensusError } from '../../src/errors.ts';
-import type { Cluster, KvNode } from '../support/cluster.ts';
-import { startCluster } from '../support/cluster.ts';
+import { type Cluster, type KvNode, startCluster } from '../support/cluster.ts';
 
 /** As in JavaScript, or with what comes from the environment: the compiler would refuse most of it. */
 type Untyped = (...given: readonly unknown[]) => unknown;

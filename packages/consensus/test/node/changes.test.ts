@@ -4,8 +4,7 @@ import { describe, test } from 'node:test';
 import { ConsensusClient } from '../../src/client/index.ts';
 import { CompactedError, StoppedError } from '../../src/errors.ts';
 import type { AppliedRequest } from '../../src/node/applied-requests.ts';
-import type { KvNode, KvRequest } from '../support/cluster.ts';
-import { addressOf, startCluster, writeMany } from '../support/cluster.ts';
+import { addressOf, type KvNode, type KvRequest, startCluster, writeMany } from '../support/cluster.ts';
 
 type Feed = AsyncIterable<AppliedRequest<KvRequest>>;
 

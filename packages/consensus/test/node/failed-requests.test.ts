@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ApplyFailedError, InvalidRequestError } from '../../src/errors.ts';
-import type { KvNode, KvRequest } from '../support/cluster.ts';
-import { startCluster } from '../support/cluster.ts';
+import { type KvNode, type KvRequest, startCluster } from '../support/cluster.ts';
 
 class OutOfStock extends Error {
   override readonly name = 'OutOfStock';

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { NodeEvent } from '../../src/index.ts';
-import { ConsensusNodeBuilder } from '../../src/index.ts';
+import { ConsensusNodeBuilder, type NodeEvent } from '../../src/index.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
 import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
 

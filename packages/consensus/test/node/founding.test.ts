@@ -4,8 +4,7 @@ import { describe, test } from 'node:test';
 import type { NodeId } from '../../src/core/ids.ts';
 import { AlreadyInitializedError, ConfigError, FatalError, IdentityError, TimeoutError } from '../../src/errors.ts';
 import { MemLogStore } from '../../src/storage/memory/index.ts';
-import type { Cluster, KvNode, MemberParts } from '../support/cluster.ts';
-import { addressOf, startCluster } from '../support/cluster.ts';
+import { addressOf, type Cluster, type KvNode, type MemberParts, startCluster } from '../support/cluster.ts';
 
 const PEERS = [1, 2, 3].map(addressOf);
 

@@ -3,8 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { StorageError } from '../../src/errors.ts';
 import type { NodeEvent } from '../../src/runtime/report/events.ts';
-import type { KvNode } from '../support/cluster.ts';
-import { startCluster } from '../support/cluster.ts';
+import { type KvNode, startCluster } from '../support/cluster.ts';
 import { ScriptedPeers } from '../support/scripted-peers.ts';
 
 const codes = (node: { health(): ReturnType<KvNode['health']> }): readonly string[] => {

@@ -3,10 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { startNode } from '../../src/index.ts';
-import type { ClusterDoor } from '../../src/node/join-cluster.ts';
-import { joinCluster } from '../../src/node/join-cluster.ts';
-import type { KvNode } from '../support/cluster.ts';
-import { SILENT, startCluster } from '../support/cluster.ts';
+import { type ClusterDoor, joinCluster } from '../../src/node/join-cluster.ts';
+import { type KvNode, SILENT, startCluster } from '../support/cluster.ts';
 
 /** What a client does through any node that it reaches. */
 function doorAt(node: KvNode): ClusterDoor {

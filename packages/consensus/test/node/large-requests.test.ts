@@ -5,8 +5,7 @@ import type { NodeId } from '../../src/core/ids.ts';
 import type { Message } from '../../src/core/message.ts';
 import { PayloadTooLargeError, UnreachableError } from '../../src/errors.ts';
 import type { Network, PeerConnection } from '../../src/ports/network.ts';
-import type { Cluster, KvNode } from '../support/cluster.ts';
-import { startCluster } from '../support/cluster.ts';
+import { type Cluster, type KvNode, startCluster } from '../support/cluster.ts';
 import { override } from '../support/override.ts';
 
 const LIMIT_BYTES = 10_000;

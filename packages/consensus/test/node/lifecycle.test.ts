@@ -1,10 +1,10 @@
 /** A node as its application builds, starts and ends it. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { ConsensusConfig } from '../../src/index.ts';
 import {
   AlreadyInitializedError,
   ConfigError,
+  type ConsensusConfig,
   ConsensusNodeBuilder,
   IdentityError,
   IndeterminateError,

@@ -12,8 +12,7 @@ import {
 import type { LogStore } from '../../src/ports/log-store.ts';
 import type { RaftMetrics } from '../../src/runtime/metrics.ts';
 import type { NodeEvent } from '../../src/runtime/report/events.ts';
-import type { KvNode, MemberParts } from '../support/cluster.ts';
-import { addressOf, SILENT, startCluster, writeMany } from '../support/cluster.ts';
+import { addressOf, type KvNode, type MemberParts, SILENT, startCluster, writeMany } from '../support/cluster.ts';
 import { Gate } from '../support/gate.ts';
 import { override } from '../support/override.ts';
 

@@ -3,8 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { NodeId } from '../../src/core/ids.ts';
 import { UnreachableError } from '../../src/errors.ts';
-import type { Cluster } from '../support/cluster.ts';
-import { SILENT, startCluster, writeMany } from '../support/cluster.ts';
+import { type Cluster, SILENT, startCluster, writeMany } from '../support/cluster.ts';
 import { basicNode, drive } from '../support/fake-node.ts';
 import { ScriptedPeers } from '../support/scripted-peers.ts';
 

@@ -1,8 +1,7 @@
 /** A leader of a newer release sends snapshots that an older node can't read. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { MemberParts } from '../support/cluster.ts';
-import { startCluster } from '../support/cluster.ts';
+import { type MemberParts, startCluster } from '../support/cluster.ts';
 import { override } from '../support/override.ts';
 
 const NEXT_FORMAT = 'next/1';

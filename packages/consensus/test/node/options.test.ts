@@ -19,8 +19,7 @@ import { openDurableStorage } from '../../src/storage/durable/open-durable-stora
 import { FileLogStore } from '../../src/storage/log-files/index.ts';
 import { MemStateMachine, MemStorage } from '../../src/storage/memory/index.ts';
 import { FileSnapshotStore } from '../../src/storage/snapshot-files/index.ts';
-import type { KvNode } from '../support/cluster.ts';
-import { addressOf, startCluster } from '../support/cluster.ts';
+import { addressOf, type KvNode, startCluster } from '../support/cluster.ts';
 
 /** As a program without types passes it. */
 const MISSPELT = { timeoutMS: 1 } as never;

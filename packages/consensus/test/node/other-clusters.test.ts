@@ -1,8 +1,7 @@
 /** What nobody else would tell a node: that its cluster goes on without it, or that there is a second one. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { KvNode } from '../support/cluster.ts';
-import { startCluster } from '../support/cluster.ts';
+import { type KvNode, startCluster } from '../support/cluster.ts';
 
 async function refusalIn(node: KvNode): Promise<string> {
   for await (const event of node.events()) {

@@ -1,13 +1,11 @@
 /** A node's address that leads nowhere is found when the second node joins, not when leadership moves. */
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { ConfigError, PeerRefusedError } from '../../src/errors.ts';
 import { HttpNetwork } from '../../src/network/http/index.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
 import { MemStateMachine, MemStorage } from '../../src/storage/memory/index.ts';
-import type { Cluster } from '../support/cluster.ts';
-import { addressOf, startCluster } from '../support/cluster.ts';
+import { addressOf, type Cluster, startCluster } from '../support/cluster.ts';
 
 /** Node 1 says that it is at n1:1, but is somewhere else. */
 async function startMistyped(t: TestContext): Promise<Cluster> {

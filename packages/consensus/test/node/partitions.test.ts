@@ -4,8 +4,7 @@ import { test } from 'node:test';
 import { seededRandom } from '../../../../test/support/random.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import { ConsensusError } from '../../src/errors.ts';
-import type { Cluster } from '../support/cluster.ts';
-import { startCluster } from '../support/cluster.ts';
+import { type Cluster, startCluster } from '../support/cluster.ts';
 
 const SEED = 20_031;
 const ROUNDS = 6;

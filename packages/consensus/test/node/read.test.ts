@@ -6,8 +6,7 @@ import { Status } from '../../src/core/status.ts';
 import { BusyError, NoClusterError, NotLeaderError, QuorumNotEnoughError, TimeoutError } from '../../src/errors.ts';
 import type { Network, PeerConnection } from '../../src/ports/network.ts';
 import { systemClock } from '../../src/system/system-ports.ts';
-import type { KvNode } from '../support/cluster.ts';
-import { startCluster } from '../support/cluster.ts';
+import { type KvNode, startCluster } from '../support/cluster.ts';
 import { override } from '../support/override.ts';
 
 const failureOf = async (call: Promise<unknown>): Promise<unknown> =>

@@ -1,12 +1,10 @@
 /** A cluster whose application gets a new release, one node after the other. */
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import type { NodeId } from '../../src/core/ids.ts';
 import type { RequestVersions } from '../../src/ports/state-machine.ts';
 import { MemStateMachine } from '../../src/storage/memory/index.ts';
-import type { Cluster, KvRequest, KvResponse } from '../support/cluster.ts';
-import { addressOf, startCluster } from '../support/cluster.ts';
+import { addressOf, type Cluster, type KvRequest, type KvResponse, startCluster } from '../support/cluster.ts';
 
 /** From version 2 on a number counts twice. */
 class Releases {

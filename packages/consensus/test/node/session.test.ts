@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { IndeterminateError, PayloadTooLargeError, StoppedError } from '../../src/errors.ts';
-import type { Cluster } from '../support/cluster.ts';
-import { startCluster } from '../support/cluster.ts';
+import { type Cluster, startCluster } from '../support/cluster.ts';
 
 const appliedKeys = (cluster: Cluster, id: number): readonly string[] =>
   cluster.member(id).journal.map(({ request }) => request.key);

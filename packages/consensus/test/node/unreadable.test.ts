@@ -1,8 +1,13 @@
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
-import { test } from 'node:test';
-import type { Codec, ConsensusNode, SnapshotStore, SnapshotWriter } from '../../src/index.ts';
-import { ConsensusNodeBuilder, msgpackCodec } from '../../src/index.ts';
+import { type TestContext, test } from 'node:test';
+import {
+  type Codec,
+  type ConsensusNode,
+  ConsensusNodeBuilder,
+  msgpackCodec,
+  type SnapshotStore,
+  type SnapshotWriter,
+} from '../../src/index.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
 import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
 

@@ -2,21 +2,17 @@
 import assert from 'node:assert/strict';
 import { cp, mkdir, readdir, rename, unlink, utimes, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
-import type { TestContext } from 'node:test';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { runCli } from '../../src/cli/run-cli.ts';
 import { startNode } from '../../src/index.ts';
-import type { BackupIntoReport } from '../../src/offline/backup-into.ts';
-import { backupInto } from '../../src/offline/backup-into.ts';
+import { type BackupIntoReport, backupInto } from '../../src/offline/backup-into.ts';
 import { inspectBackup } from '../../src/offline/inspect-backup.ts';
 import { backupName, newestMs, outdated } from '../../src/offline/kept-backups.ts';
-import type { BackedUpNode, BackupsOptions } from '../../src/offline/start-backups.ts';
-import { startBackups } from '../../src/offline/start-backups.ts';
+import { type BackedUpNode, type BackupsOptions, startBackups } from '../../src/offline/start-backups.ts';
 import { fakeTerminal } from '../cli/fake-terminal.ts';
 import { SILENT } from '../support/cluster.ts';
-import type { KvNode } from './durable-cluster.ts';
-import { addressOf, Ground, write } from './durable-cluster.ts';
+import { addressOf, Ground, type KvNode, write } from './durable-cluster.ts';
 
 const DAY_MS = 86_400_000;
 const NOW_MS = Date.UTC(2026, 2, 1, 3, 30);

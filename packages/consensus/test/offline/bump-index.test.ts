@@ -1,19 +1,16 @@
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { ConsensusClient } from '../../src/client/index.ts';
 import { encodeRecovery } from '../../src/codec/session-bytes.ts';
 import { COUNTER_MAX } from '../../src/core/ids.ts';
 import { backupStorage } from '../../src/offline/backup-storage.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
-import type { RestoreOptions } from '../../src/offline/restore-backup.ts';
-import { restoreBackup } from '../../src/offline/restore-backup.ts';
+import { type RestoreOptions, restoreBackup } from '../../src/offline/restore-backup.ts';
 import { verifyStorage } from '../../src/offline/verify-storage.ts';
 import { FileLogStore } from '../../src/storage/log-files/index.ts';
 import { FileSnapshotStore } from '../../src/storage/snapshot-files/index.ts';
 import { systemClock } from '../../src/system/system-ports.ts';
-import type { KvNode, Put } from './durable-cluster.ts';
-import { addressOf, Ground, startOnDisk, write } from './durable-cluster.ts';
+import { addressOf, Ground, type KvNode, type Put, startOnDisk, write } from './durable-cluster.ts';
 
 /** Backs up a stopped node that has ten writes, as the file `backup`. */
 async function prepareBackup(t: TestContext): Promise<Ground> {

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { runCli } from '../../src/cli/run-cli.ts';
 import { compareStorages, recoverQuorum, verifyStorage } from '../../src/offline/index.ts';
 import { fakeTerminal } from '../cli/fake-terminal.ts';

@@ -5,8 +5,7 @@ import { IdentityError, MembershipError, PeerRefusedError, StorageError } from '
 import { inspectStorage } from '../../src/offline/inspect-storage.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { verifyStorage } from '../../src/offline/verify-storage.ts';
-import type { KvNode } from './durable-cluster.ts';
-import { addressOf, compact, contentOf, Ground, write } from './durable-cluster.ts';
+import { addressOf, compact, contentOf, Ground, type KvNode, write } from './durable-cluster.ts';
 
 /** The first time that the node refuses somebody. */
 async function refusalIn(node: KvNode): Promise<Error | null> {

@@ -7,8 +7,7 @@ import { backupStorage } from '../../src/offline/backup-storage.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { restoreBackup } from '../../src/offline/restore-backup.ts';
 import { openDurableStorage } from '../../src/storage/durable/open-durable-storage.ts';
-import type { Running } from './durable-cluster.ts';
-import { addressOf, Ground } from './durable-cluster.ts';
+import { addressOf, Ground, type Running } from './durable-cluster.ts';
 
 const LAST_TERM = Number.MAX_SAFE_INTEGER;
 

@@ -3,9 +3,10 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
 import { describe, test } from 'node:test';
-import type { DataPoint, Histogram as HistogramValue } from '@opentelemetry/sdk-metrics';
 import {
   AggregationTemporality,
+  type DataPoint,
+  type Histogram as HistogramValue,
   InMemoryMetricExporter,
   MeterProvider,
   PeriodicExportingMetricReader,
@@ -14,8 +15,7 @@ import { reportMetrics } from '../../src/operations/index.ts';
 import { pictureOf } from '../../src/operations/measured.ts';
 import { METRICS } from '../../src/operations/metric-table.ts';
 import { prometheusName, prometheusText } from '../../src/operations/prometheus-text.ts';
-import type { KvNode } from '../support/cluster.ts';
-import { startCluster, writeMany } from '../support/cluster.ts';
+import { type KvNode, startCluster, writeMany } from '../support/cluster.ts';
 
 const ROOT = new URL('../../../../', import.meta.url);
 

@@ -1,12 +1,15 @@
 /** What strangers, watchers and orchestrators get of a node over HTTP. */
 import assert from 'node:assert/strict';
 import { createServer, request } from 'node:http';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { ConfigError, startNode } from '../../src/index.ts';
-import type { OperationsOptions, OperationsTarget, StatusUpdate } from '../../src/operations/index.ts';
-import { operationsService } from '../../src/operations/index.ts';
+import {
+  type OperationsOptions,
+  type OperationsTarget,
+  operationsService,
+  type StatusUpdate,
+} from '../../src/operations/index.ts';
 import { closeServer, listen } from '../network/http/http-world.ts';
 import { SILENT, startCluster } from '../support/cluster.ts';
 

@@ -6,8 +6,7 @@ import type { Context, Span, SpanContext, TextMapPropagator } from '@opentelemet
 import * as openTelemetry from '@opentelemetry/api';
 import { ConsensusClient } from '../../src/client/index.ts';
 import { traceRequests } from '../../src/operations/index.ts';
-import type { KvRequest, KvResponse } from '../support/cluster.ts';
-import { addressOf, startCluster } from '../support/cluster.ts';
+import { addressOf, type KvRequest, type KvResponse, startCluster } from '../support/cluster.ts';
 
 const { context, propagation, ROOT_CONTEXT, trace } = openTelemetry;
 

@@ -5,8 +5,7 @@ import type { Entry } from '../../src/core/entry.ts';
 import type { LogId } from '../../src/core/ids.ts';
 import { NotLeaderError, PayloadTooLargeError, SerializationError } from '../../src/errors.ts';
 import type { LogStore } from '../../src/ports/log-store.ts';
-import type { KvRequest, Member } from '../support/cluster.ts';
-import { addressOf, startCluster, writeMany } from '../support/cluster.ts';
+import { addressOf, type KvRequest, type Member, startCluster, writeMany } from '../support/cluster.ts';
 import { override } from '../support/override.ts';
 
 const requestsOf = ({ journal }: Member): readonly KvRequest[] => journal.map(({ request }) => request);

@@ -4,8 +4,7 @@ import assert from 'node:assert/strict';
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { describe, test } from 'node:test';
-import type { LogId } from '../../src/core/ids.ts';
-import { NO_LOG_ID } from '../../src/core/ids.ts';
+import { type LogId, NO_LOG_ID } from '../../src/core/ids.ts';
 import {
   AlreadyInitializedError,
   FatalError,
@@ -16,8 +15,14 @@ import {
 } from '../../src/errors.ts';
 import type { Raft } from '../../src/raft/raft.ts';
 import { systemClock } from '../../src/system/system-ports.ts';
-import type { Cluster, KvRequest, KvResponse } from '../support/cluster.ts';
-import { addressOf, startCluster, writeMany } from '../support/cluster.ts';
+import {
+  addressOf,
+  type Cluster,
+  type KvRequest,
+  type KvResponse,
+  startCluster,
+  writeMany,
+} from '../support/cluster.ts';
 import { override } from '../support/override.ts';
 
 type KvRaft = Raft<KvRequest, KvResponse>;

@@ -1,14 +1,12 @@
 /** Every member is known by its store, whichever call made it a member: a replaced disk counts for nothing. */
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import type { NodeId } from '../../src/core/ids.ts';
 import type { MembershipChange } from '../../src/core/membership/change.ts';
 import { NotLeaderError, PeerRefusedError, UnreachableError } from '../../src/errors.ts';
 import type { NodeInfo } from '../../src/raft/node-info.ts';
 import type { NodeEvent } from '../../src/runtime/report/events.ts';
-import type { Cluster, KvNode } from '../support/cluster.ts';
-import { addressOf, startCluster } from '../support/cluster.ts';
+import { addressOf, type Cluster, type KvNode, startCluster } from '../support/cluster.ts';
 
 const infos = (...ids: NodeId[]): Map<NodeId, NodeInfo> => new Map(ids.map((id) => [id, { addr: addressOf(id) }]));
 

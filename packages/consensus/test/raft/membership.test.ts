@@ -8,8 +8,7 @@ import {
   TimeoutError,
   UnreachableError,
 } from '../../src/errors.ts';
-import type { Cluster } from '../support/cluster.ts';
-import { addressOf, startCluster, writeMany } from '../support/cluster.ts';
+import { addressOf, type Cluster, startCluster, writeMany } from '../support/cluster.ts';
 
 const infoOf = (id: number): { addr: string } => ({ addr: addressOf(id) });
 

@@ -1,11 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Membership } from '../../src/core/membership/membership.ts';
-import { EMPTY_MEMBERSHIP } from '../../src/core/membership/membership.ts';
-import type { PeerRefusal } from '../../src/errors.ts';
-import { PeerRefusedError, StoppedError } from '../../src/errors.ts';
-import type { Envelope, LocalIdentity } from '../../src/ports/network.ts';
-import { PROTOCOL_MAX, PROTOCOL_MIN } from '../../src/ports/network.ts';
+import { EMPTY_MEMBERSHIP, type Membership } from '../../src/core/membership/membership.ts';
+import { type PeerRefusal, PeerRefusedError, StoppedError } from '../../src/errors.ts';
+import { type Envelope, type LocalIdentity, PROTOCOL_MAX, PROTOCOL_MIN } from '../../src/ports/network.ts';
 import { checkEnvelope } from '../../src/runtime/peers/admission.ts';
 import { basicNode, drive } from '../support/fake-node.ts';
 import { ScriptedPeers } from '../support/scripted-peers.ts';

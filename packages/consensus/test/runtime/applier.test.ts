@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { LogId } from '../../src/core/ids.ts';
-import { NO_LOG_ID } from '../../src/core/ids.ts';
+import { type LogId, NO_LOG_ID } from '../../src/core/ids.ts';
 import { ApplyQueue } from '../../src/group/apply-queue.ts';
 import { Applier } from '../../src/runtime/apply/applier.ts';
 import { LogCache } from '../../src/runtime/disk/log-cache.ts';

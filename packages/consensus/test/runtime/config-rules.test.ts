@@ -1,8 +1,7 @@
 /** The configuration is checked as a whole. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { ConsensusConfig } from '../../src/config.ts';
-import { DEFAULT_CONFIG, resolveConfig } from '../../src/config.ts';
+import { type ConsensusConfig, DEFAULT_CONFIG, resolveConfig } from '../../src/config.ts';
 import { ConfigError } from '../../src/errors.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
 import { checkNode } from '../../src/raft/node-info.ts';

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ConsensusConfig } from '../../src/config.ts';
-import { DEFAULT_CONFIG, resolveConfig } from '../../src/config.ts';
+import { type ConsensusConfig, DEFAULT_CONFIG, resolveConfig } from '../../src/config.ts';
 import { ConfigError } from '../../src/errors.ts';
 
 function problemsOf(config: object): string[] {

@@ -1,10 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
-import type { Entry } from '../../src/core/entry.ts';
-import { blankEntry } from '../../src/core/entry.ts';
-import type { LogId } from '../../src/core/ids.ts';
-import { logId, NO_LOG_ID } from '../../src/core/ids.ts';
+import { blankEntry, type Entry } from '../../src/core/entry.ts';
+import { type LogId, logId, NO_LOG_ID } from '../../src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import { ApplyQueue } from '../../src/group/apply-queue.ts';
 import { DurableGate } from '../../src/group/durable-gate.ts';

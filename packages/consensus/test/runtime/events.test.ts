@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { NodeEvent } from '../../src/runtime/report/events.ts';
-import { Events } from '../../src/runtime/report/events.ts';
+import { Events, type NodeEvent } from '../../src/runtime/report/events.ts';
 import { watch } from '../support/fake-node.ts';
 import { settle } from '../support/fake-time.ts';
 

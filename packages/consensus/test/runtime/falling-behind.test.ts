@@ -1,8 +1,7 @@
 /** What a node says of its health when it does not keep up. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { FakeNode } from '../support/fake-node.ts';
-import { drive, FakeCluster } from '../support/fake-node.ts';
+import { drive, FakeCluster, type FakeNode } from '../support/fake-node.ts';
 
 const codesOf = ({ runtime }: FakeNode): readonly string[] =>
   runtime.host.health.read().reasons.map(({ code }) => code);

@@ -2,8 +2,7 @@ import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { test } from 'node:test';
 import { toRemoteFailure } from '../../src/codec/remote-error.ts';
-import type { NodeId } from '../../src/core/ids.ts';
-import { logId } from '../../src/core/ids.ts';
+import { logId, type NodeId } from '../../src/core/ids.ts';
 import type { Input } from '../../src/core/input.ts';
 import {
   BusyError,

@@ -1,10 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { membershipEntry } from '../../src/core/entry.ts';
-import type { LogId } from '../../src/core/ids.ts';
-import { logId } from '../../src/core/ids.ts';
-import type { Membership } from '../../src/core/membership/membership.ts';
-import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
+import { type LogId, logId } from '../../src/core/ids.ts';
+import { type Membership, NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import { CorruptionError } from '../../src/errors.ts';
 import type { LogStore } from '../../src/ports/log-store.ts';
 import { findBoundaries, loadInitialState } from '../../src/runtime/start/recovery.ts';

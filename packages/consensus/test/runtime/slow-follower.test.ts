@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { FakeNode } from '../support/fake-node.ts';
-import { drive, FakeCluster } from '../support/fake-node.ts';
+import { drive, FakeCluster, type FakeNode } from '../support/fake-node.ts';
 import type { FakeTime } from '../support/fake-time.ts';
 
 const SLOW_ID = 3;

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { FakeNode } from '../support/fake-node.ts';
-import { drive, FakeCluster, watch } from '../support/fake-node.ts';
+import { drive, FakeCluster, type FakeNode, watch } from '../support/fake-node.ts';
 
 /** Every write of this node takes so long, however many there are. */
 function slowDown({ logStore }: FakeNode, { time }: FakeCluster, delayMs: number): void {

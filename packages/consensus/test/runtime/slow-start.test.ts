@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { logId } from '../../src/core/ids.ts';
-import type { StartState } from '../../src/runtime/start/recovery.ts';
-import { loadInitialState } from '../../src/runtime/start/recovery.ts';
+import { loadInitialState, type StartState } from '../../src/runtime/start/recovery.ts';
 import type { StartProgress } from '../../src/runtime/start/start-progress.ts';
 import { entries, watch } from '../support/fake-node.ts';
 import { RecordingLogger, START_PORTS } from '../support/fake-ports.ts';

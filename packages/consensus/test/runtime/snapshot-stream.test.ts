@@ -6,10 +6,8 @@ import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import type { Message } from '../../src/core/message.ts';
 import { SnapshotError, StorageError } from '../../src/errors.ts';
 import type { SnapshotHeader, SnapshotPiece } from '../../src/ports/network.ts';
-import type { SnapshotReception } from '../../src/runtime/snapshots/snapshot-inbox.ts';
-import { SnapshotInbox } from '../../src/runtime/snapshots/snapshot-inbox.ts';
-import type { SnapshotAnswer } from '../../src/runtime/snapshots/snapshot-stream.ts';
-import { PIECES_UNDER_WAY, streamSnapshot } from '../../src/runtime/snapshots/snapshot-stream.ts';
+import { SnapshotInbox, type SnapshotReception } from '../../src/runtime/snapshots/snapshot-inbox.ts';
+import { PIECES_UNDER_WAY, type SnapshotAnswer, streamSnapshot } from '../../src/runtime/snapshots/snapshot-stream.ts';
 import { watch } from '../support/fake-node.ts';
 import { FakeTime } from '../support/fake-time.ts';
 

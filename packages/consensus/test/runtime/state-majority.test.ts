@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { NodeId } from '../../src/core/ids.ts';
-import { logId } from '../../src/core/ids.ts';
+import { logId, type NodeId } from '../../src/core/ids.ts';
 import type { StateChecksum } from '../../src/ports/network.ts';
 import { findMajority } from '../../src/runtime/snapshots/state-majority.ts';
 import { membershipOf } from '../support/core-kit.ts';

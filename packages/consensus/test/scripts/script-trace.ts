@@ -2,8 +2,7 @@
 import type { Effect } from '../../src/core/effect.ts';
 import type { Entry } from '../../src/core/entry.ts';
 import type { LogId, NodeId } from '../../src/core/ids.ts';
-import type { Membership } from '../../src/core/membership/membership.ts';
-import { isVoter, learnerIds } from '../../src/core/membership/membership.ts';
+import { isVoter, learnerIds, type Membership } from '../../src/core/membership/membership.ts';
 import type { Message } from '../../src/core/message.ts';
 import { textOf } from '../support/core-kit.ts';
 import type { Envelope } from '../support/core-node.ts';

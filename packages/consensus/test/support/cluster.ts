@@ -7,15 +7,13 @@ import type { ConsensusConfig } from '../../src/config.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
-import type { NodePorts } from '../../src/node/consensus-node-builder.ts';
-import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
+import { ConsensusNodeBuilder, type NodePorts } from '../../src/node/consensus-node-builder.ts';
 import type { LogStore } from '../../src/ports/log-store.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { Network } from '../../src/ports/network.ts';
 import type { SnapshotStore } from '../../src/ports/snapshot-store.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
-import type { ApplyContext } from '../../src/storage/memory/index.ts';
-import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
+import { type ApplyContext, MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
 import { systemRandom, systemTimers } from '../../src/system/system-ports.ts';
 
 export interface KvRequest {

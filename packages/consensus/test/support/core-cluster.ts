@@ -1,12 +1,10 @@
 /** Several test nodes, a network that delivers in order what it is not told to cut or hold, and a virtual clock. */
 import assert from 'node:assert/strict';
 import { seededRandom } from '../../../../test/support/random.ts';
-import type { NodeId } from '../../src/core/ids.ts';
-import { isSameLogId } from '../../src/core/ids.ts';
+import { isSameLogId, type NodeId } from '../../src/core/ids.ts';
 import type { Message } from '../../src/core/message.ts';
 import type { CoreOptions } from '../../src/core/options.ts';
-import type { Envelope, TestClock, TestNodeInit } from './core-node.ts';
-import { TestNode } from './core-node.ts';
+import { type Envelope, type TestClock, TestNode, type TestNodeInit } from './core-node.ts';
 
 export interface ClusterInit {
   /** The voters; all nodes when not given otherwise. */

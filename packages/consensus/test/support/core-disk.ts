@@ -1,12 +1,9 @@
 /** The disk of a test node: what survives a crash, and the writes that wait in front of it. */
 import type { InstallSnapshotEffect, PersistEffect } from '../../src/core/effect.ts';
 import type { Entry } from '../../src/core/entry.ts';
-import type { HardState } from '../../src/core/hard-state.ts';
-import { INITIAL_HARD_STATE } from '../../src/core/hard-state.ts';
-import type { LogId, LogIndex } from '../../src/core/ids.ts';
-import { NO_LOG_ID } from '../../src/core/ids.ts';
-import type { StoredMembership } from '../../src/core/membership/membership.ts';
-import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
+import { type HardState, INITIAL_HARD_STATE } from '../../src/core/hard-state.ts';
+import { type LogId, type LogIndex, NO_LOG_ID } from '../../src/core/ids.ts';
+import { NO_MEMBERSHIP, type StoredMembership } from '../../src/core/membership/membership.ts';
 import type { SnapshotMeta } from '../../src/core/message.ts';
 import type { InitialState } from '../../src/core/state.ts';
 import { boundariesOf } from './core-kit.ts';

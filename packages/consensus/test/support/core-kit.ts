@@ -1,11 +1,9 @@
 /** Builders for tests of the pure core: options, initial states, entries, messages, and finders of effects. */
 import { seededRandom } from '../../../../test/support/random.ts';
 import type { Effect } from '../../src/core/effect.ts';
-import type { Entry } from '../../src/core/entry.ts';
-import { normalEntry } from '../../src/core/entry.ts';
+import { type Entry, normalEntry } from '../../src/core/entry.ts';
 import type { HardState } from '../../src/core/hard-state.ts';
-import type { LogId, LogIndex, NodeId, Term } from '../../src/core/ids.ts';
-import { logId, NO_LOG_ID } from '../../src/core/ids.ts';
+import { type LogId, type LogIndex, logId, NO_LOG_ID, type NodeId, type Term } from '../../src/core/ids.ts';
 import type { StepTime } from '../../src/core/input.ts';
 import type { BasicNode, Membership, StoredMembership } from '../../src/core/membership/membership.ts';
 import type {

@@ -1,17 +1,23 @@
 /** One core together with a simple runtime: it executes effects at once, or holds disk writes until told otherwise. */
 import type { Effect, InstallSnapshotEffect, PersistEffect, ReplicateEffect } from '../../src/core/effect.ts';
 import type { Entry } from '../../src/core/entry.ts';
-import type { LogId, LogIndex, NodeId, Term } from '../../src/core/ids.ts';
-import { logId, NO_LOG_ID } from '../../src/core/ids.ts';
+import { type LogId, type LogIndex, logId, NO_LOG_ID, type NodeId, type Term } from '../../src/core/ids.ts';
 import type { Input } from '../../src/core/input.ts';
 import type { MembershipChange } from '../../src/core/membership/change.ts';
 import type { Message, SnapshotMeta, SnapshotOffer } from '../../src/core/message.ts';
 import type { CoreOptions } from '../../src/core/options.ts';
 import type { RoleName } from '../../src/core/role/role.ts';
-import type { TestSnapshot } from './core-disk.ts';
-import { TestDisk, TestLog } from './core-disk.ts';
-import type { InitialStateInit } from './core-kit.ts';
-import { at, bytesOf, coreOptions, entriesOf, initialState, onlyEffect, textOf } from './core-kit.ts';
+import { TestDisk, TestLog, type TestSnapshot } from './core-disk.ts';
+import {
+  at,
+  bytesOf,
+  coreOptions,
+  entriesOf,
+  type InitialStateInit,
+  initialState,
+  onlyEffect,
+  textOf,
+} from './core-kit.ts';
 import { OpenCore } from './open-core.ts';
 
 /** What travels between nodes: a message, the offer of a snapshot stream, or the stream itself. */

@@ -1,11 +1,8 @@
 /** Whole runtimes over fake ports: one with scripted peers, or a cluster in virtual time. */
 
-import type { ConsensusConfig } from '../../src/config.ts';
-import { resolveConfig } from '../../src/config.ts';
-import type { Entry } from '../../src/core/entry.ts';
-import { normalEntry } from '../../src/core/entry.ts';
-import type { LogId, NodeId } from '../../src/core/ids.ts';
-import { logId } from '../../src/core/ids.ts';
+import { type ConsensusConfig, resolveConfig } from '../../src/config.ts';
+import { type Entry, normalEntry } from '../../src/core/entry.ts';
+import { type LogId, logId, type NodeId } from '../../src/core/ids.ts';
 import type { BasicNode } from '../../src/core/membership/membership.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
 import type { Network } from '../../src/ports/network.ts';

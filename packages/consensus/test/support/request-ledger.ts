@@ -5,8 +5,7 @@ import type { LogIndex, NodeId } from '../../src/core/ids.ts';
 import type { Input, ReadPolicy } from '../../src/core/input.ts';
 import type { MembershipChange } from '../../src/core/membership/change.ts';
 import type { TestNode } from './core-node.ts';
-import type { SafetyOracle } from './safety-oracle.ts';
-import { SafetyViolation } from './safety-oracle.ts';
+import { type SafetyOracle, SafetyViolation } from './safety-oracle.ts';
 
 interface Waiting {
   readonly node: NodeId;

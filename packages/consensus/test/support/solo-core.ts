@@ -7,8 +7,16 @@ import type { Progress } from '../../src/core/leader/progress.ts';
 import { voterIds } from '../../src/core/membership/membership.ts';
 import type { Message, SnapshotMeta, SnapshotOffer } from '../../src/core/message.ts';
 import type { CoreOptions } from '../../src/core/options.ts';
-import type { InitialStateInit } from './core-kit.ts';
-import { at, bytesOf, ELECTION_MIN_MS, effectsOf, heartbeatResponse, makeCore, voteResponse } from './core-kit.ts';
+import {
+  at,
+  bytesOf,
+  ELECTION_MIN_MS,
+  effectsOf,
+  heartbeatResponse,
+  type InitialStateInit,
+  makeCore,
+  voteResponse,
+} from './core-kit.ts';
 import type { OpenCore } from './open-core.ts';
 
 /** The disk is instant, so every write is durable at once, until `isDiskSlow` is set. */

@@ -1,14 +1,10 @@
 /** Calls that wait as on a node, and requests that wait for their turn. */
 
-import type { ConsensusConfig } from '../../src/config.ts';
-import { resolveConfig } from '../../src/config.ts';
+import { type ConsensusConfig, resolveConfig } from '../../src/config.ts';
 import type { LogId } from '../../src/core/ids.ts';
-import type { BacklogParts } from '../../src/group/backlog.ts';
-import { Backlog } from '../../src/group/backlog.ts';
-import type { PendingOptions } from '../../src/group/calls.ts';
-import { Calls } from '../../src/group/calls.ts';
-import type { Proposal } from '../../src/group/proposals.ts';
-import { Proposals } from '../../src/group/proposals.ts';
+import { Backlog, type BacklogParts } from '../../src/group/backlog.ts';
+import { Calls, type PendingOptions } from '../../src/group/calls.ts';
+import { type Proposal, Proposals } from '../../src/group/proposals.ts';
 import type { LeaderHint } from '../../src/group/refusal-error.ts';
 import { basicNode } from './fake-node.ts';
 import { RecordingObserver } from './fake-ports.ts';

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import cluster from 'node:cluster';
 import { once } from 'node:events';
-import type { TestContext } from 'node:test';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { SOURCE_FLAGS } from '../../../../tools/shared/source-flags.ts';

@@ -1,6 +1,5 @@
 /** Runs the tasks that this machine was given, each as a process, as long as the others see the machine. */
-import type { ChildProcess } from 'node:child_process';
-import { fork } from 'node:child_process';
+import { type ChildProcess, fork } from 'node:child_process';
 import type { Coordination } from 'zlayer-coordination';
 
 const PROGRAM = new URL('./task.ts', import.meta.url);

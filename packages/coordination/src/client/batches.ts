@@ -1,6 +1,5 @@
 /** Requests of one turn travel together: the way costs more than most of them by themselves. */
-import type { TimerHandle, Timers } from 'zlayer-consensus';
-import { ConsensusError } from 'zlayer-consensus';
+import { ConsensusError, type TimerHandle, type Timers } from 'zlayer-consensus';
 
 export interface BatchesParts<Request, Response> {
   /**

@@ -4,17 +4,14 @@ import type { RangeRequest, Request, Response } from '../core/requests.ts';
 import { LeaseClock } from '../lease/lease-clock.ts';
 import { Renewals } from '../lease/renewals.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
-import type { Ports } from '../system/system-ports.ts';
-import { SYSTEM_PORTS } from '../system/system-ports.ts';
+import { type Ports, SYSTEM_PORTS } from '../system/system-ports.ts';
 import { compactNowAndThen } from './compactor.ts';
-import type { ConfigSchema } from './config.ts';
-import { Config, parserOf } from './config.ts';
+import { Config, type ConfigSchema, parserOf } from './config.ts';
 import { Keys } from './keys.ts';
 import { LockQueues } from './lock-queues.ts';
 import { nextChange } from './next-change.ts';
 import { trackFreshness } from './node-freshness.ts';
-import type { ClientCall } from './serve-clients.ts';
-import { leadersClock, serveClients } from './serve-clients.ts';
+import { type ClientCall, leadersClock, serveClients } from './serve-clients.ts';
 
 export interface CoordinateOptions extends NodePorts {
   /**

@@ -5,8 +5,14 @@ import type { WatchOptions } from '../watch/change-feed.ts';
 import type { KeysAccess } from './access.ts';
 import { itemOf, prefixRange } from './items.ts';
 import { leavable } from './leavable.ts';
-import type { ChangeOptions, HeldLock, HeldLockOptions, LockParts } from './lock.ts';
-import { contenderPrefix, takeLock } from './lock.ts';
+import {
+  type ChangeOptions,
+  contenderPrefix,
+  type HeldLock,
+  type HeldLockOptions,
+  type LockParts,
+  takeLock,
+} from './lock.ts';
 import { look, nextChange } from './next-change.ts';
 
 export interface Leader {

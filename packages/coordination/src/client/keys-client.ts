@@ -1,21 +1,16 @@
 /** The replicated keys from outside: for processes that are none of the nodes. */
-import type { CallOptions, ReadOptions } from 'zlayer-consensus';
-import { BusyError, ConsensusError } from 'zlayer-consensus';
-import type { ClientOptions } from 'zlayer-consensus/client';
-import { ConsensusClient } from 'zlayer-consensus/client';
+import { BusyError, type CallOptions, ConsensusError, type ReadOptions } from 'zlayer-consensus';
+import { type ClientOptions, ConsensusClient } from 'zlayer-consensus/client';
 import type { RangeRequest, RangeResponse, Request, Response } from '../core/requests.ts';
-import type { CoordinationErrorCode } from '../errors.ts';
-import { CompactedError, CoordinationError } from '../errors.ts';
+import { CompactedError, CoordinationError, type CoordinationErrorCode } from '../errors.ts';
 import { Renewals } from '../lease/renewals.ts';
-import type { Ports } from '../system/system-ports.ts';
-import { CLIENT_PORTS } from '../system/system-ports.ts';
+import { CLIENT_PORTS, type Ports } from '../system/system-ports.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
 import type { WatchedRevision, WatchRequest } from '../watch/watcher.ts';
 import type { KeysAccess } from './access.ts';
 import { ChangeQueue } from './change-queue.ts';
 import { clientRanges } from './client-ranges.ts';
-import type { ConfigSchema } from './config.ts';
-import { Config, parserOf } from './config.ts';
+import { Config, type ConfigSchema, parserOf } from './config.ts';
 import { Keys } from './keys.ts';
 import type { Contender } from './lock-queues.ts';
 import { pause, RETRY_MS } from './persist.ts';

@@ -22,15 +22,19 @@ import type { WatchOptions } from '../watch/change-feed.ts';
 import type { WatchRequest } from '../watch/watcher.ts';
 import { abortWhenGone } from './abort-when-gone.ts';
 import type { KeysAccess } from './access.ts';
-import type { Names } from './check-arguments.ts';
-import { bytesOf, checkFunction, checkOptionNames } from './check-arguments.ts';
+import { bytesOf, checkFunction, checkOptionNames, type Names } from './check-arguments.ts';
 import { Election } from './election.ts';
 import { Holdings } from './holdings.ts';
-import type { Item, WatchedItems } from './items.ts';
-import { itemOf, itemsOf, prefixRange } from './items.ts';
+import { type Item, itemOf, itemsOf, prefixRange, type WatchedItems } from './items.ts';
 import { leavable } from './leavable.ts';
-import type { ChangeOptions, HeldLock, HeldLockOptions, LockOptions, LockParts } from './lock.ts';
-import { takeLock } from './lock.ts';
+import {
+  type ChangeOptions,
+  type HeldLock,
+  type HeldLockOptions,
+  type LockOptions,
+  type LockParts,
+  takeLock,
+} from './lock.ts';
 import { look, nextChange } from './next-change.ts';
 import { persist } from './persist.ts';
 

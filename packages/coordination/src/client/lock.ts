@@ -7,10 +7,8 @@ import type { Comparison, GrantRequest } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import type { Lease } from '../lease/lease.ts';
 import type { Ports } from '../system/system-ports.ts';
-import type { HeldKeyParts } from './abort-when-gone.ts';
-import { abortWhenGone } from './abort-when-gone.ts';
-import type { Names } from './check-arguments.ts';
-import { bytesOf, checkOptionNames } from './check-arguments.ts';
+import { abortWhenGone, type HeldKeyParts } from './abort-when-gone.ts';
+import { bytesOf, checkOptionNames, type Names } from './check-arguments.ts';
 import { HIDDEN } from './items.ts';
 import type { LockQueues } from './lock-queues.ts';
 

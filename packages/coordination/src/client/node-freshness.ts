@@ -1,6 +1,5 @@
 /** How stale the keys of a node may be, judged by the node's health. */
-import type { ConsensusNode } from 'zlayer-consensus';
-import { HEALTH_WARNINGS } from 'zlayer-consensus';
+import { type ConsensusNode, HEALTH_WARNINGS } from 'zlayer-consensus';
 import type { Freshness } from 'zlayer-consensus/client';
 import { CoordinationError } from '../errors.ts';
 import type { Ports } from '../system/system-ports.ts';

@@ -1,6 +1,5 @@
 /** What a node does for clients: reads, and what one waits for, so that nobody has to ask again and again. */
-import type { AskFunction, ConsensusNode } from 'zlayer-consensus';
-import { NotLeaderError } from 'zlayer-consensus';
+import { type AskFunction, type ConsensusNode, NotLeaderError } from 'zlayer-consensus';
 import type { RangeRequest, Request, Response, TransactionRequest } from '../core/requests.ts';
 import type { LeaseClock } from '../lease/lease-clock.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';

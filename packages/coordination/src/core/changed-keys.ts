@@ -6,8 +6,7 @@
  */
 import { CoordinationError } from '../errors.ts';
 import type { Operation, TransactionRequest } from './requests.ts';
-import type { KeyText, Span } from './rows.ts';
-import { isWithin, keyText, spanOf } from './rows.ts';
+import { isWithin, type KeyText, keyText, type Span, spanOf } from './rows.ts';
 
 interface ChangedKeys {
   readonly puts: ReadonlySet<KeyText>;

@@ -1,6 +1,5 @@
 /** Finds what is wrong with a request, whoever made it: nothing of it is trusted to have its type. */
-import type { CoordinationErrorCode } from '../errors.ts';
-import { CoordinationError } from '../errors.ts';
+import { CoordinationError, type CoordinationErrorCode } from '../errors.ts';
 import { checkKeysChangeOnce } from './changed-keys.ts';
 import type { Comparison, KeyRange, RangeRequest, SingleRequest, TransactionRequest } from './requests.ts';
 

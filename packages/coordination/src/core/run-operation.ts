@@ -11,8 +11,7 @@ import type {
   TransactionRequest,
   TransactionResponse,
 } from './requests.ts';
-import type { Head } from './rows.ts';
-import { keyText, keyValueOf, leaseOf, NO_HEAD, spanOf } from './rows.ts';
+import { type Head, keyText, keyValueOf, leaseOf, NO_HEAD, spanOf } from './rows.ts';
 import { runRange } from './run-range.ts';
 import type { StateReader } from './state.ts';
 import type { StateWriter } from './state-writer.ts';

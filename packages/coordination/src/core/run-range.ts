@@ -1,8 +1,7 @@
 /** Answers a range request. */
 import { Foremost } from './foremost.ts';
 import type { KeyValue, RangeRequest, RangeResponse, SortField } from './requests.ts';
-import type { Head, KeyText, Row } from './rows.ts';
-import { keyValueOf, spanOf } from './rows.ts';
+import { type Head, type KeyText, keyValueOf, type Row, spanOf } from './rows.ts';
 import type { StateReader } from './state.ts';
 
 /** Values are read of what is shown, and of all only to sort by them. */

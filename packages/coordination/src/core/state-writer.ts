@@ -1,9 +1,7 @@
 /** Changes the state. */
 import { CoordinationError } from '../errors.ts';
-import type { Change, Head, KeyText, Span } from './rows.ts';
-import { headBefore, leaseOf, NO_HEAD } from './rows.ts';
-import type { ChangeKey, Counters, LeaseRow, PastKey } from './state.ts';
-import { LAYOUT, leaseText, StateReader } from './state.ts';
+import { type Change, type Head, headBefore, type KeyText, leaseOf, NO_HEAD, type Span } from './rows.ts';
+import { type ChangeKey, type Counters, LAYOUT, type LeaseRow, leaseText, type PastKey, StateReader } from './state.ts';
 import type { Table, Tables } from './tables.ts';
 
 /** What is given up by a compaction is removed in the course of later requests: one must not stop the node for long. */

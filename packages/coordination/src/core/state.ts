@@ -17,8 +17,7 @@
  * versions by key would be simpler, but each put would then write a page of its own to the disk.
  */
 import { CompactedError, CoordinationError, damagedKeys } from '../errors.ts';
-import type { Change, Head, KeyText, Row, Span } from './rows.ts';
-import { headBefore, isSingleKey } from './rows.ts';
+import { type Change, type Head, headBefore, isSingleKey, type KeyText, type Row, type Span } from './rows.ts';
 import type { ReadTable, ReadTables, TableRange } from './tables.ts';
 
 /** Of the last change, of the last compaction, how far what that gave up is removed, and the last period of a lease. */

@@ -3,8 +3,11 @@ import type { LockOptions } from 'zlayer-consensus';
 import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
 import type { Request, Response } from '../core/requests.ts';
 import type { ReadTables } from '../core/tables.ts';
-import type { Apply, TablesMachine } from '../state-machine/coordination-state-machine.ts';
-import { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
+import {
+  type Apply,
+  CoordinationStateMachine,
+  type TablesMachine,
+} from '../state-machine/coordination-state-machine.ts';
 
 export interface DiskStateOptions extends LockOptions {
   /** Of this state alone; made if need be. On a local disk. */

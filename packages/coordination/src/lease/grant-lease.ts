@@ -5,8 +5,7 @@ import type { GrantRequest, Response } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import type { Ports } from '../system/system-ports.ts';
 import { insist, isIndeterminate } from './insist.ts';
-import type { LeaseParts } from './lease.ts';
-import { Lease } from './lease.ts';
+import { Lease, type LeaseParts } from './lease.ts';
 
 export interface GrantParts extends LeaseParts, Pick<Ports, 'random'> {}
 

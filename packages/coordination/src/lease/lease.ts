@@ -1,6 +1,5 @@
 /** A lease as its holder has it: renewed until it is ended, and known to be over before others can see its end. */
-import type { TimerHandle } from 'zlayer-consensus';
-import { ConsensusError } from 'zlayer-consensus';
+import { ConsensusError, type TimerHandle } from 'zlayer-consensus';
 import { CoordinationError } from '../errors.ts';
 import type { Ports } from '../system/system-ports.ts';
 import { insist } from './insist.ts';

@@ -2,12 +2,13 @@
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import type { Request, Response } from '../core/requests.ts';
 import type { ReadTables } from '../core/tables.ts';
-import type { Apply, TablesMachine } from '../state-machine/coordination-state-machine.ts';
-import { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
-import type { Ports } from '../system/system-ports.ts';
-import { SYSTEM_PORTS } from '../system/system-ports.ts';
-import type { TablePart } from './memory-tables.ts';
-import { MemoryTables } from './memory-tables.ts';
+import {
+  type Apply,
+  CoordinationStateMachine,
+  type TablesMachine,
+} from '../state-machine/coordination-state-machine.ts';
+import { type Ports, SYSTEM_PORTS } from '../system/system-ports.ts';
+import { MemoryTables, type TablePart } from './memory-tables.ts';
 
 /** Simulators bring their own. */
 export type StatePorts = Pick<Ports, 'clock' | 'timers'>;

@@ -1,7 +1,6 @@
 /** The state in memory. */
 import type { Table, TableKey, TableRange, Tables } from '../core/tables.ts';
-import type { MemoryRow } from './sorted-rows.ts';
-import { SortedRows } from './sorted-rows.ts';
+import { type MemoryRow, SortedRows } from './sorted-rows.ts';
 
 export class MemoryTables implements Tables {
   readonly #rows = new Map<string, SortedRows>();

@@ -1,17 +1,16 @@
 /** The state as a state machine of zlayer-consensus, wherever its tables are. */
-import type {
-  AppliedState,
-  Codec,
-  ContentChecksum,
-  SnapshotMeta,
-  StateMachine,
-  StateSnapshot,
-  StoreIdentity,
-  StoreOptions,
+import {
+  type AppliedState,
+  type Codec,
+  type ContentChecksum,
+  type SnapshotMeta,
+  type StateMachine,
+  type StateSnapshot,
+  StorageError,
+  type StoreIdentity,
+  type StoreOptions,
 } from 'zlayer-consensus';
-import { StorageError } from 'zlayer-consensus';
-import type { OnApplied } from '../core/apply-request.ts';
-import { applyRecovery, applyRequests } from '../core/apply-request.ts';
+import { applyRecovery, applyRequests, type OnApplied } from '../core/apply-request.ts';
 import { checkRequest } from '../core/check-request.ts';
 import type {
   RangeRequest,
@@ -26,13 +25,10 @@ import type {
 import { keyBytes } from '../core/rows.ts';
 import { readTransaction } from '../core/run-operation.ts';
 import { runRange } from '../core/run-range.ts';
-import type { LeaseState } from '../core/state.ts';
-import { hasOtherLayout, StateReader } from '../core/state.ts';
+import { hasOtherLayout, type LeaseState, StateReader } from '../core/state.ts';
 import type { ReadTables, Tables } from '../core/tables.ts';
-import type { Ports } from '../system/system-ports.ts';
-import { SYSTEM_PORTS } from '../system/system-ports.ts';
-import type { Watch, WatchOptions } from '../watch/change-feed.ts';
-import { ChangeFeed } from '../watch/change-feed.ts';
+import { type Ports, SYSTEM_PORTS } from '../system/system-ports.ts';
+import { ChangeFeed, type Watch, type WatchOptions } from '../watch/change-feed.ts';
 import type { WatchRequest } from '../watch/watcher.ts';
 
 /** Follows the leases of a state, without reading them all again and again. */

@@ -8,10 +8,8 @@ import { checkRequest } from '../core/check-request.ts';
 import type { SingleResponse } from '../core/requests.ts';
 import type { StateReader } from '../core/state.ts';
 import { CoordinationError } from '../errors.ts';
-import type { CatchingUpParts } from './catching-up.ts';
-import { CatchingUp } from './catching-up.ts';
-import type { WatchedRevision, WatchRequest } from './watcher.ts';
-import { Watcher } from './watcher.ts';
+import { CatchingUp, type CatchingUpParts } from './catching-up.ts';
+import { type WatchedRevision, Watcher, type WatchRequest } from './watcher.ts';
 import { WatcherIndex } from './watcher-index.ts';
 
 export interface WatchOptions {

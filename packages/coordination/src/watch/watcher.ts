@@ -1,7 +1,20 @@
 /** One watch: where it is, and the changes that wait for their reader. */
 import type { KeyRange, KeyValue } from '../core/requests.ts';
-import type { Change, Head, KeyText, Row, Span } from '../core/rows.ts';
-import { headBefore, isPrefix, isSingleKey, isWithin, keyBytes, keyValueOf, rowAfter, spanOf } from '../core/rows.ts';
+import {
+  type Change,
+  type Head,
+  headBefore,
+  isPrefix,
+  isSingleKey,
+  isWithin,
+  type KeyText,
+  keyBytes,
+  keyValueOf,
+  type Row,
+  rowAfter,
+  type Span,
+  spanOf,
+} from '../core/rows.ts';
 
 export interface WatchRequest extends KeyRange {
   /** The first revision that is shown; any that is kept, or one to come. Default: the next one. */

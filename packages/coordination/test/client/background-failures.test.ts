@@ -1,8 +1,7 @@
 /** Background loops retry or report their errors, and holders learn that their key is gone. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { BusyError, UnauthenticatedError } from 'zlayer-consensus';
 import type { Keys } from '../../src/client/keys.ts';
 import { KeysClient } from '../../src/client/keys-client.ts';

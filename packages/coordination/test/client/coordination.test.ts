@@ -1,11 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { Item } from '../../src/client/items.ts';
-import { prefixRange } from '../../src/client/items.ts';
-import type { HeldLock, HeldLockOptions } from '../../src/client/lock.ts';
-import { contenderPrefix } from '../../src/client/lock.ts';
-import type { Member } from '../support/cluster.ts';
-import { Cluster } from '../support/cluster.ts';
+import { type Item, prefixRange } from '../../src/client/items.ts';
+import { contenderPrefix, type HeldLock, type HeldLockOptions } from '../../src/client/lock.ts';
+import { Cluster, type Member } from '../support/cluster.ts';
 
 /** For those whose time a test lets run out, and for those who must outlive them. */
 const [SHORT, LONG] = [{ ttlMs: 3000 }, { ttlMs: 60_000 }];

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { contenderPrefix } from '../../src/client/lock.ts';
 import { LockQueues } from '../../src/client/lock-queues.ts';
 import type { Request } from '../../src/core/requests.ts';

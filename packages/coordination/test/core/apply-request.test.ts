@@ -9,8 +9,7 @@ import type {
   TransactionRequest,
 } from '../../src/core/requests.ts';
 import { runRange } from '../../src/core/run-range.ts';
-import type { Counters } from '../../src/core/state.ts';
-import { LAYOUT, StateReader } from '../../src/core/state.ts';
+import { type Counters, LAYOUT, StateReader } from '../../src/core/state.ts';
 import type { ReadTables } from '../../src/core/tables.ts';
 import { MemoryTables } from '../../src/memory/memory-tables.ts';
 import { applyRequest } from '../support/apply-request.ts';

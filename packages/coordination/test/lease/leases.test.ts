@@ -1,13 +1,10 @@
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
-import type { ProposeOptions } from 'zlayer-consensus';
-import { IndeterminateError, NotLeaderError } from 'zlayer-consensus';
+import { describe, type TestContext, test } from 'node:test';
+import { IndeterminateError, NotLeaderError, type ProposeOptions } from 'zlayer-consensus';
 import type { Request, Response } from '../../src/core/requests.ts';
 import { grantLease } from '../../src/lease/grant-lease.ts';
 import { Lease } from '../../src/lease/lease.ts';
-import type { LeaseNode } from '../../src/lease/lease-clock.ts';
-import { LeaseClock } from '../../src/lease/lease-clock.ts';
+import { LeaseClock, type LeaseNode } from '../../src/lease/lease-clock.ts';
 import { Renewals } from '../../src/lease/renewals.ts';
 import { HandTime } from '../support/hand-time.ts';
 import { homes, Machine } from '../support/machines.ts';

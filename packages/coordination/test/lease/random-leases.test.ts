@@ -6,8 +6,7 @@ import type { Lease } from '../../src/lease/lease.ts';
 import { LeaseClock } from '../../src/lease/lease-clock.ts';
 import { Renewals } from '../../src/lease/renewals.ts';
 import { homes, Machine } from '../support/machines.ts';
-import type { SimNode } from '../support/sim-cluster.ts';
-import { SimCluster } from '../support/sim-cluster.ts';
+import { SimCluster, type SimNode } from '../support/sim-cluster.ts';
 
 interface HeldLease {
   readonly lease: Lease;

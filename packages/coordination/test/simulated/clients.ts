@@ -6,8 +6,7 @@ import type { Operation, Request } from '../../src/core/requests.ts';
 import { CompactedError, CoordinationError } from '../../src/errors.ts';
 import type { ExpectedChanges } from '../support/expected-changes.ts';
 import { randomRange, randomRequest } from '../support/random-requests.ts';
-import type { Holders } from './holders.ts';
-import { GUARDED, LOCK } from './holders.ts';
+import { GUARDED, type Holders, LOCK } from './holders.ts';
 import type { Life } from './member.ts';
 import type { Truth } from './truth.ts';
 

@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import type { SimProcess } from '../../../testing/src/simulated/time/sim-process.ts';
 import { prefixRange } from '../../src/client/items.ts';
-import type { HeldLock } from '../../src/client/lock.ts';
-import { contenderPrefix } from '../../src/client/lock.ts';
+import { contenderPrefix, type HeldLock } from '../../src/client/lock.ts';
 import type { Lease } from '../../src/lease/lease.ts';
 import type { SlowStore } from '../support/slow-store.ts';
 

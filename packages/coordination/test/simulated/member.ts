@@ -1,14 +1,12 @@
 /** A machine of the simulated cluster: it has a disk, and a process with a node and its clients, or none. */
-import type { Entry, NodeId } from 'zlayer-consensus';
-import { ConsensusNodeBuilder } from 'zlayer-consensus';
+import { ConsensusNodeBuilder, type Entry, type NodeId } from 'zlayer-consensus';
 import type { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { SimDisk } from '../../../testing/src/simulated/disk/sim-disk.ts';
 import { addressOf } from '../../../testing/src/simulated/network/addresses.ts';
 import type { SimFabric } from '../../../testing/src/simulated/network/sim-fabric.ts';
 import { SimNetwork } from '../../../testing/src/simulated/network/sim-network.ts';
 import { SimProcess } from '../../../testing/src/simulated/time/sim-process.ts';
-import type { Coordination } from '../../src/client/coordination.ts';
-import { coordinate } from '../../src/client/coordination.ts';
+import { type Coordination, coordinate } from '../../src/client/coordination.ts';
 import type { Request, Response } from '../../src/core/requests.ts';
 import { memoryStateMachine } from '../../src/memory/memory-state-machine.ts';
 import type { CoordinationStateMachine } from '../../src/state-machine/coordination-state-machine.ts';

@@ -12,8 +12,7 @@ import { ExpectedChanges } from '../support/expected-changes.ts';
 import { randomKeys } from '../support/random-requests.ts';
 import { lease, lock, read, request, watch } from './clients.ts';
 import { Holders } from './holders.ts';
-import type { Life } from './member.ts';
-import { Member } from './member.ts';
+import { type Life, Member } from './member.ts';
 import { Truth } from './truth.ts';
 
 const IDS = [1, 2, 3];

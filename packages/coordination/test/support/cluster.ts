@@ -3,12 +3,10 @@
  * its own.
  */
 import type { TestContext } from 'node:test';
-import type { ConsensusNode } from 'zlayer-consensus';
-import { ConsensusNodeBuilder } from 'zlayer-consensus';
+import { type ConsensusNode, ConsensusNodeBuilder } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
 import { MemStorage } from 'zlayer-consensus/storage/memory';
-import type { Coordination } from '../../src/client/coordination.ts';
-import { coordinate } from '../../src/client/coordination.ts';
+import { type Coordination, coordinate } from '../../src/client/coordination.ts';
 import type { Request, Response } from '../../src/core/requests.ts';
 import { memoryStateMachine } from '../../src/memory/memory-state-machine.ts';
 import type { CoordinationStateMachine } from '../../src/state-machine/coordination-state-machine.ts';

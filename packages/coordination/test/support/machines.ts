@@ -2,8 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Codec, Entry } from 'zlayer-consensus';
-import { msgpackCodec } from 'zlayer-consensus';
+import { type Codec, type Entry, msgpackCodec } from 'zlayer-consensus';
 import type { Request, Response } from '../../src/core/requests.ts';
 import { diskStateMachine } from '../../src/disk/disk-state-machine.ts';
 import { memoryStateMachine } from '../../src/memory/memory-state-machine.ts';

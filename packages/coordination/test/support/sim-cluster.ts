@@ -2,8 +2,7 @@
  * What leases see of a cluster, at its worst: leaders that don't know yet that they are none, entries that come late or
  * never, nodes that are behind or stand still, and clocks that run at speeds of their own.
  */
-import type { ProposeOptions } from 'zlayer-consensus';
-import { IndeterminateError, NotLeaderError } from 'zlayer-consensus';
+import { IndeterminateError, NotLeaderError, type ProposeOptions } from 'zlayer-consensus';
 import type { Random } from '../../../../test/support/random.ts';
 import type { Request, Response } from '../../src/core/requests.ts';
 import type { LeaseNode } from '../../src/lease/lease-clock.ts';

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import type { Request } from '../../src/core/requests.ts';
 import type { WatchedRevision, WatchRequest } from '../../src/watch/watcher.ts';
 import { bytes, put } from '../support/bytes.ts';

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { NO_HEAD } from '../../src/core/rows.ts';
-import type { WatchRequest } from '../../src/watch/watcher.ts';
-import { Watcher } from '../../src/watch/watcher.ts';
+import { Watcher, type WatchRequest } from '../../src/watch/watcher.ts';
 import { WatcherIndex } from '../../src/watch/watcher-index.ts';
 import { bytes } from '../support/bytes.ts';
 

@@ -1,6 +1,5 @@
 /** etcd reads its `--initial-*` flags at the first start only, so operators drop them later. Here they tell its address. */
-import type { ConsensusNode } from 'zlayer-consensus';
-import { ConfigError } from 'zlayer-consensus';
+import { ConfigError, type ConsensusNode } from 'zlayer-consensus';
 import type { EtcdOptions } from '../options.ts';
 import { membersOf } from './member-list.ts';
 

@@ -1,15 +1,15 @@
 /** A member of the cluster, as the services of the API use it. */
 import type { ConsensusNode, Logger, RaftMetrics } from 'zlayer-consensus';
-import type {
-  Coordination,
-  CoordinationStateMachine,
-  DoneResponse,
-  Request,
-  Response,
-  SingleRequest,
-  SingleResponse,
+import {
+  ChangeQueue,
+  type Coordination,
+  type CoordinationStateMachine,
+  type DoneResponse,
+  type Request,
+  type Response,
+  type SingleRequest,
+  type SingleResponse,
 } from 'zlayer-coordination';
-import { ChangeQueue } from 'zlayer-coordination';
 import { refusal, statusOfWrite } from '../rpc/status.ts';
 import { afterThisTurn } from '../system/timers.ts';
 import type { ResponseHeader } from '../wire/messages.ts';

@@ -1,5 +1,4 @@
-import type { Session } from 'zlayer-consensus';
-import { BusyError } from 'zlayer-consensus';
+import { BusyError, type Session } from 'zlayer-consensus';
 import type { Request, Response } from 'zlayer-coordination';
 import { pause } from '../system/timers.ts';
 

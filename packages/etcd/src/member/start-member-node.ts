@@ -2,8 +2,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
-import type { CommonNodeOptions, ConsensusNode, Logger } from 'zlayer-consensus';
-import { ConfigError, startNode } from 'zlayer-consensus';
+import { type CommonNodeOptions, ConfigError, type ConsensusNode, type Logger, startNode } from 'zlayer-consensus';
 import type { CoordinationStateMachine, Request, Response } from 'zlayer-coordination';
 import type { ResolvedOptions } from '../resolve-options.ts';
 

@@ -1,15 +1,10 @@
 /** Serves clients: gRPC and HTTP/1.1 on the same port, as etcd does. */
 import { once } from 'node:events';
-import type { RequestListener } from 'node:http';
-import { createServer as createHttpServer } from 'node:http';
-import type { ServerHttp2Session } from 'node:http2';
-import { createServer as createHttp2Server } from 'node:http2';
-import type { Server as NetServer, Socket } from 'node:net';
-import { createServer, isIPv6 } from 'node:net';
-import type { TlsOptions } from 'node:tls';
-import { createServer as createSecureServer } from 'node:tls';
-import type { Accept } from './http2-stream.ts';
-import { ServerStream } from './http2-stream.ts';
+import { createServer as createHttpServer, type RequestListener } from 'node:http';
+import { createServer as createHttp2Server, type ServerHttp2Session } from 'node:http2';
+import { createServer, isIPv6, type Server as NetServer, type Socket } from 'node:net';
+import { createServer as createSecureServer, type TlsOptions } from 'node:tls';
+import { type Accept, ServerStream } from './http2-stream.ts';
 
 export interface ClientPortOptions {
   readonly host: string;

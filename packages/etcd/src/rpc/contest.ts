@@ -2,8 +2,14 @@
  * Whoever has the oldest of the keys below a name holds it: a lock, or the lead in an election. Clients of etcd that
  * have code for it do the same with keys and leases, so that all of them wait for each other.
  */
-import type { KeyValue, Operation, RangeResponse, TransactionResponse, WatchRequest } from 'zlayer-coordination';
-import { CompactedError } from 'zlayer-coordination';
+import {
+  CompactedError,
+  type KeyValue,
+  type Operation,
+  type RangeResponse,
+  type TransactionResponse,
+  type WatchRequest,
+} from 'zlayer-coordination';
 import type { Member } from '../member/member.ts';
 import { randomId } from '../system/timers.ts';
 import { StatusError } from './status.ts';

@@ -1,9 +1,7 @@
 /** Finds the method that a client calls. */
 import type { IncomingHttpHeaders } from 'node:http2';
-import type { MethodDescription } from '../wire/schema.ts';
-import { methodsOf } from '../wire/schema.ts';
-import type { Call, CallListener } from './grpc-call.ts';
-import { endCall, GrpcCall, MessageReader } from './grpc-call.ts';
+import { type MethodDescription, methodsOf } from '../wire/schema.ts';
+import { type Call, type CallListener, endCall, GrpcCall, MessageReader } from './grpc-call.ts';
 import type { ServerStream, StreamListener } from './http2-stream.ts';
 import { ShortCalls } from './short-calls.ts';
 import { StatusError } from './status.ts';

@@ -1,7 +1,6 @@
 /** `etcdserverpb.KV`: keys and values. */
 
-import type { Operation } from 'zlayer-coordination';
-import { checkRequest } from 'zlayer-coordination';
+import { checkRequest, type Operation } from 'zlayer-coordination';
 import { rangeStream } from '../kv/range-stream.ts';
 import { compactRequest, deleteRequest, putRequest, rangeRequest, transactionRequest } from '../kv/to-request.ts';
 import { deleteMessage, putMessage, rangeMessage, transactionMessage } from '../kv/to-response.ts';

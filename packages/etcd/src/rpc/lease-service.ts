@@ -4,8 +4,7 @@ import type { Member } from '../member/member.ts';
 import { randomId } from '../system/timers.ts';
 import type { LeaseGrantMessage, LeaseMessage, LeaseTimeToLiveMessage } from '../wire/messages.ts';
 import type { Service } from './grpc-server.ts';
-import type { Dialogue, Listener } from './methods.ts';
-import { dialogue, unary, waiting } from './methods.ts';
+import { type Dialogue, dialogue, type Listener, unary, waiting } from './methods.ts';
 import { NO_SPACE, refusal, StatusError } from './status.ts';
 
 export function leaseService(member: Member): Service {

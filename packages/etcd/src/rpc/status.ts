@@ -1,8 +1,7 @@
 /** Why a call fails, in the words of etcd: its clients know them by code and text. */
 
 import { ConsensusError } from 'zlayer-consensus';
-import type { CoordinationErrorCode } from 'zlayer-coordination';
-import { CoordinationError } from 'zlayer-coordination';
+import { CoordinationError, type CoordinationErrorCode } from 'zlayer-coordination';
 import { inEtcdctlWords } from '../member/etcd-words.ts';
 import { status } from './status-codes.ts';
 

@@ -2,8 +2,7 @@
 import type { CoordinationStateMachine } from 'zlayer-coordination';
 import { pagesOfKeys } from '../kv/pages-of-keys.ts';
 import { encodeMessage } from '../wire/schema.ts';
-import type { BoltFile, Bucket } from './bolt-file.ts';
-import { boltFile } from './bolt-file.ts';
+import { type BoltFile, type Bucket, boltFile } from './bolt-file.ts';
 
 /** Where a key is in etcd: by the revision that changed it last, and its place among what that changed. */
 interface Place {

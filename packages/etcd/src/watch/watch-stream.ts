@@ -1,6 +1,5 @@
 /** All watches of one call: a client creates and ends them, and gets what they see, each with its id. */
-import type { Watch } from 'zlayer-coordination';
-import { CompactedError } from 'zlayer-coordination';
+import { CompactedError, type Watch } from 'zlayer-coordination';
 import { revisionOf } from '../kv/to-request.ts';
 import type { Member } from '../member/member.ts';
 import type { Dialogue, Listener } from '../rpc/methods.ts';

@@ -4,8 +4,7 @@
  */
 import type { Type } from 'protobufjs';
 import protobuf from 'protobufjs';
-import type { MessageCodec } from './schema.ts';
-import { decoded } from './schema.ts';
+import { decoded, type MessageCodec } from './schema.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
 

@@ -1,8 +1,14 @@
 /** Calls the API with plain messages, and takes refusals for answers: to ask two servers the same. */
-import type { CallOptions, ChannelCredentials, ClientDuplexStream, ClientReadableStream } from '@grpc/grpc-js';
-import { Client, credentials, Metadata } from '@grpc/grpc-js';
-import type { MethodDescription } from '../../src/wire/schema.ts';
-import { methodsOf } from '../../src/wire/schema.ts';
+import {
+  type CallOptions,
+  type ChannelCredentials,
+  Client,
+  type ClientDuplexStream,
+  type ClientReadableStream,
+  credentials,
+  Metadata,
+} from '@grpc/grpc-js';
+import { type MethodDescription, methodsOf } from '../../src/wire/schema.ts';
 
 export class ApiClient {
   readonly #client: Client;

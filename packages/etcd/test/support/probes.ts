@@ -4,8 +4,7 @@ import { Metadata, status } from '@grpc/grpc-js';
 import { memberIdOf } from '../../src/member/member-id.ts';
 import { pause } from '../../src/system/timers.ts';
 import { ApiClient } from './api-client.ts';
-import type { Program } from './cluster.ts';
-import { Cluster } from './cluster.ts';
+import { Cluster, type Program } from './cluster.ts';
 import { WatchTalk } from './watch-talk.ts';
 
 /** By the first cell of the row. */

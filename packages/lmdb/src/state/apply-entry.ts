@@ -1,13 +1,19 @@
 /** One entry: its request is applied as a whole, or not at all. */
 
-import type { ApplyResult, Codec, Entry, LogIndex } from 'zlayer-consensus';
-import { ConsensusError, FailedRequest, SerializationError } from 'zlayer-consensus';
+import {
+  type ApplyResult,
+  type Codec,
+  ConsensusError,
+  type Entry,
+  FailedRequest,
+  type LogIndex,
+  SerializationError,
+} from 'zlayer-consensus';
 import { assertSynchronous, NO_FAILED_ENTRIES, withFailedEntry } from 'zlayer-consensus/internal';
 import type { ApplyContext, Synchronous } from 'zlayer-consensus/storage/memory';
 import type { ChangeLayer } from './change-layer.ts';
 import { FAILED_ENTRIES_KEY } from './state-key.ts';
-import type { StateRows, StateTransaction } from './state-transaction.ts';
-import { runWrite } from './state-transaction.ts';
+import { runWrite, type StateRows, type StateTransaction } from './state-transaction.ts';
 
 interface ApplyParts<Request, Response> {
   readonly store: StateRows;

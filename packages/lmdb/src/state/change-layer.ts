@@ -2,8 +2,7 @@
 import type { Row } from './merged-rows.ts';
 import { QueueHeads } from './queue-heads.ts';
 import { RemovedRuns } from './removed-runs.ts';
-import type { RowChange } from './sorted-changes.ts';
-import { SortedChanges } from './sorted-changes.ts';
+import { type RowChange, SortedChanges } from './sorted-changes.ts';
 import type { RowKey, RowRange } from './state-key.ts';
 
 /** What a key and an entry of a map take, roughly. */

@@ -1,37 +1,35 @@
 /** A state machine whose state is on disk, and may be larger than memory. */
 
-import type {
-  AppliedState,
-  ApplyResult,
-  Codec,
-  ConsensusError,
-  ContentChecksum,
-  Entry,
-  KeepResponse,
-  LogId,
-  RequestVersions,
-  SnapshotMeta,
-  StateMachine,
-  StateRecord,
-  StateSnapshot,
-  StoreIdentity,
-  StoreOptions,
-  TakeRecords,
+import {
+  type AppliedState,
+  type ApplyResult,
+  type Codec,
+  type ConsensusError,
+  type ContentChecksum,
+  type Entry,
+  type KeepResponse,
+  type LogId,
+  type RequestVersions,
+  type SnapshotMeta,
+  type StateMachine,
+  type StateRecord,
+  type StateSnapshot,
+  StorageError,
+  type StoreIdentity,
+  type StoreOptions,
+  type TakeRecords,
 } from 'zlayer-consensus';
-import { StorageError } from 'zlayer-consensus';
 import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
 import { checkOptionNames, entryFailure, followsApplied } from 'zlayer-consensus/internal';
 import { applyEntry } from './apply-entry.ts';
 import { ChangeLayer } from './change-layer.ts';
-import type { LmdbStateMachineOptions } from './lmdb-state-options.ts';
-import { LMDB_STATE_MACHINE_OPTIONS } from './lmdb-state-options.ts';
+import { LMDB_STATE_MACHINE_OPTIONS, type LmdbStateMachineOptions } from './lmdb-state-options.ts';
 import { NOWHERE, restoreState } from './restore-state.ts';
 import { checkFormat, LMDB_STATE_CODEC_ID } from './snapshot-format.ts';
 import { StateDirectory } from './state-directory.ts';
 import { RECORDS } from './state-key.ts';
 import { fillsWrite, StateStore } from './state-store.ts';
-import type { StateReadTransaction } from './state-transaction.ts';
-import { runRead } from './state-transaction.ts';
+import { runRead, type StateReadTransaction } from './state-transaction.ts';
 import { checksumOfRows } from './state-view.ts';
 
 /** A call of `apply`; there is a response for each entry that is applied already. */

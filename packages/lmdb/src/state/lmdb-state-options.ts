@@ -1,7 +1,6 @@
 /** What an `LmdbStateMachine` is made of. */
 import type { LockOptions, RequestVersions } from 'zlayer-consensus';
-import type { OptionNames } from 'zlayer-consensus/internal';
-import { LOCK_OPTIONS } from 'zlayer-consensus/internal';
+import { LOCK_OPTIONS, type OptionNames } from 'zlayer-consensus/internal';
 import type { ApplyContext, Synchronous } from 'zlayer-consensus/storage/memory';
 import type { StateTransaction } from './state-transaction.ts';
 

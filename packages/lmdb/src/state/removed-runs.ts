@@ -2,8 +2,7 @@
  * Stretches of keys whose rows were all removed. Until that is written, each of them stands in the way of a range, and a
  * queue would pass all that it has given out whenever it looks for its head.
  */
-import type { Row } from './merged-rows.ts';
-import { mergedRows } from './merged-rows.ts';
+import { mergedRows, type Row } from './merged-rows.ts';
 import type { RowChange } from './sorted-changes.ts';
 import type { RowKey, RowRange } from './state-key.ts';
 

@@ -1,13 +1,10 @@
 /** Fills a new environment from the bytes of a snapshot. */
 
-import type { AppliedState, LogIndex, SnapshotMeta } from 'zlayer-consensus';
-import { ConsensusError, SnapshotError } from 'zlayer-consensus';
+import { type AppliedState, ConsensusError, type LogIndex, SnapshotError, type SnapshotMeta } from 'zlayer-consensus';
 import type { Row } from './merged-rows.ts';
-import type { SnapshotFrame } from './snapshot-format.ts';
-import { damagedSnapshot, decodeFrames, frameBytesOf } from './snapshot-format.ts';
+import { damagedSnapshot, decodeFrames, frameBytesOf, type SnapshotFrame } from './snapshot-format.ts';
 import type { StateEnvironment } from './state-environment.ts';
-import type { RowKey } from './state-key.ts';
-import { ALL_ROWS } from './state-key.ts';
+import { ALL_ROWS, type RowKey } from './state-key.ts';
 
 /** Rows are stored in groups of this size: not so large that the event loop waits long, nor so small that each waits. */
 const GROUP_BYTES = 256 * 1024;

@@ -13,10 +13,8 @@
  * Numbers are little-endian. Keys are those of `state-key`, values MessagePack as of `msgpackCodec`.
  */
 
-import type { LogIndex } from 'zlayer-consensus';
-import { SnapshotError } from 'zlayer-consensus';
-import type { MakeError } from 'zlayer-consensus/internal';
-import { ByteReader, ByteWriter, crcOf, hex, putU32 } from 'zlayer-consensus/internal';
+import { type LogIndex, SnapshotError } from 'zlayer-consensus';
+import { ByteReader, ByteWriter, crcOf, hex, type MakeError, putU32 } from 'zlayer-consensus/internal';
 import type { Row } from './merged-rows.ts';
 import { ROW_KEY_BYTES_MAX } from './state-key.ts';
 import { VALUE_BYTES_MAX } from './state-transaction.ts';

@@ -13,10 +13,11 @@
  */
 import { join } from 'node:path';
 import type { LockOptions, StoreIdentity, StoreOptions } from 'zlayer-consensus';
-import type { DirectoryLock, Retry } from 'zlayer-consensus/internal';
 import {
   checkKeptFor,
+  type DirectoryLock,
   lockDirectory,
+  type Retry,
   retryTransient,
   storeName,
   systemFileSystemWith,

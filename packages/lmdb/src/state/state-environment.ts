@@ -3,19 +3,21 @@
 import { closeSync, openSync } from 'node:fs';
 import { devNull } from 'node:os';
 import { join } from 'node:path';
-import type { RootDatabase, Transaction } from 'lmdb';
-import { open } from 'lmdb';
-import type { AppliedState } from 'zlayer-consensus';
-import { CorruptionError, StorageError } from 'zlayer-consensus';
-import type { Retry } from 'zlayer-consensus/internal';
-import { corruptionErrorIn, decodeAppliedState, encodeAppliedState, retryTransient } from 'zlayer-consensus/internal';
+import { open, type RootDatabase, type Transaction } from 'lmdb';
+import { type AppliedState, CorruptionError, StorageError } from 'zlayer-consensus';
+import {
+  corruptionErrorIn,
+  decodeAppliedState,
+  encodeAppliedState,
+  type Retry,
+  retryTransient,
+} from 'zlayer-consensus/internal';
 import { checkDataFile } from '../file-check.ts';
 import { causeOfFailedCommit, lmdbError } from '../lmdb-errors.ts';
 import { causeOfFailedWrite, checkRoom } from './disk-room.ts';
 import type { Row } from './merged-rows.ts';
 import type { RowChange } from './sorted-changes.ts';
-import type { RowKey, RowRange } from './state-key.ts';
-import { putKey } from './state-key.ts';
+import { putKey, type RowKey, type RowRange } from './state-key.ts';
 import { openRow, RowSealer } from './state-row.ts';
 
 /** Before all rows. */

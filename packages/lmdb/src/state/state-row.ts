@@ -8,8 +8,7 @@
 import { CorruptionError } from 'zlayer-consensus';
 import { crcIn, DAMAGE_CURE, hex, putU32 } from 'zlayer-consensus/internal';
 import type { RowChange } from './sorted-changes.ts';
-import type { RowKey } from './state-key.ts';
-import { putKey, ROW_KEY_BYTES_MAX } from './state-key.ts';
+import { putKey, ROW_KEY_BYTES_MAX, type RowKey } from './state-key.ts';
 
 /** What is stored under a key, or `null` for nothing. */
 export type StoredRow = readonly [key: RowKey, stored: Uint8Array | null];

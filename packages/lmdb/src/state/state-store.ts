@@ -1,14 +1,12 @@
 /** One state: its environment on the disk, and the changes that are not written to it yet. */
 
-import type { AppliedState, StateRecord } from 'zlayer-consensus';
-import { ConsensusError, StorageError } from 'zlayer-consensus';
+import { type AppliedState, ConsensusError, type StateRecord, StorageError } from 'zlayer-consensus';
 import { ChangeLayer } from './change-layer.ts';
 import { mergedRows } from './merged-rows.ts';
 import { RemovedRuns } from './removed-runs.ts';
 import type { RowChange } from './sorted-changes.ts';
 import type { StateEnvironment } from './state-environment.ts';
-import type { RowKey, RowRange } from './state-key.ts';
-import { RECORDS, RECORDS_RANGE } from './state-key.ts';
+import { RECORDS, RECORDS_RANGE, type RowKey, type RowRange } from './state-key.ts';
 import type { StateRows } from './state-transaction.ts';
 import { StateView } from './state-view.ts';
 

@@ -3,11 +3,18 @@
 import { ConsensusError, StorageError } from 'zlayer-consensus';
 import { ValueCodec } from 'zlayer-consensus/internal';
 import type { ChangeLayer } from './change-layer.ts';
-import type { Row } from './merged-rows.ts';
-import { mergedRows } from './merged-rows.ts';
+import { mergedRows, type Row } from './merged-rows.ts';
 import type { RowChange } from './sorted-changes.ts';
-import type { KeyRange, RowKey, RowRange, StateKey } from './state-key.ts';
-import { keyOf, rowKey, rowRange, tablePrefix } from './state-key.ts';
+import {
+  type KeyRange,
+  keyOf,
+  type RowKey,
+  type RowRange,
+  rowKey,
+  rowRange,
+  type StateKey,
+  tablePrefix,
+} from './state-key.ts';
 
 export interface RangeOptions<Key extends StateKey> extends KeyRange<Key> {
   /** At most so many rows. */

@@ -1,7 +1,6 @@
 /** A consistent view of a state on disk, as the bytes of a snapshot. */
 import type { Transaction } from 'lmdb';
-import type { AppliedState, ContentChecksum, StateSnapshot } from 'zlayer-consensus';
-import { SnapshotError } from 'zlayer-consensus';
+import { type AppliedState, type ContentChecksum, SnapshotError, type StateSnapshot } from 'zlayer-consensus';
 import { backgroundTimers, crcOf, hex } from 'zlayer-consensus/internal';
 import type { Row } from './merged-rows.ts';
 import {
@@ -13,8 +12,7 @@ import {
   rowBytesOf,
 } from './snapshot-format.ts';
 import type { StateEnvironment } from './state-environment.ts';
-import type { RowRange } from './state-key.ts';
-import { ALL_ROWS } from './state-key.ts';
+import { ALL_ROWS, type RowRange } from './state-key.ts';
 
 /** Chunks are at most this long. */
 const CHUNK_BYTES = 4 * FRAME_BYTES;

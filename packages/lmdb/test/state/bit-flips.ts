@@ -4,8 +4,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
-import type { FlipReport, FlipResult, FlipTask } from './flip-process.ts';
-import { writeSampleState } from './flip-process.ts';
+import { type FlipReport, type FlipResult, type FlipTask, writeSampleState } from './flip-process.ts';
 
 /** Where a bit is. */
 export type FlipArea = 'meta page' | 'tree page' | 'value or free page';

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { TestContext } from 'node:test';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { countFlips, runBitFlips } from './bit-flips.ts';
 import { codec, history, historyState, machineIn, makeDirectory, stateOf, untilOnDisk } from './state-kit.ts';
 

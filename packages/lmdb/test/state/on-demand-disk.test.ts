@@ -1,8 +1,7 @@
 /** With `isSnapshotOnDemand`: what is on the disk, and what starts and tools make of it. */
 import assert from 'node:assert/strict';
 import { cpSync, rmSync, statSync, symlinkSync, truncateSync } from 'node:fs';
-import type { FileHandle } from 'node:fs/promises';
-import { open } from 'node:fs/promises';
+import { type FileHandle, open } from 'node:fs/promises';
 import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { runCli } from '../../../consensus/src/cli/run-cli.ts';

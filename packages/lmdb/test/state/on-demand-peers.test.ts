@@ -4,13 +4,13 @@ import { rmSync } from 'node:fs';
 import { test } from 'node:test';
 import { encodeRegistration, putSessionHead } from '../../../consensus/src/codec/session-bytes.ts';
 import type { DurableStorage } from '../../../consensus/src/storage/durable/open-durable-storage.ts';
-import type { Member } from './on-demand-cluster.ts';
 import {
   addressOf,
   assertTotal,
   count,
   countDuring,
   countUntilCut,
+  type Member,
   OnDemandCluster,
   snapshotFiles,
 } from './on-demand-cluster.ts';

@@ -5,8 +5,7 @@ import { ChangeLayer } from '../../src/state/change-layer.ts';
 import { mergedRows } from '../../src/state/merged-rows.ts';
 import { RemovedRuns } from '../../src/state/removed-runs.ts';
 import type { RowRange } from '../../src/state/state-key.ts';
-import type { StateRows, StateTable } from '../../src/state/state-transaction.ts';
-import { runWrite } from '../../src/state/state-transaction.ts';
+import { runWrite, type StateRows, type StateTable } from '../../src/state/state-transaction.ts';
 
 function makeKit() {
   const [layer, runs, asked] = [new ChangeLayer(), new RemovedRuns(), [] as RowRange[]];

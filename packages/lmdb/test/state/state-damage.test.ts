@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { open } from 'lmdb';
 import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
 import { SnapshotError } from '../../../consensus/src/errors.ts';

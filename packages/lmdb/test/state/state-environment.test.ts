@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import type { Row } from '../../src/state/merged-rows.ts';
 import { StateEnvironment } from '../../src/state/state-environment.ts';
 import { ALL_ROWS, rowKey, tablePrefix } from '../../src/state/state-key.ts';

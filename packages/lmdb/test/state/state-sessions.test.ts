@@ -1,7 +1,6 @@
 /** Client sessions of a state on the disk: stored in the transaction that holds what their requests changed. */
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { encodeRegistration, putSessionHead } from '../../../consensus/src/codec/session-bytes.ts';
 import { MemHub } from '../../../consensus/src/network/memory/index.ts';
 import type { ConsensusNode } from '../../../consensus/src/node/consensus-node.ts';

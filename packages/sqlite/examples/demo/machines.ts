@@ -1,6 +1,5 @@
 /** The three processes of the demo, and what a witness knows who is none of them: which sales were acknowledged. */
-import type { ChildProcess } from 'node:child_process';
-import { fork } from 'node:child_process';
+import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';

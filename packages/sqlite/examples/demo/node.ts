@@ -5,8 +5,7 @@ import { setInterval, setTimeout } from 'node:timers/promises';
 import { ConsensusError } from 'zlayer-consensus';
 import { openDatabase } from 'zlayer-sqlite';
 import type { Ask, Told } from './messages.ts';
-import type { Order } from './shop.ts';
-import { areRight, countMissing, deliver, ITEMS, MIGRATIONS, readBooks, sell } from './shop.ts';
+import { areRight, countMissing, deliver, ITEMS, MIGRATIONS, type Order, readBooks, sell } from './shop.ts';
 
 const CUSTOMERS = 8;
 const LOOK_MS = 500;

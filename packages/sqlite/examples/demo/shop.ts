@@ -1,6 +1,5 @@
 /** What the demo does with its database: stock is sold, and delivered anew when it is sold out. */
-import type { Database, View } from 'zlayer-sqlite';
-import { sql } from 'zlayer-sqlite';
+import { type Database, sql, type View } from 'zlayer-sqlite';
 
 export const MIGRATIONS = {
   '001-shop': `CREATE TABLE item (name TEXT PRIMARY KEY, stock INTEGER NOT NULL);

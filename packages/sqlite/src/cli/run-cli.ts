@@ -4,8 +4,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { crc32 } from 'node:zlib';
 import { backupFile, restoreFile } from '../offline/copy-file.ts';
-import type { Survey } from '../offline/survey-file.ts';
-import { findDifferences, surveyFile } from '../offline/survey-file.ts';
+import { findDifferences, type Survey, surveyFile } from '../offline/survey-file.ts';
 
 const HELP = `Looks at the databases of nodes, which may run meanwhile.
 

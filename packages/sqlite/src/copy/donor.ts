@@ -7,14 +7,12 @@
  *   piece 0, 1, ... and digests  ->  <- the pages that differ; none at all at the end
  * ```
  */
-import type { LogIndex, NodeId, StoreIdentity } from 'zlayer-consensus';
-import { SnapshotError } from 'zlayer-consensus';
+import { type LogIndex, type NodeId, SnapshotError, type StoreIdentity } from 'zlayer-consensus';
 import { encodeAppliedState } from '../state-machine/applied-state-bytes.ts';
 import { after } from '../system/pause.ts';
 import { drawId } from '../system/random-id.ts';
 import type { RemoteFile } from '../thread/remote-file.ts';
-import type { ChangedPages } from './page-digests.ts';
-import { findChangedPages } from './page-digests.ts';
+import { type ChangedPages, findChangedPages } from './page-digests.ts';
 
 export type Question =
   | { readonly type: 'probe/1' | 'begin/1'; readonly atLeast: LogIndex }

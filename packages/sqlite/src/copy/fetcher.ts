@@ -1,14 +1,20 @@
 /** Replaces this node's file by a copy of another member's: the other end of donor.ts. */
-import type { CommonNodeOptions, Logger, LogIndex, Membership, NodeId } from 'zlayer-consensus';
-import { resolveConfig, SnapshotError } from 'zlayer-consensus';
+import {
+  type CommonNodeOptions,
+  type Logger,
+  type LogIndex,
+  type Membership,
+  type NodeId,
+  resolveConfig,
+  SnapshotError,
+} from 'zlayer-consensus';
 import { ConsensusClient } from 'zlayer-consensus/client';
 import { PAGE_BYTES } from '../database-file.ts';
 import { PIECE_BYTES } from '../frozen-file.ts';
 import { decodeAppliedState } from '../state-machine/applied-state-bytes.ts';
 import type { RemoteFile } from '../thread/remote-file.ts';
 import type { Asker, BegunCopy, Question } from './donor.ts';
-import type { ChangedPages } from './page-digests.ts';
-import { digestPages, mergePages } from './page-digests.ts';
+import { type ChangedPages, digestPages, mergePages } from './page-digests.ts';
 
 const PIECE_PAGES = PIECE_BYTES / PAGE_BYTES;
 

@@ -9,19 +9,23 @@
  * ```
  */
 import { join } from 'node:path';
-import type {
-  AppliedState,
-  Codec,
-  CommonNodeOptions,
-  Entry,
-  Logger,
-  LogIndex,
-  SnapshotMeta,
-  StateMachine,
-  StateSnapshot,
-  StoreIdentity,
+import {
+  type AppliedState,
+  type Codec,
+  type CommonNodeOptions,
+  consoleLogger,
+  type Entry,
+  IN_PLACE_FORMAT,
+  type Logger,
+  type LogIndex,
+  resolveConfig,
+  type SnapshotMeta,
+  type StateMachine,
+  type StateSnapshot,
+  StoppedError,
+  StorageError,
+  type StoreIdentity,
 } from 'zlayer-consensus';
-import { consoleLogger, IN_PLACE_FORMAT, resolveConfig, StoppedError, StorageError } from 'zlayer-consensus';
 import { fileId, freeBytes, retryTransient } from 'zlayer-consensus/internal';
 import { isDamage } from '../errors.ts';
 import type { Applied } from '../replica/replica.ts';
@@ -30,8 +34,7 @@ import { appliedAfter, checkGroup } from '../state-machine/group-entries.ts';
 import { nowMs, pause } from '../system/pause.ts';
 import { Onlooker } from '../thread/onlooker.ts';
 import type { RemoteFile } from '../thread/remote-file.ts';
-import type { Wanted } from './fetcher.ts';
-import { Fetcher } from './fetcher.ts';
+import { Fetcher, type Wanted } from './fetcher.ts';
 import { FileMarks } from './file-marks.ts';
 
 export interface NodeOptions extends CommonNodeOptions {

@@ -1,25 +1,18 @@
 /** A replicated database, as an application uses it. */
 import type { DatabaseSync } from 'node:sqlite';
 import type { CallOptions, LogIndex, ReadOptions } from 'zlayer-consensus';
-import type { OptionNames } from 'zlayer-consensus/internal';
-import { checkOptionNames } from 'zlayer-consensus/internal';
+import { checkOptionNames, type OptionNames } from 'zlayer-consensus/internal';
 import { writeBackup } from '../install-file.ts';
-import type { StatementResult } from '../sql/connection.ts';
-import { Connection } from '../sql/connection.ts';
-import type { Sql } from '../sql/sql.ts';
-import { copySql } from '../sql/sql.ts';
+import { Connection, type StatementResult } from '../sql/connection.ts';
+import { copySql, type Sql } from '../sql/sql.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { DatabaseNode } from '../thread/database-node.ts';
 import type { TableChange, WatchOptions } from '../watch/table-changes.ts';
-import type { AsyncTransactionOptions } from './async-transaction.ts';
-import { AsyncTransaction } from './async-transaction.ts';
+import { AsyncTransaction, type AsyncTransactionOptions } from './async-transaction.ts';
 import { runOnce, runOnceAsync } from './run-once.ts';
-import type { Statement } from './statement.ts';
-import { runStatement } from './statement.ts';
-import type { Changes, Transaction } from './transaction.ts';
-import { runTransaction } from './transaction.ts';
-import type { Row } from './view.ts';
-import { View } from './view.ts';
+import { runStatement, type Statement } from './statement.ts';
+import { type Changes, runTransaction, type Transaction } from './transaction.ts';
+import { type Row, View } from './view.ts';
 
 export interface TransactionOptions extends CallOptions {
   /**

@@ -4,8 +4,7 @@ import { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { DatabaseNode } from '../thread/database-node.ts';
-import type { Transaction } from './transaction.ts';
-import { checkForeignKeys, runTransaction } from './transaction.ts';
+import { checkForeignKeys, runTransaction, type Transaction } from './transaction.ts';
 import type { View } from './view.ts';
 
 /** The SQL of each migration by its name, in whose order they run: `{ '001-items': 'CREATE TABLE item (text)' }`. */

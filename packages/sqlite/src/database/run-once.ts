@@ -4,8 +4,7 @@
  */
 import { msgpackCodec } from 'zlayer-consensus';
 import { sql } from '../sql/sql.ts';
-import type { Transaction } from './transaction.ts';
-import { callSynchronously } from './transaction.ts';
+import { callSynchronously, type Transaction } from './transaction.ts';
 
 export interface Remembering {
   readonly id: string;

@@ -1,10 +1,8 @@
 /** A transaction of one statement. It is only text and values, so any node can run it. */
 import type { Connection } from '../sql/connection.ts';
 import type { Sql } from '../sql/sql.ts';
-import type { Remembering } from './run-once.ts';
-import { runOnce } from './run-once.ts';
-import type { Transaction } from './transaction.ts';
-import { runTransaction } from './transaction.ts';
+import { type Remembering, runOnce } from './run-once.ts';
+import { runTransaction, type Transaction } from './transaction.ts';
 
 export interface Statement {
   /** Of `Transaction`. */

@@ -1,8 +1,7 @@
 /** What the function of a transaction gets: reads that see its own writes, and writes. */
 import type { StatementResultingChanges } from 'node:sqlite';
 import type { AcquireOptions, Connection } from '../sql/connection.ts';
-import type { Sql } from '../sql/sql.ts';
-import { sql } from '../sql/sql.ts';
+import { type Sql, sql } from '../sql/sql.ts';
 import { View } from './view.ts';
 
 /** How many rows were changed, and the row id that the same transaction inserted last; 0 if it has inserted none. */

@@ -1,6 +1,5 @@
 /** Reads of one state of the database. All are synchronous, and throw SQLite's own errors, with the statement as `sql`. */
-import type { OptionNames } from 'zlayer-consensus/internal';
-import { checkOptionNames } from 'zlayer-consensus/internal';
+import { checkOptionNames, type OptionNames } from 'zlayer-consensus/internal';
 import type { Connection, StatementResult } from '../sql/connection.ts';
 import type { Sql, SqlValue } from '../sql/sql.ts';
 

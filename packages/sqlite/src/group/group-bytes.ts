@@ -27,8 +27,7 @@ import type { Group } from '../read-group.ts';
 import { ReusedBytes } from '../reused-bytes.ts';
 import type { Page, PageCommit } from '../wal/wal-format.ts';
 import { CompactReader, CompactWriter } from './compact-bytes.ts';
-import type { PageChange } from './page-changes.ts';
-import { applyChanges, findChanges } from './page-changes.ts';
+import { applyChanges, findChanges, type PageChange } from './page-changes.ts';
 
 const FORMAT_VERSION = 1;
 const PAGE_BYTES_MAX = 65_536;

@@ -15,8 +15,7 @@
 import { crc32 } from 'node:zlib';
 import type { ReusedBytes } from '../reused-bytes.ts';
 import type { Page, PageCommit } from '../wal/wal-format.ts';
-import type { PageSource } from './group-bytes.ts';
-import { decodeGroup } from './group-bytes.ts';
+import { decodeGroup, type PageSource } from './group-bytes.ts';
 
 /** What an entry has at the most, besides its head; the log takes more by default. */
 export const ENTRY_BYTES_MAX: number = 1024 * 1024;

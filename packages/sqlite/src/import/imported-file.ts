@@ -2,8 +2,7 @@
 import { rmSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { PAGE_BYTES } from '../database-file.ts';
-import type { NextPosition } from '../replica/position.ts';
-import { movePosition, NO_GROUP_ID } from '../replica/position.ts';
+import { movePosition, type NextPosition, NO_GROUP_ID } from '../replica/position.ts';
 import { ReplicaFile } from '../replica-file.ts';
 import type { Page, PageCommit } from '../wal/wal-format.ts';
 import { writeOffset } from './position-offset.ts';

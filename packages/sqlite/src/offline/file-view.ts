@@ -3,12 +3,10 @@
  * process with a node of its own, as the descriptors stay open.
  */
 import * as nodeFs from 'node:fs';
-import type { SQLOutputValue } from 'node:sqlite';
-import { DatabaseSync } from 'node:sqlite';
+import { DatabaseSync, type SQLOutputValue } from 'node:sqlite';
 import { OpenFiles } from '../open-files.ts';
 import { PageReader } from '../page-reader.ts';
-import type { WalEnd } from '../wal/index-header.ts';
-import { hasSameContent } from '../wal/index-header.ts';
+import { hasSameContent, type WalEnd } from '../wal/index-header.ts';
 import type { Page } from '../wal/wal-format.ts';
 
 /** How long to wait for a lock, ms. */

@@ -8,16 +8,19 @@
  */
 import type { DrizzleConfig } from 'drizzle-orm';
 import type { MigrationConfig } from 'drizzle-orm/migrator';
-import type { AsyncBatchRemoteCallback, AsyncRemoteCallback, SqliteRemoteDatabase } from 'drizzle-orm/sqlite-proxy';
-import { drizzle as connect, SQLiteProxyTransaction } from 'drizzle-orm/sqlite-proxy';
+import {
+  type AsyncBatchRemoteCallback,
+  type AsyncRemoteCallback,
+  drizzle as connect,
+  SQLiteProxyTransaction,
+  type SqliteRemoteDatabase,
+} from 'drizzle-orm/sqlite-proxy';
 import { migrate as migrateWith } from 'drizzle-orm/sqlite-proxy/migrator';
 import type { Database } from '../database/database.ts';
 import { leaveOutForeignKeys } from '../database/migrations.ts';
 import type { StatementResult } from '../sql/connection.ts';
-import type { SqlValue } from '../sql/sql.ts';
-import { copySql } from '../sql/sql.ts';
-import type { Executor, OrmOptions, SessionTransaction } from './session.ts';
-import { Session } from './session.ts';
+import { copySql, type SqlValue } from '../sql/sql.ts';
+import { type Executor, type OrmOptions, Session, type SessionTransaction } from './session.ts';
 
 export type { OrmOptions } from './session.ts';
 

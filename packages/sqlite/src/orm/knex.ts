@@ -8,8 +8,7 @@
 import { createRequire } from 'node:module';
 import type { Knex } from 'knex';
 import type { Database } from '../database/database.ts';
-import type { OrmOptions, SessionTransaction } from './session.ts';
-import { checkOrmOptions, ExclusiveSession, toObjects } from './session.ts';
+import { checkOrmOptions, ExclusiveSession, type OrmOptions, type SessionTransaction, toObjects } from './session.ts';
 
 export type { OrmOptions } from './session.ts';
 

@@ -5,21 +5,24 @@
  * const db = new Kysely<Tables>({ dialect: new ReplicatedDialect(database) });
  * ```
  */
-import type {
-  CompiledQuery,
-  DatabaseConnection,
-  DatabaseIntrospector,
-  Dialect,
-  DialectAdapter,
-  Driver,
-  Kysely,
-  QueryCompiler,
-  QueryResult,
+import {
+  type CompiledQuery,
+  type DatabaseConnection,
+  type DatabaseIntrospector,
+  type Dialect,
+  type DialectAdapter,
+  type Driver,
+  type Kysely,
+  type QueryCompiler,
+  type QueryResult,
+  SqliteAdapter,
+  SqliteDriver,
+  SqliteIntrospector,
+  SqliteQueryCompiler,
+  sql,
 } from 'kysely';
-import { SqliteAdapter, SqliteDriver, SqliteIntrospector, SqliteQueryCompiler, sql } from 'kysely';
 import type { Database } from '../database/database.ts';
-import type { OrmOptions } from './session.ts';
-import { checkOrmOptions, ExclusiveSession, toObjects } from './session.ts';
+import { checkOrmOptions, ExclusiveSession, type OrmOptions, toObjects } from './session.ts';
 
 export type { OrmOptions } from './session.ts';
 

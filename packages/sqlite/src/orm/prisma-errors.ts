@@ -1,6 +1,5 @@
 /** What SQLite says in the words of Prisma, which makes its codes of them: `P2002` for a value that is there already. */
-import type { MappedError } from '@prisma/driver-adapter-utils';
-import { DriverAdapterError } from '@prisma/driver-adapter-utils';
+import { DriverAdapterError, type MappedError } from '@prisma/driver-adapter-utils';
 
 /** Errors of SQLite become Prisma's; others stay what they are. */
 export function toPrismaError(error: unknown): unknown {

@@ -1,6 +1,5 @@
 /** Values on their way between Prisma Client and SQLite, as the adapters that Prisma has for SQLite turn them. */
-import type { ArgType, ColumnType, SqlResultSet } from '@prisma/driver-adapter-utils';
-import { ColumnTypeEnum } from '@prisma/driver-adapter-utils';
+import { type ArgType, type ColumnType, ColumnTypeEnum, type SqlResultSet } from '@prisma/driver-adapter-utils';
 import type { StatementResult } from '../sql/connection.ts';
 import type { SqlValue } from '../sql/sql.ts';
 

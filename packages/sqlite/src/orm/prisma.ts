@@ -6,21 +6,20 @@
  * const prisma = new PrismaClient({ adapter: new PrismaReplicated(database) });
  * ```
  */
-import type {
-  IsolationLevel,
-  SqlDriverAdapter,
-  SqlDriverAdapterFactory,
-  SqlQuery,
-  SqlQueryable,
-  SqlResultSet,
-  Transaction,
+import {
+  DriverAdapterError,
+  type IsolationLevel,
+  type SqlDriverAdapter,
+  type SqlDriverAdapterFactory,
+  type SqlQuery,
+  type SqlQueryable,
+  type SqlResultSet,
+  type Transaction,
 } from '@prisma/driver-adapter-utils';
-import { DriverAdapterError } from '@prisma/driver-adapter-utils';
 import type { Database } from '../database/database.ts';
 import { toPrismaError } from './prisma-errors.ts';
 import { toResultSet, toSqlValue } from './prisma-values.ts';
-import type { Executor, OrmOptions, SessionTransaction } from './session.ts';
-import { checkOrmOptions, Session } from './session.ts';
+import { checkOrmOptions, type Executor, type OrmOptions, Session, type SessionTransaction } from './session.ts';
 
 export type { OrmOptions } from './session.ts';
 

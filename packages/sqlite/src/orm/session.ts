@@ -8,16 +8,13 @@
  * None of them decides which statements are allowed. That is done for all callers in sql/connection.ts.
  */
 import type { ReadConsistency } from 'zlayer-consensus';
-import type { OptionNames } from 'zlayer-consensus/internal';
-import { checkOptionNames } from 'zlayer-consensus/internal';
+import { checkOptionNames, type OptionNames } from 'zlayer-consensus/internal';
 import type { AsyncTransaction } from '../database/async-transaction.ts';
 import type { Database } from '../database/database.ts';
 import { leaveOutForeignKeys } from '../database/migrations.ts';
 import type { Transaction } from '../database/transaction.ts';
-import type { StatementResult } from '../sql/connection.ts';
-import { isRefusedWrite } from '../sql/connection.ts';
-import type { Sql, SqlValue } from '../sql/sql.ts';
-import { copySql } from '../sql/sql.ts';
+import { isRefusedWrite, type StatementResult } from '../sql/connection.ts';
+import { copySql, type Sql, type SqlValue } from '../sql/sql.ts';
 
 export interface OrmOptions {
   /** Of reads outside of transactions, as `ConsensusNode.read` takes it. Default: 'linearizable'. */

@@ -7,8 +7,7 @@
  * if it has seen all groups since that was made, and its own group counts only if no other one comes in between.
  */
 import { msgpackCodec } from 'zlayer-consensus';
-import type { Statement } from '../database/statement.ts';
-import { runStatement } from '../database/statement.ts';
+import { runStatement, type Statement } from '../database/statement.ts';
 import { Connection } from '../sql/connection.ts';
 import { checkSql } from '../sql/sql.ts';
 import type { Run } from './run-transactions.ts';

@@ -1,7 +1,6 @@
 /** Runs what waits as one group, in the way that its kind needs. */
 import type { Executed, Replica } from './replica.ts';
-import type { WaitingTransaction } from './waiting-transaction.ts';
-import { ORDINARY } from './waiting-transaction.ts';
+import { ORDINARY, type WaitingTransaction } from './waiting-transaction.ts';
 
 /** `applied`: how far this node has applied the log. Of transactions that are run alone there may be one only. */
 export function executeGroup(replica: Replica, group: readonly WaitingTransaction[], applied: Uint8Array): Executed {

@@ -22,10 +22,8 @@ import { ReusedBytes } from '../reused-bytes.ts';
 import { Connection, connectionWithin } from '../sql/connection.ts';
 import type { PageCommit } from '../wal/wal-format.ts';
 import { JoinedGroups } from './joined-groups.ts';
-import type { NextPosition, Position } from './position.ts';
-import { movePosition, NO_GROUP_ID, readPosition } from './position.ts';
-import type { Outcome, Run } from './run-transactions.ts';
-import { runTransactions } from './run-transactions.ts';
+import { movePosition, type NextPosition, NO_GROUP_ID, type Position, readPosition } from './position.ts';
+import { type Outcome, type Run, runTransactions } from './run-transactions.ts';
 
 const ID_BYTES = 16;
 

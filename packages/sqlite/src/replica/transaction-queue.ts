@@ -20,13 +20,18 @@ import { OpenTransaction } from './open-transaction.ts';
 import type { EntryLog, StartOptions, TransactionQueueOptions } from './queue-options.ts';
 import type { AddPages, Applied, Executed, ExecuteOptions, Replica } from './replica.ts';
 import type { Outcome, Run } from './run-transactions.ts';
-import type { SentEntry } from './sent-entry.ts';
-import { decodeSent, encodeSent } from './sent-entry.ts';
+import { decodeSent, encodeSent, type SentEntry } from './sent-entry.ts';
 import type { Started } from './started.ts';
 import { Turns } from './turns.ts';
 import { WaitingLine } from './waiting-line.ts';
-import type { Kind, WaitingTransaction } from './waiting-transaction.ts';
-import { awaitTransaction, emptyTransaction, nothing, ORDINARY } from './waiting-transaction.ts';
+import {
+  awaitTransaction,
+  emptyTransaction,
+  type Kind,
+  nothing,
+  ORDINARY,
+  type WaitingTransaction,
+} from './waiting-transaction.ts';
 
 const OFFERED = 'the statement failed here, but another node may run it yet';
 

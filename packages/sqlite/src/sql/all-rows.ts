@@ -2,8 +2,7 @@
  * All rows of a statement, also of one that was prepared before its table got other columns. `all` of Node.js 22 counts
  * the columns before SQLite prepares it again, and then leaves out the last ones or throws; its `iterate` does not.
  */
-import type { StatementSync } from 'node:sqlite';
-import { DatabaseSync } from 'node:sqlite';
+import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import type { Sql } from './sql.ts';
 
 const IS_ALL_SOUND = seesNewColumn();

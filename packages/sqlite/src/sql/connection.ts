@@ -7,12 +7,10 @@
 import type { DatabaseSync, StatementResultingChanges, StatementSync } from 'node:sqlite';
 import { allRows } from './all-rows.ts';
 import { ChangeCounters } from './change-counters.ts';
-import type { CheckedStatement } from './check-statement.ts';
-import { StatementChecker, skipGap } from './check-statement.ts';
+import { type CheckedStatement, StatementChecker, skipGap } from './check-statement.ts';
 import { OpenRows } from './open-rows.ts';
 import { PreparedStatements } from './prepared-statements.ts';
-import type { Sql, SqlValue } from './sql.ts';
-import { checkSql } from './sql.ts';
+import { checkSql, type Sql, type SqlValue } from './sql.ts';
 
 export interface Column {
   readonly name: string;

@@ -4,8 +4,7 @@
  * file: it says nothing of a file whose newest group is another one.
  */
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
-import type { AppliedState, StoreIdentity } from 'zlayer-consensus';
-import { IdentityError, StorageError } from 'zlayer-consensus';
+import { type AppliedState, IdentityError, StorageError, type StoreIdentity } from 'zlayer-consensus';
 import { NO_GROUP_ID } from '../replica/position.ts';
 import { syncDirectoryOf } from '../sync-directory.ts';
 import { decodeAppliedState, encodeAppliedState, NOTHING_APPLIED } from './applied-state-bytes.ts';

@@ -1,6 +1,5 @@
 /** Waits for a transaction as long as its caller wants to. */
-import type { CallOptions } from 'zlayer-consensus';
-import { TimeoutError } from 'zlayer-consensus';
+import { type CallOptions, TimeoutError } from 'zlayer-consensus';
 import { whenAborted } from 'zlayer-consensus/internal';
 import type { Started } from '../replica/started.ts';
 import { after } from '../system/pause.ts';

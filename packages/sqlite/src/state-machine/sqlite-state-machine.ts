@@ -4,38 +4,39 @@
  */
 import { existsSync, rmSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
-import type {
-  AppliedState,
-  CallOptions,
-  Codec,
-  Entry,
-  ErrorCode,
-  NodeId,
-  SnapshotMeta,
-  StateMachine,
-  StateSnapshot,
-  StoreIdentity,
+import {
+  type AppliedState,
+  type CallOptions,
+  type Codec,
+  ConsensusError,
+  type Entry,
+  type ErrorCode,
+  FatalError,
+  type NodeId,
+  SnapshotError,
+  type SnapshotMeta,
+  type StateMachine,
+  type StateSnapshot,
+  StoppedError,
+  StorageError,
+  type StoreIdentity,
 } from 'zlayer-consensus';
-import { ConsensusError, FatalError, SnapshotError, StoppedError, StorageError } from 'zlayer-consensus';
 import { View } from '../database/view.ts';
 import { createDatabaseFile } from '../database-file.ts';
-import type { ReplicaFileError } from '../errors.ts';
-import { isDamage } from '../errors.ts';
+import { isDamage, type ReplicaFileError } from '../errors.ts';
 import { ENTRY_BYTES_MAX } from '../group/stored-group.ts';
 import { indexOf, positionOf, readOffset } from '../import/position-offset.ts';
 import { installCopy, writeCopy } from '../install-file.ts';
 import { LIMIT_MAX_MS } from '../replica/needed-time.ts';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
 import type { StartOptions } from '../replica/queue-options.ts';
-import type { AddPages, Applied, ExecuteOptions } from '../replica/replica.ts';
-import { Replica } from '../replica/replica.ts';
+import { type AddPages, type Applied, type ExecuteOptions, Replica } from '../replica/replica.ts';
 import { decodeSent, encodeSent } from '../replica/sent-entry.ts';
 import { TransactionQueue } from '../replica/transaction-queue.ts';
 import { ReplicaFile } from '../replica-file.ts';
 import type { Connection } from '../sql/connection.ts';
 import { pause } from '../system/pause.ts';
-import type { TableChange, WatchOptions } from '../watch/table-changes.ts';
-import { TableChanges } from '../watch/table-changes.ts';
+import { type TableChange, TableChanges, type WatchOptions } from '../watch/table-changes.ts';
 import { decodeAppliedState, encodeAppliedState, NOTHING_APPLIED } from './applied-state-bytes.ts';
 import { CheckpointPlan } from './checkpoint-plan.ts';
 import { appliedAfter, checkGroup, SNAPSHOT_CODEC_ID } from './group-entries.ts';

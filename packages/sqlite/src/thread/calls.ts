@@ -1,8 +1,7 @@
 /** Calls between two threads, in both directions. Arguments and results are what `structuredClone` takes. */
 import type { MessagePort, Transferable, Worker } from 'node:worker_threads';
 import { whenAborted } from 'zlayer-consensus/internal';
-import type { SentError } from './sent-error.ts';
-import { fromSentError, toSentError } from './sent-error.ts';
+import { fromSentError, type SentError, toSentError } from './sent-error.ts';
 
 /** By name. The signal stands for the caller's, if it has one. Both sides are of one release, and agree on arguments. */
 export interface Handlers {

@@ -10,14 +10,12 @@ import type {
   ReadOptions,
   RemoveMemberOptions,
 } from 'zlayer-consensus';
-import type { OptionNames } from 'zlayer-consensus/internal';
-import { checkOptionNames } from 'zlayer-consensus/internal';
+import { checkOptionNames, type OptionNames } from 'zlayer-consensus/internal';
 import type { View } from '../database/view.ts';
 import type { Applied } from '../replica/replica.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { Call } from './calls.ts';
-import type { SentError } from './sent-error.ts';
-import { fromSentError } from './sent-error.ts';
+import { fromSentError, type SentError } from './sent-error.ts';
 
 const READ_OPTIONS: OptionNames<ReadOptions> = {
   signal: 'signal?',

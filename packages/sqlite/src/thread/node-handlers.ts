@@ -1,20 +1,19 @@
 /** What a node does for its database, by name: called in the same thread or from another one. */
-import type {
-  AddLearnerOptions,
-  AddMemberOptions,
-  CallOptions,
-  ChangeMembershipOptions,
-  ConsensusNode,
-  NodeId,
-  ReadOptions,
-  RemoveMemberOptions,
+import {
+  type AddLearnerOptions,
+  type AddMemberOptions,
+  type CallOptions,
+  type ChangeMembershipOptions,
+  type ConsensusNode,
+  type NodeId,
+  type ReadOptions,
+  type RemoveMemberOptions,
+  resolveConfig,
+  startNode,
 } from 'zlayer-consensus';
-import { resolveConfig, startNode } from 'zlayer-consensus';
 import { freeBytes } from 'zlayer-consensus/internal';
-import type { Asker, Question } from '../copy/donor.ts';
-import { Donor } from '../copy/donor.ts';
-import type { NodeOptions } from '../copy/in-place-state.ts';
-import { InPlaceState } from '../copy/in-place-state.ts';
+import { type Asker, Donor, type Question } from '../copy/donor.ts';
+import { InPlaceState, type NodeOptions } from '../copy/in-place-state.ts';
 import type { Applied } from '../replica/replica.ts';
 import type { Handlers } from './calls.ts';
 import type { Onlooker } from './onlooker.ts';

@@ -2,8 +2,7 @@
 import { parentPort } from 'node:worker_threads';
 import type { Logger } from 'zlayer-consensus';
 import type { NodeOptions } from '../copy/in-place-state.ts';
-import type { Handlers } from './calls.ts';
-import { Calls } from './calls.ts';
+import { Calls, type Handlers } from './calls.ts';
 import { startNodeOver } from './node-handlers.ts';
 import { RemoteFile } from './remote-file.ts';
 

@@ -1,8 +1,6 @@
 /** Errors between threads: a clone of an error of ours lacks what makes it one, such as its code. */
-import type { ErrorCode } from 'zlayer-consensus';
-import { ConsensusError } from 'zlayer-consensus';
-import type { ReplicaFileErrorCode } from '../errors.ts';
-import { ReplicaFileError } from '../errors.ts';
+import { ConsensusError, type ErrorCode } from 'zlayer-consensus';
+import { ReplicaFileError, type ReplicaFileErrorCode } from '../errors.ts';
 
 export type SentError =
   | { readonly type: 'cloned'; readonly error: unknown }

@@ -1,12 +1,10 @@
 /** Starts the node of a database: in a thread of its own, unless it needs functions of the application. */
 
 import { Worker } from 'node:worker_threads';
-import type { Logger } from 'zlayer-consensus';
-import { consoleLogger, FatalError, StoppedError, stopOnSignals } from 'zlayer-consensus';
+import { consoleLogger, FatalError, type Logger, StoppedError, stopOnSignals } from 'zlayer-consensus';
 import type { NodeOptions } from '../copy/in-place-state.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
-import type { Call, Handlers } from './calls.ts';
-import { Calls } from './calls.ts';
+import { type Call, Calls, type Handlers } from './calls.ts';
 import { DatabaseNode } from './database-node.ts';
 import { startNodeOver } from './node-handlers.ts';
 import { RemoteFile } from './remote-file.ts';

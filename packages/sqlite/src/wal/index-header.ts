@@ -19,8 +19,7 @@
  *
  * Integers are in the machine's byte order, which is little-endian here.
  */
-import type { WalChecksum, WalSalt } from './wal-format.ts';
-import { addWords, NO_CHECKSUM } from './wal-format.ts';
+import { addWords, NO_CHECKSUM, type WalChecksum, type WalSalt } from './wal-format.ts';
 
 const COPY_BYTES = 48;
 const CHECKED_BYTES = 40;

@@ -6,10 +6,8 @@ import type { LogIndex } from 'zlayer-consensus';
 import { positionOf, readOffset } from '../import/position-offset.ts';
 import type { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
-import type { Pages } from './page-owners.ts';
-import { findRoots } from './page-owners.ts';
-import type { Sleeper } from './sleepers.ts';
-import { Sleepers } from './sleepers.ts';
+import { findRoots, type Pages } from './page-owners.ts';
+import { type Sleeper, Sleepers } from './sleepers.ts';
 
 export interface TableChange {
   /** Of those that are watched. */

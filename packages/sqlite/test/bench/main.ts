@@ -2,8 +2,7 @@
  * Inserts of 200 bytes into a table with an index, and linearizable reads by key, on three processes:
  * `npm run bench -w zlayer-sqlite -- --callers leader,follower,all --seconds 1`.
  */
-import type { ChildProcess } from 'node:child_process';
-import { fork } from 'node:child_process';
+import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

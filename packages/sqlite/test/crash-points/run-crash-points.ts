@@ -8,15 +8,13 @@ import { copyFileSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
-import type { Entry } from 'zlayer-consensus';
-import { msgpackCodec } from 'zlayer-consensus';
+import { type Entry, msgpackCodec } from 'zlayer-consensus';
 import { Random } from '../../../../test/support/random.ts';
 import { PAGE_BYTES } from '../../src/database-file.ts';
 import type { Applied } from '../../src/replica/replica.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 import { FRAME_HEADER_BYTES } from '../../src/wal/wal-format.ts';
-import type { Copied } from '../model/crash.ts';
-import { crash, readSalt } from '../model/crash.ts';
+import { type Copied, crash, readSalt } from '../model/crash.ts';
 
 const CODEC = msgpackCodec<Uint8Array, Applied>();
 const POINTS_PER_SEED = 200;

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { copyFileSync } from 'node:fs';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { ReplicaFileError } from '../../src/errors.ts';
 import { decodeGroup, encodeGroup } from '../../src/group/group-bytes.ts';
 import { ReplicaFile } from '../../src/replica-file.ts';

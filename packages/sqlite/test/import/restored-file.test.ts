@@ -2,13 +2,11 @@ import assert from 'node:assert/strict';
 import { cpSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import type { Database } from '../../src/database/database.ts';
 import { restoreFile } from '../../src/offline/copy-file.ts';
 import { sql } from '../../src/sql/sql.ts';
-import type { OpenNode } from '../support/databases.ts';
-import { IN_THIS_THREAD, newCluster } from '../support/databases.ts';
+import { IN_THIS_THREAD, newCluster, type OpenNode } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';
 
 const CREATE = 'CREATE TABLE IF NOT EXISTS item (text)';

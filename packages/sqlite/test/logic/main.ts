@@ -11,8 +11,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { setImmediate } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
-import type { Database, SqlValue, View } from '../../src/index.ts';
-import { openDatabase } from '../../src/index.ts';
+import { type Database, openDatabase, type SqlValue, type View } from '../../src/index.ts';
 import { Connection } from '../../src/sql/connection.ts';
 import { IN_THIS_THREAD, SILENT } from '../support/databases.ts';
 

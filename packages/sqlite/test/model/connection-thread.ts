@@ -1,7 +1,13 @@
 /** The other side of `ConnectionThread`. */
 import { workerData } from 'node:worker_threads';
-import type { Connection, Row, ThreadAnswer, ThreadData, ThreadRequest } from './connections.ts';
-import { LocalConnection } from './connections.ts';
+import {
+  type Connection,
+  LocalConnection,
+  type Row,
+  type ThreadAnswer,
+  type ThreadData,
+  type ThreadRequest,
+} from './connections.ts';
 
 // What ConnectionThread passes.
 const { port, answered } = workerData as ThreadData;

@@ -1,7 +1,6 @@
 /** Connections to a node's database from this thread and from another one, used alike and without waiting for turns. */
 import { DatabaseSync } from 'node:sqlite';
-import type { MessagePort } from 'node:worker_threads';
-import { MessageChannel, receiveMessageOnPort, Worker } from 'node:worker_threads';
+import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from 'node:worker_threads';
 
 export type Row = Readonly<Record<string, unknown>>;
 

@@ -5,11 +5,9 @@ import type { StatementSync } from 'node:sqlite';
 import type { Random } from '../../../../test/support/random.ts';
 import { installCopy, writeCopy } from '../../src/install-file.ts';
 import { ReplicaFile } from '../../src/replica-file.ts';
-import type { Connection } from './connections.ts';
-import { LocalConnection } from './connections.ts';
+import { type Connection, LocalConnection } from './connections.ts';
 import { FINGERPRINT_SQL } from './contents.ts';
-import type { Copied } from './crash.ts';
-import { crash, readSalt } from './crash.ts';
+import { type Copied, crash, readSalt } from './crash.ts';
 
 export interface Seen {
   readonly nonce: number;

@@ -1,6 +1,5 @@
 /** Starts `reader-process.ts` and tells it what to read. */
-import type { ChildProcess } from 'node:child_process';
-import { fork } from 'node:child_process';
+import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 
 export class ProcessReader {

@@ -4,8 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ConnectionThread } from './connections.ts';
 import { ProcessReader } from './process-reader.ts';
-import type { Tally } from './world.ts';
-import { World } from './world.ts';
+import { type Tally, World } from './world.ts';
 
 /** After so many steps both files are judged and compared, and a new world begins. */
 const STEPS_PER_WORLD = 1000;

@@ -12,13 +12,17 @@ import { decodeGroup, encodeGroup } from '../../src/group/group-bytes.ts';
 import type { Group } from '../../src/read-group.ts';
 import { ReplicaFile } from '../../src/replica-file.ts';
 import type { PageCommit } from '../../src/wal/wal-format.ts';
-import type { Connection, ConnectionThread } from './connections.ts';
-import { LocalConnection } from './connections.ts';
-import type { Contents } from './contents.ts';
-import { changeAtRandom, FINGERPRINT_SQL, FIRST_CONTENTS, fingerprintOf, SCHEMA_SQL } from './contents.ts';
+import { type Connection, type ConnectionThread, LocalConnection } from './connections.ts';
+import {
+  type Contents,
+  changeAtRandom,
+  FINGERPRINT_SQL,
+  FIRST_CONTENTS,
+  fingerprintOf,
+  SCHEMA_SQL,
+} from './contents.ts';
 import { judge } from './judge.ts';
-import type { Seen } from './model-node.ts';
-import { ModelNode, readSeen } from './model-node.ts';
+import { ModelNode, readSeen, type Seen } from './model-node.ts';
 import type { ProcessReader } from './process-reader.ts';
 
 /** What the steps were, by kind. */

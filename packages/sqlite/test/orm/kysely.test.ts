@@ -1,10 +1,7 @@
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
-import type { Generated } from 'kysely';
-import { Kysely, sql } from 'kysely';
-import type { Migration } from 'kysely/migration';
-import { Migrator } from 'kysely/migration';
+import { describe, type TestContext, test } from 'node:test';
+import { type Generated, Kysely, sql } from 'kysely';
+import { type Migration, Migrator } from 'kysely/migration';
 import { ReplicatedDialect } from '../../src/orm/kysely.ts';
 import { IN_THIS_THREAD, newCluster } from '../support/databases.ts';
 

@@ -1,7 +1,6 @@
 /** What works on one connection of plain SQLite either works here, or is refused. */
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import knex from 'knex';
 import { knexConfig } from '../../src/orm/knex.ts';
 import { ExclusiveSession, Session } from '../../src/orm/session.ts';

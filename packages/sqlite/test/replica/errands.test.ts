@@ -1,14 +1,11 @@
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { Random } from '../../../../test/support/random.ts';
 import { Errands } from '../../src/replica/errands.ts';
 import { ORDINARY, WaitingTransaction } from '../../src/replica/waiting-transaction.ts';
-import type { Sql } from '../../src/sql/sql.ts';
-import { sql } from '../../src/sql/sql.ts';
-import type { SharedLogNode } from './shared-log.ts';
-import { applyAll, applyUntil, openNodes } from './shared-log.ts';
+import { type Sql, sql } from '../../src/sql/sql.ts';
+import { applyAll, applyUntil, openNodes, type SharedLogNode } from './shared-log.ts';
 
 const FOR_EVER_MS = 1e6;
 

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { Replica } from '../../src/replica/replica.ts';
 import type { Run } from '../../src/replica/run-transactions.ts';
 import { ReplicaFile } from '../../src/replica-file.ts';

@@ -8,8 +8,7 @@ import type { OpenTransaction } from '../../src/replica/open-transaction.ts';
 import { Replica } from '../../src/replica/replica.ts';
 import { TransactionQueue } from '../../src/replica/transaction-queue.ts';
 import { openReplica } from '../support/replica.ts';
-import type { SharedLogNode } from './shared-log.ts';
-import { applyAll, applyUntil, openNodes } from './shared-log.ts';
+import { applyAll, applyUntil, openNodes, type SharedLogNode } from './shared-log.ts';
 
 /** Reads, computes, writes: loses updates unless it is alone. */
 function deposit(writer: DatabaseSync, id: number, amount: number): number {

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { decodeSent, encodeSent } from '../../src/replica/sent-entry.ts';
-import type { Fate } from '../../src/replica/turns.ts';
-import { Turns } from '../../src/replica/turns.ts';
+import { type Fate, Turns } from '../../src/replica/turns.ts';
 
 /** The views that two nodes have of the same log. */
 class Two {

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { ChangeCounters } from '../../src/sql/change-counters.ts';
 import { StatementChecker } from '../../src/sql/check-statement.ts';
 

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { Connection } from '../../src/sql/connection.ts';
 import { PREPARED_LENGTH_MAX, PREPARED_MAX, SHORT_LENGTH_MAX } from '../../src/sql/prepared-statements.ts';
 

@@ -1,11 +1,9 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import type { Entry } from 'zlayer-consensus';
-import { msgpackCodec } from 'zlayer-consensus';
+import { type Entry, msgpackCodec } from 'zlayer-consensus';
 import { installCopy, writeCopy } from '../../src/install-file.ts';
 import type { Applied } from '../../src/replica/replica.ts';
 import { sql } from '../../src/sql/sql.ts';

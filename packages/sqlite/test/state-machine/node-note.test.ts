@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, test } from 'node:test';
-import type { Entry, StoreIdentity } from 'zlayer-consensus';
-import { msgpackCodec } from 'zlayer-consensus';
+import { type Entry, msgpackCodec, type StoreIdentity } from 'zlayer-consensus';
 import type { Applied } from '../../src/replica/replica.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 import { newPath } from '../support/replica.ts';

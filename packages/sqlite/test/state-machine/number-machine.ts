@@ -3,16 +3,16 @@
  * transaction that inserts it: the first machine that gets a number in a certain state runs the transaction, and all others
  * in that state get its group.
  */
-import type {
-  AppliedState,
-  Codec,
-  Entry,
-  SnapshotMeta,
-  StateMachine,
-  StateSnapshot,
-  StoreIdentity,
+import {
+  type AppliedState,
+  type Codec,
+  type Entry,
+  msgpackCodec,
+  type SnapshotMeta,
+  type StateMachine,
+  type StateSnapshot,
+  type StoreIdentity,
 } from 'zlayer-consensus';
-import { msgpackCodec } from 'zlayer-consensus';
 import { readPosition } from '../../src/replica/position.ts';
 import type { Applied } from '../../src/replica/replica.ts';
 import { sql } from '../../src/sql/sql.ts';

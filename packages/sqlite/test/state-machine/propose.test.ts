@@ -1,13 +1,11 @@
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { IndeterminateError, msgpackCodec, NoSpaceError } from 'zlayer-consensus';
 import { installCopy, writeCopy } from '../../src/install-file.ts';
 import type { Applied } from '../../src/replica/replica.ts';
 import { sql } from '../../src/sql/sql.ts';
-import type { Proposer } from '../../src/state-machine/sqlite-state-machine.ts';
-import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
+import { type Proposer, SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 import { newPath } from '../support/replica.ts';
 
 const CODEC = msgpackCodec<Uint8Array, Applied>();

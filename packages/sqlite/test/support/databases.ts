@@ -6,8 +6,7 @@ import type { TestContext } from 'node:test';
 import type { Logger } from 'zlayer-consensus';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import type { Database } from '../../src/database/database.ts';
-import type { DatabaseOptions } from '../../src/open-database.ts';
-import { openDatabase } from '../../src/open-database.ts';
+import { type DatabaseOptions, openDatabase } from '../../src/open-database.ts';
 
 /** Long enough for a busy machine. */
 export const CONFIG = { electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 2000, heartbeatIntervalMs: 100 };

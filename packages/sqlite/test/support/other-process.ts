@@ -1,6 +1,5 @@
 /** Another process with a connection of its own to a database, which runs what a test tells it. */
-import type { ChildProcess } from 'node:child_process';
-import { fork } from 'node:child_process';
+import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import type { TestContext } from 'node:test';
 

@@ -5,8 +5,7 @@ import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { createDatabaseFile } from '../../src/database-file.ts';
 import type { Group } from '../../src/read-group.ts';
-import type { ReplicaFileOptions } from '../../src/replica-file.ts';
-import { ReplicaFile } from '../../src/replica-file.ts';
+import { ReplicaFile, type ReplicaFileOptions } from '../../src/replica-file.ts';
 
 /** The path of a file that does not exist yet, in a directory of its own. */
 export function newPath(t: TestContext): string {

@@ -3,9 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
-import type { Page, WalFrameHead } from '../../src/wal/wal-format.ts';
+import { describe, type TestContext, test } from 'node:test';
 import {
   decodeFrameHead,
   encodeCommit,
@@ -13,7 +11,9 @@ import {
   FRAME_HEADER_BYTES,
   frameOffset,
   NO_CHECKSUM,
+  type Page,
   WAL_HEADER_BYTES,
+  type WalFrameHead,
 } from '../../src/wal/wal-format.ts';
 
 const PAGE_BYTES = 4096;

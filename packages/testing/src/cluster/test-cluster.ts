@@ -3,8 +3,7 @@
  * and time.
  */
 import type { ConsensusConfig, ConsensusNode, NodeId } from 'zlayer-consensus';
-import type { OptionNames } from 'zlayer-consensus/internal';
-import { checkOptionNames, describeValue } from 'zlayer-consensus/internal';
+import { checkOptionNames, describeValue, type OptionNames } from 'zlayer-consensus/internal';
 import type { MemStateMachineOptions } from 'zlayer-consensus/storage/memory';
 import { differenceOf } from '../difference.ts';
 import { SeededRandom } from '../seeded-random.ts';

@@ -1,8 +1,6 @@
 /** A machine of a test cluster: it has a disk, and a process that runs a node or does not. */
-import type { ConsensusConfig, ConsensusNode, NodeId } from 'zlayer-consensus';
-import { ConsensusNodeBuilder } from 'zlayer-consensus';
-import type { MemStateMachineOptions } from 'zlayer-consensus/storage/memory';
-import { MemStateMachine } from 'zlayer-consensus/storage/memory';
+import { type ConsensusConfig, type ConsensusNode, ConsensusNodeBuilder, type NodeId } from 'zlayer-consensus';
+import { MemStateMachine, type MemStateMachineOptions } from 'zlayer-consensus/storage/memory';
 import type { SeededRandom } from '../seeded-random.ts';
 import { SimDisk } from '../simulated/disk/sim-disk.ts';
 import { addressOf } from '../simulated/network/addresses.ts';

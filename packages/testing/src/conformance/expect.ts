@@ -1,8 +1,7 @@
 /** Assertions that the storage suites share. */
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
-import type { Entry, ErrorCode } from 'zlayer-consensus';
-import { ConsensusError } from 'zlayer-consensus';
+import { ConsensusError, type Entry, type ErrorCode } from 'zlayer-consensus';
 
 /** The call must reject (not throw) with an error of this code, or of one of these. */
 export async function expectRejection(

@@ -1,6 +1,5 @@
 /** Makes a simulated disk fail or stop as the places of a suite must be able to. */
-import type { DiskFault, DiskFaults, DiskOperation } from '../simulated/disk/disk-faults.ts';
-import { systemError } from '../simulated/disk/disk-faults.ts';
+import { type DiskFault, type DiskFaults, type DiskOperation, systemError } from '../simulated/disk/disk-faults.ts';
 import type { Place, PlaceFault } from './place.ts';
 
 type OperationType = DiskOperation['type'];

@@ -4,11 +4,9 @@ import type { Entry } from 'zlayer-consensus';
 import { SeededRandom } from '../seeded-random.ts';
 import { CRASH_TURNS, letTurnsPass } from './crash-points.ts';
 import { messagesOf, startedEarly } from './expect.ts';
-import type { LogWrite } from './log-model.ts';
-import { describeEntries, issueWrite, LogModel } from './log-model.ts';
+import { describeEntries, issueWrite, LogModel, type LogWrite } from './log-model.ts';
 import { describeWrites, expectOneOf, IssuedWrites, modelsAfter } from './log-store-expect.ts';
-import type { LogStoreWorld } from './log-store-world.ts';
-import { NO_BYTE_LIMIT } from './log-store-world.ts';
+import { type LogStoreWorld, NO_BYTE_LIMIT } from './log-store-world.ts';
 import { LogWriteGenerator } from './log-write-generator.ts';
 
 /**

@@ -4,11 +4,9 @@ import { logId } from 'zlayer-consensus/core';
 import type { Checks } from './conformance-suite.ts';
 import { CRASH_TURNS, forEachCrashPoint, isFrozenFirst, letTurnsPass } from './crash-points.ts';
 import { abandon } from './expect.ts';
-import type { LogWrite } from './log-model.ts';
-import { LogModel } from './log-model.ts';
+import { LogModel, type LogWrite } from './log-model.ts';
 import { expectOneOf, IssuedWrites, writeAll } from './log-store-expect.ts';
-import type { LogStoreWorld } from './log-store-world.ts';
-import { PRISTINE_STATE } from './log-store-world.ts';
+import { type LogStoreWorld, PRISTINE_STATE } from './log-store-world.ts';
 import { sampleEntries, sampleEntry } from './sample-entries.ts';
 
 /** Writes of every type, as a node makes them, each of which changes something. */

@@ -5,8 +5,7 @@ import { logId } from 'zlayer-consensus/core';
 import type { Checks } from './conformance-suite.ts';
 import { expectCode, messagesOf } from './expect.ts';
 import type { LogStoreDamage } from './log-store-place.ts';
-import type { LogStoreWorld } from './log-store-world.ts';
-import { NO_BYTE_LIMIT, PRISTINE_STATE, readAll } from './log-store-world.ts';
+import { type LogStoreWorld, NO_BYTE_LIMIT, PRISTINE_STATE, readAll } from './log-store-world.ts';
 import { sampleEntries, sampleEntry } from './sample-entries.ts';
 
 /** The entries are 7001 to 7012: an index that a message names is not another number by chance. */

@@ -1,8 +1,7 @@
 /** What a log store must hold after writes of which only some are certain to be there. */
 import assert from 'node:assert/strict';
 import { startedEarly } from './expect.ts';
-import type { LogWrite, OpenedLog } from './log-model.ts';
-import { describeFound, describeWrite, issueWrite, LogModel } from './log-model.ts';
+import { describeFound, describeWrite, issueWrite, LogModel, type LogWrite, type OpenedLog } from './log-model.ts';
 import type { LogStoreWorld } from './log-store-world.ts';
 
 /** Writes that were issued without waiting in between. */

@@ -1,7 +1,6 @@
 /** Log store cases about random histories: whatever is written, it must hold what a plain array would. */
 import type { Checks } from './conformance-suite.ts';
-import type { StepEnd } from './log-history.ts';
-import { runLogHistory } from './log-history.ts';
+import { runLogHistory, type StepEnd } from './log-history.ts';
 import type { LogStoreWorld } from './log-store-world.ts';
 
 /** How many histories a case runs, and how long they are: some seconds at most, on a disk with slow syncs. */

@@ -1,8 +1,7 @@
 /** Log store cases about a second opener of the same place. */
 import type { Checks } from './conformance-suite.ts';
 import { expectEntries, expectRejection } from './expect.ts';
-import type { LogStoreWorld } from './log-store-world.ts';
-import { OPEN_OPTIONS, readAll } from './log-store-world.ts';
+import { type LogStoreWorld, OPEN_OPTIONS, readAll } from './log-store-world.ts';
 import { sampleEntry, sampleLog } from './sample-entries.ts';
 
 const LOG = sampleLog();

@@ -4,8 +4,7 @@ import type { Entry, LogIndex } from 'zlayer-consensus';
 import { logId } from 'zlayer-consensus/core';
 import type { Checks } from './conformance-suite.ts';
 import { expectEntries } from './expect.ts';
-import type { LogStoreWorld } from './log-store-world.ts';
-import { idsOf, NO_BYTE_LIMIT, readAll } from './log-store-world.ts';
+import { idsOf, type LogStoreWorld, NO_BYTE_LIMIT, readAll } from './log-store-world.ts';
 import { sampleEntries, sampleEntry, sampleLog } from './sample-entries.ts';
 
 const LOG = sampleLog();

@@ -4,8 +4,7 @@ import type { Entry, LogId, LogStore } from 'zlayer-consensus';
 import { logId, NO_LOG_ID } from 'zlayer-consensus/core';
 import type { Checks } from './conformance-suite.ts';
 import { expectEntries } from './expect.ts';
-import type { LogStoreWorld } from './log-store-world.ts';
-import { readAll } from './log-store-world.ts';
+import { type LogStoreWorld, readAll } from './log-store-world.ts';
 import { entriesOfEveryKind, sampleEntries, sampleEntry, sampleLog } from './sample-entries.ts';
 
 /** A log and how it comes about. */

@@ -1,7 +1,6 @@
 /** The contract of the log store port as runnable cases: every adapter passes them all. */
 import { absenceOf } from './capabilities.ts';
-import type { ConformanceSuite } from './conformance-suite.ts';
-import { makeSuite } from './conformance-suite.ts';
+import { type ConformanceSuite, makeSuite } from './conformance-suite.ts';
 import { crashChecks, crashPointChecks } from './log-store-crash-cases.ts';
 import { damageChecks } from './log-store-damage-cases.ts';
 import { faultChecks } from './log-store-fault-cases.ts';

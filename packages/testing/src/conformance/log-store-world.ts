@@ -5,8 +5,7 @@ import { INITIAL_HARD_STATE, NO_LOG_ID } from 'zlayer-consensus/core';
 import { runInWorld } from './conformance-suite.ts';
 import type { FoundLog } from './log-model.ts';
 import type { LogStoreDamage, LogStorePlace, LogStoreSuiteOptions } from './log-store-place.ts';
-import type { PlaceFault } from './place.ts';
-import { methodOf, PlaceKeeper } from './place.ts';
+import { methodOf, type PlaceFault, PlaceKeeper } from './place.ts';
 
 /** How a world opens its stores. */
 export const OPEN_OPTIONS: LogStoreOpenOptions = {

@@ -4,8 +4,7 @@ import type { Entry, LogStore } from 'zlayer-consensus';
 import { logId } from 'zlayer-consensus/core';
 import type { Checks } from './conformance-suite.ts';
 import { expectEntries, expectRejection, startedEarly } from './expect.ts';
-import type { LogStoreWorld } from './log-store-world.ts';
-import { idsOf, NO_BYTE_LIMIT, PRISTINE_STATE, readAll } from './log-store-world.ts';
+import { idsOf, type LogStoreWorld, NO_BYTE_LIMIT, PRISTINE_STATE, readAll } from './log-store-world.ts';
 import { sampleEntries, sampleEntry, sampleLog } from './sample-entries.ts';
 
 const LOG = sampleLog();

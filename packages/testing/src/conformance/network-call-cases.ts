@@ -1,15 +1,20 @@
 /** Requests, handshakes and closing. */
 import assert from 'node:assert/strict';
-import type { PeerRequest, PeerResponse } from 'zlayer-consensus';
-import { ConsensusError, NotLeaderError, PeerRefusedError } from 'zlayer-consensus';
+import {
+  ConsensusError,
+  NotLeaderError,
+  PeerRefusedError,
+  type PeerRequest,
+  type PeerResponse,
+} from 'zlayer-consensus';
 import { logId } from 'zlayer-consensus/core';
 import { COUNTER_MAX } from 'zlayer-consensus/internal';
 import { expectRejection } from './expect.ts';
 import { RecordingHandler } from './network-handler.ts';
-import type { NetworkWorld } from './network-world.ts';
 import {
   heartbeat,
   heartbeatAnswer,
+  type NetworkWorld,
   neverAborted,
   RecordingEvents,
   snapshotRequest,

@@ -1,16 +1,18 @@
 /** A node's inbound side for the network suite: checks and records everything, and answers as a case tells it. */
-import type {
-  Envelope,
-  InboundHandler,
-  Introduction,
-  LocalIdentity,
-  Message,
-  NodeId,
-  Peer,
-  PeerRequest,
-  PeerResponse,
+import {
+  type Envelope,
+  type InboundHandler,
+  type Introduction,
+  type LocalIdentity,
+  type Message,
+  type NodeId,
+  type Peer,
+  PeerRefusedError,
+  type PeerRequest,
+  type PeerResponse,
+  PROTOCOL_MAX,
+  PROTOCOL_MIN,
 } from 'zlayer-consensus';
-import { PeerRefusedError, PROTOCOL_MAX, PROTOCOL_MIN } from 'zlayer-consensus';
 import { Journal } from './network-journal.ts';
 
 /** A message that reached a node, and the way back. */

@@ -1,15 +1,14 @@
 /** Messages: order, answers, refusal, loss. */
 import assert from 'node:assert/strict';
-import type { LocalIdentity, Message, Peer } from 'zlayer-consensus';
-import { ConsensusError, PeerRefusedError } from 'zlayer-consensus';
+import { ConsensusError, type LocalIdentity, type Message, type Peer, PeerRefusedError } from 'zlayer-consensus';
 import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
 import { COUNTER_MAX } from 'zlayer-consensus/internal';
 import { RecordingHandler } from './network-handler.ts';
-import type { NetworkWorld } from './network-world.ts';
 import {
   append,
   heartbeat,
   heartbeatAnswer,
+  type NetworkWorld,
   neverAborted,
   RecordingEvents,
   startNode,

@@ -1,6 +1,5 @@
 /** The contract of the network port as runnable cases: every adapter passes them all. */
-import type { Checks, ConformanceSuite } from './conformance-suite.ts';
-import { makeSuite } from './conformance-suite.ts';
+import { type Checks, type ConformanceSuite, makeSuite } from './conformance-suite.ts';
 import * as calls from './network-call-cases.ts';
 import * as messages from './network-message-cases.ts';
 import type { NetworkSuiteOptions, NetworkWorld } from './network-world.ts';

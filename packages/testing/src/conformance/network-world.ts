@@ -1,7 +1,13 @@
 /** What the network suite asks of the adapter under test, and the helpers its cases share. */
 import type { Entry, Message, Network, PeerConnection, PeerEvents, PeerRequest } from 'zlayer-consensus';
-import type { AppendRequest, HeartbeatRequest, HeartbeatResponse } from 'zlayer-consensus/core';
-import { EMPTY_MEMBERSHIP, logId, normalEntry } from 'zlayer-consensus/core';
+import {
+  type AppendRequest,
+  EMPTY_MEMBERSHIP,
+  type HeartbeatRequest,
+  type HeartbeatResponse,
+  logId,
+  normalEntry,
+} from 'zlayer-consensus/core';
 import type { CaseWorld } from './conformance-suite.ts';
 import { RecordingHandler } from './network-handler.ts';
 import { Journal } from './network-journal.ts';

@@ -5,8 +5,15 @@ import type { SnapshotStore } from 'zlayer-consensus';
 import type { Checks } from './conformance-suite.ts';
 import { CRASH_TURNS, forEachCrashPoint, isFrozenFirst, letTurnsPass } from './crash-points.ts';
 import { abandon } from './expect.ts';
-import type { SampleSnapshot, SnapshotStoreWorld } from './snapshot-store-world.ts';
-import { CODEC_ID, expectOneOfLatest, publishSnapshot, sampleSnapshot, writeChunks } from './snapshot-store-world.ts';
+import {
+  CODEC_ID,
+  expectOneOfLatest,
+  publishSnapshot,
+  type SampleSnapshot,
+  type SnapshotStoreWorld,
+  sampleSnapshot,
+  writeChunks,
+} from './snapshot-store-world.ts';
 
 const [FIRST, OLDER, NEWER] = [sampleSnapshot(5, 30_000), sampleSnapshot(10, 60_000), sampleSnapshot(20, 90_000)];
 

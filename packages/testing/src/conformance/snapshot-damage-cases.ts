@@ -1,15 +1,16 @@
 /** Snapshot store cases about damaged data: it is left out or refused, never read as if it were good. */
 import assert from 'node:assert/strict';
-import type { ErrorCode, StoredSnapshot } from 'zlayer-consensus';
-import { ConsensusError, SnapshotError } from 'zlayer-consensus';
+import { ConsensusError, type ErrorCode, SnapshotError, type StoredSnapshot } from 'zlayer-consensus';
 import type { Checks } from './conformance-suite.ts';
-import type { SampleSnapshot, SnapshotStoreDamage, SnapshotStoreWorld } from './snapshot-store-world.ts';
 import {
   CODEC_ID,
   collect,
   expectBytes,
   expectOneOfLatest,
   publishSnapshot,
+  type SampleSnapshot,
+  type SnapshotStoreDamage,
+  type SnapshotStoreWorld,
   sampleSnapshot,
   writeChunks,
 } from './snapshot-store-world.ts';

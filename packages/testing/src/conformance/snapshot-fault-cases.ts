@@ -4,8 +4,15 @@ import type { ErrorCode } from 'zlayer-consensus';
 import type { Checks } from './conformance-suite.ts';
 import { expectCode, messagesOf } from './expect.ts';
 import type { PlaceFault } from './place.ts';
-import type { SampleSnapshot, SnapshotStoreWorld } from './snapshot-store-world.ts';
-import { CODEC_ID, expectOneOfLatest, publishSnapshot, sampleSnapshot, writeChunks } from './snapshot-store-world.ts';
+import {
+  CODEC_ID,
+  expectOneOfLatest,
+  publishSnapshot,
+  type SampleSnapshot,
+  type SnapshotStoreWorld,
+  sampleSnapshot,
+  writeChunks,
+} from './snapshot-store-world.ts';
 
 const [OLDER, NEWER] = [sampleSnapshot(10), sampleSnapshot(20)];
 

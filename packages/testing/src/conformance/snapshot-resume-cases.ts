@@ -3,13 +3,14 @@ import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
 import type { SnapshotStore } from 'zlayer-consensus';
 import type { Checks } from './conformance-suite.ts';
-import type { SampleSnapshot, SnapshotStoreWorld } from './snapshot-store-world.ts';
 import {
   CODEC_ID,
   collect,
   expectBytes,
   expectLatest,
   publishSnapshot,
+  type SampleSnapshot,
+  type SnapshotStoreWorld,
   sampleSnapshot,
   writeChunks,
 } from './snapshot-store-world.ts';

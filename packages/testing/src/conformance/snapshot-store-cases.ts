@@ -4,13 +4,14 @@ import type { SnapshotReader, SnapshotStore } from 'zlayer-consensus';
 import type { Checks } from './conformance-suite.ts';
 import { expectRejection } from './expect.ts';
 import { LOG_IDENTITY, OTHER_LOG_IDENTITY } from './place.ts';
-import type { SampleSnapshot, SnapshotStoreWorld } from './snapshot-store-world.ts';
 import {
   CODEC_ID,
   collect,
   expectBytes,
   expectLatest,
   publishSnapshot,
+  type SampleSnapshot,
+  type SnapshotStoreWorld,
   sampleSnapshot,
   writeChunks,
 } from './snapshot-store-world.ts';

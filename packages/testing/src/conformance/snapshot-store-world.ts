@@ -6,8 +6,7 @@ import { logId } from 'zlayer-consensus/core';
 import type { CapabilityOptions } from './capabilities.ts';
 import { runInWorld } from './conformance-suite.ts';
 import { sampleBytes } from './expect.ts';
-import type { Place, PlaceFault } from './place.ts';
-import { LOG_IDENTITY, methodOf, PlaceKeeper } from './place.ts';
+import { LOG_IDENTITY, methodOf, type Place, type PlaceFault, PlaceKeeper } from './place.ts';
 import { jointMembership } from './sample-entries.ts';
 
 export const CODEC_ID = 'conformance/1';

@@ -1,8 +1,7 @@
 /** State machine cases about the checksums by which nodes compare their states; one without them passes. */
 import assert from 'node:assert/strict';
 import type { Checks } from './conformance-suite.ts';
-import type { StateMachineWorld } from './state-machine-world.ts';
-import { checksumOf, takeSnapshot } from './state-machine-world.ts';
+import { checksumOf, type StateMachineWorld, takeSnapshot } from './state-machine-world.ts';
 
 export const stateChecksumChecks: Checks<StateMachineWorld<unknown, unknown>> = {
   'equal states have one checksum, however they came about': async (world) => {

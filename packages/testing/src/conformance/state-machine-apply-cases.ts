@@ -1,12 +1,17 @@
 /** State machine cases about applying entries. */
 import assert from 'node:assert/strict';
-import type { Entry } from 'zlayer-consensus';
-import { FailedRequest } from 'zlayer-consensus';
+import { type Entry, FailedRequest } from 'zlayer-consensus';
 import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
 import type { Checks } from './conformance-suite.ts';
 import { expectRejection } from './expect.ts';
-import type { StateMachineWorld } from './state-machine-world.ts';
-import { appliedOf, checksumOf, expectApplied, inPieces, takeSnapshot } from './state-machine-world.ts';
+import {
+  appliedOf,
+  checksumOf,
+  expectApplied,
+  inPieces,
+  type StateMachineWorld,
+  takeSnapshot,
+} from './state-machine-world.ts';
 
 /** The cases do not look into requests and responses. */
 type World = StateMachineWorld<unknown, unknown>;

@@ -5,8 +5,7 @@ import type { Checks } from './conformance-suite.ts';
 import { CRASH_TURNS, forEachCrashPoint, isFrozenFirst, letTurnsPass } from './crash-points.ts';
 import { abandon } from './expect.ts';
 import { Moments } from './state-machine-moments.ts';
-import type { StateMachineWorld, TakenSnapshot } from './state-machine-world.ts';
-import { inPieces, takeSnapshot } from './state-machine-world.ts';
+import { inPieces, type StateMachineWorld, type TakenSnapshot, takeSnapshot } from './state-machine-world.ts';
 
 type World = StateMachineWorld<unknown, unknown>;
 type Subject = World['subject'];

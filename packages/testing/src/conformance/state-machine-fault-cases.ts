@@ -4,8 +4,7 @@ import type { Checks } from './conformance-suite.ts';
 import { expectRejection } from './expect.ts';
 import type { PlaceFault } from './place.ts';
 import { Moments } from './state-machine-moments.ts';
-import type { StateMachineWorld } from './state-machine-world.ts';
-import { inPieces, takeSnapshot } from './state-machine-world.ts';
+import { inPieces, type StateMachineWorld, takeSnapshot } from './state-machine-world.ts';
 
 type World = StateMachineWorld<unknown, unknown>;
 

@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import type { AppliedState, Entry, LogIndex } from 'zlayer-consensus';
 import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
-import type { StateMachineWorld } from './state-machine-world.ts';
-import { appliedOf, expectApplied } from './state-machine-world.ts';
+import { appliedOf, expectApplied, type StateMachineWorld } from './state-machine-world.ts';
 
 type World = StateMachineWorld<unknown, unknown>;
 type Subject = World['subject'];

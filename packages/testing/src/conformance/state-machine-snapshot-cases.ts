@@ -6,8 +6,15 @@ import type { Checks } from './conformance-suite.ts';
 import { expectRejection } from './expect.ts';
 import { expectSameValue } from './same-value.ts';
 import { collect } from './snapshot-store-world.ts';
-import type { StateMachineWorld, TakenSnapshot } from './state-machine-world.ts';
-import { appliedOf, expectApplied, inPieces, metaOf, takeSnapshot } from './state-machine-world.ts';
+import {
+  appliedOf,
+  expectApplied,
+  inPieces,
+  metaOf,
+  type StateMachineWorld,
+  type TakenSnapshot,
+  takeSnapshot,
+} from './state-machine-world.ts';
 
 type World = StateMachineWorld<unknown, unknown>;
 type Subject = World['subject'];

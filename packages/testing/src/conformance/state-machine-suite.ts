@@ -1,15 +1,12 @@
 /** The contract of the state machine port as runnable cases: every adapter passes them all. */
-import type { PlaceCapability } from './capabilities.ts';
-import { absenceOf } from './capabilities.ts';
-import type { CheckGroup, ConformanceSuite } from './conformance-suite.ts';
-import { makeSuite } from './conformance-suite.ts';
+import { absenceOf, type PlaceCapability } from './capabilities.ts';
+import { type CheckGroup, type ConformanceSuite, makeSuite } from './conformance-suite.ts';
 import { stateChecksumChecks } from './state-checksum-cases.ts';
 import { applyChecks, failingApplyChecks, reopenedApplyChecks } from './state-machine-apply-cases.ts';
 import { stateCrashChecks, stateCrashPointChecks } from './state-machine-crash-cases.ts';
 import { stateFaultChecks, stateLockChecks } from './state-machine-fault-cases.ts';
 import { reopenedRestoreChecks, restoreChecks, snapshotViewChecks } from './state-machine-snapshot-cases.ts';
-import type { StateMachineSuiteOptions } from './state-machine-world.ts';
-import { StateMachineWorld } from './state-machine-world.ts';
+import { type StateMachineSuiteOptions, StateMachineWorld } from './state-machine-world.ts';
 
 /**
  * The cases for one state machine, each with places of its own. Run it with your own requests to check that your apply

@@ -1,24 +1,23 @@
 /** What the cases of the state machine suite work with. */
 import assert from 'node:assert/strict';
-import type {
-  AppliedState,
-  ApplyResult,
-  Codec,
-  Entry,
-  LogIndex,
-  NodeId,
-  SnapshotMeta,
-  StateMachine,
-  StateSnapshot,
-  Term,
+import {
+  type AppliedState,
+  type ApplyResult,
+  type Codec,
+  type Entry,
+  type LogIndex,
+  type NodeId,
+  SerializationError,
+  type SnapshotMeta,
+  type StateMachine,
+  type StateSnapshot,
+  type Term,
 } from 'zlayer-consensus';
-import { SerializationError } from 'zlayer-consensus';
 import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
 import type { CapabilityOptions } from './capabilities.ts';
 import { runInWorld } from './conformance-suite.ts';
 import { startedEarly } from './expect.ts';
-import type { Place, PlaceFault } from './place.ts';
-import { LOG_IDENTITY, OTHER_LOG_IDENTITY, PlaceKeeper } from './place.ts';
+import { LOG_IDENTITY, OTHER_LOG_IDENTITY, type Place, type PlaceFault, PlaceKeeper } from './place.ts';
 import { uniformMembership } from './sample-entries.ts';
 import { collect } from './snapshot-store-world.ts';
 

@@ -1,16 +1,12 @@
 /** Decides whether a history is linearizable. */
 import type { CheckResult, CheckStatistics, Linearization, UndecidedPartition } from './check-result.ts';
-import type { Blocked } from './explain/conflict.ts';
-import { ConflictWindow } from './explain/conflict.ts';
+import { type Blocked, ConflictWindow } from './explain/conflict.ts';
 import { explainViolation } from './explain/explain-violation.ts';
 import type { Model, Partition, Precision } from './model.ts';
-import type { Operation } from './operation.ts';
-import { assertTimes } from './operation.ts';
-import type { Item } from './search/item.ts';
-import { itemsOf } from './search/item.ts';
+import { assertTimes, type Operation } from './operation.ts';
+import { type Item, itemsOf } from './search/item.ts';
 import type { LimitReached, SearchLimits } from './search/limits.ts';
-import type { SearchResult } from './search/search.ts';
-import { searchOrder } from './search/search.ts';
+import { type SearchResult, searchOrder } from './search/search.ts';
 
 /** Limits of a check. Whatever they are, a verdict other than `undecided` is certain. */
 export interface CheckLimits {

@@ -1,6 +1,5 @@
 /** Writes down what clients do, as they do it. */
-import type { HistoryEvent } from './history.ts';
-import { formatHistory, operationsOf } from './history.ts';
+import { formatHistory, type HistoryEvent, operationsOf } from './history.ts';
 import type { Operation, ProcessId } from './operation.ts';
 
 /** Between events of the same reading of the clock, so that no two have the same time: a microsecond. */

@@ -1,8 +1,7 @@
 /** The program that `compareNodeVersions` runs on each Node.js: applies requests, and tells what came of it. */
 import { FailedRequest, msgpackCodec } from 'zlayer-consensus';
 import { logId, normalEntry } from 'zlayer-consensus/core';
-import type { MemStateMachineOptions } from 'zlayer-consensus/storage/memory';
-import { MemStateMachine } from 'zlayer-consensus/storage/memory';
+import { MemStateMachine, type MemStateMachineOptions } from 'zlayer-consensus/storage/memory';
 
 /** Values are in base64: what connects two versions of Node.js is JSON. */
 export interface ApplyTask {

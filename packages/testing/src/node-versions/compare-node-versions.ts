@@ -4,8 +4,7 @@ import { extname } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
 import { msgpackCodec } from 'zlayer-consensus';
-import type { OptionNames } from 'zlayer-consensus/internal';
-import { checkOptionNames } from 'zlayer-consensus/internal';
+import { checkOptionNames, type OptionNames } from 'zlayer-consensus/internal';
 import { differenceOf } from '../difference.ts';
 import type { ApplyOutcome, ApplyTask } from './apply-requests.ts';
 

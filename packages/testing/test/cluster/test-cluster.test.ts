@@ -3,8 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { ConfigError, IndeterminateError } from '../../../consensus/src/errors.ts';
 import type { ApplyContext } from '../../../consensus/src/storage/memory/index.ts';
-import type { TestCluster, TestClusterOptions } from '../../src/index.ts';
-import { startTestCluster } from '../../src/index.ts';
+import { startTestCluster, type TestCluster, type TestClusterOptions } from '../../src/index.ts';
 
 interface Sale {
   readonly seat: string;

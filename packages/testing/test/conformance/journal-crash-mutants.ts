@@ -1,8 +1,7 @@
 /** Log stores that break a rule which only a crash or a second opener shows, each with the cases that catch it. */
 import type { HardState } from '../../../consensus/src/core/hard-state.ts';
 import type { LogStoreOpenOptions, LogStoreState } from '../../../consensus/src/ports/log-store.ts';
-import type { JournalRecord } from './journal-log-store.ts';
-import { JournalLogStore } from './journal-log-store.ts';
+import { JournalLogStore, type JournalRecord } from './journal-log-store.ts';
 import type { PlainProcess } from './plain-disk.ts';
 import { encodeLine } from './plain-lines.ts';
 

@@ -3,8 +3,7 @@ import type { Entry } from '../../../consensus/src/core/entry.ts';
 import { INITIAL_HARD_STATE } from '../../../consensus/src/core/hard-state.ts';
 import { CorruptionError, StorageError } from '../../../consensus/src/errors.ts';
 import type { JournalMutant } from './journal-crash-mutants.ts';
-import type { JournalRecord } from './journal-log-store.ts';
-import { JournalLogStore } from './journal-log-store.ts';
+import { JournalLogStore, type JournalRecord } from './journal-log-store.ts';
 
 const LATER = 'and so is every later one, until the store is opened again';
 const REFUSED = `a write that the disk refuses is rejected, ${LATER}`;

@@ -5,8 +5,7 @@ import type { LogId, LogIndex } from '../../../consensus/src/core/ids.ts';
 import { CorruptionError, StorageError } from '../../../consensus/src/errors.ts';
 import type { LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../../consensus/src/ports/log-store.ts';
 import type { LogStoreDamage, LogStorePlace } from '../../src/conformance/log-store-place.ts';
-import type { PlainDisk, PlainProcess } from './plain-disk.ts';
-import { plainPlace } from './plain-disk.ts';
+import { type PlainDisk, type PlainProcess, plainPlace } from './plain-disk.ts';
 import { decodeLine, encodeLine } from './plain-lines.ts';
 import { PlainLogStore } from './plain-log-store.ts';
 

@@ -4,11 +4,9 @@ import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
 import { StorageError } from '../../../consensus/src/errors.ts';
 import type { SnapshotWriter, StoredSnapshot } from '../../../consensus/src/ports/snapshot-store.ts';
 import type { SnapshotStoreDamage, SnapshotStorePlace } from '../../src/conformance/snapshot-store-world.ts';
-import type { PlainDisk, PlainProcess } from './plain-disk.ts';
-import { plainPlace } from './plain-disk.ts';
+import { type PlainDisk, type PlainProcess, plainPlace } from './plain-disk.ts';
 import { decodeLine, encodeLine } from './plain-lines.ts';
-import type { PlainSnapshot } from './plain-snapshot-store.ts';
-import { PlainSnapshotStore, PlainWriter } from './plain-snapshot-store.ts';
+import { type PlainSnapshot, PlainSnapshotStore, PlainWriter } from './plain-snapshot-store.ts';
 
 export type SnapshotRecord =
   | { readonly type: 'begin'; readonly meta: SnapshotMeta; readonly codecId: string }

@@ -13,10 +13,8 @@ import type {
 import { checkKeptFor, storeName } from '../../../consensus/src/ports/store-identity.ts';
 import { MemStateMachine } from '../../../consensus/src/storage/memory/index.ts';
 import { collect } from '../../src/conformance/snapshot-store-world.ts';
-import type { StateMachinePlace } from '../../src/conformance/state-machine-world.ts';
-import { inPieces } from '../../src/conformance/state-machine-world.ts';
-import type { PlainDisk, PlainProcess } from './plain-disk.ts';
-import { plainPlace } from './plain-disk.ts';
+import { inPieces, type StateMachinePlace } from '../../src/conformance/state-machine-world.ts';
+import { type PlainDisk, type PlainProcess, plainPlace } from './plain-disk.ts';
 import { decodeLine, encodeLine } from './plain-lines.ts';
 
 export interface Put {

@@ -4,8 +4,7 @@ import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
 import { IdentityError, StorageError } from '../../../consensus/src/errors.ts';
 import type { SnapshotWriter, StoredSnapshot } from '../../../consensus/src/ports/snapshot-store.ts';
 import { sampleSnapshot } from '../../src/conformance/snapshot-store-world.ts';
-import type { SnapshotRecord } from './journal-snapshot-store.ts';
-import { JournalSnapshotStore, JournalWriter } from './journal-snapshot-store.ts';
+import { JournalSnapshotStore, JournalWriter, type SnapshotRecord } from './journal-snapshot-store.ts';
 import type { PlainProcess } from './plain-disk.ts';
 import { parseLine } from './plain-lines.ts';
 

@@ -6,8 +6,7 @@ import type { SnapshotReader, StoredSnapshot } from '../../../consensus/src/port
 import type { ConformanceSuite } from '../../src/conformance/conformance-suite.ts';
 import { snapshotStoreSuite } from '../../src/conformance/snapshot-store-suite.ts';
 import { expectCaught, failingCases } from './failing-cases.ts';
-import type { PlainSnapshot } from './plain-snapshot-store.ts';
-import { PlainSnapshotStore, PlainWriter } from './plain-snapshot-store.ts';
+import { type PlainSnapshot, PlainSnapshotStore, PlainWriter } from './plain-snapshot-store.ts';
 
 interface Mutant {
   readonly Store: new () => PlainSnapshotStore;

@@ -6,8 +6,7 @@ import type { PlaceCapability } from '../../src/conformance/capabilities.ts';
 import type { ConformanceSuite } from '../../src/conformance/conformance-suite.ts';
 import { stateMachineSuite } from '../../src/conformance/state-machine-suite.ts';
 import { expectCaught, failingCases } from './failing-cases.ts';
-import type { Put, StateRecord } from './journal-state-machine.ts';
-import { JournalStateMachine, journalStatePlace } from './journal-state-machine.ts';
+import { JournalStateMachine, journalStatePlace, type Put, type StateRecord } from './journal-state-machine.ts';
 import type { PlainProcess } from './plain-disk.ts';
 import { decodeLine } from './plain-lines.ts';
 

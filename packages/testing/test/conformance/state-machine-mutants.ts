@@ -1,16 +1,13 @@
 /** State machines that break the contract, each in one way, and the cases that notice it. */
 import assert from 'node:assert/strict';
 import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
-import type { Entry } from '../../../consensus/src/core/entry.ts';
-import { blankEntry } from '../../../consensus/src/core/entry.ts';
-import type { StoredMembership } from '../../../consensus/src/core/membership/membership.ts';
-import { NO_MEMBERSHIP } from '../../../consensus/src/core/membership/membership.ts';
+import { blankEntry, type Entry } from '../../../consensus/src/core/entry.ts';
+import { NO_MEMBERSHIP, type StoredMembership } from '../../../consensus/src/core/membership/membership.ts';
 import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
 import type { Codec } from '../../../consensus/src/ports/codec.ts';
 import { FailedRequest } from '../../../consensus/src/ports/failed-request.ts';
 import type { AppliedState, ApplyResult, StateSnapshot } from '../../../consensus/src/ports/state-machine.ts';
-import type { MemStateMachineOptions } from '../../../consensus/src/storage/memory/index.ts';
-import { MemStateMachine } from '../../../consensus/src/storage/memory/index.ts';
+import { MemStateMachine, type MemStateMachineOptions } from '../../../consensus/src/storage/memory/index.ts';
 
 export interface Put {
   readonly key: string;

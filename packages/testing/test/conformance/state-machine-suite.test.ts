@@ -4,8 +4,7 @@ import type { StateSnapshot } from '../../../consensus/src/ports/state-machine.t
 import type { ConformanceSuite } from '../../src/conformance/conformance-suite.ts';
 import { stateMachineSuite } from '../../src/conformance/state-machine-suite.ts';
 import { expectCaught, failingCases } from './failing-cases.ts';
-import type { Put } from './state-machine-mutants.ts';
-import { CODEC, MACHINE_MUTANTS, PutMachine } from './state-machine-mutants.ts';
+import { CODEC, MACHINE_MUTANTS, type Put, PutMachine } from './state-machine-mutants.ts';
 
 describe('the state machine suite', () => {
   test('passes a machine that keeps the contract', async () => {

@@ -1,6 +1,5 @@
 /** A store whose values grow: put, get and append, as in a well-known course on distributed systems. */
-import type { Model } from '../../src/linearizability/model.ts';
-import { accepted, perKey, REFUSED } from '../../src/linearizability/model.ts';
+import { accepted, type Model, perKey, REFUSED } from '../../src/linearizability/model.ts';
 
 export type AppendInput =
   | { readonly type: 'get'; readonly key: string }

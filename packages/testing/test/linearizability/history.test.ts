@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { HistoryEvent } from '../../src/linearizability/history.ts';
-import { formatEvent, formatHistory, operationsOf, parseHistory } from '../../src/linearizability/history.ts';
+import {
+  formatEvent,
+  formatHistory,
+  type HistoryEvent,
+  operationsOf,
+  parseHistory,
+} from '../../src/linearizability/history.ts';
 import { HistoryRecorder } from '../../src/linearizability/history-recorder.ts';
 
 const invoke = (id: number, at: number): HistoryEvent<string, string> => {

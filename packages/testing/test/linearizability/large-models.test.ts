@@ -1,23 +1,16 @@
 /** Every model with a history of the size that a test with real clients records: 10,000 operations on 5 keys. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { CheckLimits } from '../../src/linearizability/check-linearizability.ts';
-import { checkLinearizability } from '../../src/linearizability/check-linearizability.ts';
-import type { Model } from '../../src/linearizability/model.ts';
-import { perKey } from '../../src/linearizability/model.ts';
-import type { CasRegisterInput } from '../../src/linearizability/models/cas-register.ts';
-import { casRegisterModel } from '../../src/linearizability/models/cas-register.ts';
-import type { CounterInput, CounterOutput } from '../../src/linearizability/models/counter.ts';
-import { counterModel } from '../../src/linearizability/models/counter.ts';
-import type { LockInput, LockOutput } from '../../src/linearizability/models/lock.ts';
-import { lockModel } from '../../src/linearizability/models/lock.ts';
-import type { RegisterInput } from '../../src/linearizability/models/register.ts';
-import { registerModel } from '../../src/linearizability/models/register.ts';
+import { type CheckLimits, checkLinearizability } from '../../src/linearizability/check-linearizability.ts';
+import { type Model, perKey } from '../../src/linearizability/model.ts';
+import { type CasRegisterInput, casRegisterModel } from '../../src/linearizability/models/cas-register.ts';
+import { type CounterInput, type CounterOutput, counterModel } from '../../src/linearizability/models/counter.ts';
+import { type LockInput, type LockOutput, lockModel } from '../../src/linearizability/models/lock.ts';
+import { type RegisterInput, registerModel } from '../../src/linearizability/models/register.ts';
 import type { Scalar } from '../../src/linearizability/models/scalar.ts';
 import type { OkOperation, Operation } from '../../src/linearizability/operation.ts';
 import { isExplainedBy } from './brute-force.ts';
-import type { Workload } from './large-histories.ts';
-import { largeHistoryOf } from './large-histories.ts';
+import { largeHistoryOf, type Workload } from './large-histories.ts';
 import { casRegisters, counters, locks, registers } from './objects.ts';
 import type { Answer } from './random-histories.ts';
 

@@ -4,8 +4,7 @@ import { describe, test } from 'node:test';
 import { checkLinearizability } from '../../src/linearizability/check-linearizability.ts';
 import { keyValueModel } from '../../src/linearizability/models/key-value.ts';
 import { isExplainedBy } from './brute-force.ts';
-import type { StoreOperation } from './large-histories.ts';
-import { largeHistory } from './large-histories.ts';
+import { largeHistory, type StoreOperation } from './large-histories.ts';
 
 const shapes = [
   { name: '15 clients, all outcomes known', clients: 15, unknown: 0, keys: 5 },

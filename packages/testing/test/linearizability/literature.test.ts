@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { checkLinearizability } from '../../src/linearizability/check-linearizability.ts';
-import type { Model } from '../../src/linearizability/model.ts';
-import { perKey } from '../../src/linearizability/model.ts';
+import { type Model, perKey } from '../../src/linearizability/model.ts';
 import { casRegisterModel } from '../../src/linearizability/models/cas-register.ts';
 import { counterModel } from '../../src/linearizability/models/counter.ts';
 import { keyValueModel } from '../../src/linearizability/models/key-value.ts';

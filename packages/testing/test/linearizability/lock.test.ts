@@ -3,11 +3,9 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import { checkLinearizability } from '../../src/linearizability/check-linearizability.ts';
-import type { LockInput, LockOutput } from '../../src/linearizability/models/lock.ts';
-import { lockModel } from '../../src/linearizability/models/lock.ts';
+import { type LockInput, type LockOutput, lockModel } from '../../src/linearizability/models/lock.ts';
 import type { Operation } from '../../src/linearizability/operation.ts';
-import type { Follow } from './brute-force.ts';
-import { hasOrder } from './brute-force.ts';
+import { type Follow, hasOrder } from './brute-force.ts';
 import { locks } from './objects.ts';
 import { histories } from './random-histories.ts';
 

@@ -13,8 +13,7 @@ import { registerModel } from '../../src/linearizability/models/register.ts';
 import type { Operation } from '../../src/linearizability/operation.ts';
 import { isExplainedBy, isLinearizable } from './brute-force.ts';
 import { casRegisters, counters, locks, registers, stores } from './objects.ts';
-import type { HistoryShape } from './random-histories.ts';
-import { histories } from './random-histories.ts';
+import { type HistoryShape, histories } from './random-histories.ts';
 
 const RUNS = 4000;
 

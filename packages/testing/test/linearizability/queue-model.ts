@@ -1,6 +1,5 @@
 /** A first-in first-out queue, the example of the paper that defined linearizability. */
-import type { Model } from '../../src/linearizability/model.ts';
-import { accepted, REFUSED } from '../../src/linearizability/model.ts';
+import { accepted, type Model, REFUSED } from '../../src/linearizability/model.ts';
 
 export interface QueueInput {
   readonly type: 'enqueue' | 'dequeue';

@@ -18,8 +18,7 @@ import { LogMatching } from '../../../simulator/oracles/log-matching.ts';
 import { Monotonic } from '../../../simulator/oracles/monotonic.ts';
 import { StateMachineSafety } from '../../../simulator/oracles/state-machine-safety.ts';
 import { TrueMatch } from '../../../simulator/oracles/true-match.ts';
-import type { ViewInit } from './node-views.ts';
-import { blank, diskOf, membershipAt, viewOf, written } from './node-views.ts';
+import { blank, diskOf, membershipAt, type ViewInit, viewOf, written } from './node-views.ts';
 import { assertViolates } from './violates.ts';
 
 function appendRequest(term: number, entries: AppendRequest['entries'] = []): AppendRequest {

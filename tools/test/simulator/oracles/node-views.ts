@@ -1,10 +1,17 @@
 /** Nodes as an oracle sees them, made up for tests. */
-import type { Entry } from '../../../../packages/consensus/src/core/entry.ts';
-import { blankEntry, membershipEntry, normalEntry } from '../../../../packages/consensus/src/core/entry.ts';
-import type { LogIndex, NodeId, Term } from '../../../../packages/consensus/src/core/ids.ts';
-import { logId, NO_LOG_ID } from '../../../../packages/consensus/src/core/ids.ts';
-import type { Membership, StoredMembership } from '../../../../packages/consensus/src/core/membership/membership.ts';
-import { NO_MEMBERSHIP } from '../../../../packages/consensus/src/core/membership/membership.ts';
+import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../../../packages/consensus/src/core/entry.ts';
+import {
+  type LogIndex,
+  logId,
+  NO_LOG_ID,
+  type NodeId,
+  type Term,
+} from '../../../../packages/consensus/src/core/ids.ts';
+import {
+  type Membership,
+  NO_MEMBERSHIP,
+  type StoredMembership,
+} from '../../../../packages/consensus/src/core/membership/membership.ts';
 import type { RoleName } from '../../../../packages/consensus/src/core/role/role.ts';
 import { kvCodec } from '../../../simulator/kv/kv-codec.ts';
 import type { KvRequest } from '../../../simulator/kv/kv-types.ts';

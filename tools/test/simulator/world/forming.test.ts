@@ -1,8 +1,7 @@
 /** Whatever happens while a cluster forms, there is never a second one. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { FormingResult } from './forming-run.ts';
-import { runForming } from './forming-run.ts';
+import { type FormingResult, runForming } from './forming-run.ts';
 
 const SIZES = [2, 3, 3, 5] as const;
 const SEEDS = 24;

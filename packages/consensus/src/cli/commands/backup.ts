@@ -1,6 +1,5 @@
 /** `backup`: a data directory in one file. */
-import type { BackupIntoOptions } from '../../offline/backup-into.ts';
-import { backupInto } from '../../offline/backup-into.ts';
+import { type BackupIntoOptions, backupInto } from '../../offline/backup-into.ts';
 import { backupStorage } from '../../offline/backup-storage.ts';
 import type { BackupReport } from '../../offline/index.ts';
 import { inspectBackup } from '../../offline/inspect-backup.ts';
@@ -8,8 +7,7 @@ import { systemTimers } from '../../system/system-ports.ts';
 import { UsageError } from '../arguments.ts';
 import { backupText, headerText } from '../backup-text.ts';
 import { CLUSTER_OPTIONS, ClusterClient } from '../cluster-client.ts';
-import type { Call, Command } from '../command.ts';
-import { EXIT_CODES } from '../command.ts';
+import { type Call, type Command, EXIT_CODES } from '../command.ts';
 import { countOf } from '../layout.ts';
 import { sizeText } from '../values.ts';
 

@@ -1,10 +1,8 @@
 /** `add`, `remove`, `transfer` and `snapshot`: what a person changes in a running cluster. */
 import { clearLossMark } from '../../offline/clear-loss-mark.ts';
-import type { OptionSpec } from '../arguments.ts';
-import { checkAddress } from '../arguments.ts';
+import { checkAddress, type OptionSpec } from '../arguments.ts';
 import { CLUSTER_OPTIONS, ClusterClient } from '../cluster-client.ts';
-import type { Call, Command } from '../command.ts';
-import { EXIT_CODES } from '../command.ts';
+import { type Call, type Command, EXIT_CODES } from '../command.ts';
 
 const TIMEOUT: OptionSpec = {
   name: 'timeout-ms',

@@ -1,10 +1,8 @@
 /** `status`, `members` and `watch`: how a running cluster is. */
-import type { OptionSpec } from '../arguments.ts';
-import { UsageError } from '../arguments.ts';
+import { type OptionSpec, UsageError } from '../arguments.ts';
 import { CLUSTER_OPTIONS, ClusterClient, SILENCE_MS } from '../cluster-client.ts';
 import { membersText, statusText } from '../cluster-text.ts';
-import type { Call, Command } from '../command.ts';
-import { EXIT_CODES } from '../command.ts';
+import { type Call, type Command, EXIT_CODES } from '../command.ts';
 import { timeText } from '../values.ts';
 
 const COMMON = {

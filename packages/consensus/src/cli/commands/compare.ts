@@ -1,10 +1,8 @@
 /** `compare`: which survivor to recover. */
 import { compareStorages } from '../../offline/compare-storages.ts';
 import type { ComparisonReport } from '../../offline/index.ts';
-import type { Call, Command } from '../command.ts';
-import { EXIT_CODES } from '../command.ts';
-import type { Row } from '../layout.ts';
-import { headedTable, indented } from '../layout.ts';
+import { type Call, type Command, EXIT_CODES } from '../command.ts';
+import { headedTable, indented, type Row } from '../layout.ts';
 import { positionText } from '../values.ts';
 
 export const compareCommand: Command = {

@@ -3,8 +3,7 @@
 import type { RecoveryPlan } from '../../offline/index.ts';
 import { recoverQuorum } from '../../offline/recover-quorum.ts';
 import { checkAddress, UsageError } from '../arguments.ts';
-import type { Call, Command } from '../command.ts';
-import { EXIT_CODES } from '../command.ts';
+import { type Call, type Command, EXIT_CODES } from '../command.ts';
 import { BUMP_INDEX_OPTION, recoveryText } from '../recovery-text.ts';
 import type { Terminal } from '../terminal.ts';
 

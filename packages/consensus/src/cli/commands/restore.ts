@@ -3,8 +3,7 @@
 import type { RestoreReport } from '../../offline/index.ts';
 import { restoreBackup } from '../../offline/restore-backup.ts';
 import { checkAddress, UsageError } from '../arguments.ts';
-import type { Call, Command } from '../command.ts';
-import { EXIT_CODES } from '../command.ts';
+import { type Call, type Command, EXIT_CODES } from '../command.ts';
 import { indented, table, wrapped } from '../layout.ts';
 import { BUMP_INDEX_OPTION, bumpText } from '../recovery-text.ts';
 import { positionText, sizeText, timeText } from '../values.ts';

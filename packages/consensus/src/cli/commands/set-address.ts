@@ -1,8 +1,7 @@
 /** `set-address`: a stopped node learns where another one is now. */
 import { setAddress } from '../../offline/set-address.ts';
 import { checkAddress } from '../arguments.ts';
-import type { Call, Command } from '../command.ts';
-import { EXIT_CODES } from '../command.ts';
+import { type Call, type Command, EXIT_CODES } from '../command.ts';
 
 export const setAddressCommand: Command = {
   name: 'set-address',

@@ -1,8 +1,7 @@
 /** The append exchange (§5.3). */
 import type { Core } from '../context.ts';
 import type { Entry } from '../entry.ts';
-import type { LogId, LogIndex, NodeId } from '../ids.ts';
-import { logId } from '../ids.ts';
+import { type LogId, type LogIndex, logId, type NodeId } from '../ids.ts';
 import { noteContact } from '../leader/contact.ts';
 import { usableCommit } from '../leader/heartbeat-round.ts';
 import type { Leader } from '../leader/leader.ts';

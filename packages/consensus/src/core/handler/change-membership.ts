@@ -1,13 +1,11 @@
 /** Membership changes by joint consensus (§6): one at a time, the second step by itself. */
 import type { Core } from '../context.ts';
 import { membershipEntry } from '../entry.ts';
-import type { NodeId } from '../ids.ts';
-import { logId, NO_LOG_ID } from '../ids.ts';
+import { logId, NO_LOG_ID, type NodeId } from '../ids.ts';
 import type { Input } from '../input.ts';
 import type { Leader, QueuedChange } from '../leader/leader.ts';
 import { syncProgress } from '../leader/sync-progress.ts';
-import type { BasicNode, Membership } from '../membership/membership.ts';
-import { isJoint, isVoter } from '../membership/membership.ts';
+import { type BasicNode, isJoint, isVoter, type Membership } from '../membership/membership.ts';
 import { checkMembership, leaveJoint, planChange } from '../membership/plan.ts';
 import type { MembershipRefusal } from '../refusal.ts';
 import { appendToLog } from '../role/append.ts';

@@ -1,7 +1,6 @@
 /** Snapshots: a node's own compact its log; a leader's replace its log and state (§7). */
 import type { Core } from '../context.ts';
-import type { LogIndex, NodeId } from '../ids.ts';
-import { isSameLogId } from '../ids.ts';
+import { isSameLogId, type LogIndex, type NodeId } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
 import type { Progress } from '../leader/progress.ts';
 import type { SnapshotMeta, SnapshotOffer, SnapshotResponse } from '../message.ts';

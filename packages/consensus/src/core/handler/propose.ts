@@ -1,7 +1,6 @@
 /** Appending the application's requests. */
 import type { Core } from '../context.ts';
-import type { Entry } from '../entry.ts';
-import { ENTRY_OVERHEAD_BYTES, normalEntry } from '../entry.ts';
+import { ENTRY_OVERHEAD_BYTES, type Entry, normalEntry } from '../entry.ts';
 import { logId, NO_LOG_ID } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
 import type { ProposalRefusal } from '../refusal.ts';

@@ -1,7 +1,6 @@
 /** Linearizable reads without a log entry (thesis §6.4). */
 import type { Core } from '../context.ts';
-import type { NodeId } from '../ids.ts';
-import { logId } from '../ids.ts';
+import { logId, type NodeId } from '../ids.ts';
 import type { Input } from '../input.ts';
 import { startRound, startRoundWith } from '../leader/heartbeat-round.ts';
 import type { Leader } from '../leader/leader.ts';

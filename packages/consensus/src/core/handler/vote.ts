@@ -1,7 +1,6 @@
 /** The vote exchange (§5.2, §5.4.1). */
 import type { Core } from '../context.ts';
-import type { LogId, NodeId } from '../ids.ts';
-import { compareLogIds } from '../ids.ts';
+import { compareLogIds, type LogId, type NodeId } from '../ids.ts';
 import { quorumContactMs } from '../leader/lease.ts';
 import type { VoteRequest, VoteResponse } from '../message.ts';
 import { countVote } from '../role/candidate.ts';

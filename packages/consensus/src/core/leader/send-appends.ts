@@ -1,7 +1,6 @@
 /** Decides what goes to a peer now. */
 import type { Core } from '../context.ts';
-import type { LogIndex } from '../ids.ts';
-import { logId } from '../ids.ts';
+import { type LogIndex, logId } from '../ids.ts';
 import type { Leader } from './leader.ts';
 import type { Progress } from './progress.ts';
 import { holdsBack } from './spare-peers.ts';

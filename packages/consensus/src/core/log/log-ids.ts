@@ -2,8 +2,7 @@
  * Which term every log entry has, kept as the boundaries between terms. Terms never decrease along the log (§5.3), so
  * a few numbers describe millions of entries, and the entries themselves stay out of the core.
  */
-import type { LogId, LogIndex, Term } from '../ids.ts';
-import { isCounter, logId } from '../ids.ts';
+import { isCounter, type LogId, type LogIndex, logId, type Term } from '../ids.ts';
 
 /** What a log consists of when it is opened. */
 export interface LogIdsInit {

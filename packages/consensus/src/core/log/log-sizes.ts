@@ -2,8 +2,7 @@
  * How many bytes the newest entries count for, so that windows and batches can be cut to a size without looking at any
  * entry. Sums from the beginning rather than single sizes: any range is one subtraction.
  */
-import type { LogIndex } from '../ids.ts';
-import { isCounter } from '../ids.ts';
+import { isCounter, type LogIndex } from '../ids.ts';
 
 const DEFAULT_CAPACITY = 65_536;
 const INITIAL_SLOTS = 256;

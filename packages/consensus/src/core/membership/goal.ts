@@ -4,8 +4,7 @@ import type { NodeId } from '../ids.ts';
 import type { MembershipRefusal } from '../refusal.ts';
 import type { MembershipChange } from './change.ts';
 import { missingMember } from './check.ts';
-import type { BasicNode, Membership } from './membership.ts';
-import { isVoter, voterIds } from './membership.ts';
+import { type BasicNode, isVoter, type Membership, voterIds } from './membership.ts';
 
 /** Built up by `applyChange`, one change after the other. */
 export interface Goal {

@@ -1,8 +1,7 @@
 /** The memberships a node knows of: the committed one, and those in the log that are not committed yet. */
 import { frozen } from '../frozen.ts';
 import type { LogIndex, NodeId } from '../ids.ts';
-import type { StoredMembership } from './membership.ts';
-import { isVoter, isVotingStore } from './membership.ts';
+import { isVoter, isVotingStore, type StoredMembership } from './membership.ts';
 
 /**
  * A membership is effective as soon as it is appended (§6), and no longer when its entry is truncated:

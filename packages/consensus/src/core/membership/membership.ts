@@ -1,8 +1,7 @@
 /** The shape of a cluster configuration, and the questions one asks of it. */
 
 import { frozen } from '../frozen.ts';
-import type { LogId, NodeId } from '../ids.ts';
-import { NO_LOG_ID } from '../ids.ts';
+import { type LogId, NO_LOG_ID, type NodeId } from '../ids.ts';
 
 /** A JSON value: what application metadata of a node may be. */
 export type JsonValue = null | boolean | number | string | readonly JsonValue[] | { readonly [key: string]: JsonValue };

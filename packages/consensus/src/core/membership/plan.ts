@@ -12,10 +12,8 @@ import type { NodeId } from '../ids.ts';
 import type { MembershipRefusal } from '../refusal.ts';
 import type { MembershipChange } from './change.ts';
 import { checkChange, checkIds, checkNodes, checkStores, missingMember } from './check.ts';
-import type { Goal } from './goal.ts';
-import { applyChange, goalOf, sortedIds } from './goal.ts';
-import type { BasicNode, Membership } from './membership.ts';
-import { isJoint, voterIds } from './membership.ts';
+import { applyChange, type Goal, goalOf, sortedIds } from './goal.ts';
+import { type BasicNode, isJoint, type Membership, voterIds } from './membership.ts';
 
 export type MembershipPlan =
   | { readonly ok: true; readonly membership: Membership }

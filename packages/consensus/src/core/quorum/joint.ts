@@ -3,8 +3,7 @@
  * a configuration without any voter never decides anything.
  */
 import type { NodeId } from '../ids.ts';
-import type { VoteResult } from './majority.ts';
-import { isMajority, majorityValue, majorityVote } from './majority.ts';
+import { isMajority, majorityValue, majorityVote, type VoteResult } from './majority.ts';
 
 /** The largest value that a majority of every voter set has reached; 0 without voters. */
 export function quorumValue(configs: readonly (readonly NodeId[])[], valueFor: (id: NodeId) => number): number {

@@ -1,7 +1,6 @@
 /** The two ways a log changes at its end. */
 import type { Core } from '../context.ts';
-import type { Entry } from '../entry.ts';
-import { entryBytes } from '../entry.ts';
+import { type Entry, entryBytes } from '../entry.ts';
 import type { LogIndex } from '../ids.ts';
 import { invariant } from '../invariants.ts';
 import { updateRole } from './own-role.ts';

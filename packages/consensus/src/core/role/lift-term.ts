@@ -1,7 +1,6 @@
 /** Limits how far other nodes' messages can raise this node's term. */
 import type { Core } from '../context.ts';
-import type { NodeId, Term } from '../ids.ts';
-import { COUNTER_MAX } from '../ids.ts';
+import { COUNTER_MAX, type NodeId, type Term } from '../ids.ts';
 import { becomeFollower } from './follower.ts';
 
 /** The most that one message from a non-member raises the term. */

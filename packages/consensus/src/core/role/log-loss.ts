@@ -15,8 +15,7 @@
  */
 import type { Core } from '../context.ts';
 import { endOfTerm, withLossMark } from '../hard-state.ts';
-import type { LogId, NodeId } from '../ids.ts';
-import { compareLogIds, isSameLogId } from '../ids.ts';
+import { compareLogIds, isSameLogId, type LogId, type NodeId } from '../ids.ts';
 import type { HeartbeatRequest } from '../message.ts';
 import { isQuorum } from '../quorum/joint.ts';
 import { isMajority } from '../quorum/majority.ts';

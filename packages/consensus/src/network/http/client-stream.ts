@@ -20,13 +20,11 @@ import {
   encodePeerRequest,
 } from '../../codec/envelope-bytes.ts';
 import { decodeMessage, encodeMessage } from '../../codec/message-bytes.ts';
-import type { Frame } from '../../codec/peer-frame.ts';
-import { frameBytes } from '../../codec/peer-frame.ts';
+import { type Frame, frameBytes } from '../../codec/peer-frame.ts';
 import { fromRemoteFailure } from '../../codec/remote-error.ts';
 import type { Message } from '../../core/message.ts';
 import { BusyError, IndeterminateError, PayloadTooLargeError, ProtocolError } from '../../errors.ts';
-import type { PeerRequest, PeerResponse } from '../../ports/network.ts';
-import { envelopeTo } from '../../ports/network.ts';
+import { envelopeTo, type PeerRequest, type PeerResponse } from '../../ports/network.ts';
 import { FrameIntake, TURN_BYTES } from './frame-intake.ts';
 import { FrameWriter, LARGE, laneOf } from './frame-writer.ts';
 import type { LineParts, OpenedStream } from './open-stream.ts';

@@ -4,8 +4,7 @@
  */
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import type { Frame } from '../../codec/peer-frame.ts';
-import { FrameReader } from '../../codec/peer-frame.ts';
+import { type Frame, FrameReader } from '../../codec/peer-frame.ts';
 import type { Timers } from '../../ports/clock.ts';
 import { freeBytes } from '../../system/free-bytes.ts';
 

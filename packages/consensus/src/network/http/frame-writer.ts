@@ -9,8 +9,7 @@
  * So a heartbeat never waits behind more than one large frame. All frames of one turn leave in one write.
  */
 import type { Duplex } from 'node:stream';
-import type { OutgoingFrame } from '../../codec/peer-frame.ts';
-import { encodeFrame, frameBytes } from '../../codec/peer-frame.ts';
+import { encodeFrame, frameBytes, type OutgoingFrame } from '../../codec/peer-frame.ts';
 import type { Message } from '../../core/message.ts';
 import type { PeerRequest } from '../../ports/network.ts';
 

@@ -8,8 +8,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { decodeIntroduction, encodeIntroduction } from '../../codec/introduction-bytes.ts';
 import { UnreachableError } from '../../errors.ts';
 import type { Introduction, Peer } from '../../ports/network.ts';
-import type { Attempt } from './http-client.ts';
-import { call, errorOf, isOurs } from './http-client.ts';
+import { type Attempt, call, errorOf, isOurs } from './http-client.ts';
 import type { NodeFor } from './trust.ts';
 import { HEADERS, nodeIdIn, ROUTES, requireProtocol, textIn, toHeaders } from './wire.ts';
 

@@ -12,8 +12,7 @@ import type { HttpNetworkConfig } from './options.ts';
 import { addressProblem, parseAddress } from './peer-address.ts';
 import { reasonOf, toUnreachable } from './reach-error.ts';
 import type { HttpHeaders } from './refusal.ts';
-import type { ExpectedNode } from './trust.ts';
-import { requireCallee, TRUST_CURE } from './trust.ts';
+import { type ExpectedNode, requireCallee, TRUST_CURE } from './trust.ts';
 import { HEADERS, KEEP_ALIVE_DELAY_MS, nodeHeaders } from './wire.ts';
 
 /** Says whom to reach, and for how long. */

@@ -12,15 +12,13 @@
 import { encodeMessage } from '../../codec/message-bytes.ts';
 import { FRAME_HEADER_BYTES, frameBytes } from '../../codec/peer-frame.ts';
 import type { Message } from '../../core/message.ts';
-import type { PeerRefusedError } from '../../errors.ts';
-import { ConsensusError, UnreachableError } from '../../errors.ts';
+import { ConsensusError, type PeerRefusedError, UnreachableError } from '../../errors.ts';
 import type { TimerHandle } from '../../ports/clock.ts';
 import type { PeerConnection, PeerRequest, PeerResponse } from '../../ports/network.ts';
 import { abortable } from './abortable.ts';
 import { ClientStream } from './client-stream.ts';
 import { laneOf } from './frame-writer.ts';
-import type { LineParts } from './open-stream.ts';
-import { openStream } from './open-stream.ts';
+import { type LineParts, openStream } from './open-stream.ts';
 import { toUnreachable } from './reach-error.ts';
 
 export class HttpConnection implements PeerConnection {

@@ -13,8 +13,7 @@ import type {
 import { greet } from './handshake.ts';
 import { HttpConnection } from './http-connection.ts';
 import { upgrade } from './open-stream.ts';
-import type { HttpNetworkConfig, HttpNetworkOptions } from './options.ts';
-import { resolveNetworkOptions } from './options.ts';
+import { type HttpNetworkConfig, type HttpNetworkOptions, resolveNetworkOptions } from './options.ts';
 import { addressProblem } from './peer-address.ts';
 
 /**

@@ -5,11 +5,9 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { PeerRefusedError, ProtocolError, UnreachableError } from '../../errors.ts';
-import type { Envelope, LocalIdentity, Peer, PeerEvents } from '../../ports/network.ts';
-import { envelopeTo } from '../../ports/network.ts';
+import { type Envelope, envelopeTo, type LocalIdentity, type Peer, type PeerEvents } from '../../ports/network.ts';
 import { greet } from './handshake.ts';
-import type { Attempt, Upgraded } from './http-client.ts';
-import { call, errorOf, isCredentialRefused, isOurs } from './http-client.ts';
+import { type Attempt, call, errorOf, isCredentialRefused, isOurs, type Upgraded } from './http-client.ts';
 import type { HttpNetworkConfig } from './options.ts';
 import type { PeerStreams } from './peer-streams.ts';
 import { ServerStream } from './server-stream.ts';

@@ -1,23 +1,18 @@
 /** Says what the options of both sides mean, and has their defaults and one check of all of them. */
 import type { ConnectionOptions } from 'node:tls';
 import { FRAME_HEADER_BYTES } from '../../codec/peer-frame.ts';
-import type { ConfigProblem } from '../../errors.ts';
-import { ConfigError } from '../../errors.ts';
+import { ConfigError, type ConfigProblem } from '../../errors.ts';
 import type { Clock, Timers } from '../../ports/clock.ts';
-import type { Check } from '../../ports/field-checks.ts';
-import { flag, positiveInteger } from '../../ports/field-checks.ts';
+import { type Check, flag, positiveInteger } from '../../ports/field-checks.ts';
 import type { Logger } from '../../ports/logger.ts';
-import type { InboundHandler, NetworkSettings } from '../../ports/network.ts';
-import { MESSAGE_OVERHEAD_BYTES } from '../../ports/network.ts';
+import { type InboundHandler, MESSAGE_OVERHEAD_BYTES, type NetworkSettings } from '../../ports/network.ts';
 import type { Observer } from '../../ports/observer.ts';
 import { checkOptionNames } from '../../ports/option-names.ts';
 import type { Random } from '../../ports/random.ts';
 import { backgroundTimers, systemClock, systemRandom } from '../../system/system-ports.ts';
 import { guardLogger, guardObserver } from '../../system/watchers.ts';
-import type { AuthToken } from './bearer-token.ts';
-import { tokenProblems } from './bearer-token.ts';
-import type { IdentifyCertificate, TrustConfig } from './trust.ts';
-import { identifyByAltName } from './trust.ts';
+import { type AuthToken, tokenProblems } from './bearer-token.ts';
+import { type IdentifyCertificate, identifyByAltName, type TrustConfig } from './trust.ts';
 
 /** Settings of both sides. Sizes are in bytes. */
 export interface SharedHttpSettings {

@@ -8,16 +8,17 @@ import { isClientId } from '../../ports/network.ts';
 import { http } from '../../system/node-http.ts';
 import { answerGreeting } from './handshake.ts';
 import { acceptStream } from './open-stream.ts';
-import type { RaftServiceConfig, RaftServiceOptions, RaftServiceTarget } from './options.ts';
-import { resolveServiceOptions } from './options.ts';
+import {
+  type RaftServiceConfig,
+  type RaftServiceOptions,
+  type RaftServiceTarget,
+  resolveServiceOptions,
+} from './options.ts';
 import { PeerStreams } from './peer-streams.ts';
-import type { HttpHeaders } from './refusal.ts';
-import { HttpRefusal } from './refusal.ts';
+import { type HttpHeaders, HttpRefusal } from './refusal.ts';
 import type { RaftServiceStats } from './service-report.ts';
-import type { NodeFor } from './trust.ts';
-import { requireCaller, requireMatch } from './trust.ts';
-import type { UpgradeService } from './upgrade-listener.ts';
-import { listenForUpgrades, serverOf } from './upgrade-listener.ts';
+import { type NodeFor, requireCaller, requireMatch } from './trust.ts';
+import { listenForUpgrades, serverOf, type UpgradeService } from './upgrade-listener.ts';
 import { NO_STREAM, nodeHeaders, ROUTES } from './wire.ts';
 
 /** A request handler for `node:http`, with what else a server may need. */

@@ -1,7 +1,6 @@
 /** What a service does not serve: the kind it is counted as, its status, and what whoever asked is told. */
 import type { ErrorCode } from '../../error-codes.ts';
-import type { PeerRefusal, PeerRefusedError } from '../../errors.ts';
-import { ConsensusError, UnauthenticatedError } from '../../errors.ts';
+import { ConsensusError, type PeerRefusal, type PeerRefusedError, UnauthenticatedError } from '../../errors.ts';
 
 export type HttpHeaders = Readonly<Record<string, string>>;
 

@@ -9,19 +9,22 @@ import {
   encodeRemoteFailure,
 } from '../../codec/envelope-bytes.ts';
 import { decodeMessage, encodeMessage } from '../../codec/message-bytes.ts';
-import type { Frame, FrameType } from '../../codec/peer-frame.ts';
-import { frameBytes } from '../../codec/peer-frame.ts';
+import { type Frame, type FrameType, frameBytes } from '../../codec/peer-frame.ts';
 import { toRemoteFailure } from '../../codec/remote-error.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';
 import { BusyError, ConsensusError, IndeterminateError, PayloadTooLargeError, ProtocolError } from '../../errors.ts';
-import type { Envelope, InboundHandler, PeerRequest, PeerResponse } from '../../ports/network.ts';
-import { isRead } from '../../ports/network.ts';
+import {
+  type Envelope,
+  type InboundHandler,
+  isRead,
+  type PeerRequest,
+  type PeerResponse,
+} from '../../ports/network.ts';
 import { isRevoked } from './bearer-token.ts';
 import { FrameIntake } from './frame-intake.ts';
 import { FrameWriter, LARGE } from './frame-writer.ts';
-import type { PeerStream, PeerStreams } from './peer-streams.ts';
-import { LOOK_INTERVAL_MS } from './peer-streams.ts';
+import { LOOK_INTERVAL_MS, type PeerStream, type PeerStreams } from './peer-streams.ts';
 import { maxFrameBytesOf, NO_REQUEST } from './wire.ts';
 
 /** How long the reason of a refusal may take to reach the peer. */

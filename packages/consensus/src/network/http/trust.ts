@@ -8,8 +8,7 @@ import type { PeerCertificate, TLSSocket } from 'node:tls';
 import type { NodeId } from '../../core/ids.ts';
 import { PeerRefusedError, UnauthenticatedError } from '../../errors.ts';
 import type { InboundHandler } from '../../ports/network.ts';
-import type { AuthToken } from './bearer-token.ts';
-import { isAuthorized } from './bearer-token.ts';
+import { type AuthToken, isAuthorized } from './bearer-token.ts';
 import { HttpRefusal } from './refusal.ts';
 
 /** Whom a certificate was made for. */

@@ -1,10 +1,8 @@
 /** What both sides of the HTTP network agree on: paths, headers, and how these say who talks to whom. */
 import type { IncomingHttpHeaders } from 'node:http';
-import type { NodeId } from '../../core/ids.ts';
-import { isNodeId } from '../../core/ids.ts';
+import { isNodeId, type NodeId } from '../../core/ids.ts';
 import { PeerRefusedError, ProtocolError } from '../../errors.ts';
-import type { Envelope } from '../../ports/network.ts';
-import { PROTOCOL_MAX, PROTOCOL_MIN } from '../../ports/network.ts';
+import { type Envelope, PROTOCOL_MAX, PROTOCOL_MIN } from '../../ports/network.ts';
 import { DEFAULT_HTTP_NETWORK } from './options.ts';
 import type { HttpHeaders } from './refusal.ts';
 

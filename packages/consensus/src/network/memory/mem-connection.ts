@@ -5,16 +5,16 @@ import { entryBytes } from '../../core/entry.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';
 import { IndeterminateError, PeerRefusedError, UnreachableError } from '../../errors.ts';
-import type {
-  Envelope,
-  LocalIdentity,
-  Peer,
-  PeerConnection,
-  PeerEvents,
-  PeerRequest,
-  PeerResponse,
+import {
+  type Envelope,
+  envelopeTo,
+  type LocalIdentity,
+  type Peer,
+  type PeerConnection,
+  type PeerEvents,
+  type PeerRequest,
+  type PeerResponse,
 } from '../../ports/network.ts';
-import { envelopeTo } from '../../ports/network.ts';
 import { cross, cutOff, nobodyAt } from './mem-crossing.ts';
 import type { MemEndpoint } from './mem-endpoint.ts';
 import type { MemFabric } from './mem-fabric.ts';

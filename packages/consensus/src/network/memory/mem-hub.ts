@@ -4,8 +4,7 @@ import type { Timers } from '../../ports/clock.ts';
 import { checkOptionNames } from '../../ports/option-names.ts';
 import type { Random } from '../../ports/random.ts';
 import type { MemMessageFilter } from './mem-endpoint.ts';
-import type { MemDelay } from './mem-fabric.ts';
-import { MemFabric } from './mem-fabric.ts';
+import { type MemDelay, MemFabric } from './mem-fabric.ts';
 import { MemNetwork } from './mem-network.ts';
 
 /** Only faults need them. */

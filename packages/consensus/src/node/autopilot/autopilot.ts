@@ -1,13 +1,11 @@
 /** A cluster that looks after its members: learners become voters, and take the place of voters that are gone. */
 import { ConfigError } from '../../errors.ts';
 import type { TimerHandle } from '../../ports/clock.ts';
-import type { OptionNames } from '../../ports/option-names.ts';
-import { checkOptionNames } from '../../ports/option-names.ts';
+import { checkOptionNames, type OptionNames } from '../../ports/option-names.ts';
 import type { Runtime } from '../../runtime/runtime.ts';
 import type { ConsensusNode } from '../consensus-node.ts';
 import { MemberWatch } from './member-watch.ts';
-import type { AutopilotRules, NextChange } from './next-change.ts';
-import { nextChange } from './next-change.ts';
+import { type AutopilotRules, type NextChange, nextChange } from './next-change.ts';
 
 /** The same on all nodes. */
 export interface AutopilotOptions {

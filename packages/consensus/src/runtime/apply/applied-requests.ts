@@ -1,7 +1,6 @@
 /** What this node has applied, read back out of the log: in order, each request once, whatever the state machine is. */
 import { isWrapped, unwrap } from '../../codec/session-bytes.ts';
-import type { Entry } from '../../core/entry.ts';
-import { entryBytes, normalEntry } from '../../core/entry.ts';
+import { type Entry, entryBytes, normalEntry } from '../../core/entry.ts';
 import type { LogIndex } from '../../core/ids.ts';
 import { CompactedError } from '../../errors.ts';
 import type { PendingOptions } from '../../group/calls.ts';

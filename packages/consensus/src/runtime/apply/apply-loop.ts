@@ -2,8 +2,7 @@
 import type { LogIndex } from '../../core/ids.ts';
 import { FailedRequest } from '../../ports/failed-request.ts';
 import type { Host } from '../host.ts';
-import type { StateTaker } from './applier.ts';
-import { Applier } from './applier.ts';
+import { Applier, type StateTaker } from './applier.ts';
 
 /** Snapshots are built between two entries, and replace what was applied. */
 interface SnapshotsOfState {

@@ -4,8 +4,7 @@
  * What can't be read is never appended: every node that applies it would stop, now and after each restart. So the
  * leader decodes first, and applies that value: decoding twice would take a tenth of the time of a small write.
  */
-import type { ValueCodec } from '../../codec/msgpack-codec.ts';
-import { requestCodecOf } from '../../codec/msgpack-codec.ts';
+import { requestCodecOf, type ValueCodec } from '../../codec/msgpack-codec.ts';
 import {
   decodeInSession,
   encodeForSession,

@@ -1,7 +1,6 @@
 /** Responses on their way out of the state machine: whoever asked, on whichever node, gets the same, and a copy. */
 import type { LogId, LogIndex } from '../../core/ids.ts';
-import type { ConsensusError } from '../../errors.ts';
-import { ApplyFailedError, IndeterminateError } from '../../errors.ts';
+import { ApplyFailedError, type ConsensusError, IndeterminateError } from '../../errors.ts';
 import type { ProposalAnswer } from '../../group/proposals.ts';
 import type { Codec } from '../../ports/codec.ts';
 import { FailedRequest, thrownOf } from '../../ports/failed-request.ts';

@@ -2,8 +2,7 @@
  * The newest entries, in memory once for persister, replicators and applier. Two that ask for the same range get the
  * same array, so that it is encoded once however often it is sent or written.
  */
-import type { Entry } from '../../core/entry.ts';
-import { entryBytes } from '../../core/entry.ts';
+import { type Entry, entryBytes } from '../../core/entry.ts';
 import type { LogIndex } from '../../core/ids.ts';
 
 /** The objects that an entry consists of take so much more memory than it counts for on its way. */

@@ -2,8 +2,7 @@
 import type { LogStore } from '../../ports/log-store.ts';
 import type { SnapshotReader, SnapshotStore, SnapshotWriter } from '../../ports/snapshot-store.ts';
 import type { RuntimeParts } from '../runtime-parts.ts';
-import type { PatienceParts } from './patience.ts';
-import { answered, FOR_ALL_DATA } from './patience.ts';
+import { answered, FOR_ALL_DATA, type PatienceParts } from './patience.ts';
 
 export function withPatientStores(parts: RuntimeParts): RuntimeParts {
   const { logStore, snapshotStore } = parts;

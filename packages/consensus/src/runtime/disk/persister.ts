@@ -1,7 +1,6 @@
 /** Writes what the core wants durable, in order and in batches, and only then sends what promises it. */
 import type { InstallSnapshotEffect, OutgoingMessage, PersistEffect } from '../../core/effect.ts';
-import type { Entry } from '../../core/entry.ts';
-import { joinEntries } from '../../core/entry.ts';
+import { type Entry, joinEntries } from '../../core/entry.ts';
 import type { HardState } from '../../core/hard-state.ts';
 import type { LogId } from '../../core/ids.ts';
 import type { Clock } from '../../ports/clock.ts';

@@ -3,8 +3,7 @@ import type { NodeId } from '../../core/ids.ts';
 import type { Membership } from '../../core/membership/membership.ts';
 import { PeerRefusedError } from '../../errors.ts';
 import { hasTakenOver } from '../../ports/cluster-id.ts';
-import type { Envelope, LocalIdentity } from '../../ports/network.ts';
-import { PROTOCOL_MAX, PROTOCOL_MIN } from '../../ports/network.ts';
+import { type Envelope, type LocalIdentity, PROTOCOL_MAX, PROTOCOL_MIN } from '../../ports/network.ts';
 
 /**
  * A wrong address, a recycled one, a wiped or a copied store: each would let a node take part in a cluster that counts

@@ -22,8 +22,7 @@ import type { Clock, Timers } from '../../ports/clock.ts';
 import type { PeerConnection, PeerRequest, PeerResponse, RemoteFailure } from '../../ports/network.ts';
 import type { Tracing } from '../../ports/tracing.ts';
 import type { ResponseCarrier } from '../apply/response-carrier.ts';
-import type { DeadlineSignal } from '../deadline-signal.ts';
-import { deadlineSignal } from '../deadline-signal.ts';
+import { type DeadlineSignal, deadlineSignal } from '../deadline-signal.ts';
 import { RequestBatches } from './request-batches.ts';
 
 /** Elections and transfers move the leader; a call that is sent on more often than this gives up. */

@@ -3,16 +3,16 @@ import type { NodeId } from '../../core/ids.ts';
 import type { Membership } from '../../core/membership/membership.ts';
 import type { Message } from '../../core/message.ts';
 import { PeerRefusedError, ProtocolError } from '../../errors.ts';
-import type {
-  Envelope,
-  InboundHandler,
-  Introduction,
-  LocalIdentity,
-  Peer,
-  PeerRequest,
-  PeerResponse,
+import {
+  type Envelope,
+  type InboundHandler,
+  type Introduction,
+  isClientId,
+  type LocalIdentity,
+  type Peer,
+  type PeerRequest,
+  type PeerResponse,
 } from '../../ports/network.ts';
-import { isClientId } from '../../ports/network.ts';
 import type { Host } from '../host.ts';
 import { checkEnvelope, isForEarlierStore } from './admission.ts';
 import { callBack } from './call-back.ts';

@@ -5,14 +5,11 @@ import type { BasicNode, Membership } from '../../core/membership/membership.ts'
 import type { Message } from '../../core/message.ts';
 import { quorumValue } from '../../core/quorum/joint.ts';
 import { PayloadTooLargeError, PeerRefusedError } from '../../errors.ts';
-import type { PeerConnection } from '../../ports/network.ts';
-import { MESSAGE_OVERHEAD_BYTES } from '../../ports/network.ts';
+import { MESSAGE_OVERHEAD_BYTES, type PeerConnection } from '../../ports/network.ts';
 import type { Events } from '../report/events.ts';
 import type { Health } from '../report/health.ts';
-import type { ReplicatorParts } from './replicator.ts';
-import { Replicator } from './replicator.ts';
-import type { RoundTripParts } from './round-trip.ts';
-import { RoundTrip } from './round-trip.ts';
+import { Replicator, type ReplicatorParts } from './replicator.ts';
+import { RoundTrip, type RoundTripParts } from './round-trip.ts';
 
 export interface PeersParts extends ReplicatorParts, RoundTripParts {
   readonly nodeId: NodeId;

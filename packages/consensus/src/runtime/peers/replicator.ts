@@ -2,14 +2,12 @@
 
 import type { ConsensusConfig } from '../../config.ts';
 import type { ReplicateEffect } from '../../core/effect.ts';
-import type { Entry } from '../../core/entry.ts';
-import { ENTRY_OVERHEAD_BYTES } from '../../core/entry.ts';
+import { ENTRY_OVERHEAD_BYTES, type Entry } from '../../core/entry.ts';
 import type { LogIndex, NodeId } from '../../core/ids.ts';
 import type { BasicNode } from '../../core/membership/membership.ts';
 import type { Message } from '../../core/message.ts';
 import type { LogStore } from '../../ports/log-store.ts';
-import type { Network, PeerConnection, PeerEvents } from '../../ports/network.ts';
-import { MESSAGE_OVERHEAD_BYTES } from '../../ports/network.ts';
+import { MESSAGE_OVERHEAD_BYTES, type Network, type PeerConnection, type PeerEvents } from '../../ports/network.ts';
 import type { LogCache } from '../disk/log-cache.ts';
 
 export interface ReplicatorParts {

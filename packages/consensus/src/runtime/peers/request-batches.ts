@@ -10,8 +10,7 @@ import type { Calls, PendingOptions } from '../../group/calls.ts';
 import type { Proposal, Proposals } from '../../group/proposals.ts';
 import type { LeaderHint } from '../../group/refusal-error.ts';
 import type { Clock, Timers } from '../../ports/clock.ts';
-import type { PeerRequest, PeerResponse } from '../../ports/network.ts';
-import { PLACED_MAX } from '../../ports/network.ts';
+import { type PeerRequest, type PeerResponse, PLACED_MAX } from '../../ports/network.ts';
 
 /** Large ones travel alone: others would wait for them. */
 const BATCH_BYTES = 256 * 1024;

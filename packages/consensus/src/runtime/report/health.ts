@@ -4,8 +4,7 @@ import type { Group } from '../../group/group.ts';
 import { noClusterError } from '../../group/no-cluster.ts';
 import type { RuntimeParts } from '../runtime-parts.ts';
 import type { Events } from './events.ts';
-import type { HealthCode, HealthReason, NodeHealth } from './health-reason.ts';
-import { HEALTH_WARNINGS } from './health-reason.ts';
+import { HEALTH_WARNINGS, type HealthCode, type HealthReason, type NodeHealth } from './health-reason.ts';
 
 export interface HealthParts extends Pick<RuntimeParts, 'nodeId' | 'clock' | 'config'> {
   readonly events: Events;

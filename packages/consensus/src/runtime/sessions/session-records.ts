@@ -18,8 +18,7 @@ import type { StateRecord } from '../../ports/state-machine.ts';
 import { isSkippedRecord } from '../apply/skipped-entries.ts';
 import { isVersionRecord } from './request-version.ts';
 import { decodeAnswer, encodeAnswer } from './session-answers.ts';
-import type { SessionState, SessionTable } from './session-table.ts';
-import { newSession } from './session-table.ts';
+import { newSession, type SessionState, type SessionTable } from './session-table.ts';
 
 type AnyCodec = Codec<unknown, unknown>;
 

@@ -18,31 +18,29 @@ import {
   sessionIdIn,
   unwrap,
 } from '../../codec/session-bytes.ts';
-import type { Entry } from '../../core/entry.ts';
-import { blankEntry, normalEntry } from '../../core/entry.ts';
+import { blankEntry, type Entry, normalEntry } from '../../core/entry.ts';
 import type { LogId } from '../../core/ids.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
 import { BusyError, SessionExpiredError, StorageError } from '../../errors.ts';
 import { FailedRequest } from '../../ports/failed-request.ts';
 import type { StoreIdentity, StoreOptions } from '../../ports/log-store.ts';
-import type {
-  AppliedState,
-  ContentChecksum,
-  KeepResponse,
-  RequestVersions,
-  StateMachine,
-  StateRecord,
-  StateSnapshot,
+import {
+  type AppliedState,
+  type ContentChecksum,
+  FIRST_VERSION,
+  type KeepResponse,
+  type RequestVersions,
+  type StateMachine,
+  type StateRecord,
+  type StateSnapshot,
 } from '../../ports/state-machine.ts';
-import { FIRST_VERSION } from '../../ports/state-machine.ts';
 import type { CheckedCodec } from '../apply/checked-codec.ts';
 import { Refusal } from '../apply/response-carrier.ts';
 import type { SkippedEntries } from '../apply/skipped-entries.ts';
 import { answerOf, resultOf } from './session-answers.ts';
 import { changedRecords, sessionsIn } from './session-records.ts';
 import { checksumWithSessions, formatWithSessions, openSnapshot, SnapshotWithSessions } from './session-snapshot.ts';
-import type { SessionState } from './session-table.ts';
-import { isOver, SESSIONS_MAX, SessionTable } from './session-table.ts';
+import { isOver, SESSIONS_MAX, type SessionState, SessionTable } from './session-table.ts';
 
 type Results = readonly unknown[];
 

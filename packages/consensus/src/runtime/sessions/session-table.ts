@@ -6,8 +6,7 @@
 import { SkippedEntries } from '../apply/skipped-entries.ts';
 import { KeptAnswers } from './kept-answers.ts';
 import { RequestVersion } from './request-version.ts';
-import type { Answer } from './session-answers.ts';
-import { answerBytes, GIVEN_UP } from './session-answers.ts';
+import { type Answer, answerBytes, GIVEN_UP } from './session-answers.ts';
 
 /** More are refused until others have expired. The same in all releases, as nodes must agree on who is refused. */
 export const SESSIONS_MAX = 10_000;

@@ -11,13 +11,10 @@ import type { PeerRequest, SnapshotHeader } from '../../ports/network.ts';
 import type { SnapshotWriter, StoredSnapshot } from '../../ports/snapshot-store.ts';
 import type { Applier } from '../apply/applier.ts';
 import type { LogCache } from '../disk/log-cache.ts';
-import type { PatienceParts } from '../disk/patience.ts';
-import { restored } from '../disk/patience.ts';
+import { type PatienceParts, restored } from '../disk/patience.ts';
 import type { SnapshotSpace } from './fail-stop-snapshots.ts';
-import type { OfferedSnapshotsParts } from './offered-snapshot.ts';
-import { OfferedSnapshots } from './offered-snapshot.ts';
-import type { SnapshotReception, SnapshotSink } from './snapshot-inbox.ts';
-import { SnapshotInbox } from './snapshot-inbox.ts';
+import { OfferedSnapshots, type OfferedSnapshotsParts } from './offered-snapshot.ts';
+import { SnapshotInbox, type SnapshotReception, type SnapshotSink } from './snapshot-inbox.ts';
 import { STATE_ONLY } from './snapshot-sender.ts';
 import type { SnapshotAnswer } from './snapshot-stream.ts';
 

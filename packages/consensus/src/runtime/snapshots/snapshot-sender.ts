@@ -7,11 +7,14 @@ import type { Input } from '../../core/input.ts';
 import type { Message } from '../../core/message.ts';
 import { ConsensusError, ProtocolError, SnapshotError } from '../../errors.ts';
 import type { Clock, TimerHandle, Timers } from '../../ports/clock.ts';
-import type { PeerConnection, SnapshotHeader, SnapshotPiece } from '../../ports/network.ts';
-import { MESSAGE_OVERHEAD_BYTES } from '../../ports/network.ts';
+import {
+  MESSAGE_OVERHEAD_BYTES,
+  type PeerConnection,
+  type SnapshotHeader,
+  type SnapshotPiece,
+} from '../../ports/network.ts';
 import type { SnapshotReader, SnapshotStore } from '../../ports/snapshot-store.ts';
-import type { SnapshotAnswer } from './snapshot-stream.ts';
-import { streamSnapshot } from './snapshot-stream.ts';
+import { type SnapshotAnswer, streamSnapshot } from './snapshot-stream.ts';
 
 export interface SnapshotSenderParts {
   readonly snapshotStore: SnapshotStore;

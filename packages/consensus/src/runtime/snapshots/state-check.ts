@@ -7,8 +7,15 @@
  * hands over if it leads, and has its state replaced by the leader's. Without a majority nobody can say who is right:
  * that is an event, and changes nothing.
  */
-import type { LogId, LogIndex, NodeId, Term } from '../../core/ids.ts';
-import { compareLogIds, isSameLogId, NO_LOG_ID } from '../../core/ids.ts';
+import {
+  compareLogIds,
+  isSameLogId,
+  type LogId,
+  type LogIndex,
+  NO_LOG_ID,
+  type NodeId,
+  type Term,
+} from '../../core/ids.ts';
 import type { Group } from '../../group/group.ts';
 import type { TimerHandle } from '../../ports/clock.ts';
 import type { PeerConnection, PeerRequest, PeerResponse, StateChecksum } from '../../ports/network.ts';

@@ -1,6 +1,5 @@
 /** Whose state is right, if anybody can tell. */
-import type { LogId, NodeId } from '../../core/ids.ts';
-import { isSameLogId } from '../../core/ids.ts';
+import { isSameLogId, type LogId, type NodeId } from '../../core/ids.ts';
 import type { Membership, StoredMembership } from '../../core/membership/membership.ts';
 import { isQuorum } from '../../core/quorum/joint.ts';
 import type { StateChecksum } from '../../ports/network.ts';

@@ -13,13 +13,11 @@
  */
 import { bumpIndexIn } from '../../codec/session-bytes.ts';
 import { blankEntry } from '../../core/entry.ts';
-import type { LogId } from '../../core/ids.ts';
-import { isSameLogId } from '../../core/ids.ts';
+import { isSameLogId, type LogId } from '../../core/ids.ts';
 import type { LogStoreState } from '../../ports/log-store.ts';
 import type { StoredSnapshot } from '../../ports/snapshot-store.ts';
 import { SnapshotsOnTheWay } from '../snapshots/snapshots-on-the-way.ts';
-import type { ReplayParts } from './replay.ts';
-import { replay } from './replay.ts';
+import { type ReplayParts, replay } from './replay.ts';
 
 /** The log and the newest snapshot. */
 export interface Stored {

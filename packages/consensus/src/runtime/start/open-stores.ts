@@ -5,8 +5,7 @@ import { checkNew } from '../../ports/store-identity.ts';
 import { answered, FOR_ALL_DATA } from '../disk/patience.ts';
 import { fatalError } from '../fatal-error.ts';
 import type { RuntimeParts } from '../runtime-parts.ts';
-import type { StartState } from './recovery.ts';
-import { loadInitialState } from './recovery.ts';
+import { loadInitialState, type StartState } from './recovery.ts';
 
 export interface OpenedStores {
   readonly identity: StoreIdentity;

@@ -1,8 +1,7 @@
 /** From the stores of a node to the state it starts with (openraft's `StorageHelper::get_initial_state`). */
 
 import type { Entry } from '../../core/entry.ts';
-import type { LogId, LogIndex, Term } from '../../core/ids.ts';
-import { COUNTER_MAX, isSameLogId } from '../../core/ids.ts';
+import { COUNTER_MAX, isSameLogId, type LogId, type LogIndex, type Term } from '../../core/ids.ts';
 import type { StoredMembership } from '../../core/membership/membership.ts';
 import type { InitialState } from '../../core/state.ts';
 import { ConsensusError, CorruptionError } from '../../errors.ts';
@@ -15,10 +14,8 @@ import { restored } from '../disk/patience.ts';
 import type { FoundSnapshot } from '../snapshots/snapshots.ts';
 import type { OnTheWayParts } from '../snapshots/snapshots-on-the-way.ts';
 import { bumpIndexAfterRecovery } from './bump-index.ts';
-import type { Replayed } from './replay.ts';
-import { replay } from './replay.ts';
-import type { StartReportParts } from './start-progress.ts';
-import { StartReport } from './start-progress.ts';
+import { type Replayed, replay } from './replay.ts';
+import { StartReport, type StartReportParts } from './start-progress.ts';
 
 const READ_BYTES = 4 * 1024 * 1024;
 

@@ -5,8 +5,7 @@ import { ApplyQueue } from '../../group/apply-queue.ts';
 import type { LogStore } from '../../ports/log-store.ts';
 import type { StoredSnapshot } from '../../ports/snapshot-store.ts';
 import { Applier } from '../apply/applier.ts';
-import type { OnTheWayParts } from '../snapshots/snapshots-on-the-way.ts';
-import { SnapshotsOnTheWay } from '../snapshots/snapshots-on-the-way.ts';
+import { type OnTheWayParts, SnapshotsOnTheWay } from '../snapshots/snapshots-on-the-way.ts';
 import type { StartReport } from './start-progress.ts';
 
 export interface ReplayParts extends OnTheWayParts {

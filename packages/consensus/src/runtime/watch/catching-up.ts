@@ -1,8 +1,7 @@
 /** Notices a follower whose state is old. By time, not by entries: under load, thousands are always on their way. */
 import type { Group } from '../../group/group.ts';
 import { Lag } from '../../group/lag.ts';
-import type { Health } from '../report/health.ts';
-import { catchingUpMessage } from '../report/health.ts';
+import { catchingUpMessage, type Health } from '../report/health.ts';
 import type { RuntimeParts } from '../runtime-parts.ts';
 
 export interface CatchingUpParts extends Pick<RuntimeParts, 'clock' | 'config'> {

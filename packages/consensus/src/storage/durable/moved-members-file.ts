@@ -3,8 +3,7 @@
  * one node can't change a committed entry. A node must prove its membership, so a wrong address is harmless.
  */
 import { join } from 'node:path';
-import type { NodeId } from '../../core/ids.ts';
-import { isNodeId } from '../../core/ids.ts';
+import { isNodeId, type NodeId } from '../../core/ids.ts';
 import { CorruptionError } from '../../errors.ts';
 import { readJsonFile, writeJsonFile } from './json-file.ts';
 

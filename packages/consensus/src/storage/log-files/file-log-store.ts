@@ -12,15 +12,13 @@ import type { FileSystem } from '../../ports/file-system.ts';
 import type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../ports/log-store.ts';
 import { checkOptionNames } from '../../ports/option-names.ts';
 import { checkAdoption } from '../../ports/store-identity.ts';
-import type { DirectoryLock } from '../../system/directory-lock.ts';
-import { lockDirectory } from '../../system/directory-lock.ts';
+import { type DirectoryLock, lockDirectory } from '../../system/directory-lock.ts';
 import { retryTransient } from '../../system/retry-transient.ts';
 import { systemFileSystemWith } from '../../system/system-file-system.ts';
 import { systemTimers } from '../../system/system-ports.ts';
 import { LogOutline } from './log-outline.ts';
 import type { LogWrite } from './log-writer.ts';
-import type { OpenedLog } from './open-log.ts';
-import { openLog } from './open-log.ts';
+import { type OpenedLog, openLog } from './open-log.ts';
 import { SEGMENT_BYTES_MIN } from './segment-writer.ts';
 
 /**

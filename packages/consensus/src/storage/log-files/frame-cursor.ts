@@ -1,8 +1,7 @@
 /** Steps over the frames of a log: heads of batches, records of entries, and changes. */
 import type { MakeError } from '../../codec/make-error.ts';
 import { MAX_RECORD_BYTES, RECORD_HEADER_BYTES } from '../../codec/record.ts';
-import type { LogId } from '../../core/ids.ts';
-import { logId } from '../../core/ids.ts';
+import { type LogId, logId } from '../../core/ids.ts';
 import { BATCH_HEAD_BYTES, BATCH_KIND } from './log-batch.ts';
 import { FRAME_HEADER_BYTES } from './log-change.ts';
 

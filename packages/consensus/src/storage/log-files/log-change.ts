@@ -16,10 +16,8 @@ import { readHardState, readStoreIdentity, writeHardState, writeStoreIdentity } 
 import type { HardState } from '../../core/hard-state.ts';
 import type { LogId, LogIndex } from '../../core/ids.ts';
 import type { StoreIdentity } from '../../ports/log-store.ts';
-import type { LogOutline } from './log-outline.ts';
-import { readOutline, writeOutline } from './log-outline.ts';
-import type { Place } from './log-places.ts';
-import { readPlaces, writePlaces } from './log-places.ts';
+import { type LogOutline, readOutline, writeOutline } from './log-outline.ts';
+import { type Place, readPlaces, writePlaces } from './log-places.ts';
 
 /** Any change to a log other than an append. */
 export type LogChange =

@@ -1,8 +1,6 @@
 /** What is in a log on the disk, as far as it is kept in memory: everything but the entries. */
-import type { HardState } from '../../core/hard-state.ts';
-import { INITIAL_HARD_STATE } from '../../core/hard-state.ts';
-import type { LogId } from '../../core/ids.ts';
-import { NO_LOG_ID } from '../../core/ids.ts';
+import { type HardState, INITIAL_HARD_STATE } from '../../core/hard-state.ts';
+import { type LogId, NO_LOG_ID } from '../../core/ids.ts';
 import type { StoreIdentity } from '../../ports/log-store.ts';
 import type { LogChange } from './log-change.ts';
 import { LogOutline } from './log-outline.ts';

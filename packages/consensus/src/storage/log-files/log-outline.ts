@@ -1,8 +1,7 @@
 /** Which entries a log has, without the entries: the ends, and where each term begins. */
 import type { ByteReader } from '../../codec/byte-reader.ts';
 import type { ByteWriter } from '../../codec/byte-writer.ts';
-import type { LogId, LogIndex } from '../../core/ids.ts';
-import { logId, NO_LOG_ID } from '../../core/ids.ts';
+import { type LogId, type LogIndex, logId, NO_LOG_ID } from '../../core/ids.ts';
 
 const LOG_ID_BYTES = 16;
 

@@ -8,8 +8,7 @@ import { isMissing } from '../../ports/storage-failure.ts';
 import { systemFileSystem } from '../../system/system-file-system.ts';
 import { FrameCursor } from './frame-cursor.ts';
 import type { Place } from './log-places.ts';
-import type { RecoveredLog } from './recover-log.ts';
-import { LogRecovery } from './recover-log.ts';
+import { LogRecovery, type RecoveredLog } from './recover-log.ts';
 import { SEGMENT_HEADER_BYTES, SUCCESSOR_AT } from './segment-header.ts';
 import { segmentName } from './segment-names.ts';
 

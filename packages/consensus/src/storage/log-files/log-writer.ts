@@ -3,12 +3,10 @@
 import { u32At } from '../../codec/byte-reader.ts';
 import { encodeInPieces, RECORD_HEADER_BYTES } from '../../codec/record.ts';
 import type { Entry } from '../../core/entry.ts';
-import type { LogId, LogIndex } from '../../core/ids.ts';
-import { compareLogIds } from '../../core/ids.ts';
+import { compareLogIds, type LogId, type LogIndex } from '../../core/ids.ts';
 import type { HighWaterFile, HighWaterMark } from './high-water-mark.ts';
 import { batchBytes } from './log-batch.ts';
-import type { LogChange } from './log-change.ts';
-import { encodeChange } from './log-change.ts';
+import { encodeChange, type LogChange } from './log-change.ts';
 import type { LogImage } from './log-image.ts';
 import { storeCrcOf } from './segment-header.ts';
 import type { SegmentWriter } from './segment-writer.ts';

@@ -9,12 +9,10 @@ import { BATCH_HEAD_BYTES, putEndMarker } from './log-batch.ts';
 import { LogImage } from './log-image.ts';
 import { LogReader } from './log-reader.ts';
 import { LogWriter } from './log-writer.ts';
-import type { RecoveredLog } from './recover-log.ts';
-import { LogRecovery } from './recover-log.ts';
+import { LogRecovery, type RecoveredLog } from './recover-log.ts';
 import { encodeSuccessor, SUCCESSOR_AT, storeCrcOf } from './segment-header.ts';
 import { segmentName } from './segment-names.ts';
-import type { SegmentWriterParts } from './segment-writer.ts';
-import { SegmentWriter } from './segment-writer.ts';
+import { SegmentWriter, type SegmentWriterParts } from './segment-writer.ts';
 
 interface OpenedLogParts {
   readonly image: LogImage;

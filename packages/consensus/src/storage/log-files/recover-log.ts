@@ -9,15 +9,12 @@ import type { StoreIdentity } from '../../ports/log-store.ts';
 import { DAMAGE_CURE, isMissing } from '../../ports/storage-failure.ts';
 import { storeName } from '../../ports/store-identity.ts';
 import { FrameCursor } from './frame-cursor.ts';
-import type { HighWaterMark } from './high-water-mark.ts';
-import { decodeHighWaterMark, HIGH_WATER_BYTES, HIGH_WATER_NAME } from './high-water-mark.ts';
-import type { FoundBatch } from './log-batch.ts';
-import { BATCH_HEAD_BYTES, batchAt, batchesFrom, endMarkerAt, findBatch } from './log-batch.ts';
+import { decodeHighWaterMark, HIGH_WATER_BYTES, HIGH_WATER_NAME, type HighWaterMark } from './high-water-mark.ts';
+import { BATCH_HEAD_BYTES, batchAt, batchesFrom, endMarkerAt, type FoundBatch, findBatch } from './log-batch.ts';
 import { decodeChange } from './log-change.ts';
 import { LogImage } from './log-image.ts';
 import type { LogPlaces } from './log-places.ts';
-import type { FoundHeader } from './segment-header.ts';
-import { readSegmentHeader, SEGMENT_HEADER_BYTES, storeCrcOf } from './segment-header.ts';
+import { type FoundHeader, readSegmentHeader, SEGMENT_HEADER_BYTES, storeCrcOf } from './segment-header.ts';
 import { SPARE_NAME, segmentName, segmentNumbers } from './segment-names.ts';
 import type { LogEnd } from './segment-writer.ts';
 

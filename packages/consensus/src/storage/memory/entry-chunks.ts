@@ -1,6 +1,5 @@
 /** Log entries in memory: a range of indexes in chunks, cheap to grow, to cut at both ends and to read anywhere. */
-import type { Entry } from '../../core/entry.ts';
-import { entryBytes } from '../../core/entry.ts';
+import { type Entry, entryBytes } from '../../core/entry.ts';
 import type { LogIndex } from '../../core/ids.ts';
 
 /** A purge clears at most one chunk entry by entry and drops the others whole. */

@@ -1,9 +1,7 @@
 /** A log store that lives as long as its object: for tests, benchmarks and clusters that may forget. */
 import type { Entry } from '../../core/entry.ts';
-import type { HardState } from '../../core/hard-state.ts';
-import { INITIAL_HARD_STATE } from '../../core/hard-state.ts';
-import type { LogId, LogIndex } from '../../core/ids.ts';
-import { NO_LOG_ID } from '../../core/ids.ts';
+import { type HardState, INITIAL_HARD_STATE } from '../../core/hard-state.ts';
+import { type LogId, type LogIndex, NO_LOG_ID } from '../../core/ids.ts';
 import { StorageError } from '../../errors.ts';
 import type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../ports/log-store.ts';
 import { checkAdoption, checkOwner } from '../../ports/store-identity.ts';

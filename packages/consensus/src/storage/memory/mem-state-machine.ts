@@ -2,40 +2,35 @@
 
 import { NO_FAILED_ENTRIES, withFailedEntry } from '../../codec/failed-entries.ts';
 import type { Entry } from '../../core/entry.ts';
-import type { LogId } from '../../core/ids.ts';
-import { NO_LOG_ID } from '../../core/ids.ts';
-import type { StoredMembership } from '../../core/membership/membership.ts';
-import { NO_MEMBERSHIP } from '../../core/membership/membership.ts';
+import { type LogId, NO_LOG_ID } from '../../core/ids.ts';
+import { NO_MEMBERSHIP, type StoredMembership } from '../../core/membership/membership.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
 import { ConsensusError, describeValue, SerializationError, SnapshotError, StorageError } from '../../errors.ts';
-import type { ApplyContext, Synchronous } from '../../ports/apply-function.ts';
-import { assertSynchronous } from '../../ports/apply-function.ts';
+import { type ApplyContext, assertSynchronous, type Synchronous } from '../../ports/apply-function.ts';
 import type { Clock, Timers } from '../../ports/clock.ts';
 import type { Codec } from '../../ports/codec.ts';
 import { entryFailure, FailedRequest } from '../../ports/failed-request.ts';
-import type { OptionNames } from '../../ports/option-names.ts';
-import { checkOptionNames } from '../../ports/option-names.ts';
+import { checkOptionNames, type OptionNames } from '../../ports/option-names.ts';
 import { Slices } from '../../ports/slices.ts';
-import type {
-  AppliedState,
-  ApplyResult,
-  ContentChecksum,
-  KeepResponse,
-  RequestVersions,
-  StateMachine,
-  StateSnapshot,
+import {
+  type AppliedState,
+  type ApplyResult,
+  type ContentChecksum,
+  FIRST_VERSION,
+  followsApplied,
+  type KeepResponse,
+  type RequestVersions,
+  type StateMachine,
+  type StateSnapshot,
 } from '../../ports/state-machine.ts';
-import { FIRST_VERSION, followsApplied } from '../../ports/state-machine.ts';
 import { systemClock, systemTimers } from '../../system/system-ports.ts';
 import { HeldApplies } from './held-applies.ts';
 import { contentChecksum, MemStateSnapshot } from './mem-state-snapshot.ts';
 import { runGuarded } from './query-guard.ts';
-import type { StateBuilder } from './restore-state.ts';
-import { restoreState, verifyState } from './restore-state.ts';
+import { restoreState, type StateBuilder, verifyState } from './restore-state.ts';
 import { crcOfPieces, decodeSnapshot } from './snapshot-frames.ts';
 import { kindOfState, MEM_STATE_CODEC_ID } from './state-format.ts';
-import type { StateViews } from './state-views.ts';
-import { customStateViews, plainStateViews } from './state-views.ts';
+import { customStateViews, plainStateViews, type StateViews } from './state-views.ts';
 
 /** What the state is, and what a request does to it. Only `initialState` and `apply` are needed. */
 export interface MemStateMachineOptions<State, Request, Response> {

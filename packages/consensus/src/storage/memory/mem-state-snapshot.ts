@@ -7,8 +7,7 @@ import type { Slices } from '../../ports/slices.ts';
 import type { AppliedState, ContentChecksum, StateSnapshot } from '../../ports/state-machine.ts';
 import { PieceQueue } from './snapshot-frames.ts';
 import type { StateCopies } from './state-copy.ts';
-import type { SnapshotHeader, StateKind } from './state-format.ts';
-import { MEM_STATE_CODEC_ID } from './state-format.ts';
+import { MEM_STATE_CODEC_ID, type SnapshotHeader, type StateKind } from './state-format.ts';
 import { StateWriter } from './state-writer.ts';
 
 /** What a view reads. */

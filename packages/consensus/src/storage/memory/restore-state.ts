@@ -3,8 +3,7 @@ import { NO_FAILED_ENTRIES } from '../../codec/failed-entries.ts';
 import { isSameLogId, logId } from '../../core/ids.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
 import { ConsensusError, SnapshotError } from '../../errors.ts';
-import type { PlainStateKind, SnapshotHeader, StateKind } from './state-format.ts';
-import { kindOfState } from './state-format.ts';
+import { kindOfState, type PlainStateKind, type SnapshotHeader, type StateKind } from './state-format.ts';
 
 /** How the values become a state: there is one, which is the state, or the application makes it of them. */
 export type StateBuilder =

@@ -3,8 +3,7 @@ import { crcOf } from '../../codec/crc.ts';
 import { SnapshotError } from '../../errors.ts';
 import type { Slices } from '../../ports/slices.ts';
 import { ByteQueue } from './byte-queue.ts';
-import type { StateReaderOptions } from './state-reader.ts';
-import { StateReader } from './state-reader.ts';
+import { StateReader, type StateReaderOptions } from './state-reader.ts';
 
 /** Chunks are this long, except for the last one. */
 const CHUNK_BYTES = 64 * 1024;

@@ -1,6 +1,5 @@
 /** Reads what `StateWriter` wrote. */
-import type { ContainerType } from '../../codec/value-format.ts';
-import { CONTAINER_TYPES, EXT, VALUE_RULES } from '../../codec/value-format.ts';
+import { CONTAINER_TYPES, type ContainerType, EXT, VALUE_RULES } from '../../codec/value-format.ts';
 import { ValueReader } from '../../codec/value-reader.ts';
 import { PIECE } from './state-format.ts';
 import { setIntegrity } from './state-objects.ts';

@@ -5,12 +5,10 @@
  */
 import type { ObjectMap } from '../../codec/object-map.ts';
 import { containerTypeOf } from '../../codec/plain-data.ts';
-import type { ContainerType, Integrity } from '../../codec/value-format.ts';
-import { CONTAINER_TYPES, EXT, VALUE_RULES } from '../../codec/value-format.ts';
+import { CONTAINER_TYPES, type ContainerType, EXT, type Integrity, VALUE_RULES } from '../../codec/value-format.ts';
 import { describePath } from '../../codec/value-path.ts';
 import { ValueFault, ValueWriter } from '../../codec/value-writer.ts';
-import type { CopiedContainer } from './copied-container.ts';
-import { membersOfCopy } from './copied-container.ts';
+import { type CopiedContainer, membersOfCopy } from './copied-container.ts';
 import { isKeyed, membersOf, sizeOf } from './state-containers.ts';
 import { PIECE } from './state-format.ts';
 import { fieldFaultOf, integrityOf, MemoryRanges } from './state-objects.ts';

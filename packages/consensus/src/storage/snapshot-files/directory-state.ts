@@ -3,10 +3,8 @@ import { join } from 'node:path';
 import type { FileSystem } from '../../ports/file-system.ts';
 import type { DamagedSnapshot } from '../../ports/snapshot-store.ts';
 import { isDamage } from './file-format.ts';
-import type { FileName } from './file-names.ts';
-import { findFileNames } from './file-names.ts';
-import type { SnapshotFile } from './snapshot-file.ts';
-import { openSnapshotFile, readHeader } from './snapshot-file.ts';
+import { type FileName, findFileNames } from './file-names.ts';
+import { openSnapshotFile, readHeader, type SnapshotFile } from './snapshot-file.ts';
 import type { UnfinishedPlace } from './unfinished-snapshot.ts';
 
 export interface FoundSnapshot {

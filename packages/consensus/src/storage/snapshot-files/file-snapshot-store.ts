@@ -20,16 +20,13 @@ import { checkKeptFor, storeName } from '../../ports/store-identity.ts';
 import { retryTransient } from '../../system/retry-transient.ts';
 import { systemFileSystemWith } from '../../system/system-file-system.ts';
 import { readDirectory } from './directory-state.ts';
-import type { FileHeader } from './file-format.ts';
-import { BLOCK_BYTES_MAX, BLOCK_BYTES_MIN, encodeHeader } from './file-format.ts';
+import { BLOCK_BYTES_MAX, BLOCK_BYTES_MIN, encodeHeader, type FileHeader } from './file-format.ts';
 import { fileName } from './file-names.ts';
 import { FileSnapshotWriter } from './file-snapshot-writer.ts';
-import type { KeptFile, VerifiedFile } from './inspect-files.ts';
-import { drain, findProblem } from './inspect-files.ts';
+import { drain, findProblem, type KeptFile, type VerifiedFile } from './inspect-files.ts';
 import { KeptSnapshot } from './kept-snapshot.ts';
 import { KeptSnapshots } from './kept-snapshots.ts';
-import type { UnfinishedPlace } from './unfinished-snapshot.ts';
-import { UnfinishedSnapshot } from './unfinished-snapshot.ts';
+import { type UnfinishedPlace, UnfinishedSnapshot } from './unfinished-snapshot.ts';
 
 /** Where the snapshots are, and how many. */
 export interface FileSnapshotStoreOptions {

@@ -1,11 +1,9 @@
 /** One complete snapshot of a store: its file stays as long as somebody reads it. */
-import type { CorruptionError } from '../../errors.ts';
-import { SnapshotError } from '../../errors.ts';
+import { type CorruptionError, SnapshotError } from '../../errors.ts';
 import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
 import type { StoredSnapshot } from '../../ports/snapshot-store.ts';
 import { isDamage } from './file-format.ts';
-import type { SnapshotFile } from './snapshot-file.ts';
-import { readBlocks, readChecked } from './snapshot-file.ts';
+import { readBlocks, readChecked, type SnapshotFile } from './snapshot-file.ts';
 
 export class KeptSnapshot {
   readonly sequence: number;

@@ -3,7 +3,6 @@ import { crcOf } from '../../codec/crc.ts';
 import { hex } from '../../codec/sealed-bytes.ts';
 import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
 import type { StoredSnapshot } from '../../ports/snapshot-store.ts';
-import type { FileHeader } from './file-format.ts';
 import {
   BLOCK_HEAD_BYTES,
   blockStart,
@@ -11,6 +10,7 @@ import {
   damageAt,
   decodeHeader,
   decodeTrailer,
+  type FileHeader,
   HEADER_FIXED_BYTES,
   headerLength,
   openBlock,

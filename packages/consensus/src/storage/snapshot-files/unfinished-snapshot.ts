@@ -2,13 +2,13 @@
 import { crcOf } from '../../codec/crc.ts';
 import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
 import type { StoredSnapshot } from '../../ports/snapshot-store.ts';
-import type { FileHeader } from './file-format.ts';
 import {
   BLOCK_HEAD_BYTES,
   blockStart,
   blocksEnd,
   damageAt,
   encodeTrailer,
+  type FileHeader,
   isDamage,
   openBlock,
   sealBlock,

@@ -1,8 +1,7 @@
 /** The append exchange, where the scenarios leave room. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { LogId, LogIndex, Term } from '../../../src/core/ids.ts';
-import { logId, NO_LOG_ID } from '../../../src/core/ids.ts';
+import { type LogId, type LogIndex, logId, NO_LOG_ID, type Term } from '../../../src/core/ids.ts';
 import {
   appendRequest,
   appendResponse,

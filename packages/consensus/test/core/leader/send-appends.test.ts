@@ -1,8 +1,7 @@
 /** What goes to a follower, when more than its position decides. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { Term } from '../../../src/core/ids.ts';
-import { logId } from '../../../src/core/ids.ts';
+import { logId, type Term } from '../../../src/core/ids.ts';
 import { appendResponse, effectsOf, onlyEffect } from '../../support/core-kit.ts';
 import { appendsTo, SoloCore } from '../../support/solo-core.ts';
 

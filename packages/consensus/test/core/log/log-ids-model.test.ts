@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import type { LogId } from '../../../src/core/ids.ts';
-import { logId } from '../../../src/core/ids.ts';
+import { type LogId, logId } from '../../../src/core/ids.ts';
 import { LogIds } from '../../../src/core/log/log-ids.ts';
 
 /** The obvious twin: one term an entry. */

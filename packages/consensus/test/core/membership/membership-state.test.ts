@@ -2,8 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import { logId } from '../../../src/core/ids.ts';
-import type { StoredMembership } from '../../../src/core/membership/membership.ts';
-import { NO_MEMBERSHIP } from '../../../src/core/membership/membership.ts';
+import { NO_MEMBERSHIP, type StoredMembership } from '../../../src/core/membership/membership.ts';
 import { MembershipState } from '../../../src/core/membership/membership-state.ts';
 import { membership } from './memberships.ts';
 

@@ -1,8 +1,13 @@
 /** Memberships written short, for the tests of the change algebra. */
 import assert from 'node:assert/strict';
 import type { MembershipChange } from '../../../src/core/membership/change.ts';
-import type { BasicNode, Membership } from '../../../src/core/membership/membership.ts';
-import { isJoint, learnerIds, voterIds } from '../../../src/core/membership/membership.ts';
+import {
+  type BasicNode,
+  isJoint,
+  learnerIds,
+  type Membership,
+  voterIds,
+} from '../../../src/core/membership/membership.ts';
 import { leaveJoint, planChange } from '../../../src/core/membership/plan.ts';
 import type { MembershipRefusal } from '../../../src/core/refusal.ts';
 

@@ -1,8 +1,7 @@
 /** When an entry is committed, as required of every implementation. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { LogIndex, NodeId, Term } from '../../../src/core/ids.ts';
-import { logId } from '../../../src/core/ids.ts';
+import { type LogIndex, logId, type NodeId, type Term } from '../../../src/core/ids.ts';
 import { quorumValue } from '../../../src/core/quorum/joint.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
 import {

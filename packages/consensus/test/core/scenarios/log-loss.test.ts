@@ -1,10 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { LossMark } from '../../../src/core/hard-state.ts';
-import { endOfTerm } from '../../../src/core/hard-state.ts';
-import type { LogId, NodeId } from '../../../src/core/ids.ts';
-import { logId } from '../../../src/core/ids.ts';
-import type { InitialStateInit } from '../../support/core-kit.ts';
+import { endOfTerm, type LossMark } from '../../../src/core/hard-state.ts';
+import { type LogId, logId, type NodeId } from '../../../src/core/ids.ts';
 import {
   appendRequest,
   effectsOf,
@@ -12,6 +9,7 @@ import {
   heartbeatRequest,
   heartbeatResponse,
   heldMessages,
+  type InitialStateInit,
   roleOf,
   sentMessages,
   voteRequest,

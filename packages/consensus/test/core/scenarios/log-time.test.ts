@@ -2,8 +2,15 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Effect } from '../../../src/core/effect.ts';
 import type { StepTime } from '../../../src/core/input.ts';
-import type { InitialStateInit } from '../../support/core-kit.ts';
-import { at, bytesOf, effectsOf, heartbeatRequest, heartbeatResponse, voteResponse } from '../../support/core-kit.ts';
+import {
+  at,
+  bytesOf,
+  effectsOf,
+  heartbeatRequest,
+  heartbeatResponse,
+  type InitialStateInit,
+  voteResponse,
+} from '../../support/core-kit.ts';
 import { SoloCore } from '../../support/solo-core.ts';
 
 /** What all clocks show at the start, unless a test says otherwise. */

@@ -1,8 +1,7 @@
 /** What a running leader makes of a change of the membership: before, while and after it is decided. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { NodeId } from '../../../src/core/ids.ts';
-import { logId, NO_LOG_ID } from '../../../src/core/ids.ts';
+import { logId, NO_LOG_ID, type NodeId } from '../../../src/core/ids.ts';
 import type { MembershipChange } from '../../../src/core/membership/change.ts';
 import { learnerIds } from '../../../src/core/membership/membership.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';

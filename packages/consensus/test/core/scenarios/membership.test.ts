@@ -3,11 +3,9 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Effect } from '../../../src/core/effect.ts';
 import { membershipEntry } from '../../../src/core/entry.ts';
-import type { NodeId, Term } from '../../../src/core/ids.ts';
-import { logId } from '../../../src/core/ids.ts';
+import { logId, type NodeId, type Term } from '../../../src/core/ids.ts';
 import type { MembershipChange } from '../../../src/core/membership/change.ts';
-import type { StoredMembership } from '../../../src/core/membership/membership.ts';
-import { learnerIds, voterIds } from '../../../src/core/membership/membership.ts';
+import { learnerIds, type StoredMembership, voterIds } from '../../../src/core/membership/membership.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
 import {
   appendRequest,

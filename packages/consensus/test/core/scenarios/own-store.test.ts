@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { membershipEntry } from '../../../src/core/entry.ts';
-import type { NodeId } from '../../../src/core/ids.ts';
-import { logId, NO_LOG_ID } from '../../../src/core/ids.ts';
+import { logId, NO_LOG_ID, type NodeId } from '../../../src/core/ids.ts';
 import type { Membership } from '../../../src/core/membership/membership.ts';
 import { appendRequest, at, basicNode, ELECTION_MAX_MS, makeCore } from '../../support/core-kit.ts';
 import type { OpenCore } from '../../support/open-core.ts';

@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Effect } from '../../../src/core/effect.ts';
-import type { NodeId } from '../../../src/core/ids.ts';
-import { logId } from '../../../src/core/ids.ts';
+import { logId, type NodeId } from '../../../src/core/ids.ts';
 import type { NotLeader } from '../../../src/core/refusal.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
 import {

@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Effect } from '../../../src/core/effect.ts';
-import type { LogId, Term } from '../../../src/core/ids.ts';
-import { logId, NO_LOG_ID } from '../../../src/core/ids.ts';
+import { type LogId, logId, NO_LOG_ID, type Term } from '../../../src/core/ids.ts';
 import type { AppendRequest, AppendResponse } from '../../../src/core/message.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
 import {

@@ -1,10 +1,8 @@
 /** What is left of the log, and what is in use of it, next to a snapshot. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { Entry } from '../../../src/core/entry.ts';
-import { membershipEntry } from '../../../src/core/entry.ts';
-import type { LogId, LogIndex, NodeId } from '../../../src/core/ids.ts';
-import { logId } from '../../../src/core/ids.ts';
+import { type Entry, membershipEntry } from '../../../src/core/entry.ts';
+import { type LogId, type LogIndex, logId, type NodeId } from '../../../src/core/ids.ts';
 import type { SnapshotOffer } from '../../../src/core/message.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
 import { ELECTION_MAX_MS, effectsOf, entriesOf, membershipOf, onlyEffect } from '../../support/core-kit.ts';

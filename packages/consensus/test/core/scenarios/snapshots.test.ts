@@ -1,12 +1,9 @@
 /** Snapshots and compaction, as required of every implementation. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { Entry } from '../../../src/core/entry.ts';
-import { membershipEntry } from '../../../src/core/entry.ts';
-import type { LogIndex, NodeId, Term } from '../../../src/core/ids.ts';
-import { logId } from '../../../src/core/ids.ts';
-import type { Membership } from '../../../src/core/membership/membership.ts';
-import { learnerIds, voterIds } from '../../../src/core/membership/membership.ts';
+import { type Entry, membershipEntry } from '../../../src/core/entry.ts';
+import { type LogIndex, logId, type NodeId, type Term } from '../../../src/core/ids.ts';
+import { learnerIds, type Membership, voterIds } from '../../../src/core/membership/membership.ts';
 import type { SnapshotMeta } from '../../../src/core/message.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
 import {

@@ -1,9 +1,7 @@
 /** Two real ends, and between them something that changes what it carries. */
 import assert from 'node:assert/strict';
-import type { Socket } from 'node:net';
-import { connect, createServer } from 'node:net';
-import type { TestContext } from 'node:test';
-import { test } from 'node:test';
+import { connect, createServer, type Socket } from 'node:net';
+import { type TestContext, test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import {
   heartbeat,

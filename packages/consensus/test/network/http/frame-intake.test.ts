@@ -1,11 +1,9 @@
 import assert from 'node:assert/strict';
 import { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { encodeFrame } from '../../../src/codec/peer-frame.ts';
-import type { FrameIntakeOptions } from '../../../src/network/http/frame-intake.ts';
-import { FrameIntake, TURN_BYTES } from '../../../src/network/http/frame-intake.ts';
+import { FrameIntake, type FrameIntakeOptions, TURN_BYTES } from '../../../src/network/http/frame-intake.ts';
 
 const FRAME = Buffer.concat(encodeFrame({ type: 'request', id: 1, body: [new Uint8Array(40)] }));
 const MESSAGE = Buffer.concat(encodeFrame({ type: 'message', id: 0, body: [new Uint8Array(40)] }));

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { Duplex } from 'node:stream';
 import { describe, test } from 'node:test';
-import type { Frame } from '../../../src/codec/peer-frame.ts';
-import { FrameReader } from '../../../src/codec/peer-frame.ts';
+import { type Frame, FrameReader } from '../../../src/codec/peer-frame.ts';
 import { FrameWriter } from '../../../src/network/http/frame-writer.ts';
 
 /** A socket that takes bytes when the test lets it. */

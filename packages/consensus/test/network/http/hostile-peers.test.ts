@@ -2,20 +2,17 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
-import type { TestContext } from 'node:test';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { Journal } from '../../../../testing/src/conformance/network-journal.ts';
 import { append, heartbeat } from '../../../../testing/src/conformance/network-world.ts';
 import { decodePeerResponse, decodeRemoteFailure, encodePeerRequest } from '../../../src/codec/envelope-bytes.ts';
 import { encodeMessage } from '../../../src/codec/message-bytes.ts';
-import type { Frame } from '../../../src/codec/peer-frame.ts';
-import { encodeFrame, FrameReader } from '../../../src/codec/peer-frame.ts';
+import { encodeFrame, type Frame, FrameReader } from '../../../src/codec/peer-frame.ts';
 import type { Message } from '../../../src/core/message.ts';
 import type { RaftServiceOptions } from '../../../src/network/http/options.ts';
 import type { PeerRequest } from '../../../src/ports/network.ts';
-import type { Served } from './http-world.ts';
-import { serve } from './http-world.ts';
+import { type Served, serve } from './http-world.ts';
 import { ManualTime } from './manual-time.ts';
 import { framesUntilClosed, openStream } from './raw-http.ts';
 

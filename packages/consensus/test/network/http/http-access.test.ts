@@ -2,19 +2,16 @@ import assert from 'node:assert/strict';
 import crypto from 'node:crypto';
 import { createServer } from 'node:http';
 import { syncBuiltinESMExports } from 'node:module';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
 import { ConfigError, ConsensusError, PeerRefusedError, UnreachableError } from '../../../src/errors.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { upgrade } from '../../../src/network/http/open-stream.ts';
-import type { RaftServiceOptions } from '../../../src/network/http/options.ts';
-import { resolveNetworkOptions } from '../../../src/network/http/options.ts';
+import { type RaftServiceOptions, resolveNetworkOptions } from '../../../src/network/http/options.ts';
 import { raftService } from '../../../src/network/http/raft-service.ts';
 import type { InboundHandler } from '../../../src/ports/network.ts';
-import type { Served } from './http-world.ts';
-import { closeServer, listen, serve } from './http-world.ts';
+import { closeServer, listen, type Served, serve } from './http-world.ts';
 import { askStream, call, GOOD_HEADERS, headerLines, sendBytes, without } from './raw-http.ts';
 
 async function start(

@@ -1,14 +1,11 @@
 /** Nothing that the network does ends the process, whatever is around it: an uncaught error fails these tests. */
 import assert from 'node:assert/strict';
-import type { RequestListener } from 'node:http';
-import { createServer } from 'node:http';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { createServer, type RequestListener } from 'node:http';
+import { describe, type TestContext, test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { heartbeat, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
-import type { RaftService } from '../../../src/network/http/raft-service.ts';
-import { raftService } from '../../../src/network/http/raft-service.ts';
+import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';
 import { closeServer, listen, serve } from './http-world.ts';
 import { call, GOOD_HEADERS, headerLines, sendBytes } from './raw-http.ts';
 

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import * as fc from 'fast-check';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { append, heartbeat } from '../../../../testing/src/conformance/network-world.ts';
@@ -9,10 +8,8 @@ import { encodeMessage } from '../../../src/codec/message-bytes.ts';
 import { encodeFrame } from '../../../src/codec/peer-frame.ts';
 import type { RaftServiceOptions } from '../../../src/network/http/options.ts';
 import type { Logger } from '../../../src/ports/logger.ts';
-import type { Served } from './http-world.ts';
-import { serve } from './http-world.ts';
+import { type Served, serve } from './http-world.ts';
 import { ManualTime } from './manual-time.ts';
-import type { RawCall } from './raw-http.ts';
 import {
   askStream,
   call,
@@ -20,6 +17,7 @@ import {
   GOOD_HEADERS,
   headerLines,
   openStream,
+  type RawCall,
   sendBytes,
   without,
 } from './raw-http.ts';

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
 import { blankEntry, normalEntry } from '../../../src/core/entry.ts';

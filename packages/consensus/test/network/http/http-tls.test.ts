@@ -1,8 +1,6 @@
 import assert from 'node:assert/strict';
-import type { ServerOptions } from 'node:https';
-import { createServer } from 'node:https';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { createServer, type ServerOptions } from 'node:https';
+import { describe, type TestContext, test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { append, heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';

@@ -1,14 +1,11 @@
 /** The network suite's surroundings on loopback. */
 import { once } from 'node:events';
-import type { Server } from 'node:http';
-import { createServer } from 'node:http';
-import type { AddressInfo, Server as NetServer, Socket } from 'node:net';
-import { createServer as createNetServer } from 'node:net';
+import { createServer, type Server } from 'node:http';
+import { type AddressInfo, createServer as createNetServer, type Server as NetServer, type Socket } from 'node:net';
 import type { NetworkEndpoint, NetworkWorld } from '../../../../testing/src/conformance/network-world.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { HttpNetworkOptions, RaftServiceOptions } from '../../../src/network/http/options.ts';
-import type { RaftService } from '../../../src/network/http/raft-service.ts';
-import { raftService } from '../../../src/network/http/raft-service.ts';
+import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';
 import type { InboundHandler } from '../../../src/ports/network.ts';
 
 const MAX_QUEUE_BYTES = 16 * 1024 * 1024;

@@ -1,11 +1,9 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import type { IncomingMessage, Server, ServerResponse } from 'node:http';
-import { createServer, get } from 'node:http';
+import { createServer, get, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { describe, test } from 'node:test';
-import type { HttpBindings } from '@hono/node-server';
-import { serve as serveHono } from '@hono/node-server';
+import { type HttpBindings, serve as serveHono } from '@hono/node-server';
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response';
 import express from 'express';
 import fastify from 'fastify';
@@ -19,8 +17,7 @@ import {
 } from '../../../../testing/src/conformance/network-world.ts';
 import type { Message } from '../../../src/core/message.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
-import type { RaftService } from '../../../src/network/http/raft-service.ts';
-import { raftService } from '../../../src/network/http/raft-service.ts';
+import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';
 import { closeServer, listen } from './http-world.ts';
 
 /** An application that carries the service beside something of its own at `/hello`. */

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import dns from 'node:dns';
 import { syncBuiltinESMExports } from 'node:module';
-import type { LookupFunction } from 'node:net';
-import { Socket } from 'node:net';
+import { type LookupFunction, Socket } from 'node:net';
 import { test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { neverAborted } from '../../../../testing/src/conformance/network-world.ts';

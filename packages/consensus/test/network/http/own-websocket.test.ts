@@ -10,8 +10,7 @@ import { WebSocket, WebSocketServer } from 'ws';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
-import type { RaftService } from '../../../src/network/http/raft-service.ts';
-import { raftService } from '../../../src/network/http/raft-service.ts';
+import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';
 import { closeServer, listen } from './http-world.ts';
 
 interface App {

@@ -1,9 +1,7 @@
 /** What may stand between two nodes, and misbehave. */
 import { once } from 'node:events';
-import type { IncomingMessage, Server } from 'node:http';
-import { createServer, request as httpRequest } from 'node:http';
-import type { Socket } from 'node:net';
-import { connect, createServer as createNetServer } from 'node:net';
+import { createServer, request as httpRequest, type IncomingMessage, type Server } from 'node:http';
+import { connect, createServer as createNetServer, type Socket } from 'node:net';
 import { pipeline } from 'node:stream/promises';
 import { closeServer, listen } from './http-world.ts';
 

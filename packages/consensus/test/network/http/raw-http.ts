@@ -1,12 +1,9 @@
 /** Requests and streams as anybody could open them, with good or bad intent, without the library's client. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
-import { request as httpRequest } from 'node:http';
-import type { Socket } from 'node:net';
-import { connect } from 'node:net';
-import type { Frame } from '../../../src/codec/peer-frame.ts';
-import { FrameReader } from '../../../src/codec/peer-frame.ts';
+import { request as httpRequest, type IncomingHttpHeaders, type IncomingMessage } from 'node:http';
+import { connect, type Socket } from 'node:net';
+import { type Frame, FrameReader } from '../../../src/codec/peer-frame.ts';
 
 export interface RawAnswer {
   readonly status: number;

@@ -1,21 +1,17 @@
 /** Closed by default: something must prove who is at the other end, or nodes talk to their own machine only. */
 import assert from 'node:assert/strict';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
-import type { Server } from 'node:http';
-import { createServer } from 'node:http';
+import { createServer, type Server } from 'node:http';
 import { createServer as createTlsServer } from 'node:https';
 import type { Socket } from 'node:net';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
-import type { PeerCertificate } from 'node:tls';
-import { connect as connectTls } from 'node:tls';
+import { describe, type TestContext, test } from 'node:test';
+import { connect as connectTls, type PeerCertificate } from 'node:tls';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
 import { ConfigError } from '../../../src/errors.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { HttpNetworkOptions, RaftServiceOptions } from '../../../src/network/http/options.ts';
-import type { RaftService } from '../../../src/network/http/raft-service.ts';
-import { raftService } from '../../../src/network/http/raft-service.ts';
+import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';
 import { identifyByAltName } from '../../../src/network/http/trust.ts';
 import type { Logger } from '../../../src/ports/logger.ts';
 import { closeServer, listen } from './http-world.ts';

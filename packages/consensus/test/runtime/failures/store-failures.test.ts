@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { FatalError } from '../../../src/errors.ts';
-import type { FakeNode } from '../../support/fake-node.ts';
-import { FakeCluster, watch } from '../../support/fake-node.ts';
+import { FakeCluster, type FakeNode, watch } from '../../support/fake-node.ts';
 
 const BROKEN = new Error('injected');
 

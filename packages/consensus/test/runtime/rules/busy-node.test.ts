@@ -2,8 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Message } from '../../../src/core/message.ts';
 import { BusyError, IndeterminateError } from '../../../src/errors.ts';
-import type { Watched } from '../../support/fake-node.ts';
-import { watch } from '../../support/fake-node.ts';
+import { type Watched, watch } from '../../support/fake-node.ts';
 import { heartbeat, ScriptedPeers } from '../../support/scripted-peers.ts';
 
 function countHeartbeats(messages: readonly Message[]): number {

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Watched } from '../../support/fake-node.ts';
-import { FakeCluster, watch } from '../../support/fake-node.ts';
+import { FakeCluster, type Watched, watch } from '../../support/fake-node.ts';
 import { SeededRandom } from '../../support/fake-ports.ts';
 import { steppedCore } from '../../support/open-core.ts';
 

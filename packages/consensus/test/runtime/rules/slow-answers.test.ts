@@ -1,8 +1,7 @@
 /** State machines that work asynchronously: their state may be ahead of what they have answered. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { FakeNode } from '../../support/fake-node.ts';
-import { FakeCluster, watch } from '../../support/fake-node.ts';
+import { FakeCluster, type FakeNode, watch } from '../../support/fake-node.ts';
 
 /** From now on what is applied takes effect at once, and is answered when the returned function was called. */
 function holdAnswers({ stateMachine }: FakeNode): () => void {

@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeId } from '../../../src/core/ids.ts';
-import type { FakeNode } from '../../support/fake-node.ts';
-import { drive, FakeCluster } from '../../support/fake-node.ts';
+import { drive, FakeCluster, type FakeNode } from '../../support/fake-node.ts';
 
 const codes = ({ runtime }: FakeNode): readonly string[] => runtime.host.health.read().reasons.map(({ code }) => code);
 

@@ -1,11 +1,15 @@
 import assert from 'node:assert/strict';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import type { TestContext } from 'node:test';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import type { LogTask } from './log-process.ts';
-import type { LogProcessEnd, LogProcessStart } from './run-log-process.ts';
-import { canMount, runLogProcess, temporaryDirectory } from './run-log-process.ts';
+import {
+  canMount,
+  type LogProcessEnd,
+  type LogProcessStart,
+  runLogProcess,
+  temporaryDirectory,
+} from './run-log-process.ts';
 
 /** The error says what is wrong and what to do, and no promise was rejected that nobody holds. */
 function assertRefused({ report, signal, exitCode, stderr }: LogProcessEnd, message: RegExp): void {

@@ -4,12 +4,10 @@ import { once } from 'node:events';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { TestContext } from 'node:test';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import { LmdbStateMachine } from '../../../../lmdb/src/index.ts';
 import { msgpackCodec } from '../../../src/codec/msgpack-codec.ts';
-import type { Entry } from '../../../src/core/entry.ts';
-import { blankEntry, membershipEntry, normalEntry } from '../../../src/core/entry.ts';
+import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../../src/core/entry.ts';
 import { logId } from '../../../src/core/ids.ts';
 import type { Membership } from '../../../src/core/membership/membership.ts';
 import { MemHub } from '../../../src/network/memory/index.ts';
@@ -18,8 +16,7 @@ import { ConsensusNodeBuilder } from '../../../src/node/consensus-node-builder.t
 import { inspectStorage } from '../../../src/offline/index.ts';
 import type { LogStore } from '../../../src/ports/log-store.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
-import type { DurableStorage } from '../../../src/storage/durable/open-durable-storage.ts';
-import { openDurableStorage } from '../../../src/storage/durable/open-durable-storage.ts';
+import { type DurableStorage, openDurableStorage } from '../../../src/storage/durable/open-durable-storage.ts';
 import { MemStateMachine } from '../../../src/storage/memory/index.ts';
 import { basicNode } from '../../support/fake-node.ts';
 

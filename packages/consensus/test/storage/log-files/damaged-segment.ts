@@ -1,8 +1,7 @@
 /** Damages what a segment of a log holds. */
 import type { LogStoreDamage } from '../../../../testing/src/conformance/log-store-place.ts';
 import { SeededRandom } from '../../../../testing/src/seeded-random.ts';
-import type { FoundFrame } from './segment-file.ts';
-import { framesOf } from './segment-file.ts';
+import { type FoundFrame, framesOf } from './segment-file.ts';
 
 /** The newest of what is meant has a flipped bit, or its batch is gone. */
 export function damagedSegment(bytes: Uint8Array, { part, index, type, seed }: LogStoreDamage): Uint8Array {

@@ -1,6 +1,9 @@
 /** A log in files on a simulated disk, and what is done to both. */
-import type { DiskFaults, DiskOperation } from '../../../../testing/src/simulated/disk/disk-faults.ts';
-import { systemError } from '../../../../testing/src/simulated/disk/disk-faults.ts';
+import {
+  type DiskFaults,
+  type DiskOperation,
+  systemError,
+} from '../../../../testing/src/simulated/disk/disk-faults.ts';
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import type { Entry } from '../../../src/core/entry.ts';
 import type { LogStoreState } from '../../../src/ports/log-store.ts';

@@ -1,8 +1,7 @@
 /** Looks into the files of a log as they are, and damages them: for tests, without the code that opens a log. */
 import { FrameCursor } from '../../../src/storage/log-files/frame-cursor.ts';
 import { BATCH_HEAD_BYTES, batchesFrom } from '../../../src/storage/log-files/log-batch.ts';
-import type { LogChange } from '../../../src/storage/log-files/log-change.ts';
-import { decodeChange } from '../../../src/storage/log-files/log-change.ts';
+import { decodeChange, type LogChange } from '../../../src/storage/log-files/log-change.ts';
 import { readSegmentHeader, SEGMENT_HEADER_BYTES } from '../../../src/storage/log-files/segment-header.ts';
 
 export interface FoundFrame {

@@ -5,8 +5,7 @@ import { logId } from '../../../src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../../src/core/membership/membership.ts';
 import type { SnapshotMeta } from '../../../src/core/message.ts';
 import { SnapshotError } from '../../../src/errors.ts';
-import type { Options } from './mem-state-support.ts';
-import { collect, open, put, restore, take } from './mem-state-support.ts';
+import { collect, type Options, open, put, restore, take } from './mem-state-support.ts';
 
 const META: SnapshotMeta = { id: 'a', lastLogId: logId(3, 1), lastTimeMs: 9, membership: NO_MEMBERSHIP };
 

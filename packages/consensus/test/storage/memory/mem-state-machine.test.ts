@@ -4,15 +4,13 @@ import { describe, test } from 'node:test';
 import { runSuite } from '../../../../testing/src/conformance/conformance-suite.ts';
 import { stateMachineSuite } from '../../../../testing/src/conformance/state-machine-suite.ts';
 import { msgpackCodec } from '../../../src/codec/msgpack-codec.ts';
-import type { Entry } from '../../../src/core/entry.ts';
-import { blankEntry, membershipEntry, normalEntry } from '../../../src/core/entry.ts';
+import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../../src/core/entry.ts';
 import { logId } from '../../../src/core/ids.ts';
 import { EMPTY_MEMBERSHIP } from '../../../src/core/membership/membership.ts';
 import { ConsensusError, StorageError } from '../../../src/errors.ts';
 import type { Codec } from '../../../src/ports/codec.ts';
 import { FailedRequest } from '../../../src/ports/failed-request.ts';
-import type { ApplyContext, MemStateMachineOptions } from '../../../src/storage/memory/index.ts';
-import { MemStateMachine } from '../../../src/storage/memory/index.ts';
+import { type ApplyContext, MemStateMachine, type MemStateMachineOptions } from '../../../src/storage/memory/index.ts';
 
 interface Put {
   readonly key: string;

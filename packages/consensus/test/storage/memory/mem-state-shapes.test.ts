@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SeededRandom } from '../../../../testing/src/seeded-random.ts';
-import type { Options } from './mem-state-support.ts';
-import { collect, open, put, restore, take } from './mem-state-support.ts';
+import { collect, type Options, open, put, restore, take } from './mem-state-support.ts';
 
 type Container = Map<unknown, unknown> | Set<unknown> | unknown[] | Record<string, unknown>;
 

@@ -2,8 +2,19 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import { MemSnapshotStore, MemStateMachine } from '../../../src/storage/memory/index.ts';
-import type { MapMachine, Options } from './mem-state-support.ts';
-import { collect, filledMap, metaOf, open, openMap, put, putInMap, restore, take } from './mem-state-support.ts';
+import {
+  collect,
+  filledMap,
+  type MapMachine,
+  metaOf,
+  type Options,
+  open,
+  openMap,
+  put,
+  putInMap,
+  restore,
+  take,
+} from './mem-state-support.ts';
 
 /** More objects than a snapshot copies without being told that it may: applies wait until they are encoded. */
 const TOO_MANY = 2000;

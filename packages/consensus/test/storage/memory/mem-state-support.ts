@@ -1,14 +1,12 @@
 /** What the tests of `MemStateMachine`'s snapshots share. */
 import { msgpackCodec } from '../../../src/codec/msgpack-codec.ts';
-import type { Entry } from '../../../src/core/entry.ts';
-import { normalEntry } from '../../../src/core/entry.ts';
+import { type Entry, normalEntry } from '../../../src/core/entry.ts';
 import { logId } from '../../../src/core/ids.ts';
 import type { SnapshotMeta } from '../../../src/core/message.ts';
 import type { Timers } from '../../../src/ports/clock.ts';
 import type { Codec } from '../../../src/ports/codec.ts';
 import type { StateMachine, StateSnapshot } from '../../../src/ports/state-machine.ts';
-import type { MemStateMachineOptions } from '../../../src/storage/memory/index.ts';
-import { MemStateMachine } from '../../../src/storage/memory/index.ts';
+import { MemStateMachine, type MemStateMachineOptions } from '../../../src/storage/memory/index.ts';
 import { systemTimers } from '../../../src/system/system-ports.ts';
 
 export type Request = readonly [key: unknown, value: unknown];

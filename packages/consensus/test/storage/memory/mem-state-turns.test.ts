@@ -2,8 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { FakeTime } from '../../support/fake-time.ts';
-import type { Options, Taken } from './mem-state-support.ts';
-import { busyTimers, filledMap, open, openMap, restore, take } from './mem-state-support.ts';
+import { busyTimers, filledMap, type Options, open, openMap, restore, type Taken, take } from './mem-state-support.ts';
 
 const KEYS = 50_000;
 const PIECE_BYTES = 64 * 1024;

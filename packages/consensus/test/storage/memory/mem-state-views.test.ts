@@ -3,8 +3,7 @@ import { describe, test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import fc from 'fast-check';
 import type { MemStateMachine } from '../../../src/storage/memory/index.ts';
-import type { Options, Request } from './mem-state-support.ts';
-import { busyTimers, collect, open, put, restore } from './mem-state-support.ts';
+import { busyTimers, collect, type Options, open, put, type Request, restore } from './mem-state-support.ts';
 
 /** What a request does with a key: `null` takes it away. */
 type Change = readonly [key: number, number: number | null];

@@ -4,8 +4,19 @@ import { setImmediate } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { MemStateMachine } from '../../../src/storage/memory/index.ts';
-import type { MapMachine, Options } from './mem-state-support.ts';
-import { busyTimers, collect, filledMap, metaOf, open, openMap, put, restore, take } from './mem-state-support.ts';
+import {
+  busyTimers,
+  collect,
+  filledMap,
+  type MapMachine,
+  metaOf,
+  type Options,
+  open,
+  openMap,
+  put,
+  restore,
+  take,
+} from './mem-state-support.ts';
 
 /** So many primitive values are copied in more than one piece. */
 const LARGE = 200_000;

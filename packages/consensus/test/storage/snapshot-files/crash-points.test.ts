@@ -1,8 +1,7 @@
 /** A store whose disk stops or fails at every single operation of its life. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { DiskOperation } from '../../../../testing/src/simulated/disk/disk-faults.ts';
-import { systemError } from '../../../../testing/src/simulated/disk/disk-faults.ts';
+import { type DiskOperation, systemError } from '../../../../testing/src/simulated/disk/disk-faults.ts';
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import type { Random } from '../../../src/ports/random.ts';
 import { SeededRandom } from '../../support/fake-ports.ts';

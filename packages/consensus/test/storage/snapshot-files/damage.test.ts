@@ -10,8 +10,11 @@ import {
 } from '../../../../testing/src/conformance/snapshot-store-world.ts';
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import { CorruptionError } from '../../../src/errors.ts';
-import type { FileSnapshotStore } from '../../../src/storage/snapshot-files/index.ts';
-import { listSnapshotFiles, verifySnapshotFile } from '../../../src/storage/snapshot-files/index.ts';
+import {
+  type FileSnapshotStore,
+  listSnapshotFiles,
+  verifySnapshotFile,
+} from '../../../src/storage/snapshot-files/index.ts';
 import {
   BLOCK_BYTES,
   complete,

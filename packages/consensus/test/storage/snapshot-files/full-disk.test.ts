@@ -2,8 +2,11 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CODEC_ID, expectLatest } from '../../../../testing/src/conformance/snapshot-store-world.ts';
-import type { DiskFaults, DiskOperation } from '../../../../testing/src/simulated/disk/disk-faults.ts';
-import { systemError } from '../../../../testing/src/simulated/disk/disk-faults.ts';
+import {
+  type DiskFaults,
+  type DiskOperation,
+  systemError,
+} from '../../../../testing/src/simulated/disk/disk-faults.ts';
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import type { FileSystem } from '../../../src/ports/file-system.ts';
 import { FileSnapshotStore } from '../../../src/storage/snapshot-files/index.ts';

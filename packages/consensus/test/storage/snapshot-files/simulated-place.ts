@@ -8,8 +8,7 @@ import type {
 } from '../../../../testing/src/conformance/snapshot-store-world.ts';
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import type { SnapshotStore } from '../../../src/ports/snapshot-store.ts';
-import type { FileSnapshotStoreOptions } from '../../../src/storage/snapshot-files/index.ts';
-import { FileSnapshotStore } from '../../../src/storage/snapshot-files/index.ts';
+import { FileSnapshotStore, type FileSnapshotStoreOptions } from '../../../src/storage/snapshot-files/index.ts';
 import { SeededRandom } from '../../support/fake-ports.ts';
 import { DIRECTORY } from './snapshot-disk.ts';
 

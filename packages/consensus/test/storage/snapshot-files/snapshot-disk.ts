@@ -1,7 +1,10 @@
 /** A FileSnapshotStore over a simulated disk, and what is done to both. */
 import assert from 'node:assert/strict';
-import type { SampleSnapshot } from '../../../../testing/src/conformance/snapshot-store-world.ts';
-import { CODEC_ID, sampleSnapshot } from '../../../../testing/src/conformance/snapshot-store-world.ts';
+import {
+  CODEC_ID,
+  type SampleSnapshot,
+  sampleSnapshot,
+} from '../../../../testing/src/conformance/snapshot-store-world.ts';
 import type { DiskFault, DiskFaults, DiskOperation } from '../../../../testing/src/simulated/disk/disk-faults.ts';
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import { ConsensusError } from '../../../src/errors.ts';

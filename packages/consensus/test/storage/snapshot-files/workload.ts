@@ -1,12 +1,12 @@
 /** What a store goes through in its life, on a disk that fails or stops somewhere on the way. */
 import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
-import type { SampleSnapshot } from '../../../../testing/src/conformance/snapshot-store-world.ts';
 import {
   CODEC_ID,
   collect,
   expectBytes,
   expectLatest,
+  type SampleSnapshot,
 } from '../../../../testing/src/conformance/snapshot-store-world.ts';
 import type { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import type { StoredSnapshot } from '../../../src/ports/snapshot-store.ts';

@@ -3,8 +3,7 @@ import type { Model, Precision } from '../model.ts';
 import type { Operation } from '../operation.ts';
 import { itemsOf } from '../search/item.ts';
 import type { SearchLimits } from '../search/limits.ts';
-import type { SearchResult } from '../search/search.ts';
-import { searchOrder } from '../search/search.ts';
+import { type SearchResult, searchOrder } from '../search/search.ts';
 import { leadsTo } from './leads-to.ts';
 
 /** How the steps for one question relate to those for all: a question that is too hard must not use them up. */

@@ -1,11 +1,9 @@
 /** Finds out which operations of a violation a person should look at, and how far an order of them comes. */
 import type { Model, Partition } from '../model.ts';
 import type { Operation } from '../operation.ts';
-import type { Item } from '../search/item.ts';
-import { itemsOf } from '../search/item.ts';
+import { type Item, itemsOf } from '../search/item.ts';
 import { searchOrder } from '../search/search.ts';
-import type { Blocked, Conflict, ConflictOptions } from './conflict.ts';
-import { ConflictWindow } from './conflict.ts';
+import { type Blocked, type Conflict, type ConflictOptions, ConflictWindow } from './conflict.ts';
 import { leadsTo } from './leads-to.ts';
 import type { ShownOperation, ShownStep, ShownViolation } from './violation.ts';
 

@@ -1,11 +1,8 @@
 /** One value that is read, written, and replaced only if it is the expected one. */
-import type { Model, Precision } from '../model.ts';
-import { accepted, REFUSED } from '../model.ts';
+import { accepted, type Model, type Precision, REFUSED } from '../model.ts';
 import type { Operation } from '../operation.ts';
-import type { RegisterInput } from './register.ts';
-import { describeRegister } from './register.ts';
-import type { Scalar } from './scalar.ts';
-import { describeScalar, heldValue, mergeUnseen } from './scalar.ts';
+import { describeRegister, type RegisterInput } from './register.ts';
+import { describeScalar, heldValue, mergeUnseen, type Scalar } from './scalar.ts';
 
 /** Reads, writes, or replaces the value if it is `from`. */
 export type CasRegisterInput = RegisterInput | { readonly type: 'cas'; readonly from: Scalar; readonly to: Scalar };

@@ -1,6 +1,5 @@
 /** A number that is added to. Finds additions that were lost or done twice. */
-import type { Model } from '../model.ts';
-import { accepted, REFUSED } from '../model.ts';
+import { accepted, type Model, REFUSED } from '../model.ts';
 
 /** Reads the counter, or adds to it. */
 export type CounterInput = { readonly type: 'get' } | { readonly type: 'add'; readonly amount: number };

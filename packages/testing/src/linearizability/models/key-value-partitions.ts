@@ -1,6 +1,5 @@
 /** Splits the history of a store: by key where that says everything, and by what lists can see together where not. */
-import type { Partition } from '../model.ts';
-import { groupByKey } from '../model.ts';
+import { groupByKey, type Partition } from '../model.ts';
 import type { Operation } from '../operation.ts';
 import type { KeyValueInput, KeyValueOutput } from './key-value-operations.ts';
 import type { Scalar } from './scalar.ts';

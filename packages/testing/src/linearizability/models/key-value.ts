@@ -1,12 +1,10 @@
 /** A store of keys: read, written, deleted and replaced one at a time, and listed by prefix at one moment. */
-import type { HeldValue, Model, Precision } from '../model.ts';
-import { accepted, REFUSED } from '../model.ts';
+import { accepted, type HeldValue, type Model, type Precision, REFUSED } from '../model.ts';
 import type { Operation } from '../operation.ts';
 import { describeCasOutput } from './cas-register.ts';
 import type { KeyValueInput, KeyValueOutput, ListedEntries } from './key-value-operations.ts';
 import { partitionKeys, weakenLists } from './key-value-partitions.ts';
-import type { Scalar } from './scalar.ts';
-import { describeScalar, mergeUnseen } from './scalar.ts';
+import { describeScalar, mergeUnseen, type Scalar } from './scalar.ts';
 
 /** The keys that have a value. */
 export type KeyValueState = ReadonlyMap<string, Scalar>;

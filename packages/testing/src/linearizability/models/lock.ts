@@ -2,8 +2,7 @@
  * Locks that are leased: held by one owner until it is released or its time is over, with a fencing token that grows
  * with every grant. The time that counts is that of the service, which it tells with every answer.
  */
-import type { Model, Step } from '../model.ts';
-import { accepted, groupByKey, REFUSED } from '../model.ts';
+import { accepted, groupByKey, type Model, REFUSED, type Step } from '../model.ts';
 
 /** What clients of locks do. */
 export type LockInput =

@@ -1,9 +1,7 @@
 /** One value that is read and written. */
-import type { Model } from '../model.ts';
-import { accepted, REFUSED } from '../model.ts';
+import { accepted, type Model, REFUSED } from '../model.ts';
 import type { Operation } from '../operation.ts';
-import type { Scalar } from './scalar.ts';
-import { describeScalar, heldValue, mergeUnseen } from './scalar.ts';
+import { describeScalar, heldValue, mergeUnseen, type Scalar } from './scalar.ts';
 
 /** Reads or writes the value. */
 export type RegisterInput = { readonly type: 'read' } | { readonly type: 'write'; readonly value: Scalar };

@@ -1,7 +1,6 @@
 /** Draws a violation: a lane for each process, a bar for each operation, the order that comes farthest, what is stuck. */
 import type { ShownViolation } from '../explain/violation.ts';
-import type { Bar, Lane, Layout, Point } from './layout.ts';
-import { layOut } from './layout.ts';
+import { type Bar, type Lane, type Layout, layOut, type Point } from './layout.ts';
 import { escapeText, FONT_SIZE, pixels, shorten, widthOf } from './text.ts';
 
 const WIDTH = 1180;

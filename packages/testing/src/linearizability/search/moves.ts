@@ -1,7 +1,6 @@
 /** Where the search stands, and which parts of the state it goes on with. */
 import type { Target } from './open-operations.ts';
-import type { PartTable } from './part-table.ts';
-import { SEVERAL_PARTS } from './part-table.ts';
+import { type PartTable, SEVERAL_PARTS } from './part-table.ts';
 import type { Transitions } from './transitions.ts';
 
 /** Placing one operation. */

@@ -1,10 +1,8 @@
 /** Which open operations are worth placing next: those that what comes right after them depends on. */
 import type { Move, Position } from './moves.ts';
 import type { OpenClass, OpenOperations, Target } from './open-operations.ts';
-import type { PartTable } from './part-table.ts';
-import { SEVERAL_PARTS } from './part-table.ts';
-import type { Transitions } from './transitions.ts';
-import { NO_STATE } from './transitions.ts';
+import { type PartTable, SEVERAL_PARTS } from './part-table.ts';
+import { NO_STATE, type Transitions } from './transitions.ts';
 
 /**
  * Finds the open operations to try. In an order that takes as few of them as possible, each is followed, on its part of

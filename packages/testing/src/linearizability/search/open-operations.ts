@@ -9,10 +9,8 @@
  */
 import type { Model } from '../model.ts';
 import type { Item } from './item.ts';
-import type { PartTable } from './part-table.ts';
-import { SEVERAL_PARTS } from './part-table.ts';
-import type { Asked, Transitions } from './transitions.ts';
-import { NO_STATE } from './transitions.ts';
+import { type PartTable, SEVERAL_PARTS } from './part-table.ts';
+import { type Asked, NO_STATE, type Transitions } from './transitions.ts';
 
 /** Open operations that ask for the same. */
 export interface OpenClass<Input, Output> extends Asked<Input, Output> {

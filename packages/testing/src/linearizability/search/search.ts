@@ -8,19 +8,15 @@ import { DueList } from './due-list.ts';
 import { EventList } from './event-list.ts';
 import { Farthest } from './farthest.ts';
 import type { Item } from './item.ts';
-import type { LimitReached, SearchCost, SearchLimits } from './limits.ts';
-import { LimitError, limitReached } from './limits.ts';
+import { LimitError, type LimitReached, limitReached, type SearchCost, type SearchLimits } from './limits.ts';
 import { Lookahead } from './lookahead.ts';
-import type { Candidate, Move, Position } from './moves.ts';
-import { chooseParts } from './moves.ts';
+import { type Candidate, chooseParts, type Move, type Position } from './moves.ts';
 import { OpenMoves } from './open-moves.ts';
-import type { OpenClass, Target } from './open-operations.ts';
-import { OpenOperations } from './open-operations.ts';
+import { type OpenClass, OpenOperations, type Target } from './open-operations.ts';
 import { PartTable } from './part-table.ts';
 import { PlacedSet, wordOf } from './placed-set.ts';
 import { NO_STATE, Transitions } from './transitions.ts';
-import type { Configuration } from './visited.ts';
-import { Visited } from './visited.ts';
+import { type Configuration, Visited } from './visited.ts';
 
 export type SearchOutcome<Input, Output> =
   /** All required operations fit, in this order. */

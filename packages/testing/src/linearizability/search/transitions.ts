@@ -1,7 +1,6 @@
 /** The model behind small numbers: states and steps are computed once and compared as integers. */
 import type { Model } from '../model.ts';
-import type { SearchLimits } from './limits.ts';
-import { LimitError, limitReached } from './limits.ts';
+import { LimitError, limitReached, type SearchLimits } from './limits.ts';
 
 /** Stands for "it could not have answered so". */
 export const NO_STATE = -1;

@@ -2,8 +2,7 @@
 
 import type { SeededRandom } from '../../seeded-random.ts';
 import type { SimProcess } from '../time/sim-process.ts';
-import type { DiskFault, DiskFaults, DiskOperation } from './disk-faults.ts';
-import { systemError } from './disk-faults.ts';
+import { type DiskFault, type DiskFaults, type DiskOperation, systemError } from './disk-faults.ts';
 
 /** Operations that wait for the disk itself. */
 const DURABLE_OPERATIONS: ReadonlySet<DiskOperation['type']> = new Set(['commit', 'sync', 'sync-directory']);

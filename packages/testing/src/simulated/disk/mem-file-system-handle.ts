@@ -1,7 +1,6 @@
 /** One open file of a simulated file system. */
 import type { OpenFile } from 'zlayer-consensus/storage/snapshot-files';
-import type { DiskFault, DiskOperation } from './disk-faults.ts';
-import { systemError } from './disk-faults.ts';
+import { type DiskFault, type DiskOperation, systemError } from './disk-faults.ts';
 import type { MemFile } from './mem-file-system-tree.ts';
 
 /** The file system of a handle, as far as its handles need it. */

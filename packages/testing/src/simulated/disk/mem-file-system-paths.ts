@@ -1,6 +1,5 @@
 /** Finds files and directories of a simulated file system by their paths. */
-import type { DiskOperation } from './disk-faults.ts';
-import { systemError } from './disk-faults.ts';
+import { type DiskOperation, systemError } from './disk-faults.ts';
 import type { MemDirectory, MemFile, MemNode } from './mem-file-system-tree.ts';
 
 /** Where a name is, or would be. */

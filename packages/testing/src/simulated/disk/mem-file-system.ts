@@ -2,13 +2,10 @@
 
 import type { Random } from 'zlayer-consensus';
 import type { FileSystem, OpenFile } from 'zlayer-consensus/storage/snapshot-files';
-import type { DiskFault, DiskFaults, DiskOperation } from './disk-faults.ts';
-import { NO_DISK_FAULTS, systemError } from './disk-faults.ts';
-import type { MemHandleOwner } from './mem-file-system-handle.ts';
-import { MemHandle } from './mem-file-system-handle.ts';
+import { type DiskFault, type DiskFaults, type DiskOperation, NO_DISK_FAULTS, systemError } from './disk-faults.ts';
+import { MemHandle, type MemHandleOwner } from './mem-file-system-handle.ts';
 import { failure, findDirectory, findFile, findNode, findPlace, namesOf } from './mem-file-system-paths.ts';
-import type { MemNode } from './mem-file-system-tree.ts';
-import { MemDirectory, MemFile } from './mem-file-system-tree.ts';
+import { MemDirectory, MemFile, type MemNode } from './mem-file-system-tree.ts';
 
 export interface MemFileSystemOptions {
   /** Asked before each operation but `sizeBytes` and `close`. A delayed operation takes effect when its delay is over. */

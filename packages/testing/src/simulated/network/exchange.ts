@@ -1,6 +1,5 @@
 /** A question to another process and its answer, over a connection that may break on the way. */
-import type { NodeId } from 'zlayer-consensus';
-import { IndeterminateError, UnreachableError } from 'zlayer-consensus';
+import { IndeterminateError, type NodeId, UnreachableError } from 'zlayer-consensus';
 import type { SimEndpoint } from './sim-endpoint.ts';
 import type { LossReason, SimFabric } from './sim-fabric.ts';
 

@@ -1,15 +1,18 @@
 /** A line from one simulated node to another. */
 
-import type {
-  LocalIdentity,
-  Message,
-  Peer,
-  PeerConnection,
-  PeerEvents,
-  PeerRequest,
-  PeerResponse,
+import {
+  IndeterminateError,
+  type LocalIdentity,
+  type Message,
+  PayloadTooLargeError,
+  type Peer,
+  type PeerConnection,
+  type PeerEvents,
+  PeerRefusedError,
+  type PeerRequest,
+  type PeerResponse,
+  UnreachableError,
 } from 'zlayer-consensus';
-import { IndeterminateError, PayloadTooLargeError, PeerRefusedError, UnreachableError } from 'zlayer-consensus';
 import { encodeMessage, envelopeTo, MESSAGE_OVERHEAD_BYTES, toRemoteFailure } from 'zlayer-consensus/internal';
 import { machineAt } from './addresses.ts';
 import { exchange } from './exchange.ts';

@@ -2,8 +2,7 @@
 import type { Message, NodeId } from 'zlayer-consensus';
 import type { SeededRandom } from '../../seeded-random.ts';
 import type { Timeline } from '../time/timeline.ts';
-import type { Lane, LinkRule } from './link.ts';
-import { Link } from './link.ts';
+import { type Lane, Link, type LinkRule } from './link.ts';
 import type { SimEndpoint } from './sim-endpoint.ts';
 
 export interface SimFabricParts {

@@ -1,15 +1,16 @@
 /** The network port of one life of a simulated node. */
-import type {
-  HandshakeOptions,
-  InboundHandler,
-  Introduction,
-  Network,
-  NodeId,
-  Peer,
-  PeerConnection,
-  PeerEvents,
+import {
+  type HandshakeOptions,
+  type InboundHandler,
+  type Introduction,
+  type Network,
+  type NodeId,
+  type Peer,
+  type PeerConnection,
+  type PeerEvents,
+  PeerRefusedError,
+  UnreachableError,
 } from 'zlayer-consensus';
-import { PeerRefusedError, UnreachableError } from 'zlayer-consensus';
 import type { SimProcess } from '../time/sim-process.ts';
 import { machineAt } from './addresses.ts';
 import { exchange } from './exchange.ts';

@@ -3,8 +3,7 @@
  * that are due, then what waits in the sockets and of the disk, then what was put off to the end of the turn.
  */
 import type { Clock, TimerHandle, Timers } from 'zlayer-consensus';
-import type { Runnable, Timeline } from './timeline.ts';
-import { roundUp } from './timeline.ts';
+import { type Runnable, roundUp, type Timeline } from './timeline.ts';
 
 /** The wall clock of a node whose clock is right, when the simulation starts. */
 const WALL_START_MS = 1_700_000_000_000;

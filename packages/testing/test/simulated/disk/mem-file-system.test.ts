@@ -3,8 +3,12 @@ import { describe, test } from 'node:test';
 import type { OpenFile } from '../../../../consensus/src/ports/file-system.ts';
 import { SeededRandom } from '../../../../consensus/test/support/fake-ports.ts';
 import { bytes, fileSystemCases } from '../../../../consensus/test/system/file-system-contract.ts';
-import type { DiskFault, DiskFaults, DiskOperation } from '../../../src/simulated/disk/disk-faults.ts';
-import { systemError } from '../../../src/simulated/disk/disk-faults.ts';
+import {
+  type DiskFault,
+  type DiskFaults,
+  type DiskOperation,
+  systemError,
+} from '../../../src/simulated/disk/disk-faults.ts';
 import { MemFileSystem } from '../../../src/simulated/disk/mem-file-system.ts';
 
 const SECTOR = 512;
