@@ -6,79 +6,34 @@ const folder = (name) => `${source}${name}/`;
 
 // What applications import, and what only the packages of this repository do.
 const entryPoints =
-  '^packages/[^/]+/src/(index|(client|core|raft|offline|operations)/index|(storage|network)/[^/]+/index)\\.ts$';
+  '^packages/[^/]+/src/(index|(client|core|node|offline|telemetry)/index|(storage|network)/[^/]+/index)\\.ts$';
 const internal = `${source}internal\\.ts$`;
 
 // Plain functions that a published package needs, and the tools as well.
 const shared = '^packages/testing/src/(seeded-random|linearizability/render/text)\\.ts$';
 
 // The part of core that all may know at run time too: plain data and its factories. Of the rest, only types.
-const coreData = `${source}core/(ids|frozen|entry|hard-state|message|input|effect|options|refusal|membership/membership)\\.ts$`;
+const coreData = `${source}core/(ids|frozen|entry|hard-state|message|input|effect|options|rejection|membership/membership)\\.ts$`;
 
-const errors = `${source}error(s|-codes)\\.ts$`;
 const config = `${source}config\\.ts$`;
-const [core, ports, codec, system] = ['core', 'ports', 'codec', 'system'].map(folder);
-const [group, runtime, session, raft, node] = ['group', 'runtime', 'session', 'raft', 'node'].map(folder);
+const [core, base, ports, codec, system] = ['core', 'base', 'ports', 'codec', 'system'].map(folder);
+const [storage, network, offline] = ['storage', 'network', 'offline'].map(folder);
+const middle = folder('(apply|snapshot|engine|rpc|cluster|client|node|telemetry)');
 
 const layers = [
   { name: 'core', from: core, mayImport: [core] },
-  { name: 'errors', from: errors, mayImport: [core, errors], coreTypesOnly: true },
-  { name: 'ports', from: ports, mayImport: [core, errors, ports], coreTypesOnly: true },
-  { name: 'codec', from: codec, mayImport: [core, errors, ports, codec], coreTypesOnly: true },
-  { name: 'system', from: system, mayImport: [errors, ports, system] },
-  { name: 'config', from: config, mayImport: [errors, ports] },
-  { name: 'group', from: group, mayImport: [core, errors, config, ports, codec, group] },
-  { name: 'session', from: session, mayImport: [core, errors, ports, codec, group, session], coreTypesOnly: true },
-  { name: 'runtime', from: runtime, mayImport: [core, errors, config, ports, codec, group, runtime] },
+  { name: 'base', from: base, mayImport: [core, base, ports], coreTypesOnly: true },
+  { name: 'ports', from: ports, mayImport: [core, base, ports], coreTypesOnly: true },
+  { name: 'codec', from: codec, mayImport: [core, base, ports, codec], coreTypesOnly: true },
+  { name: 'system', from: system, mayImport: [base, ports, system] },
+  { name: 'config', from: config, mayImport: [base, ports] },
+  { name: 'storage', from: storage, mayImport: [core, base, ports, codec, system, storage], coreTypesOnly: true },
+  { name: 'network', from: network, mayImport: [core, base, ports, codec, system, network], coreTypesOnly: true },
+  { name: 'middle', from: middle, mayImport: [core, base, config, ports, codec, system, storage, network, middle] },
   {
-    name: 'raft',
-    from: raft,
-    mayImport: [core, errors, config, ports, codec, system, group, runtime, raft],
-    coreTypesOnly: true,
-  },
-  {
-    name: 'node',
-    from: node,
-    // One adapter, as the default of an optional part: whoever names no snapshot store gets the one that keeps them in
-    // memory.
-    mayImport: [
-      ...[core, errors, config, ports, codec, group, runtime, session, raft, node],
-      `${source}storage/memory/mem-snapshot-store\\.ts$`,
-    ],
-    coreTypesOnly: true,
-  },
-  {
-    name: 'adapters',
-    from: `${source}(storage|network)/(?!durable/)([^/]+)/`,
-    mayImport: [core, errors, ports, codec, system, `${source}$1/$2/`],
-    coreTypesOnly: true,
-  },
-  // The stores of a node in one directory, and what looks after such directories.
-  {
-    name: 'durable',
-    from: `${source}(storage/durable|offline)/`,
-    mayImport: [
-      ...[core, errors, ports, codec, system, `${source}load-lmdb\\.ts$`],
-      ...['storage/durable', 'storage/log-files', 'storage/snapshot-files', 'offline'].map(folder),
-    ],
-    coreTypesOnly: true,
-  },
-  {
-    name: 'operations',
-    from: folder('operations'),
-    mayImport: [
-      ...[core, errors, config, ports, codec, system, runtime, raft, node],
-      ...['network/http', 'operations'].map(folder),
-    ],
-    coreTypesOnly: true,
-  },
-  {
-    name: 'client',
-    from: folder('client'),
-    mayImport: [
-      ...[core, errors, config, ports, codec, system, group, runtime, session, raft, node],
-      ...['network/http', 'client'].map(folder),
-    ],
+    name: 'offline',
+    from: offline,
+    mayImport: [core, base, ports, codec, system, storage, offline, `${source}load-lmdb\\.ts$`],
     coreTypesOnly: true,
   },
   { name: 'cli', from: folder('cli'), mayImport: [entryPoints, system, folder('offline'), folder('cli')] },

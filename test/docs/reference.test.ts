@@ -2,10 +2,10 @@ import assert from 'node:assert/strict';
 import { globSync } from 'node:fs';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { ERROR_CODES } from '../../packages/consensus/src/base/error-codes.ts';
 import { DEFAULT_CONFIG } from '../../packages/consensus/src/config.ts';
-import { ERROR_CODES } from '../../packages/consensus/src/error-codes.ts';
-import { HEALTH_CODES } from '../../packages/consensus/src/runtime/report/health-reason.ts';
 import { startNode } from '../../packages/consensus/src/start-node.ts';
+import { HEALTH_CODES } from '../../packages/consensus/src/telemetry/health-reason.ts';
 import { ENTRY_POINTS } from './entry-points.ts';
 import { findSections, readRepositoryFile } from './markdown.ts';
 
@@ -29,7 +29,9 @@ describe('docs/ERRORS.md', () => {
   }
 
   test('names only error classes that exist', async () => {
-    const errors = new Map<string, unknown>(Object.entries(await import('../../packages/consensus/src/errors.ts')));
+    const errors = new Map<string, unknown>(
+      Object.entries(await import('../../packages/consensus/src/base/errors.ts')),
+    );
     for (const { heading, text } of sections) {
       const name = /Class: `(\w+)`/.exec(text)?.[1] ?? '';
       assert.equal(typeof errors.get(name), 'function', `${heading}: ${name}`);

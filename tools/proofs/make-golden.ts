@@ -6,7 +6,7 @@
  */
 import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { SEALED_FORMATS } from '../../packages/consensus/src/codec/sealed-bytes.ts';
+import { SEALED_FORMATS } from '../../packages/consensus/src/codec/checksummed-bytes.ts';
 import { dataPath, expectedPath, GOLDEN_STORES } from '../../packages/consensus/test/golden/golden-stores.ts';
 
 /** Of a running process; made anew whenever it is needed. */

@@ -1,6 +1,7 @@
 /** What a run is made of, besides faults: drawn from the seed, so that many seeds see many kinds of cluster. */
+
+import type { AutopilotOptions } from '../../packages/consensus/src/cluster/autopilot.ts';
 import type { ConsensusConfig } from '../../packages/consensus/src/config.ts';
-import type { AutopilotOptions } from '../../packages/consensus/src/node/autopilot/autopilot.ts';
 import type { SeededRandom } from '../../packages/testing/src/seeded-random.ts';
 
 /** What was drawn for a run, or given. */

@@ -1,7 +1,7 @@
 /** The configuration of a node: defaults, and one check of the whole. */
 
-import { ConfigError, type ConfigProblem } from './errors.ts';
-import { type Check, flag, positiveInteger } from './ports/field-checks.ts';
+import { ConfigError, type ConfigProblem } from './base/errors.ts';
+import { type Check, flag, positiveInteger } from './base/field-checks.ts';
 
 /** Times are in ms, sizes in bytes. See docs/CONFIGURATION.md for how to tune each field. */
 export interface ConsensusConfig {

@@ -4,21 +4,11 @@
  * @module zlayer-consensus
  */
 
-export { msgpackCodec } from './codec/msgpack-codec.ts';
-export type { ConsensusConfig } from './config.ts';
-export { DEFAULT_CONFIG, resolveConfig } from './config.ts';
-export type { Entry, EntryKind } from './core/entry.ts';
-export type { HardState, LossMark } from './core/hard-state.ts';
-export type { LogId, LogIndex, NodeId, Term } from './core/ids.ts';
-export type { ProgressState } from './core/leader/progress.ts';
-export type { MembershipChange } from './core/membership/change.ts';
-export type { BasicNode, JsonValue, Membership, StoredMembership } from './core/membership/membership.ts';
-export type { Message, SnapshotMeta, SnapshotOffer } from './core/message.ts';
-export type { MembershipRefusal, TransferInProgress } from './core/refusal.ts';
-export type { RoleName } from './core/role/role.ts';
-export type { ErrorCode, Retry } from './error-codes.ts';
-export { ERROR_CODES } from './error-codes.ts';
-export type { ConfigProblem, LeaderNode, PeerRefusal, ThrownError } from './errors.ts';
+export type { AppliedRequest, ChangesOptions } from './apply/change-feed.ts';
+export type { CallOptions } from './base/call-options.ts';
+export type { ErrorCode, Retry } from './base/error-codes.ts';
+export { ERROR_CODES } from './base/error-codes.ts';
+export type { ConfigProblem, LeaderNode, PeerRefusal, ThrownError } from './base/errors.ts';
 export {
   AlreadyInitializedError,
   ApplyFailedError,
@@ -50,18 +40,33 @@ export {
   TransferError,
   UnauthenticatedError,
   UnreachableError,
-} from './errors.ts';
-export type { AppliedRequest, ChangesOptions } from './node/applied-requests.ts';
-export type { AutopilotOptions } from './node/autopilot/autopilot.ts';
-export { startAutopilot } from './node/autopilot/autopilot.ts';
-export type { AnswerCallsOptions, AskFunction } from './node/cluster-calls.ts';
+} from './base/errors.ts';
+export type { Session, SessionCallOptions, SessionOptions } from './client/session.ts';
+export type { FoundingOptions } from './cluster/auto-bootstrap.ts';
+export type { AutopilotOptions } from './cluster/autopilot.ts';
+export { startAutopilot } from './cluster/autopilot.ts';
+export type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from './cluster/members.ts';
+export { msgpackCodec } from './codec/msgpack-codec.ts';
+export type { ConsensusConfig } from './config.ts';
+export { DEFAULT_CONFIG, resolveConfig } from './config.ts';
+export type { Entry, EntryKind } from './core/entry.ts';
+export type { HardState, LossMark } from './core/hard-state.ts';
+export type { LogId, LogIndex, NodeId, Term } from './core/ids.ts';
+export type { ProgressState } from './core/leader/progress.ts';
+export type { MembershipChange } from './core/membership/change.ts';
+export type { BasicNode, JsonValue, Membership, StoredMembership } from './core/membership/membership.ts';
+export type { Message, SnapshotMeta, SnapshotOffer } from './core/message.ts';
+export type { MembershipRefusal, TransferInProgress } from './core/rejection.ts';
+export type { RoleName } from './core/role/role.ts';
+export type { StartProgress } from './engine/start-progress.ts';
 export type { BootstrapOptions, QueryFunction } from './node/consensus-node.ts';
 export { ConsensusNode } from './node/consensus-node.ts';
 export type { NodePorts } from './node/consensus-node-builder.ts';
 export { ConsensusNodeBuilder } from './node/consensus-node-builder.ts';
-export type { FoundingOptions } from './node/founding.ts';
-export type { ProposeOptions } from './node/proposer.ts';
-export type { ReadConsistency, ReadOptions } from './node/reader.ts';
+export type { Metric, Vote } from './node/metric.ts';
+export type { Raft } from './node/raft.ts';
+export type { ChangeMembershipOptions } from './node/raft-calls.ts';
+export type { Wait } from './node/wait.ts';
 export type { Clock, TimerHandle, Timers } from './ports/clock.ts';
 export type { Codec } from './ports/codec.ts';
 export type { DeepReadonly } from './ports/deep-readonly.ts';
@@ -110,23 +115,18 @@ export type {
   TakeRecords,
 } from './ports/state-machine.ts';
 export { IN_PLACE_FORMAT } from './ports/state-machine.ts';
-export type { CallOptions } from './raft/call-options.ts';
-export type { LeaderInfo } from './raft/leadership.ts';
-export type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from './raft/members.ts';
-export type { Metric, Vote } from './raft/metric.ts';
-export type { Raft } from './raft/raft.ts';
-export type { ChangeMembershipOptions } from './raft/raft-calls.ts';
-export type { Wait } from './raft/wait.ts';
-export type { RaftMetrics, ReplicationStatus } from './runtime/metrics.ts';
-export type { NodeEvent } from './runtime/report/events.ts';
-export type { HealthCode, HealthReason, NodeHealth } from './runtime/report/health-reason.ts';
-export { HEALTH_CODES, HEALTH_WARNINGS } from './runtime/report/health-reason.ts';
-export type { StartProgress } from './runtime/start/start-progress.ts';
-export type { Session, SessionCallOptions, SessionOptions } from './session/session.ts';
+export type { AnswerCallsOptions, AskFunction } from './rpc/cluster-calls.ts';
+export type { LeaderInfo } from './rpc/leadership.ts';
+export type { ProposeOptions } from './rpc/proposer.ts';
+export type { ReadConsistency, ReadOptions } from './rpc/reader.ts';
 export type { CommonNodeOptions, NodeOptions, StateElsewhere, StateInMemory } from './start-node.ts';
 export { startNode } from './start-node.ts';
-export type { DurableStorage, DurableStorageOptions } from './storage/durable/open-durable-storage.ts';
-export { openDurableStorage } from './storage/durable/open-durable-storage.ts';
+export type { DurableStorage, DurableStorageOptions } from './storage/open-durable-storage.ts';
+export { openDurableStorage } from './storage/open-durable-storage.ts';
 export { consoleLogger } from './system/console-logger.ts';
 export type { LockOptions } from './system/directory-lock.ts';
 export { stopOnSignals } from './system/stop-on-signals.ts';
+export type { NodeEvent } from './telemetry/events.ts';
+export type { HealthCode, HealthReason, NodeHealth } from './telemetry/health-reason.ts';
+export { HEALTH_CODES, HEALTH_WARNINGS } from './telemetry/health-reason.ts';
+export type { RaftMetrics, ReplicationStatus } from './telemetry/metrics.ts';

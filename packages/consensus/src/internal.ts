@@ -5,35 +5,36 @@
  * @module zlayer-consensus/internal
  * @internal
  */
+
+export { NO_FAILED_ENTRIES, withFailedEntry } from './apply/failed-entries.ts';
+export { describeValue } from './base/errors.ts';
+export type { OptionNames } from './base/option-names.ts';
+export { checkOptionNames } from './base/option-names.ts';
+export { whenAborted } from './base/when-aborted.ts';
 export { decodeAppliedState, encodeAppliedState } from './codec/applied-state-bytes.ts';
 export { ByteReader } from './codec/byte-reader.ts';
 export { ByteWriter, putU32 } from './codec/byte-writer.ts';
+export { hex } from './codec/checksummed-bytes.ts';
 export { crcIn, crcOf } from './codec/crc.ts';
-export { NO_FAILED_ENTRIES, withFailedEntry } from './codec/failed-entries.ts';
 export type { MakeError } from './codec/make-error.ts';
 export { corruptionErrorIn } from './codec/make-error.ts';
 export { encodeMessage } from './codec/message-bytes.ts';
 export { ValueCodec } from './codec/msgpack-codec.ts';
 export { encodeFrame } from './codec/peer-frame.ts';
-export { toRemoteFailure } from './codec/remote-error.ts';
-export { hex } from './codec/sealed-bytes.ts';
 export { COUNTER_MAX } from './core/ids.ts';
-export { describeValue } from './errors.ts';
-export { whenAborted } from './group/when-aborted.ts';
 export { recoveryIndex } from './offline/new-owner.ts';
 export { assertSynchronous } from './ports/apply-function.ts';
 export { entryFailure } from './ports/failed-request.ts';
 export { envelopeTo, MESSAGE_OVERHEAD_BYTES } from './ports/network.ts';
-export type { OptionNames } from './ports/option-names.ts';
-export { checkOptionNames } from './ports/option-names.ts';
 export { followsApplied } from './ports/state-machine.ts';
-export { DAMAGE_CURE } from './ports/storage-failure.ts';
-export { checkKeptFor, storeName } from './ports/store-identity.ts';
-export { decodeHighWaterMark, HIGH_WATER_NAME } from './storage/log-files/high-water-mark.ts';
-export { BATCH_HEAD_BYTES, batchesFrom, putEndMarker } from './storage/log-files/log-batch.ts';
+export { toRemoteFailure } from './rpc/remote-error.ts';
+export { DAMAGE_CURE } from './storage/storage-failure.ts';
+export { checkKeptFor, storeName } from './storage/store-identity.ts';
+export { decodeHighWaterMark, HIGH_WATER_NAME } from './storage/wal/high-water-mark.ts';
+export { BATCH_HEAD_BYTES, batchesFrom, putEndMarker } from './storage/wal/log-batch.ts';
 /** For the benchmarks, which run from source: no package needs its declarations. @internal */
-export { LogView } from './storage/log-files/log-view.ts';
-export { readSegmentHeader, SEGMENT_HEADER_BYTES } from './storage/log-files/segment-header.ts';
+export { LogView } from './storage/wal/log-view.ts';
+export { readSegmentHeader, SEGMENT_HEADER_BYTES } from './storage/wal/segment-header.ts';
 export type { DirectoryLock } from './system/directory-lock.ts';
 export { LOCK_OPTIONS, lockDirectory } from './system/directory-lock.ts';
 export { freeBytes } from './system/free-bytes.ts';

@@ -1,5 +1,5 @@
 /** The package that reads a state on the disk. It is loaded where there is one, as not everybody installs it. */
-import { StorageError } from './errors.ts';
+import { StorageError } from './base/errors.ts';
 
 export async function loadStateReader(): Promise<typeof import('zlayer-consensus-lmdb/internal')> {
   try {

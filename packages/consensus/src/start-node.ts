@@ -1,27 +1,27 @@
 /** Starts a typical node in one call. It uses only the builder, as an application could. */
 import type { SecureContextOptions } from 'node:tls';
+import { ConsensusError } from './base/errors.ts';
+import { checkOptionNames, type OptionNames } from './base/option-names.ts';
 import { ConsensusClient } from './client/consensus-client.ts';
+import { type AutopilotOptions, startAutopilot } from './cluster/autopilot.ts';
+import { joinCluster } from './cluster/join-cluster.ts';
 import type { ConsensusConfig } from './config.ts';
 import type { NodeId } from './core/ids.ts';
 import type { JsonValue } from './core/membership/membership.ts';
-import { ConsensusError } from './errors.ts';
 import { type AuthToken, HttpNetwork, type RaftService, raftService } from './network/http/index.ts';
 import { serveAlone } from './network/http/own-server.ts';
-import { type AutopilotOptions, startAutopilot } from './node/autopilot/autopilot.ts';
 import type { ConsensusNode } from './node/consensus-node.ts';
 import { ConsensusNodeBuilder } from './node/consensus-node-builder.ts';
-import { joinCluster } from './node/join-cluster.ts';
-import { mountedWith, type OperationsOptions, operationsService } from './operations/operations-service.ts';
-import { SecondServer } from './operations/second-server.ts';
 import type { Logger } from './ports/logger.ts';
 import type { NodeStorage } from './ports/node-storage.ts';
-import { checkOptionNames, type OptionNames } from './ports/option-names.ts';
 import type { StateMachine } from './ports/state-machine.ts';
-import { openDurableStorage } from './storage/durable/open-durable-storage.ts';
 import { MemStateMachine, type MemStateMachineOptions, MemStorage } from './storage/memory/index.ts';
+import { openDurableStorage } from './storage/open-durable-storage.ts';
 import { consoleLogger } from './system/console-logger.ts';
 import { LOCK_OPTIONS, type LockOptions } from './system/directory-lock.ts';
 import { stopOnSignals } from './system/stop-on-signals.ts';
+import { mountedWith, type OperationsOptions, operationsService } from './telemetry/operations-service.ts';
+import { SecondServer } from './telemetry/second-server.ts';
 
 /** The state is given by `initialState` and `apply`, or by a `stateMachine`. */
 export type NodeOptions<State, Request, Response> = CommonNodeOptions &

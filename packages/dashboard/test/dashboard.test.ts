@@ -8,7 +8,7 @@ import { type Browser, chromium, type Page } from 'playwright-core';
 import { type ConsensusNode, startNode } from 'zlayer-consensus';
 import { operationsService } from 'zlayer-consensus/operations';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
-import { clusterStatus } from '../../consensus/src/node/cluster-status.ts';
+import { clusterStatus } from '../../consensus/src/telemetry/cluster-status.ts';
 import { closeServer, listen } from '../../consensus/test/network/http/http-world.ts';
 import { buildPage, TARGET } from '../build-page.ts';
 

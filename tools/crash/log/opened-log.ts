@@ -1,5 +1,5 @@
 /** A durable log on real files, and what is in it. */
-import { FileLogStore } from '../../../packages/consensus/src/storage/log-files/file-log-store.ts';
+import { FileLogStore } from '../../../packages/consensus/src/storage/wal/file-log-store.ts';
 import { type FoundLog, LogModel, type OpenedLog } from '../../../packages/testing/src/conformance/log-model.ts';
 
 /** Small, so that many are begun and given back. */

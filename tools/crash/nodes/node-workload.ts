@@ -1,5 +1,5 @@
 /** A single voter takes proposals, builds snapshots and cuts its log until the process is killed. */
-import { IndeterminateError } from '../../../packages/consensus/src/errors.ts';
+import { IndeterminateError } from '../../../packages/consensus/src/base/errors.ts';
 import { MemHub } from '../../../packages/consensus/src/network/memory/index.ts';
 import type { Reporter } from '../support/reporter.ts';
 import { reportingFileSystem } from '../support/reporting-file-system.ts';

@@ -5,8 +5,8 @@ import type {
   SnapshotStore,
   SnapshotWriter,
 } from '../../../packages/consensus/src/ports/snapshot-store.ts';
-import { openDurableStorage } from '../../../packages/consensus/src/storage/durable/open-durable-storage.ts';
-import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshot-files/file-snapshot-store.ts';
+import { openDurableStorage } from '../../../packages/consensus/src/storage/open-durable-storage.ts';
+import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshots/file-snapshot-store.ts';
 import { LOG_IDENTITY } from '../../../packages/testing/src/conformance/place.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { Reporter } from '../support/reporter.ts';

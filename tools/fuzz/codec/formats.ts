@@ -1,4 +1,11 @@
 /** How the bytes of each recorded format are read, written and made whole again. */
+
+import type { ErrorCode } from '../../../packages/consensus/src/base/error-codes.ts';
+import { corruptionErrorIn } from '../../../packages/consensus/src/codec/make-error.ts';
+import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
+import { msgpackCodec } from '../../../packages/consensus/src/codec/msgpack-codec.ts';
+import { decodeEntries, encodeEntries } from '../../../packages/consensus/src/codec/record.ts';
+import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import {
   decodeEnvelope,
   decodeLocalIdentity,
@@ -8,15 +15,9 @@ import {
   encodeLocalIdentity,
   encodePeerRequest,
   encodePeerResponse,
-} from '../../../packages/consensus/src/codec/envelope-bytes.ts';
-import { decodeIntroduction, encodeIntroduction } from '../../../packages/consensus/src/codec/introduction-bytes.ts';
-import { corruptionErrorIn } from '../../../packages/consensus/src/codec/make-error.ts';
-import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
-import { msgpackCodec } from '../../../packages/consensus/src/codec/msgpack-codec.ts';
-import { decodeEntries, encodeEntries } from '../../../packages/consensus/src/codec/record.ts';
-import type { Message } from '../../../packages/consensus/src/core/message.ts';
-import type { ErrorCode } from '../../../packages/consensus/src/error-codes.ts';
-import { decodeChange, encodeChange } from '../../../packages/consensus/src/storage/log-files/log-change.ts';
+} from '../../../packages/consensus/src/rpc/envelope-bytes.ts';
+import { decodeIntroduction, encodeIntroduction } from '../../../packages/consensus/src/rpc/handshake-bytes.ts';
+import { decodeChange, encodeChange } from '../../../packages/consensus/src/storage/wal/log-change.ts';
 import { repairMessage, repairRecords, repairResponse, repairSealed } from '../mutation/repair.ts';
 import type { FormatName } from '../recording/recording.ts';
 

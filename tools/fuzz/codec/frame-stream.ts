@@ -1,5 +1,6 @@
 /** Frames one after the other, as a connection has them, cut into chunks anywhere. */
 
+import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import { decodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
 import {
   encodeFrame,
@@ -7,7 +8,6 @@ import {
   FrameReader,
   type FrameType,
 } from '../../../packages/consensus/src/codec/peer-frame.ts';
-import { ConsensusError } from '../../../packages/consensus/src/errors.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { mutateBytes } from '../mutation/mutate-bytes.ts';
 import { repairFrames } from '../mutation/repair.ts';

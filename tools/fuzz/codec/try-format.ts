@@ -2,7 +2,7 @@
  * What holds for all bytes of a format: they are refused with its error, or they are what their value is written as, so
  * that nothing in them was overlooked.
  */
-import { ConsensusError } from '../../../packages/consensus/src/errors.ts';
+import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import { Finding, type FrameOutcome } from '../run/target.ts';
 import type { Format } from './formats.ts';
 

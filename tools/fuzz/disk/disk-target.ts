@@ -2,8 +2,9 @@
  * Whole nodes that start with a damaged disk whose checksums are right: one either refuses it with an error that is
  * documented, or goes on, and then stops for no other reason than what it found there.
  */
+
+import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import { InvariantViolation } from '../../../packages/consensus/src/core/invariants.ts';
-import { ConsensusError } from '../../../packages/consensus/src/errors.ts';
 import { recordCluster } from '../recording/record-cluster.ts';
 import { SOME_CODEC } from '../recording/some-requests.ts';
 import { VirtualWorld } from '../recording/virtual-node.ts';

@@ -1,12 +1,9 @@
 /** Puts the checksums of a segment of a log right, in place, as far as its lengths make sense. */
 import { crc32 } from 'node:zlib';
 import { RECORD_HEADER_BYTES } from '../../../packages/consensus/src/codec/record.ts';
-import { BATCH_HEAD_BYTES, BATCH_KIND } from '../../../packages/consensus/src/storage/log-files/log-batch.ts';
-import { FRAME_HEADER_BYTES } from '../../../packages/consensus/src/storage/log-files/log-change.ts';
-import {
-  SEGMENT_HEADER_BYTES,
-  SUCCESSOR_AT,
-} from '../../../packages/consensus/src/storage/log-files/segment-header.ts';
+import { BATCH_HEAD_BYTES, BATCH_KIND } from '../../../packages/consensus/src/storage/wal/log-batch.ts';
+import { FRAME_HEADER_BYTES } from '../../../packages/consensus/src/storage/wal/log-change.ts';
+import { SEGMENT_HEADER_BYTES, SUCCESSOR_AT } from '../../../packages/consensus/src/storage/wal/segment-header.ts';
 import { putCrc, readU32 } from '../mutation/repair.ts';
 
 const HEADER_CRC_AT = 8;

@@ -4,7 +4,7 @@ import {
   BLOCK_HEAD_BYTES,
   HEADER_FIXED_BYTES,
   TRAILER_BYTES,
-} from '../../../packages/consensus/src/storage/snapshot-files/file-format.ts';
+} from '../../../packages/consensus/src/storage/snapshots/file-format.ts';
 import { putCrc, readU32, repairSealed } from '../mutation/repair.ts';
 
 const HEADER_CRC_AT = 8;

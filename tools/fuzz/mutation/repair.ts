@@ -1,7 +1,7 @@
 /** Puts checksums right, in place, so that what was damaged is looked at and not only refused. */
 import { crc32 } from 'node:zlib';
+import { SEAL_BYTES } from '../../../packages/consensus/src/codec/checksummed-bytes.ts';
 import { RECORD_HEADER_BYTES } from '../../../packages/consensus/src/codec/record.ts';
-import { SEAL_BYTES } from '../../../packages/consensus/src/codec/sealed-bytes.ts';
 
 const CRC_BYTES = 4;
 

@@ -1,11 +1,5 @@
 /** A network that writes down, as bytes, all that goes over another one. */
-import {
-  encodeEnvelope,
-  encodeLocalIdentity,
-  encodePeerRequest,
-  encodePeerResponse,
-} from '../../../packages/consensus/src/codec/envelope-bytes.ts';
-import { encodeIntroduction } from '../../../packages/consensus/src/codec/introduction-bytes.ts';
+
 import { encodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import type {
@@ -20,6 +14,13 @@ import type {
   PeerRequest,
   PeerResponse,
 } from '../../../packages/consensus/src/ports/network.ts';
+import {
+  encodeEnvelope,
+  encodeLocalIdentity,
+  encodePeerRequest,
+  encodePeerResponse,
+} from '../../../packages/consensus/src/rpc/envelope-bytes.ts';
+import { encodeIntroduction } from '../../../packages/consensus/src/rpc/handshake-bytes.ts';
 import type { Recording } from './recording.ts';
 
 export class RecordingNetwork implements Network {

@@ -1,8 +1,8 @@
 /** Bytes of real nodes, by their format: what fuzzed ones are made from. */
 
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
-import { BATCH_HEAD_BYTES } from '../../../packages/consensus/src/storage/log-files/log-batch.ts';
-import { framesOf } from '../../../packages/consensus/test/storage/log-files/segment-file.ts';
+import { BATCH_HEAD_BYTES } from '../../../packages/consensus/src/storage/wal/log-batch.ts';
+import { framesOf } from '../../../packages/consensus/test/storage/wal/segment-file.ts';
 import type { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-file-system.ts';
 
 /** What one node has on its disk. */

@@ -4,9 +4,9 @@ import type { ConsensusNode } from '../../../packages/consensus/src/node/consens
 import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
 import type { Codec } from '../../../packages/consensus/src/ports/codec.ts';
 import type { Network } from '../../../packages/consensus/src/ports/network.ts';
-import { FileLogStore } from '../../../packages/consensus/src/storage/log-files/file-log-store.ts';
 import { MemStateMachine } from '../../../packages/consensus/src/storage/memory/mem-state-machine.ts';
-import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshot-files/file-snapshot-store.ts';
+import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshots/file-snapshot-store.ts';
+import { FileLogStore } from '../../../packages/consensus/src/storage/wal/file-log-store.ts';
 import { HandMovedTime } from '../../../packages/testing/src/cluster/hand-moved-time.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-file-system.ts';

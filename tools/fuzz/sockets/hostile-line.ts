@@ -2,9 +2,9 @@
 import { once } from 'node:events';
 import { type ClientRequest, type IncomingMessage, request } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { decodeIntroduction } from '../../../packages/consensus/src/codec/introduction-bytes.ts';
 import { nodeHeaders, ROUTES, STREAM_PROTOCOL, toHeaders } from '../../../packages/consensus/src/network/http/wire.ts';
 import type { Envelope, Introduction } from '../../../packages/consensus/src/ports/network.ts';
+import { decodeIntroduction } from '../../../packages/consensus/src/rpc/handshake-bytes.ts';
 
 const PREFIX = '/raft';
 const MAX_FRAME_BYTES = 1024 * 1024;

@@ -1,5 +1,5 @@
 /** Three nodes over HTTP on this machine, with a client that knows what it wrote. */
-import { ConsensusError } from '../../../packages/consensus/src/errors.ts';
+import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import { startNode } from '../../../packages/consensus/src/start-node.ts';
 import { freeAddresses } from '../../shared/free-addresses.ts';

@@ -3,7 +3,7 @@ import type { Mutant } from '../mutant.ts';
 import { repeatedFaults } from '../repeated-faults.ts';
 
 const VOTE = 'packages/consensus/src/core/handler/vote.ts';
-const LIFT_TERM = 'packages/consensus/src/core/role/lift-term.ts';
+const LIFT_TERM = 'packages/consensus/src/core/role/bump-term.ts';
 
 export const ELECTION_MUTANTS: readonly Mutant[] = [
   {

@@ -1,7 +1,7 @@
 /** Bugs of what clients are told (§8). */
 import type { Mutant } from '../mutant.ts';
 
-const PROPOSALS = 'packages/consensus/src/group/proposals.ts';
+const PROPOSALS = 'packages/consensus/src/engine/proposals.ts';
 
 export const PROPOSAL_MUTANTS: readonly Mutant[] = [
   {
@@ -23,7 +23,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     origin: '§8; etcd #17332, where a timeout reads like a refusal',
     patches: [
       {
-        file: 'packages/consensus/src/group/calls.ts',
+        file: 'packages/consensus/src/engine/calls.ts',
         search: 'if (call?.mayBeDone === true)',
         replace: "if (call?.mayBeDone === true && call.awaited.countedAs !== 'request')",
       },
@@ -36,7 +36,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     origin: '§8; etcd #18424',
     patches: [
       {
-        file: 'packages/consensus/src/runtime/peers/forwarding.ts',
+        file: 'packages/consensus/src/rpc/forwarding.ts',
         search: 'await connection.request(asked, { signal }).catch((error: unknown) => {',
         replace:
           'await connection.request(asked, { signal }).catch(() => connection.request(asked, { signal }))' +
@@ -72,7 +72,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     origin: 'kin of etcd #13766, where one entry stopped all nodes that applied it',
     patches: [
       {
-        file: 'packages/consensus/src/runtime/runtime.ts',
+        file: 'packages/consensus/src/engine/runtime.ts',
         search: 'codec.check(peers.lines.requireFitting(payload));',
         replace: 'void [codec, peers.lines.requireFitting(payload)];',
       },
@@ -86,7 +86,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     origin: 'this library, had it no check of its own behind that of the network',
     patches: [
       {
-        file: 'packages/consensus/src/runtime/peers/inbound.ts',
+        file: 'packages/consensus/src/rpc/inbound.ts',
         search: "if (request.type !== 'snapshot' && !this.#membership.nodes.has(from)) {",
         replace: 'if (from === 0) {',
       },
@@ -100,7 +100,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     origin: 'this library, until requests counted from the call to the answer',
     patches: [
       {
-        file: 'packages/consensus/src/group/backlog.ts',
+        file: 'packages/consensus/src/engine/admission.ts',
         search: 'isTooLong ? tooLong(delayMs) : null',
         replace: 'null',
       },

@@ -125,7 +125,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     origin: 'the errors of fsync that PostgreSQL dropped until 2018; hashicorp/raft-wal pull 32',
     patches: [
       {
-        file: 'packages/consensus/src/storage/log-files/segment-writer.ts',
+        file: 'packages/consensus/src/storage/wal/segment-writer.ts',
         search: 'await segment.file.write(this.#offset, bytes);',
         replace: 'await segment.file.write(this.#offset, bytes).catch(() => undefined);',
       },

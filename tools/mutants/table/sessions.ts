@@ -1,8 +1,8 @@
 /** Bugs of client sessions, which apply a request twice, never, or answer it wrongly (thesis §6.3). */
 import type { Mutant } from '../mutant.ts';
 
-const STATE_MACHINE = 'packages/consensus/src/runtime/sessions/session-state-machine.ts';
-const TABLE = 'packages/consensus/src/runtime/sessions/session-table.ts';
+const STATE_MACHINE = 'packages/consensus/src/apply/session-state-machine.ts';
+const TABLE = 'packages/consensus/src/apply/session-table.ts';
 
 /** All clients have sessions, which last for most runs, and answers are lost often. */
 const options = { settings: { sessionTtlMs: 20_000 } } as const;
@@ -22,7 +22,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §6.3',
     patches: [
       {
-        file: 'packages/consensus/src/runtime/runtime.ts',
+        file: 'packages/consensus/src/engine/runtime.ts',
         search: 'new SessionStateMachine(given.stateMachine, codec);',
         replace: 'Object.assign(new SessionStateMachine(given.stateMachine, codec), { clock: given.clock });',
       },

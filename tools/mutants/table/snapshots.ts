@@ -109,7 +109,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §10.2.1 together with §7: a leader that writes while it replicates',
     patches: [
       {
-        file: 'packages/consensus/src/group/durable-gate.ts',
+        file: 'packages/consensus/src/engine/durable-gate.ts',
         search: '|| this.#safeIndex() >= index)',
         replace: '|| this.#safeIndex() >= Math.min(index, 0))',
       },
@@ -122,7 +122,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §10.2.1 together with a durable state machine (thesis §5.2)',
     patches: [
       {
-        file: 'packages/consensus/src/group/apply-queue.ts',
+        file: 'packages/consensus/src/apply/apply-queue.ts',
         search: 'Math.min(this.committedIndex, log.durableIndex)',
         replace: 'Math.max(this.committedIndex, log.durableIndex)',
       },

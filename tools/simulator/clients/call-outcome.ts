@@ -1,5 +1,5 @@
 /** What a client may conclude from an error. */
-import { ConsensusError } from '../../../packages/consensus/src/errors.ts';
+import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import type { CallOutcome } from '../observation/client-call.ts';
 
 export interface Failure {

@@ -1,7 +1,8 @@
 /** Makes the calls of clients, and keeps the book of them. */
+
+import { ApplyFailedError } from '../../../packages/consensus/src/base/errors.ts';
 import type { LogIndex } from '../../../packages/consensus/src/core/ids.ts';
-import { ApplyFailedError } from '../../../packages/consensus/src/errors.ts';
-import type { ReadOptions } from '../../../packages/consensus/src/node/reader.ts';
+import type { ReadOptions } from '../../../packages/consensus/src/rpc/reader.ts';
 import type { Timeline } from '../../../packages/testing/src/simulated/time/timeline.ts';
 import { type KvRequest, THREW } from '../kv/kv-types.ts';
 import type { CallInput, CallOutput, ReadLevel, SettledCall, StartedCall } from '../observation/client-call.ts';

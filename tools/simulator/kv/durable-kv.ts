@@ -1,11 +1,12 @@
 /** A state machine whose state survives a restart by itself: applied index and state are written together. */
+
+import { SnapshotError } from '../../../packages/consensus/src/base/errors.ts';
+import { hex } from '../../../packages/consensus/src/codec/checksummed-bytes.ts';
 import { crcOf } from '../../../packages/consensus/src/codec/crc.ts';
-import { hex } from '../../../packages/consensus/src/codec/sealed-bytes.ts';
 import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
 import { NO_LOG_ID } from '../../../packages/consensus/src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../../packages/consensus/src/core/membership/membership.ts';
 import type { SnapshotMeta } from '../../../packages/consensus/src/core/message.ts';
-import { SnapshotError } from '../../../packages/consensus/src/errors.ts';
 import type { Codec } from '../../../packages/consensus/src/ports/codec.ts';
 import { FailedRequest } from '../../../packages/consensus/src/ports/failed-request.ts';
 import type {

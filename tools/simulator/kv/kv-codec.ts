@@ -1,5 +1,5 @@
 /** Requests and responses as bytes. */
-import { SerializationError } from '../../../packages/consensus/src/errors.ts';
+import { SerializationError } from '../../../packages/consensus/src/base/errors.ts';
 import type { Codec } from '../../../packages/consensus/src/ports/codec.ts';
 import type { KvOperation, KvRequest, KvResponse } from './kv-types.ts';
 

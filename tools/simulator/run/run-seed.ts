@@ -1,6 +1,6 @@
 /** Runs one seed from its start to its end. */
 
-import { checkOptionNames, type OptionNames } from '../../../packages/consensus/src/ports/option-names.ts';
+import { checkOptionNames, type OptionNames } from '../../../packages/consensus/src/base/option-names.ts';
 import { violationText } from '../../../packages/testing/src/linearizability/render/violation-text.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { StandstillError } from '../../../packages/testing/src/simulated/time/timeline.ts';

@@ -1,5 +1,5 @@
 /** Calls of a node by somebody who is not a client: an operator, or the simulator itself. */
-import { ConsensusError } from '../../../packages/consensus/src/errors.ts';
+import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import type { KvNode, SimNode } from './sim-node.ts';
 
 export type NodeAnswer<T> =

@@ -2,10 +2,11 @@
  * A stranger that reaches the nodes without being one. It has heard what they say, and sends it again: as it was, much
  * later; or changed, under an id of its own; or it asks for what only members get, and hands in what no client wrote.
  */
+
+import { ProtocolError } from '../../../packages/consensus/src/base/errors.ts';
 import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
-import { ProtocolError } from '../../../packages/consensus/src/errors.ts';
 import type { PeerRequest } from '../../../packages/consensus/src/ports/network.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { messageOf, STRANGER, sendAs } from '../../../packages/testing/src/simulated/network/stranger.ts';

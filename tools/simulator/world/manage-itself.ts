@@ -1,7 +1,7 @@
 /** What the program of a node does whose cluster looks after its members by itself. */
-import { ConsensusError } from '../../../packages/consensus/src/errors.ts';
-import { type AutopilotOptions, startAutopilot } from '../../../packages/consensus/src/node/autopilot/autopilot.ts';
-import { type ClusterDoor, joinCluster } from '../../../packages/consensus/src/node/join-cluster.ts';
+import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
+import { type AutopilotOptions, startAutopilot } from '../../../packages/consensus/src/cluster/autopilot.ts';
+import { type ClusterDoor, joinCluster } from '../../../packages/consensus/src/cluster/join-cluster.ts';
 import { callNode } from './call-node.ts';
 import type { SimCluster } from './sim-cluster.ts';
 import type { KvNode, SimNode } from './sim-node.ts';

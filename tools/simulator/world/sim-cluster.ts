@@ -1,10 +1,10 @@
 /** All nodes of a run, with what lies between them and who watches them. */
 
+import { FatalError } from '../../../packages/consensus/src/base/errors.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import { InvariantViolation } from '../../../packages/consensus/src/core/invariants.ts';
 import type { Membership } from '../../../packages/consensus/src/core/membership/membership.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
-import { FatalError } from '../../../packages/consensus/src/errors.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { describeMessage } from '../../../packages/testing/src/simulated/network/describe-message.ts';
 import { SimFabric } from '../../../packages/testing/src/simulated/network/sim-fabric.ts';

@@ -1,12 +1,12 @@
 /** One node of a simulated cluster: a machine with a disk, on which a process runs or does not. */
 
+import { CorruptionError } from '../../../packages/consensus/src/base/errors.ts';
 import type { ConsensusConfig } from '../../../packages/consensus/src/config.ts';
 import type { LogId, NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Leader } from '../../../packages/consensus/src/core/leader/leader.ts';
 import type { Membership } from '../../../packages/consensus/src/core/membership/membership.ts';
 import type { CoreState } from '../../../packages/consensus/src/core/state.ts';
 import { Status } from '../../../packages/consensus/src/core/status.ts';
-import { CorruptionError } from '../../../packages/consensus/src/errors.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
 import type { LogStoreState } from '../../../packages/consensus/src/ports/log-store.ts';

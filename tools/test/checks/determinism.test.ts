@@ -71,13 +71,13 @@ describe('findDeterminismViolations', () => {
 
   for (const text of bannedInSource) {
     test(`bans outside core: ${text}`, () => {
-      assert.equal(countViolations('src/runtime/a.ts', text) >= 1, true);
+      assert.equal(countViolations('src/engine/a.ts', text) >= 1, true);
       assert.equal(countViolations('src/system/a.ts', text), 0);
     });
   }
 
   for (const text of allowedInSource) {
-    test(`allows outside core: ${text}`, () => assert.equal(countViolations('src/runtime/a.ts', text), 0));
+    test(`allows outside core: ${text}`, () => assert.equal(countViolations('src/engine/a.ts', text), 0));
   }
 
   test('holds what packages/ has to the same rules', () => {
@@ -93,10 +93,10 @@ describe('findDeterminismViolations', () => {
   });
 
   test('says where and what to do instead', () => {
-    const source = parseSource('src/runtime/a.ts', '/** Doc. */\nfunction f() {\n  return Date.now();\n}\n');
+    const source = parseSource('src/engine/a.ts', '/** Doc. */\nfunction f() {\n  return Date.now();\n}\n');
     assert.deepEqual(findDeterminismViolations(source), [
       {
-        path: 'src/runtime/a.ts',
+        path: 'src/engine/a.ts',
         line: 3,
         message: 'Date.now: time comes from the clock port, or into core as nowMs',
       },

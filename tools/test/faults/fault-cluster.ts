@@ -1,13 +1,13 @@
 /** Three whole nodes on one virtual clock, each with a disk that can fail, and an account of what they acknowledged. */
 import assert from 'node:assert/strict';
+import { ConsensusError, FatalError } from '../../../packages/consensus/src/base/errors.ts';
 import type { ConsensusConfig } from '../../../packages/consensus/src/config.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
-import { ConsensusError, FatalError } from '../../../packages/consensus/src/errors.ts';
 import { MemHub } from '../../../packages/consensus/src/network/memory/index.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
-import type { NodeEvent } from '../../../packages/consensus/src/runtime/report/events.ts';
 import { MemStateMachine } from '../../../packages/consensus/src/storage/memory/index.ts';
+import type { NodeEvent } from '../../../packages/consensus/src/telemetry/events.ts';
 import { type Watched, watch } from '../../../packages/consensus/test/support/fake-node.ts';
 import { FakeTime } from '../../../packages/consensus/test/support/fake-time.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';

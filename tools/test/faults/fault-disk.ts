@@ -1,11 +1,11 @@
 /** The disk of one node, which can be made to fail in every way a disk can. It outlives the node's processes. */
 import type { Timers } from '../../../packages/consensus/src/ports/clock.ts';
 import type { Random } from '../../../packages/consensus/src/ports/random.ts';
-import { FileLogStore } from '../../../packages/consensus/src/storage/log-files/file-log-store.ts';
-import { LogRecovery } from '../../../packages/consensus/src/storage/log-files/recover-log.ts';
-import { SPARE_NAME } from '../../../packages/consensus/src/storage/log-files/segment-names.ts';
-import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshot-files/file-snapshot-store.ts';
-import { damagedSegment } from '../../../packages/consensus/test/storage/log-files/damaged-segment.ts';
+import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshots/file-snapshot-store.ts';
+import { FileLogStore } from '../../../packages/consensus/src/storage/wal/file-log-store.ts';
+import { LogRecovery } from '../../../packages/consensus/src/storage/wal/recover-log.ts';
+import { SPARE_NAME } from '../../../packages/consensus/src/storage/wal/segment-names.ts';
+import { damagedSegment } from '../../../packages/consensus/test/storage/wal/damaged-segment.ts';
 import type { LogStoreDamage } from '../../../packages/testing/src/conformance/log-store-place.ts';
 import {
   type DiskFault,

@@ -1,7 +1,7 @@
 /** One fault, what is expected of the node that meets it, and what came of it. */
 import assert from 'node:assert/strict';
+import { FatalError } from '../../../packages/consensus/src/base/errors.ts';
 import type { ConsensusConfig } from '../../../packages/consensus/src/config.ts';
-import { FatalError } from '../../../packages/consensus/src/errors.ts';
 import { causesOf, FaultCluster, type FaultMember } from './fault-cluster.ts';
 
 export type FaultRole = 'leader' | 'follower';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { before, describe, test } from 'node:test';
+import { CorruptionError } from '../../../packages/consensus/src/base/errors.ts';
 import { MESSAGE_TYPES } from '../../../packages/consensus/src/codec/message-bytes.ts';
-import { CorruptionError } from '../../../packages/consensus/src/errors.ts';
 import { FORMATS } from '../../fuzz/codec/formats.ts';
 import { tryFormat } from '../../fuzz/codec/try-format.ts';
 import { repairSegment } from '../../fuzz/disk/repair-segment.ts';

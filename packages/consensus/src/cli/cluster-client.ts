@@ -4,8 +4,8 @@
  */
 import { readFile } from 'node:fs/promises';
 import { ConsensusError, ERROR_CODES, type ErrorCode, IndeterminateError } from '../index.ts';
-import type { ClusterStatus, StatusUpdate } from '../operations/index.ts';
 import { backgroundTimers, systemTimers } from '../system/system-ports.ts';
+import type { ClusterStatus, StatusUpdate } from '../telemetry/index.ts';
 import { type Arguments, type OptionSpec, UsageError } from './arguments.ts';
 import { askNode, type Certificates, type NodeRequest } from './ask-node.ts';
 

@@ -1,5 +1,5 @@
 /** A running cluster, for people. */
-import type { ClusterStatus, MemberStatus } from '../operations/index.ts';
+import type { ClusterStatus, MemberStatus } from '../telemetry/index.ts';
 import { countOf, countText, headedTable, indented } from './layout.ts';
 
 export function statusText(status: ClusterStatus): string {

@@ -1,10 +1,11 @@
 /** Fetches applied requests in pieces, from any node that answers. */
+
+import type { AppliedPiece } from '../apply/applied-requests.ts';
+import { ConsensusError } from '../base/errors.ts';
 import { decodeRecord } from '../codec/record.ts';
 import type { Entry } from '../core/entry.ts';
 import type { LogIndex } from '../core/ids.ts';
-import { ConsensusError } from '../errors.ts';
-import type { AppliedPiece } from '../runtime/apply/applied-requests.ts';
-import type { Asker } from './asker.ts';
+import type { Asker } from './retrying-client.ts';
 
 const NOTHING = new Uint8Array(0);
 

@@ -1,26 +1,27 @@
 /** The client for processes that are not members of the cluster. */
-import { encodeForSession } from '../codec/session-bytes.ts';
+
+import { type AppliedRequest, appliedRequests, type ChangesOptions } from '../apply/change-feed.ts';
+import { encodeForSession } from '../apply/session-bytes.ts';
+import { CALL_OPTIONS, type CallOptions, NO_OPTIONS, pendingOptions } from '../base/call-options.ts';
+import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from '../cluster/members.ts';
 import type { NodeId } from '../core/ids.ts';
-import type { PendingOptions } from '../group/calls.ts';
-import { type AppliedRequest, appliedRequests, type ChangesOptions } from '../node/applied-requests.ts';
-import type { ClusterStatus } from '../node/cluster-status.ts';
-import type { ReadOptions } from '../node/reader.ts';
-import { type ChangeArgs, type ChangeName, changeCall } from '../ports/change-call.ts';
-import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
+import type { PendingOptions } from '../engine/calls.ts';
+import type { ChangeMembershipOptions } from '../node/raft-calls.ts';
 import type { TraceCarrier, Tracing } from '../ports/tracing.ts';
-import { CALL_OPTIONS, type CallOptions, NO_OPTIONS, pendingOptions } from '../raft/call-options.ts';
-import type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from '../raft/members.ts';
-import type { ChangeMembershipOptions } from '../raft/raft-calls.ts';
+import { type ChangeArgs, type ChangeName, changeCall } from '../rpc/change-call.ts';
+import type { ReadOptions } from '../rpc/reader.ts';
+import type { ClusterStatus } from '../telemetry/cluster-status.ts';
+import { askNow, askPiece } from './changes.ts';
+import { type ClientOptions, type ClientParts, resolveClientOptions } from './options.ts';
+import { type Answered, Asker, closedError, type Freshness } from './retrying-client.ts';
 import {
   DEFAULT_SESSION_TTL_MS,
   SESSION_OPTIONS,
   Session,
   type SessionAnswer,
   type SessionOptions,
-} from '../session/session.ts';
-import { type Answered, Asker, closedError, type Freshness } from './asker.ts';
-import { askNow, askPiece } from './changes.ts';
-import { type ClientOptions, type ClientParts, resolveClientOptions } from './options.ts';
+} from './session.ts';
 
 /** The options of `ask`. */
 export interface AskOptions extends CallOptions {

@@ -3,8 +3,8 @@
  *
  * @module zlayer-consensus/client
  */
-export type { CallOptions } from '../raft/call-options.ts';
-export type { Freshness } from './asker.ts';
+export type { CallOptions } from '../base/call-options.ts';
 export type { AskOptions } from './consensus-client.ts';
 export { ConsensusClient } from './consensus-client.ts';
 export type { ClientOptions } from './options.ts';
+export type { Freshness } from './retrying-client.ts';

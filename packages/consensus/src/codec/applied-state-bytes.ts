@@ -1,8 +1,8 @@
 /** An on-disk state machine's position as bytes, stored beside its rows and at the start of its snapshots. */
 import type { AppliedState } from '../ports/state-machine.ts';
+import { beginSealed, openSealed, seal } from './checksummed-bytes.ts';
 import type { MakeError } from './make-error.ts';
 import { readStoredMembership, writeStoredMembership } from './membership-bytes.ts';
-import { beginSealed, openSealed, seal } from './sealed-bytes.ts';
 
 /** Equal states have equal bytes, on every node. The bytes belong to the caller. */
 export function encodeAppliedState({ lastApplied, lastTimeMs, membership }: AppliedState): Uint8Array {

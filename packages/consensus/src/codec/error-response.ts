@@ -1,5 +1,5 @@
 /** An `Error` that a state machine returned, as plain data. The stack is omitted, as it differs between nodes. */
-import { SerializationError } from '../errors.ts';
+import { SerializationError } from '../base/errors.ts';
 
 interface ErrorFields {
   readonly name: string;

@@ -1,5 +1,5 @@
 /** Which error bad bytes become: the same decoders read what peers sent and what the disk kept. */
-import { type ConsensusError, CorruptionError, ProtocolError } from '../errors.ts';
+import { type ConsensusError, CorruptionError, ProtocolError } from '../base/errors.ts';
 
 /** Makes the error for bytes that are not what they should be. */
 export type MakeError = (problem: string, cause?: unknown) => ConsensusError;

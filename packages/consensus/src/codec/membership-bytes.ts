@@ -7,9 +7,10 @@
  *   nodes: u32, each   id: u64 | addr | instanceId | metadata? as JSON text      ascending
  * ```
  */
+
+import { SerializationError } from '../base/errors.ts';
 import { isNodeId, type NodeId } from '../core/ids.ts';
 import type { BasicNode, JsonValue, Membership, StoredMembership } from '../core/membership/membership.ts';
-import { SerializationError } from '../errors.ts';
 import { ByteReader } from './byte-reader.ts';
 import { ByteWriter } from './byte-writer.ts';
 import type { MakeError } from './make-error.ts';

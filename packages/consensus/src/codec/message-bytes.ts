@@ -8,10 +8,10 @@ import { COUNTER_MAX, type LogId } from '../core/ids.ts';
 import type { AppendRequest, AppendResponse, HeartbeatRequest, Message, PreVoteResponse } from '../core/message.ts';
 import { type ByteReader, u32At } from './byte-reader.ts';
 import type { ByteWriter } from './byte-writer.ts';
+import { beginSealed, openSealed, SEAL_BYTES, seal } from './checksummed-bytes.ts';
 import { crcIn } from './crc.ts';
 import { type MakeError, protocolErrorIn } from './make-error.ts';
 import { crcOfRecords, decodeEntries, encodeEntries } from './record.ts';
-import { beginSealed, openSealed, SEAL_BYTES, seal } from './sealed-bytes.ts';
 
 /** A number is never reused. */
 export const MESSAGE_TYPES: Readonly<Record<Message['type'], number>> = {

@@ -1,5 +1,5 @@
 /** The default codec: for requests and responses that are plain data. */
-import { SerializationError } from '../errors.ts';
+import { SerializationError } from '../base/errors.ts';
 import type { Codec } from '../ports/codec.ts';
 import { ByteSlabs } from './byte-slabs.ts';
 import { errorOfFields, fieldsOfError } from './error-response.ts';

@@ -10,12 +10,12 @@
  *   20  body
  * ```
  */
-import { ProtocolError } from '../errors.ts';
+import { ProtocolError } from '../base/errors.ts';
 import { u32At } from './byte-reader.ts';
 import { putU32 } from './byte-writer.ts';
+import { hex } from './checksummed-bytes.ts';
 import { crcIn, crcOf } from './crc.ts';
 import { crcOfMessage } from './message-bytes.ts';
-import { hex } from './sealed-bytes.ts';
 
 /** The network adapter decides who sends which type. A number is never reused. */
 export const FRAME_TYPES = {

@@ -16,10 +16,10 @@ import { blankEntry, type Entry, type EntryKind, membershipEntry, normalEntry, p
 import { logId } from '../core/ids.ts';
 import { u32At } from './byte-reader.ts';
 import { putCounter, putU32 } from './byte-writer.ts';
+import { hex } from './checksummed-bytes.ts';
 import { crcIn, joinCrcs, noteCrc } from './crc.ts';
 import { corruptionErrorIn, type MakeError } from './make-error.ts';
 import { decodeMembership, encodeMembership } from './membership-bytes.ts';
-import { hex } from './sealed-bytes.ts';
 
 export const RECORD_HEADER_BYTES = 36;
 

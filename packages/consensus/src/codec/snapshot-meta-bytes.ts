@@ -3,9 +3,9 @@ import type { SnapshotMeta } from '../core/message.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { ByteReader } from './byte-reader.ts';
 import type { ByteWriter } from './byte-writer.ts';
+import { beginSealed, openSealed, seal } from './checksummed-bytes.ts';
 import { corruptionErrorIn } from './make-error.ts';
 import { readStoredMembership, writeStoredMembership } from './membership-bytes.ts';
-import { beginSealed, openSealed, seal } from './sealed-bytes.ts';
 
 const damaged = corruptionErrorIn('snapshot description');
 

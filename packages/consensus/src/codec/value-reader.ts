@@ -1,7 +1,7 @@
 /** Reads what `ValueWriter` wrote, and trusts nothing: what could not be written again is refused. */
 import { Buffer, isUtf8 } from 'node:buffer';
-import { SerializationError } from '../errors.ts';
-import { textIn } from './text-bytes.ts';
+import { SerializationError } from '../base/errors.ts';
+import { textIn } from './string-bytes.ts';
 import { EXT, MEMORY_TYPES, type ValueRules } from './value-format.ts';
 
 /** Names of fields up to this length are kept: most are met again and again. */

@@ -4,7 +4,7 @@ import type { HardState } from './hard-state.ts';
 import type { LogId, LogIndex, NodeId, Term } from './ids.ts';
 import type { StoredMembership } from './membership/membership.ts';
 import type { Message, SnapshotMeta } from './message.ts';
-import type { MembershipRefusal, ProposalRefusal, ReadRefusal, TransferRefusal } from './refusal.ts';
+import type { MembershipRefusal, ProposalRefusal, ReadRefusal, TransferRefusal } from './rejection.ts';
 import type { RoleName } from './role/role.ts';
 
 /** A message and its target. `replyId` is that of the request it answers, or 0. */

@@ -41,6 +41,6 @@ export type {
 } from './message.ts';
 export type { CoreOptions } from './options.ts';
 export { RaftCore } from './raft.ts';
-export type { MembershipRefusal, NotLeader, ProposalRefusal, ReadRefusal, TransferRefusal } from './refusal.ts';
+export type { MembershipRefusal, NotLeader, ProposalRefusal, ReadRefusal, TransferRefusal } from './rejection.ts';
 export type { Role, RoleName } from './role/role.ts';
 export type { CoreState, InitialState } from './state.ts';

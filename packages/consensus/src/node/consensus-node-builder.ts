@@ -2,6 +2,7 @@
 
 import type { ConsensusConfig } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
+import type { StartProgress } from '../engine/start-progress.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { Codec } from '../ports/codec.ts';
 import type { Logger } from '../ports/logger.ts';
@@ -10,10 +11,9 @@ import type { NodeStorage } from '../ports/node-storage.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { Random } from '../ports/random.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
-import { Raft } from '../raft/raft.ts';
-import { startRuntime } from '../raft/raft-options.ts';
-import type { StartProgress } from '../runtime/start/start-progress.ts';
 import { ConsensusNode } from './consensus-node.ts';
+import { Raft } from './raft.ts';
+import { startRuntime } from './raft-options.ts';
 
 /** The machine, as a node sees it; what is left out is the real one. */
 export interface NodePorts {

@@ -14,9 +14,9 @@
  * The frames come in this order. A file that ends without `end` was not finished.
  */
 
+import { beginSealed, openSealed, seal } from '../codec/checksummed-bytes.ts';
 import type { MakeError } from '../codec/make-error.ts';
 import { MAX_RECORD_BYTES } from '../codec/record.ts';
-import { beginSealed, openSealed, seal } from '../codec/sealed-bytes.ts';
 import { readStoredSnapshot, writeStoredSnapshot } from '../codec/snapshot-meta-bytes.ts';
 import { readHardState, readStoreIdentity, writeHardState, writeStoreIdentity } from '../codec/store-bytes.ts';
 import type { HardState } from '../core/hard-state.ts';

@@ -2,9 +2,9 @@
 
 import { stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { ConsensusError, CorruptionError, StorageError } from '../errors.ts';
-import { checkedFileSystem } from '../ports/checked-file-system.ts';
-import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
+import { ConsensusError, CorruptionError, StorageError } from '../base/errors.ts';
+import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { checkedFileSystem } from '../storage/checked-file-system.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import { systemClock, systemRandom } from '../system/system-ports.ts';
 import { type BackupReport, backupStorage } from './backup-storage.ts';

@@ -1,14 +1,14 @@
 /** Reads a backup from its beginning to its end, and trusts nothing in it. */
 
+import { CorruptionError, StorageError } from '../base/errors.ts';
+import { hex } from '../codec/checksummed-bytes.ts';
 import { crcOf } from '../codec/crc.ts';
 import type { MakeError } from '../codec/make-error.ts';
 import { decodeEntries } from '../codec/record.ts';
-import { hex } from '../codec/sealed-bytes.ts';
 import type { Entry } from '../core/entry.ts';
 import { type LogId, NO_LOG_ID } from '../core/ids.ts';
-import { CorruptionError, StorageError } from '../errors.ts';
 import type { FileSystem, OpenFile } from '../ports/file-system.ts';
-import { storageFailure } from '../ports/storage-failure.ts';
+import { storageFailure } from '../storage/storage-failure.ts';
 import { BACKUP_MAGIC, type BackupFrame, type BackupHeader, decodeFrame, FRAME_BYTES_MAX } from './backup-format.ts';
 import type { Work } from './work.ts';
 

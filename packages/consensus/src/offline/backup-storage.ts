@@ -1,14 +1,14 @@
 /** Makes a backup of a data directory. */
 
 import { dirname, resolve } from 'node:path';
+import { CorruptionError, StorageError } from '../base/errors.ts';
+import { checkOptionNames } from '../base/option-names.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
-import { CorruptionError, StorageError } from '../errors.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import { IN_PLACE_FORMAT } from '../ports/state-machine.ts';
-import { isMissing } from '../ports/storage-failure.ts';
-import { LogView } from '../storage/log-files/log-view.ts';
-import { openSnapshotFile } from '../storage/snapshot-files/snapshot-file.ts';
+import { openSnapshotFile } from '../storage/snapshots/snapshot-file.ts';
+import { isMissing } from '../storage/storage-failure.ts';
+import { LogView } from '../storage/wal/log-view.ts';
 import { isDirectoryInUse } from '../system/directory-lock.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import { systemClock } from '../system/system-ports.ts';

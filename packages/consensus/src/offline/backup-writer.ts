@@ -1,11 +1,11 @@
 /** Writes a backup under another name, and gives it its own when all of it is on the disk. */
 
 import { dirname } from 'node:path';
+import { StorageError } from '../base/errors.ts';
 import { crcOf } from '../codec/crc.ts';
 import type { LogIndex } from '../core/ids.ts';
-import { StorageError } from '../errors.ts';
 import type { FileSystem, OpenFile } from '../ports/file-system.ts';
-import { storageFailure } from '../ports/storage-failure.ts';
+import { storageFailure } from '../storage/storage-failure.ts';
 import { systemRandom } from '../system/system-ports.ts';
 import { BACKUP_MAGIC, type BackupFrame, type BackupHeader, encodeFrame } from './backup-format.ts';
 

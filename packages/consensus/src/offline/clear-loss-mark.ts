@@ -1,7 +1,7 @@
 /** `acceptLogLoss` for a stopped node. It needs access to the directory instead of a credential. */
-import { ProtocolError } from '../errors.ts';
-import { amendLog } from '../storage/log-files/amend-log.ts';
-import { LogView } from '../storage/log-files/log-view.ts';
+import { ProtocolError } from '../base/errors.ts';
+import { amendLog } from '../storage/wal/amend-log.ts';
+import { LogView } from '../storage/wal/log-view.ts';
 import { lockDirectory } from '../system/directory-lock.ts';
 import { findStorage } from './storage-paths.ts';
 

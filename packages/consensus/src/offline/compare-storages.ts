@@ -1,9 +1,10 @@
 /** Finds the survivor that holds the most, after a majority was lost for good. */
+
+import { ConsensusError, describeValue, IdentityError } from '../base/errors.ts';
+import { checkOptionNames } from '../base/option-names.ts';
 import { compareLogIds, type LogId } from '../core/ids.ts';
-import { ConsensusError, describeValue, IdentityError } from '../errors.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
-import { LogView } from '../storage/log-files/log-view.ts';
+import { LogView } from '../storage/wal/log-view.ts';
 import { isDirectoryInUse } from '../system/directory-lock.ts';
 import { checkStartable, chooseNewest } from './recover-quorum.ts';
 import { findStorage } from './storage-paths.ts';

@@ -1,10 +1,10 @@
 /** Fills a data directory from within: it may be a mount point or a link, and has its owner and mode. */
 import { rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { StorageError } from '../errors.ts';
+import { StorageError } from '../base/errors.ts';
 import type { FileSystem } from '../ports/file-system.ts';
-import { isMissing, storageFailure } from '../ports/storage-failure.ts';
-import { isHalfRestored, UNFINISHED_RESTORE } from '../storage/durable/unfinished-restore.ts';
+import { isMissing, storageFailure } from '../storage/storage-failure.ts';
+import { isHalfRestored, UNFINISHED_RESTORE } from '../storage/unfinished-restore.ts';
 import { lockDirectory } from '../system/directory-lock.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 

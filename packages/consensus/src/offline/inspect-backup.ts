@@ -1,8 +1,8 @@
 /** Shows what is in a backup, after it has read all of it. */
 
 import { resolve } from 'node:path';
+import { checkOptionNames } from '../base/option-names.ts';
 import { NO_MEMBERSHIP, type StoredMembership } from '../core/membership/membership.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import type { BackupHeader } from './backup-format.ts';
 import { BackupReader } from './backup-reader.ts';

@@ -1,12 +1,12 @@
 /** Shows what is in a data directory. */
 
+import { checkOptionNames } from '../base/option-names.ts';
 import type { Entry, EntryKind } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { Membership, StoredMembership } from '../core/membership/membership.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
-import { LogView } from '../storage/log-files/log-view.ts';
+import { LogView } from '../storage/wal/log-view.ts';
 import { isDirectoryInUse } from '../system/directory-lock.ts';
 import type { Finding } from './finding.ts';
 import { type RecoveryNote, readRecoveryNote } from './recovery-note.ts';

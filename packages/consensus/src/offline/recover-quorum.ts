@@ -1,14 +1,14 @@
 /** Makes a survivor go on alone, after a majority of the voters is lost for good. */
 
+import { CorruptionError, IdentityError, MembershipError } from '../base/errors.ts';
+import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import type { HardState } from '../core/hard-state.ts';
 import { COUNTER_MAX, type LogId, type LogIndex, type NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
-import { CorruptionError, IdentityError, MembershipError } from '../errors.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
-import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
-import { amendLog } from '../storage/log-files/amend-log.ts';
-import { LogView } from '../storage/log-files/log-view.ts';
-import type { LogWrite } from '../storage/log-files/log-writer.ts';
+import { amendLog } from '../storage/wal/amend-log.ts';
+import { LogView } from '../storage/wal/log-view.ts';
+import type { LogWrite } from '../storage/wal/log-writer.ts';
 import { isDirectoryInUse, lockDirectory } from '../system/directory-lock.ts';
 import { systemClock } from '../system/system-ports.ts';
 import { type Finding, findingText } from './finding.ts';

@@ -1,14 +1,14 @@
 /** Makes the data directory of a new cluster's first node out of a backup. */
 
 import { resolve } from 'node:path';
+import { IdentityError } from '../base/errors.ts';
+import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import { blankEntry, type Entry } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
-import { IdentityError } from '../errors.ts';
 import type { LogStore, StoreIdentity } from '../ports/log-store.ts';
-import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
 import type { SnapshotStore } from '../ports/snapshot-store.ts';
-import { openDurableStorage } from '../storage/durable/open-durable-storage.ts';
+import { openDurableStorage } from '../storage/open-durable-storage.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import { systemRandom } from '../system/system-ports.ts';
 import type { BackupHeader } from './backup-format.ts';

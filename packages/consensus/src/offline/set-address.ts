@@ -1,11 +1,11 @@
 /** Tells a stopped node where another member is now. */
 
+import { MembershipError } from '../base/errors.ts';
+import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { BasicNode } from '../core/membership/membership.ts';
-import { MembershipError } from '../errors.ts';
-import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
-import { readMovedMembers, writeMovedMembers } from '../storage/durable/moved-members-file.ts';
-import { LogView } from '../storage/log-files/log-view.ts';
+import { readMovedMembers, writeMovedMembers } from '../storage/moved-members-file.ts';
+import { LogView } from '../storage/wal/log-view.ts';
 import { lockDirectory } from '../system/directory-lock.ts';
 import { checkNode } from './new-owner.ts';
 import { findStorage } from './storage-paths.ts';

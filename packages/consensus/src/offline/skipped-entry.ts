@@ -1,9 +1,10 @@
 /** Leaves an entry out of a log: a blank one takes its place, so that all others keep theirs. */
+
+import { CorruptionError } from '../base/errors.ts';
 import { blankEntry, type Entry } from '../core/entry.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
-import { CorruptionError } from '../errors.ts';
-import type { LogView } from '../storage/log-files/log-view.ts';
-import type { LogWrite } from '../storage/log-files/log-writer.ts';
+import type { LogView } from '../storage/wal/log-view.ts';
+import type { LogWrite } from '../storage/wal/log-writer.ts';
 import { findingText } from './finding.ts';
 import type { StorageSurvey } from './survey.ts';
 import { walkLog } from './walk-log.ts';

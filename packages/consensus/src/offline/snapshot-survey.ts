@@ -1,12 +1,12 @@
 /** A look at the snapshot files. */
 
-import { CorruptionError } from '../errors.ts';
+import { CorruptionError } from '../base/errors.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
-import { isMissing } from '../ports/storage-failure.ts';
-import { checkKeptFor } from '../ports/store-identity.ts';
-import { listSnapshotFiles } from '../storage/snapshot-files/inspect-files.ts';
-import { openSnapshotFile, readChecked, type SnapshotFile } from '../storage/snapshot-files/snapshot-file.ts';
+import { listSnapshotFiles } from '../storage/snapshots/inspect-files.ts';
+import { openSnapshotFile, readChecked, type SnapshotFile } from '../storage/snapshots/snapshot-file.ts';
+import { isMissing } from '../storage/storage-failure.ts';
+import { checkKeptFor } from '../storage/store-identity.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import { type Finding, messageOf } from './finding.ts';
 import type { Work } from './work.ts';

@@ -1,6 +1,7 @@
 /** Backs up a running node again and again. */
+
+import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import type { Logger } from '../ports/logger.ts';
-import { checkOptionNames, type OptionNames } from '../ports/option-names.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import { systemClock, systemTimers } from '../system/system-ports.ts';

@@ -1,11 +1,11 @@
 /** A look at the state of an `LmdbStateMachine`, if there is one in the directory. */
 
 import { join } from 'node:path';
-import { CorruptionError } from '../errors.ts';
+import { CorruptionError } from '../base/errors.ts';
 import { loadStateReader } from '../load-lmdb.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
 import type { AppliedState } from '../ports/state-machine.ts';
-import { storageFailure } from '../ports/storage-failure.ts';
+import { storageFailure } from '../storage/storage-failure.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import type { Finding } from './finding.ts';
 import { isKeptFor } from './snapshot-survey.ts';

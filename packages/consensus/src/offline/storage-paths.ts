@@ -1,10 +1,10 @@
 /** Where the parts of a node's data are, as `openDurableStorage` lays them out. */
 
 import { join, resolve } from 'node:path';
-import { StorageError } from '../errors.ts';
-import { storageFailure } from '../ports/storage-failure.ts';
-import { checkMark } from '../storage/durable/marked-log-store.ts';
-import { segmentNumbers } from '../storage/log-files/segment-names.ts';
+import { StorageError } from '../base/errors.ts';
+import { checkMark } from '../storage/marked-log-store.ts';
+import { storageFailure } from '../storage/storage-failure.ts';
+import { segmentNumbers } from '../storage/wal/segment-names.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 
 export interface StoragePaths {

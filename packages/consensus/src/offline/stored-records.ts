@@ -2,7 +2,7 @@
 import type { HardState } from '../core/hard-state.ts';
 import type { LogId } from '../core/ids.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
-import type { LogView } from '../storage/log-files/log-view.ts';
+import type { LogView } from '../storage/wal/log-view.ts';
 
 export interface StoredRecords {
   readonly identity: StoreIdentity;

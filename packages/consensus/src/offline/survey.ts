@@ -2,7 +2,7 @@
 import { type LogId, type LogIndex, NO_LOG_ID } from '../core/ids.ts';
 import { NO_MEMBERSHIP, type StoredMembership } from '../core/membership/membership.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
-import type { LogView } from '../storage/log-files/log-view.ts';
+import type { LogView } from '../storage/wal/log-view.ts';
 import type { Finding } from './finding.ts';
 import { LogTail } from './log-tail.ts';
 import { placePositions } from './positions.ts';

@@ -1,9 +1,9 @@
 /** Reads everything in a data directory, and tells what is wrong with it. */
 
-import { CorruptionError } from '../errors.ts';
-import { checkOptionNames } from '../ports/option-names.ts';
-import { isMissing } from '../ports/storage-failure.ts';
-import { LogView } from '../storage/log-files/log-view.ts';
+import { CorruptionError } from '../base/errors.ts';
+import { checkOptionNames } from '../base/option-names.ts';
+import { isMissing } from '../storage/storage-failure.ts';
+import { LogView } from '../storage/wal/log-view.ts';
 import { isDirectoryInUse } from '../system/directory-lock.ts';
 import { type Finding, hasDamage } from './finding.ts';
 import { isSnapshotSound, type SnapshotStatus } from './snapshot-survey.ts';

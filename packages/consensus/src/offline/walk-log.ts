@@ -2,8 +2,8 @@
 import { decodeRecord } from '../codec/record.ts';
 import type { Entry } from '../core/entry.ts';
 import type { LogIndex } from '../core/ids.ts';
-import type { FoundInLog, LogView } from '../storage/log-files/log-view.ts';
-import { segmentName } from '../storage/log-files/segment-names.ts';
+import type { FoundInLog, LogView } from '../storage/wal/log-view.ts';
+import { segmentName } from '../storage/wal/segment-names.ts';
 import { type Finding, messageOf } from './finding.ts';
 import type { Work } from './work.ts';
 

@@ -1,5 +1,5 @@
 /** What a tool owes its caller: news of how far it is, and an end when that is asked for. */
-import type { OptionNames } from '../ports/option-names.ts';
+import type { OptionNames } from '../base/option-names.ts';
 import { systemTimers } from '../system/system-ports.ts';
 
 /** What all these calls take. */

@@ -2,9 +2,10 @@
  * The result of `apply` for a request that threw. The entry is committed, so stopping for it would stop every node,
  * again after each restart. Instead only the request fails, in the same way on every node.
  */
+
+import { ConsensusError, StorageError, type ThrownError } from '../base/errors.ts';
 import type { LogId } from '../core/ids.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
-import { ConsensusError, StorageError, type ThrownError } from '../errors.ts';
 
 /** The result of a request for which the application threw. */
 export class FailedRequest {

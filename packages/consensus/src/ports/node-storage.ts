@@ -1,5 +1,5 @@
 /** A node's log, together with the snapshots that replace its purged entries. */
-import type { ConfigProblem } from '../errors.ts';
+import type { ConfigProblem } from '../base/errors.ts';
 import type { LogStore } from './log-store.ts';
 import type { SnapshotStore } from './snapshot-store.ts';
 

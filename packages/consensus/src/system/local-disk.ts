@@ -1,6 +1,6 @@
 /** Refuses the file systems on which nothing keeps a second process out. */
 import { statfs } from 'node:fs/promises';
-import { StorageError } from '../errors.ts';
+import { StorageError } from '../base/errors.ts';
 
 /** As statfs names them. */
 const NETWORK_FILE_SYSTEMS = new Map<number, string>([

@@ -1,14 +1,14 @@
 /** A client of a real cluster that is none of its members. */
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
-import { ConsensusClient } from '../../src/client/index.ts';
 import {
   ConsensusError,
   IndeterminateError,
   InvalidRequestError,
   ProtocolError,
   UnreachableError,
-} from '../../src/errors.ts';
+} from '../../src/base/errors.ts';
+import { ConsensusClient } from '../../src/client/index.ts';
 import {
   addressOf,
   type Cluster,

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { describe, type TestContext, test } from 'node:test';
+import { TimeoutError } from '../../src/base/errors.ts';
 import { ConsensusClient } from '../../src/client/index.ts';
-import { TimeoutError } from '../../src/errors.ts';
 import { addressOf, Cluster, type KvRequest, type KvResponse } from '../support/cluster.ts';
 import { watch } from '../support/fake-node.ts';
 import { FakeTime } from '../support/fake-time.ts';

@@ -2,13 +2,13 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
+import { ProtocolError } from '../../src/base/errors.ts';
 import { decodeMessage, encodeMessage } from '../../src/codec/message-bytes.ts';
 import { encodeFrame, FRAME_HEADER_BYTES, FrameReader } from '../../src/codec/peer-frame.ts';
 import { RECORD_HEADER_BYTES } from '../../src/codec/record.ts';
 import { normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
 import type { AppendRequest, Message } from '../../src/core/message.ts';
-import { ProtocolError } from '../../src/errors.ts';
 import { assertFlipsAreRefused, assertRefused, join } from './damage.ts';
 
 const maxFrameBytes = 1024 * 1024;

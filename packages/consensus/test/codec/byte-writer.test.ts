@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { CorruptionError } from '../../src/base/errors.ts';
 import { ByteReader } from '../../src/codec/byte-reader.ts';
 import { ByteWriter } from '../../src/codec/byte-writer.ts';
 import { corruptionErrorIn } from '../../src/codec/make-error.ts';
-import { CorruptionError } from '../../src/errors.ts';
 import { fromHex, toHex } from './damage.ts';
 
 const damaged = corruptionErrorIn('thing');

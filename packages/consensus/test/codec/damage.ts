@@ -1,7 +1,7 @@
 /** What can happen to bytes on their way, and that it is never taken for a value. */
 import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
-import type { ConsensusError } from '../../src/errors.ts';
+import type { ConsensusError } from '../../src/base/errors.ts';
 
 /** How to tell that a format refuses damage. */
 export interface Refusal {

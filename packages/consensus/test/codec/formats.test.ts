@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { beginSealed, SEALED_FORMATS, type SealedKind, seal } from '../../src/codec/sealed-bytes.ts';
+import { beginSealed, SEALED_FORMATS, type SealedKind, seal } from '../../src/codec/checksummed-bytes.ts';
 import {
   assertDamageIsRefused,
   assertForgeryIsRefusedOrWhole,

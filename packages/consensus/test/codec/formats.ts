@@ -1,5 +1,8 @@
 /** Every sealed format with its encoder, decoder and arbitrary values: one table for the tests that hold for all. */
 import type fc from 'fast-check';
+import { CorruptionError, ProtocolError } from '../../src/base/errors.ts';
+import { decodeMessage, encodeMessage } from '../../src/codec/message-bytes.ts';
+import { decodeStoredSnapshot, encodeStoredSnapshot } from '../../src/codec/snapshot-meta-bytes.ts';
 import {
   decodeEnvelope,
   decodeLocalIdentity,
@@ -13,11 +16,8 @@ import {
   encodePeerResponse,
   encodeRemoteFailure,
   encodeSnapshotHeader,
-} from '../../src/codec/envelope-bytes.ts';
-import { decodeIntroduction, encodeIntroduction } from '../../src/codec/introduction-bytes.ts';
-import { decodeMessage, encodeMessage } from '../../src/codec/message-bytes.ts';
-import { decodeStoredSnapshot, encodeStoredSnapshot } from '../../src/codec/snapshot-meta-bytes.ts';
-import { CorruptionError, ProtocolError } from '../../src/errors.ts';
+} from '../../src/rpc/envelope-bytes.ts';
+import { decodeIntroduction, encodeIntroduction } from '../../src/rpc/handshake-bytes.ts';
 import {
   envelopes,
   introductions,

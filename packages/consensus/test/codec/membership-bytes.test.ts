@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
+import { ProtocolError } from '../../src/base/errors.ts';
 import { ByteWriter } from '../../src/codec/byte-writer.ts';
 import { protocolErrorIn } from '../../src/codec/make-error.ts';
 import { decodeMembership, encodeMembership, nodesAsRead } from '../../src/codec/membership-bytes.ts';
@@ -10,7 +11,6 @@ import {
   type JsonValue,
   type Membership,
 } from '../../src/core/membership/membership.ts';
-import { ProtocolError } from '../../src/errors.ts';
 import { memberships } from './arbitraries.ts';
 import { assertForgeryIsRefusedOrWhole, assertRefused, toHex } from './damage.ts';
 

@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
+import { ProtocolError } from '../../src/base/errors.ts';
 import { decodeMessage, encodeMessage, MESSAGE_TYPES } from '../../src/codec/message-bytes.ts';
 import { encodeEntries } from '../../src/codec/record.ts';
 import { blankEntry, type Entry, normalEntry } from '../../src/core/entry.ts';
 import { COUNTER_MAX } from '../../src/core/ids.ts';
 import type { AppendRequest, Message } from '../../src/core/message.ts';
-import { ProtocolError } from '../../src/errors.ts';
 import { messages } from './arbitraries.ts';
 import { assertForgeryIsRefusedOrWhole, assertRefused, join } from './damage.ts';
 

@@ -3,8 +3,8 @@ import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import { expectSameValue } from '../../../testing/src/conformance/same-value.ts';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
+import { SerializationError } from '../../src/base/errors.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
-import { SerializationError } from '../../src/errors.ts';
 import { randomValue } from '../support/random-values.ts';
 import { toHex } from './damage.ts';
 

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
+import { ProtocolError } from '../../src/base/errors.ts';
 import {
   encodeFrame,
   FRAME_HEADER_BYTES,
@@ -10,7 +11,6 @@ import {
   FrameReader,
   type FrameType,
 } from '../../src/codec/peer-frame.ts';
-import { ProtocolError } from '../../src/errors.ts';
 import { assertFlipsAreRefused, assertRefused, join } from './damage.ts';
 
 const maxFrameBytes = 1024 * 1024;

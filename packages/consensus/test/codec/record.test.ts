@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
+import { CorruptionError } from '../../src/base/errors.ts';
 import {
   decodeEntries,
   decodeRecord,
@@ -13,7 +14,6 @@ import {
 import { blankEntry, type Entry, joinEntries, membershipEntry, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
 import { EMPTY_MEMBERSHIP } from '../../src/core/membership/membership.ts';
-import { CorruptionError } from '../../src/errors.ts';
 import { entries } from './arbitraries.ts';
 import {
   assertDamageIsRefused,

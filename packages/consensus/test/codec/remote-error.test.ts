@@ -1,8 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { decodeRemoteFailure, encodeRemoteFailure } from '../../src/codec/envelope-bytes.ts';
-import { fromRemoteFailure, toRemoteFailure } from '../../src/codec/remote-error.ts';
-import { ERROR_CODES, type ErrorCode } from '../../src/error-codes.ts';
+import { ERROR_CODES, type ErrorCode } from '../../src/base/error-codes.ts';
 import {
   ApplyFailedError,
   BusyError,
@@ -25,7 +23,9 @@ import {
   TransferError,
   UnauthenticatedError,
   UnreachableError,
-} from '../../src/errors.ts';
+} from '../../src/base/errors.ts';
+import { decodeRemoteFailure, encodeRemoteFailure } from '../../src/rpc/envelope-bytes.ts';
+import { fromRemoteFailure, toRemoteFailure } from '../../src/rpc/remote-error.ts';
 
 const peer = { nodeId: 2, peerAddr: 'b:9000' };
 const leaderNode = { addr: 'c:9000' };

@@ -8,8 +8,8 @@ import {
   putSessionHead,
   unwrap,
   wrapPlain,
-} from '../../src/codec/session-bytes.ts';
-import { SerializationError } from '../../src/errors.ts';
+} from '../../src/apply/session-bytes.ts';
+import { SerializationError } from '../../src/base/errors.ts';
 
 const MARK = encodeRegistration(1).subarray(0, 4);
 const requests = fc.oneof(

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { textIn } from '../../src/codec/text-bytes.ts';
+import { textIn } from '../../src/codec/string-bytes.ts';
 
 test('any part of plain bytes is read as a Buffer reads it', () => {
   const buffer = Buffer.from('a text that is long enough, and then größer');

@@ -8,7 +8,7 @@ import { logId } from '../../src/core/ids.ts';
 import type { SnapshotMeta } from '../../src/core/message.ts';
 import type { Codec } from '../../src/ports/codec.ts';
 import { MemStateMachine, type MemStateMachineOptions } from '../../src/storage/memory/index.ts';
-import { FileSnapshotStore } from '../../src/storage/snapshot-files/file-snapshot-store.ts';
+import { FileSnapshotStore } from '../../src/storage/snapshots/file-snapshot-store.ts';
 import { describeValue } from './describe-value.ts';
 import type { GoldenStore } from './golden-store.ts';
 

@@ -3,7 +3,7 @@ import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, sta
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
-import { SEALED_FORMATS } from '../../src/codec/sealed-bytes.ts';
+import { SEALED_FORMATS } from '../../src/codec/checksummed-bytes.ts';
 import { dataPath, expectedPath, GOLDEN_STORES } from './golden-stores.ts';
 
 const PLACE = new URL('.', import.meta.url).pathname;

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import type { Entry } from '../../src/core/entry.ts';
-import type { ReadConsistency } from '../../src/node/reader.ts';
+import type { ReadConsistency } from '../../src/rpc/reader.ts';
 import { type MemberParts, startCluster } from '../support/cluster.ts';
 import { override } from '../support/override.ts';
 

@@ -1,7 +1,7 @@
 /** A wrong argument is refused in the call that takes it: nothing is written for it, and no node stops. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ConsensusError } from '../../src/errors.ts';
+import type { ConsensusError } from '../../src/base/errors.ts';
 import { type Cluster, type KvNode, startCluster } from '../support/cluster.ts';
 
 /** As in JavaScript, or with what comes from the environment: the compiler would refuse most of it. */

@@ -1,7 +1,7 @@
 /** What a node is made of is looked at before anything is opened. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ConfigError } from '../../src/errors.ts';
+import { ConfigError } from '../../src/base/errors.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
 import { MemStateMachine, MemStorage } from '../../src/storage/memory/index.ts';

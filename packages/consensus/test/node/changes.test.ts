@@ -1,9 +1,9 @@
 /** The feed of applied requests: on a node, and from outside. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import type { AppliedRequest } from '../../src/apply/change-feed.ts';
+import { CompactedError, StoppedError } from '../../src/base/errors.ts';
 import { ConsensusClient } from '../../src/client/index.ts';
-import { CompactedError, StoppedError } from '../../src/errors.ts';
-import type { AppliedRequest } from '../../src/node/applied-requests.ts';
 import { addressOf, type KvNode, type KvRequest, startCluster, writeMany } from '../support/cluster.ts';
 
 type Feed = AsyncIterable<AppliedRequest<KvRequest>>;

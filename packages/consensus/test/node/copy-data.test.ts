@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { copyOfData } from '../../src/node/copy-data.ts';
+import { copyOfData } from '../../src/rpc/copy-data.ts';
 
 test('a copy has the same values, and shares nothing that can be changed', () => {
   const shared = { n: 1 };

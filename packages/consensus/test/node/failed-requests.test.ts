@@ -1,7 +1,7 @@
 /** What becomes of a request for which the application throws. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ApplyFailedError, InvalidRequestError } from '../../src/errors.ts';
+import { ApplyFailedError, InvalidRequestError } from '../../src/base/errors.ts';
 import { type KvNode, type KvRequest, startCluster } from '../support/cluster.ts';
 
 class OutOfStock extends Error {

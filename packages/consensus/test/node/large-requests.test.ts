@@ -1,9 +1,9 @@
 /** Requests that are larger than what the network brings to the other members. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { PayloadTooLargeError, UnreachableError } from '../../src/base/errors.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import type { Message } from '../../src/core/message.ts';
-import { PayloadTooLargeError, UnreachableError } from '../../src/errors.ts';
 import type { Network, PeerConnection } from '../../src/ports/network.ts';
 import { type Cluster, type KvNode, startCluster } from '../support/cluster.ts';
 import { override } from '../support/override.ts';

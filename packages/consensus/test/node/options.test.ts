@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { runSeed } from '../../../../tools/simulator/run/run-seed.ts';
 import { LmdbStateMachine } from '../../../lmdb/src/index.ts';
-import { NoClusterError } from '../../src/errors.ts';
+import { NoClusterError } from '../../src/base/errors.ts';
 import { HttpNetwork, raftService } from '../../src/network/http/index.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
@@ -15,10 +15,10 @@ import {
   restoreBackup,
   verifyStorage,
 } from '../../src/offline/index.ts';
-import { openDurableStorage } from '../../src/storage/durable/open-durable-storage.ts';
-import { FileLogStore } from '../../src/storage/log-files/index.ts';
 import { MemStateMachine, MemStorage } from '../../src/storage/memory/index.ts';
-import { FileSnapshotStore } from '../../src/storage/snapshot-files/index.ts';
+import { openDurableStorage } from '../../src/storage/open-durable-storage.ts';
+import { FileSnapshotStore } from '../../src/storage/snapshots/index.ts';
+import { FileLogStore } from '../../src/storage/wal/index.ts';
 import { addressOf, type KvNode, startCluster } from '../support/cluster.ts';
 
 /** As a program without types passes it. */

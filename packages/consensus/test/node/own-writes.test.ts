@@ -1,7 +1,7 @@
 /** What was written through a node is there when it is read on that node. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { IndeterminateError } from '../../src/errors.ts';
+import { IndeterminateError } from '../../src/base/errors.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { type KvRequest, type KvResponse, startCluster } from '../support/cluster.ts';
 import { Gate } from '../support/fake-gate.ts';

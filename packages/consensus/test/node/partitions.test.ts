@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seededRandom } from '../../../../test/support/random.ts';
+import { ConsensusError } from '../../src/base/errors.ts';
 import type { NodeId } from '../../src/core/ids.ts';
-import { ConsensusError } from '../../src/errors.ts';
 import { type Cluster, startCluster } from '../support/cluster.ts';
 
 const SEED = 20_031;

@@ -12,7 +12,7 @@ import {
   SerializationError,
   StoppedError,
   TimeoutError,
-} from '../../src/errors.ts';
+} from '../../src/base/errors.ts';
 import { addressOf, startCluster } from '../support/cluster.ts';
 
 const failureOf = async (call: Promise<unknown>): Promise<unknown> =>

@@ -2,8 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import {
+  BusyError,
+  NoClusterError,
+  NotLeaderError,
+  QuorumNotEnoughError,
+  TimeoutError,
+} from '../../src/base/errors.ts';
 import { Status } from '../../src/core/status.ts';
-import { BusyError, NoClusterError, NotLeaderError, QuorumNotEnoughError, TimeoutError } from '../../src/errors.ts';
 import type { Network, PeerConnection } from '../../src/ports/network.ts';
 import { systemClock } from '../../src/system/system-ports.ts';
 import { type KvNode, startCluster } from '../support/cluster.ts';

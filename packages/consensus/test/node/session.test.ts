@@ -1,7 +1,7 @@
 /** Client sessions on real nodes: what must be sent again is applied once (thesis §6.3). */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { IndeterminateError, PayloadTooLargeError, StoppedError } from '../../src/errors.ts';
+import { IndeterminateError, PayloadTooLargeError, StoppedError } from '../../src/base/errors.ts';
 import { type Cluster, startCluster } from '../support/cluster.ts';
 
 const appliedKeys = (cluster: Cluster, id: number): readonly string[] =>

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { describe, test } from 'node:test';
-import { CorruptionError, IdentityError, PeerRefusedError, StorageError } from '../../src/errors.ts';
+import { CorruptionError, IdentityError, PeerRefusedError, StorageError } from '../../src/base/errors.ts';
 import { backupStorage } from '../../src/offline/backup-storage.ts';
 import { inspectBackup } from '../../src/offline/inspect-backup.ts';
 import { inspectStorage } from '../../src/offline/inspect-storage.ts';

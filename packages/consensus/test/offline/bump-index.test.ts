@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
+import { encodeRecovery } from '../../src/apply/session-bytes.ts';
 import { ConsensusClient } from '../../src/client/index.ts';
-import { encodeRecovery } from '../../src/codec/session-bytes.ts';
 import { COUNTER_MAX } from '../../src/core/ids.ts';
 import { backupStorage } from '../../src/offline/backup-storage.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { type RestoreOptions, restoreBackup } from '../../src/offline/restore-backup.ts';
 import { verifyStorage } from '../../src/offline/verify-storage.ts';
-import { FileLogStore } from '../../src/storage/log-files/index.ts';
-import { FileSnapshotStore } from '../../src/storage/snapshot-files/index.ts';
+import { FileSnapshotStore } from '../../src/storage/snapshots/index.ts';
+import { FileLogStore } from '../../src/storage/wal/index.ts';
 import { systemClock } from '../../src/system/system-ports.ts';
 import { addressOf, Ground, type KvNode, type Put, startOnDisk, write } from './durable-cluster.ts';
 

@@ -10,9 +10,9 @@ import { MemHub } from '../../src/network/memory/index.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
 import { inspectStorage } from '../../src/offline/inspect-storage.ts';
-import { openDurableStorage } from '../../src/storage/durable/open-durable-storage.ts';
 import { MemStateMachine } from '../../src/storage/memory/index.ts';
-import { FileSnapshotStore } from '../../src/storage/snapshot-files/index.ts';
+import { openDurableStorage } from '../../src/storage/open-durable-storage.ts';
+import { FileSnapshotStore } from '../../src/storage/snapshots/index.ts';
 import { systemRandom, systemTimers } from '../../src/system/system-ports.ts';
 
 export interface Put {

@@ -2,15 +2,15 @@ import assert from 'node:assert/strict';
 import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { StorageError } from '../../src/base/errors.ts';
 import { blankEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
-import { StorageError } from '../../src/errors.ts';
 import { inspectStorage } from '../../src/offline/inspect-storage.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { type VerifyReport, verifyStorage } from '../../src/offline/verify-storage.ts';
-import { openDurableStorage } from '../../src/storage/durable/open-durable-storage.ts';
-import { segmentName } from '../../src/storage/log-files/segment-names.ts';
-import { framesOf } from '../storage/log-files/segment-file.ts';
+import { openDurableStorage } from '../../src/storage/open-durable-storage.ts';
+import { segmentName } from '../../src/storage/wal/segment-names.ts';
+import { framesOf } from '../storage/wal/segment-file.ts';
 import { addressOf, compact, contentOf, Ground, receiveSnapshot, write } from './durable-cluster.ts';
 
 /** A node that comes to rest notes what is committed: nothing is written after that. */

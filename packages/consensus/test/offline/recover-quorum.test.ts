@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { IdentityError, MembershipError, PeerRefusedError, StorageError } from '../../src/base/errors.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
-import { IdentityError, MembershipError, PeerRefusedError, StorageError } from '../../src/errors.ts';
 import { inspectStorage } from '../../src/offline/inspect-storage.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { verifyStorage } from '../../src/offline/verify-storage.ts';

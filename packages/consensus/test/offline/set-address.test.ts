@@ -2,10 +2,10 @@ import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { CorruptionError, MembershipError, StorageError } from '../../src/base/errors.ts';
 import { runCli } from '../../src/cli/run-cli.ts';
-import { CorruptionError, MembershipError, StorageError } from '../../src/errors.ts';
 import { setAddress } from '../../src/offline/set-address.ts';
-import { openDurableStorage } from '../../src/storage/durable/open-durable-storage.ts';
+import { openDurableStorage } from '../../src/storage/open-durable-storage.ts';
 import { fakeTerminal } from '../cli/fake-terminal.ts';
 import { addressOf, contentOf, Ground, write } from './durable-cluster.ts';
 

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { CorruptionError } from '../../src/base/errors.ts';
 import { blankEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
-import { CorruptionError } from '../../src/errors.ts';
 import { backupStorage } from '../../src/offline/backup-storage.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { restoreBackup } from '../../src/offline/restore-backup.ts';
-import { openDurableStorage } from '../../src/storage/durable/open-durable-storage.ts';
+import { openDurableStorage } from '../../src/storage/open-durable-storage.ts';
 import { addressOf, Ground, type Running } from './durable-cluster.ts';
 
 const LAST_TERM = Number.MAX_SAFE_INTEGER;

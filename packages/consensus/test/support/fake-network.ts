@@ -1,6 +1,7 @@
 /** A network port that records what is sent and answers as a test wants. */
+
+import { UnreachableError } from '../../src/base/errors.ts';
 import type { Message } from '../../src/core/message.ts';
-import { UnreachableError } from '../../src/errors.ts';
 import type {
   InboundHandler,
   Introduction,

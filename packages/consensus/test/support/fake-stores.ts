@@ -1,11 +1,11 @@
 /** Memory stores whose calls fail or wait when a test says so. */
 
 import { LOG_IDENTITY } from '../../../testing/src/conformance/place.ts';
+import { StorageError } from '../../src/base/errors.ts';
 import type { Entry } from '../../src/core/entry.ts';
 import type { HardState } from '../../src/core/hard-state.ts';
 import type { LogId, LogIndex } from '../../src/core/ids.ts';
 import type { SnapshotMeta } from '../../src/core/message.ts';
-import { StorageError } from '../../src/errors.ts';
 import type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../src/ports/log-store.ts';
 import type { SnapshotReader, SnapshotStore, SnapshotWriter, StoredSnapshot } from '../../src/ports/snapshot-store.ts';
 import { MemLogStore, MemSnapshotStore } from '../../src/storage/memory/index.ts';

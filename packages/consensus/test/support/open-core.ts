@@ -3,7 +3,7 @@
 import { RaftCore } from '../../src/core/raft.ts';
 import type { CoreState } from '../../src/core/state.ts';
 import { Status } from '../../src/core/status.ts';
-import type { Group } from '../../src/group/group.ts';
+import type { Group } from '../../src/engine/group.ts';
 
 export class OpenCore extends RaftCore {
   get state(): Readonly<CoreState> {

@@ -2,10 +2,10 @@
 
 import { type ConsensusConfig, resolveConfig } from '../../src/config.ts';
 import type { LogId } from '../../src/core/ids.ts';
-import { Backlog, type BacklogParts } from '../../src/group/backlog.ts';
-import { Calls, type PendingOptions } from '../../src/group/calls.ts';
-import { type Proposal, Proposals } from '../../src/group/proposals.ts';
-import type { LeaderHint } from '../../src/group/refusal-error.ts';
+import { Backlog, type BacklogParts } from '../../src/engine/admission.ts';
+import { Calls, type PendingOptions } from '../../src/engine/calls.ts';
+import { type Proposal, Proposals } from '../../src/engine/proposals.ts';
+import type { LeaderHint } from '../../src/engine/rejection-error.ts';
 import { basicNode } from './fake-node.ts';
 import { RecordingObserver } from './fake-ports.ts';
 import type { FakeTime } from './fake-time.ts';

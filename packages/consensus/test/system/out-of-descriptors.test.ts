@@ -11,7 +11,7 @@ import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { StateEnvironment } from '../../../lmdb/src/state/state-environment.ts';
 import { type ConsensusConfig, startNode } from '../../src/index.ts';
 import { backupStorage } from '../../src/offline/index.ts';
-import { readJsonFile, writeJsonFile } from '../../src/storage/durable/json-file.ts';
+import { readJsonFile, writeJsonFile } from '../../src/storage/json-file.ts';
 import { lockDirectory } from '../../src/system/directory-lock.ts';
 import { systemFileSystem } from '../../src/system/system-file-system.ts';
 import { temporaryDirectory } from '../storage/durable/run-log-process.ts';

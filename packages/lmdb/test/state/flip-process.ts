@@ -5,7 +5,7 @@
 import { cpSync, readFileSync, rmSync, writeFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { ConsensusError } from '../../../consensus/src/errors.ts';
+import { ConsensusError } from '../../../consensus/src/base/errors.ts';
 import { messagesOf } from '../../../testing/src/conformance/expect.ts';
 import { codec, entry, machineIn, stateOf, untilOnDisk } from './state-kit.ts';
 

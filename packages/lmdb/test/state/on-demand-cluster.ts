@@ -8,10 +8,7 @@ import type { ConsensusConfig } from '../../../consensus/src/config.ts';
 import { MemHub } from '../../../consensus/src/network/memory/index.ts';
 import type { ConsensusNode } from '../../../consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../consensus/src/node/consensus-node-builder.ts';
-import {
-  type DurableStorage,
-  openDurableStorage,
-} from '../../../consensus/src/storage/durable/open-durable-storage.ts';
+import { type DurableStorage, openDurableStorage } from '../../../consensus/src/storage/open-durable-storage.ts';
 import { LmdbStateMachine } from '../../src/state/lmdb-state-machine.ts';
 
 export interface Member {

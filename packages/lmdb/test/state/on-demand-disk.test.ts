@@ -8,6 +8,7 @@ import { runCli } from '../../../consensus/src/cli/run-cli.ts';
 import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
 import { normalEntry } from '../../../consensus/src/core/entry.ts';
 import { logId } from '../../../consensus/src/core/ids.ts';
+import type { Trigger } from '../../../consensus/src/node/trigger.ts';
 import {
   backupInto,
   backupStorage,
@@ -16,8 +17,7 @@ import {
   startBackups,
   verifyStorage,
 } from '../../../consensus/src/offline/index.ts';
-import type { Trigger } from '../../../consensus/src/raft/trigger.ts';
-import type { DurableStorage } from '../../../consensus/src/storage/durable/open-durable-storage.ts';
+import type { DurableStorage } from '../../../consensus/src/storage/open-durable-storage.ts';
 import { fakeTerminal } from '../../../consensus/test/cli/fake-terminal.ts';
 import { openStateReader } from '../../src/internal.ts';
 import { LmdbStateMachine } from '../../src/state/lmdb-state-machine.ts';

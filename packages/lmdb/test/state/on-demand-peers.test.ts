@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { test } from 'node:test';
-import { encodeRegistration, putSessionHead } from '../../../consensus/src/codec/session-bytes.ts';
-import type { DurableStorage } from '../../../consensus/src/storage/durable/open-durable-storage.ts';
+import { encodeRegistration, putSessionHead } from '../../../consensus/src/apply/session-bytes.ts';
+import type { DurableStorage } from '../../../consensus/src/storage/open-durable-storage.ts';
 import {
   addressOf,
   assertTotal,

@@ -3,8 +3,8 @@ import { mkdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync 
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { open } from 'lmdb';
+import { SnapshotError } from '../../../consensus/src/base/errors.ts';
 import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
-import { SnapshotError } from '../../../consensus/src/errors.ts';
 import type { StateTable } from '../../src/state/state-transaction.ts';
 import {
   codec,

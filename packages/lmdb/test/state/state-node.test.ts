@@ -6,7 +6,7 @@ import { type TestContext, test } from 'node:test';
 import { MemHub } from '../../../consensus/src/network/memory/index.ts';
 import type { ConsensusNode } from '../../../consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../consensus/src/node/consensus-node-builder.ts';
-import { openDurableStorage } from '../../../consensus/src/storage/durable/open-durable-storage.ts';
+import { openDurableStorage } from '../../../consensus/src/storage/open-durable-storage.ts';
 import { LmdbStateMachine } from '../../src/state/lmdb-state-machine.ts';
 import { makeDirectory } from './state-kit.ts';
 

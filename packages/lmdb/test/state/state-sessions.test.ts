@@ -1,11 +1,11 @@
 /** Client sessions of a state on the disk: stored in the transaction that holds what their requests changed. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { encodeRegistration, putSessionHead } from '../../../consensus/src/codec/session-bytes.ts';
+import { encodeRegistration, putSessionHead } from '../../../consensus/src/apply/session-bytes.ts';
 import { MemHub } from '../../../consensus/src/network/memory/index.ts';
 import type { ConsensusNode } from '../../../consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../consensus/src/node/consensus-node-builder.ts';
-import { openDurableStorage } from '../../../consensus/src/storage/durable/open-durable-storage.ts';
+import { openDurableStorage } from '../../../consensus/src/storage/open-durable-storage.ts';
 import { LmdbStateMachine } from '../../src/state/lmdb-state-machine.ts';
 import { makeDirectory } from './state-kit.ts';
 

@@ -1,7 +1,7 @@
 /** The cluster that users test their `apply` with: its time, its faults, and what it says when something is wrong. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { ConfigError, IndeterminateError } from '../../../consensus/src/errors.ts';
+import { ConfigError, IndeterminateError } from '../../../consensus/src/base/errors.ts';
 import type { ApplyContext } from '../../../consensus/src/storage/memory/index.ts';
 import { startTestCluster, type TestCluster, type TestClusterOptions } from '../../src/index.ts';
 

@@ -1,7 +1,8 @@
 /** Log stores that break a rule which only a failing disk or damaged data shows, each with the cases that catch it. */
+
+import { CorruptionError, StorageError } from '../../../consensus/src/base/errors.ts';
 import type { Entry } from '../../../consensus/src/core/entry.ts';
 import { INITIAL_HARD_STATE } from '../../../consensus/src/core/hard-state.ts';
-import { CorruptionError, StorageError } from '../../../consensus/src/errors.ts';
 import type { JournalMutant } from './journal-crash-mutants.ts';
 import { JournalLogStore, type JournalRecord } from './journal-log-store.ts';
 

@@ -1,8 +1,9 @@
 /** A log store that keeps a journal on a plain disk: each of its steps can be overridden, to break it on purpose. */
+
+import { CorruptionError, StorageError } from '../../../consensus/src/base/errors.ts';
 import type { Entry } from '../../../consensus/src/core/entry.ts';
 import type { HardState } from '../../../consensus/src/core/hard-state.ts';
 import type { LogId, LogIndex } from '../../../consensus/src/core/ids.ts';
-import { CorruptionError, StorageError } from '../../../consensus/src/errors.ts';
 import type { LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../../consensus/src/ports/log-store.ts';
 import type { LogStoreDamage, LogStorePlace } from '../../src/conformance/log-store-place.ts';
 import { type PlainDisk, type PlainProcess, plainPlace } from './plain-disk.ts';

@@ -1,7 +1,7 @@
 /** A snapshot store that keeps a journal on a plain disk: each step can be overridden, to break it on purpose. */
 import { crc32 } from 'node:zlib';
+import { StorageError } from '../../../consensus/src/base/errors.ts';
 import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
-import { StorageError } from '../../../consensus/src/errors.ts';
 import type { SnapshotWriter, StoredSnapshot } from '../../../consensus/src/ports/snapshot-store.ts';
 import type { SnapshotStoreDamage, SnapshotStorePlace } from '../../src/conformance/snapshot-store-world.ts';
 import { type PlainDisk, type PlainProcess, plainPlace } from './plain-disk.ts';

@@ -1,7 +1,8 @@
 /** A state machine that keeps a journal on a plain disk: each step can be overridden, to break it on purpose. */
+
+import { StorageError } from '../../../consensus/src/base/errors.ts';
 import type { Entry } from '../../../consensus/src/core/entry.ts';
 import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
-import { StorageError } from '../../../consensus/src/errors.ts';
 import type { Codec } from '../../../consensus/src/ports/codec.ts';
 import type { StoreIdentity } from '../../../consensus/src/ports/log-store.ts';
 import type {
@@ -10,8 +11,8 @@ import type {
   StateMachine,
   StateSnapshot,
 } from '../../../consensus/src/ports/state-machine.ts';
-import { checkKeptFor, storeName } from '../../../consensus/src/ports/store-identity.ts';
 import { MemStateMachine } from '../../../consensus/src/storage/memory/index.ts';
+import { checkKeptFor, storeName } from '../../../consensus/src/storage/store-identity.ts';
 import { collect } from '../../src/conformance/snapshot-store-world.ts';
 import { inPieces, type StateMachinePlace } from '../../src/conformance/state-machine-world.ts';
 import { type PlainDisk, type PlainProcess, plainPlace } from './plain-disk.ts';

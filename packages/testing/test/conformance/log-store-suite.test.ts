@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { StorageError } from '../../../consensus/src/base/errors.ts';
 import type { Entry } from '../../../consensus/src/core/entry.ts';
 import type { HardState } from '../../../consensus/src/core/hard-state.ts';
 import { type LogId, NO_LOG_ID } from '../../../consensus/src/core/ids.ts';
-import { StorageError } from '../../../consensus/src/errors.ts';
 import type { LogStoreOpenOptions, LogStoreState } from '../../../consensus/src/ports/log-store.ts';
 import { MemLogStore } from '../../../consensus/src/storage/memory/index.ts';
 import { type ConformanceSuite, runSuite } from '../../src/conformance/conformance-suite.ts';

@@ -1,8 +1,9 @@
 /** The simplest log store that keeps the contract: each of its steps can be overridden, to break it on purpose. */
+
+import { IdentityError, StorageError } from '../../../consensus/src/base/errors.ts';
 import type { Entry } from '../../../consensus/src/core/entry.ts';
 import { type HardState, INITIAL_HARD_STATE } from '../../../consensus/src/core/hard-state.ts';
 import { type LogId, type LogIndex, NO_LOG_ID } from '../../../consensus/src/core/ids.ts';
-import { IdentityError, StorageError } from '../../../consensus/src/errors.ts';
 import type {
   LogStore,
   LogStoreOpenOptions,

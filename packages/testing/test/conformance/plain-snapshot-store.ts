@@ -1,7 +1,7 @@
 /** The simplest snapshot store that keeps the contract: each of its steps can be overridden, to break it on purpose. */
 import { crc32 } from 'node:zlib';
+import { SnapshotError, StorageError } from '../../../consensus/src/base/errors.ts';
 import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
-import { SnapshotError, StorageError } from '../../../consensus/src/errors.ts';
 import type {
   SnapshotReader,
   SnapshotStore,

@@ -1,7 +1,7 @@
 /** The suites on the stores of this package, over disks in memory that crash, fail and rot. */
 import { describe, test } from 'node:test';
 import { MemLogStore, MemSnapshotStore } from '../../../consensus/src/storage/memory/index.ts';
-import { FileSnapshotStore } from '../../../consensus/src/storage/snapshot-files/index.ts';
+import { FileSnapshotStore } from '../../../consensus/src/storage/snapshots/index.ts';
 import { runSuite } from '../../src/conformance/conformance-suite.ts';
 import { FaultSwitch } from '../../src/conformance/fault-switch.ts';
 import { logStoreSuite } from '../../src/conformance/log-store-suite.ts';

@@ -1,7 +1,7 @@
 /** Snapshot stores that break a rule which a crash, a failing disk or damage shows, each with the cases that catch it. */
 import { crc32 } from 'node:zlib';
+import { IdentityError, StorageError } from '../../../consensus/src/base/errors.ts';
 import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
-import { IdentityError, StorageError } from '../../../consensus/src/errors.ts';
 import type { SnapshotWriter, StoredSnapshot } from '../../../consensus/src/ports/snapshot-store.ts';
 import { sampleSnapshot } from '../../src/conformance/snapshot-store-world.ts';
 import { JournalSnapshotStore, JournalWriter, type SnapshotRecord } from './journal-snapshot-store.ts';

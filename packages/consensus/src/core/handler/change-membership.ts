@@ -7,7 +7,7 @@ import type { Leader, QueuedChange } from '../leader/leader.ts';
 import { syncProgress } from '../leader/sync-progress.ts';
 import { type BasicNode, isJoint, isVoter, type Membership } from '../membership/membership.ts';
 import { checkMembership, leaveJoint, planChange } from '../membership/plan.ts';
-import type { MembershipRefusal } from '../refusal.ts';
+import type { MembershipRefusal } from '../rejection.ts';
 import { appendToLog } from '../role/append.ts';
 import { nextTimeMs } from '../role/log-time.ts';
 import { notLeader } from '../role/own-role.ts';

@@ -3,7 +3,7 @@ import type { Core } from '../context.ts';
 import type { NodeId } from '../ids.ts';
 import { assertNever } from '../invariants.ts';
 import type { Message } from '../message.ts';
-import { liftTerm } from '../role/lift-term.ts';
+import { liftTerm } from '../role/bump-term.ts';
 import { isOnlyLeader } from '../role/only-leader.ts';
 import { handleAppendRequest, handleAppendResponse, refuseAppend } from './append-entries.ts';
 import { handleHeartbeatRequest, handleHeartbeatResponse, refuseHeartbeat } from './heartbeat.ts';

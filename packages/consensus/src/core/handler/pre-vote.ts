@@ -3,8 +3,8 @@
 import type { Core } from '../context.ts';
 import type { NodeId } from '../ids.ts';
 import type { PreVoteRequest, PreVoteResponse } from '../message.ts';
+import { liftTerm } from '../role/bump-term.ts';
 import { countVote } from '../role/candidate.ts';
-import { liftTerm } from '../role/lift-term.ts';
 import { isLeaderLive } from '../role/own-role.ts';
 import { isLeadingQuorum, isUpToDate } from './vote.ts';
 

@@ -3,7 +3,7 @@ import type { Core } from '../context.ts';
 import { ENTRY_OVERHEAD_BYTES, type Entry, normalEntry } from '../entry.ts';
 import { logId, NO_LOG_ID } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
-import type { ProposalRefusal } from '../refusal.ts';
+import type { ProposalRefusal } from '../rejection.ts';
 import { appendToLog } from '../role/append.ts';
 import { nextTimeMs } from '../role/log-time.ts';
 import { notLeader } from '../role/own-role.ts';

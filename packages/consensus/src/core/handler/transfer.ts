@@ -4,7 +4,7 @@ import type { NodeId } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
 import { isVoter, voterIds } from '../membership/membership.ts';
 import type { TimeoutNow } from '../message.ts';
-import type { TransferRefusal } from '../refusal.ts';
+import type { TransferRefusal } from '../rejection.ts';
 import { campaign } from '../role/candidate.ts';
 import { becomeFollower } from '../role/follower.ts';
 import { notLeader } from '../role/own-role.ts';

@@ -1,9 +1,9 @@
 /** Decides what goes to a peer now. */
 import type { Core } from '../context.ts';
 import { type LogIndex, logId } from '../ids.ts';
+import { holdsBack } from './deferred-peers.ts';
 import type { Leader } from './leader.ts';
 import type { Progress } from './progress.ts';
-import { holdsBack } from './spare-peers.ts';
 
 /** Sends to every peer whatever its window allows. */
 export function sendAppends(core: Core, leader: Leader): void {

@@ -1,6 +1,6 @@
 /** Is what a user, a peer or a disk says about members usable at all? */
 import { isNodeId, type NodeId } from '../ids.ts';
-import type { MembershipRefusal } from '../refusal.ts';
+import type { MembershipRefusal } from '../rejection.ts';
 import type { MembershipChange } from './change.ts';
 import type { BasicNode } from './membership.ts';
 

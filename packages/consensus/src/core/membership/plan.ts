@@ -9,11 +9,11 @@
  */
 import { frozen } from '../frozen.ts';
 import type { NodeId } from '../ids.ts';
-import type { MembershipRefusal } from '../refusal.ts';
+import type { MembershipRefusal } from '../rejection.ts';
 import type { MembershipChange } from './change.ts';
 import { checkChange, checkIds, checkNodes, checkStores, missingMember } from './check.ts';
-import { applyChange, type Goal, goalOf, sortedIds } from './goal.ts';
 import { type BasicNode, isJoint, type Membership, voterIds } from './membership.ts';
+import { applyChange, type Goal, goalOf, sortedIds } from './target.ts';
 
 export type MembershipPlan =
   | { readonly ok: true; readonly membership: Membership }

@@ -1,7 +1,7 @@
 /** The role as seen from outside: who may vote, who leads, and when the next election may start. */
 import type { Core } from '../context.ts';
 import type { NodeId } from '../ids.ts';
-import type { NotLeader } from '../refusal.ts';
+import type { NotLeader } from '../rejection.ts';
 import type { Role, RoleName } from './role.ts';
 
 /**

@@ -1,6 +1,6 @@
 /** Sends the secret that nodes share, and compares it without telling how much of it was right. */
 import { createHash, timingSafeEqual } from 'node:crypto';
-import type { ConfigProblem } from '../../errors.ts';
+import type { ConfigProblem } from '../../base/errors.ts';
 
 /**
  * One token; several, of which the first is sent and all are accepted, to change tokens without a stop; or a function

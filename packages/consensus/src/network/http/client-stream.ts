@@ -13,23 +13,24 @@
  *   the stream ends   <─── error ──────────   says why it refuses the stream
  * ```
  */
+
+import { BusyError, IndeterminateError, PayloadTooLargeError, ProtocolError } from '../../base/errors.ts';
+import { decodeMessage, encodeMessage } from '../../codec/message-bytes.ts';
+import { type Frame, frameBytes } from '../../codec/peer-frame.ts';
+import type { Message } from '../../core/message.ts';
+import { envelopeTo, type PeerRequest, type PeerResponse } from '../../ports/network.ts';
 import {
   decodePeerResponse,
   decodeRemoteFailure,
   encodeEnvelope,
   encodePeerRequest,
-} from '../../codec/envelope-bytes.ts';
-import { decodeMessage, encodeMessage } from '../../codec/message-bytes.ts';
-import { type Frame, frameBytes } from '../../codec/peer-frame.ts';
-import { fromRemoteFailure } from '../../codec/remote-error.ts';
-import type { Message } from '../../core/message.ts';
-import { BusyError, IndeterminateError, PayloadTooLargeError, ProtocolError } from '../../errors.ts';
-import { envelopeTo, type PeerRequest, type PeerResponse } from '../../ports/network.ts';
-import { FrameIntake, TURN_BYTES } from './frame-intake.ts';
+} from '../../rpc/envelope-bytes.ts';
+import { fromRemoteFailure } from '../../rpc/remote-error.ts';
+import { FrameIntake, TURN_BYTES } from './frame-receiver.ts';
 import { FrameWriter, LARGE, laneOf } from './frame-writer.ts';
+import { Silence } from './idle-timeout.ts';
 import type { LineParts, OpenedStream } from './open-stream.ts';
 import { toUnreachable } from './reach-error.ts';
-import { Silence } from './silence.ts';
 import { NO_REQUEST } from './wire.ts';
 
 /** A request without an answer. Thousands wait at a time, so each keeps little. */

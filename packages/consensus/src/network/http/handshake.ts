@@ -5,9 +5,9 @@
  * that passes no upgrade, and through it the peer's service learns which server it is mounted in.
  */
 import type { IncomingHttpHeaders } from 'node:http';
-import { decodeIntroduction, encodeIntroduction } from '../../codec/introduction-bytes.ts';
-import { UnreachableError } from '../../errors.ts';
+import { UnreachableError } from '../../base/errors.ts';
 import type { Introduction, Peer } from '../../ports/network.ts';
+import { decodeIntroduction, encodeIntroduction } from '../../rpc/handshake-bytes.ts';
 import { type Attempt, call, errorOf, isOurs } from './http-client.ts';
 import type { NodeFor } from './trust.ts';
 import { HEADERS, nodeIdIn, ROUTES, requireProtocol, textIn, toHeaders } from './wire.ts';

@@ -1,17 +1,17 @@
 /** Makes one request to a peer, on a connection of its own, and says what the answer means. */
 import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { fromRemoteFailure } from '../../codec/remote-error.ts';
-import { ConsensusError, ProtocolError, UnauthenticatedError, UnreachableError } from '../../errors.ts';
+import { abortable } from '../../base/abortable.ts';
+import { ConsensusError, ProtocolError, UnauthenticatedError, UnreachableError } from '../../base/errors.ts';
 import type { RemoteFailure } from '../../ports/network.ts';
+import { fromRemoteFailure } from '../../rpc/remote-error.ts';
 import { http, https } from '../../system/node-http.ts';
-import { abortable } from './abortable.ts';
 import { bearerHeaders } from './bearer-token.ts';
 import { lookUpOnce } from './look-up-once.ts';
 import type { HttpNetworkConfig } from './options.ts';
 import { addressProblem, parseAddress } from './peer-address.ts';
 import { reasonOf, toUnreachable } from './reach-error.ts';
-import type { HttpHeaders } from './refusal.ts';
+import type { HttpHeaders } from './rejection.ts';
 import { type ExpectedNode, requireCallee, TRUST_CURE } from './trust.ts';
 import { HEADERS, KEEP_ALIVE_DELAY_MS, nodeHeaders } from './wire.ts';
 

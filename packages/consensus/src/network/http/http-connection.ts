@@ -9,13 +9,14 @@
  * It connects when there is something to say. While it connects, messages wait; while it rests, small ones wait for the
  * next try and large ones are lost, as are all of them when the try fails.
  */
+
+import { abortable } from '../../base/abortable.ts';
+import { ConsensusError, type PeerRefusedError, UnreachableError } from '../../base/errors.ts';
 import { encodeMessage } from '../../codec/message-bytes.ts';
 import { FRAME_HEADER_BYTES, frameBytes } from '../../codec/peer-frame.ts';
 import type { Message } from '../../core/message.ts';
-import { ConsensusError, type PeerRefusedError, UnreachableError } from '../../errors.ts';
 import type { TimerHandle } from '../../ports/clock.ts';
 import type { PeerConnection, PeerRequest, PeerResponse } from '../../ports/network.ts';
-import { abortable } from './abortable.ts';
 import { ClientStream } from './client-stream.ts';
 import { laneOf } from './frame-writer.ts';
 import { type LineParts, openStream } from './open-stream.ts';

@@ -1,5 +1,5 @@
 /** This side of the network over HTTP calls; `raftService` answers it. */
-import { UnreachableError } from '../../errors.ts';
+import { UnreachableError } from '../../base/errors.ts';
 import type {
   HandshakeOptions,
   InboundHandler,

@@ -18,6 +18,6 @@ export type {
 export { DEFAULT_HTTP_NETWORK, DEFAULT_RAFT_SERVICE } from './options.ts';
 export type { RaftService } from './raft-service.ts';
 export { raftService } from './raft-service.ts';
-export type { RefusalKind } from './refusal.ts';
+export type { RefusalKind } from './rejection.ts';
 export type { RaftServiceStats } from './service-report.ts';
 export type { CertifiedNode, IdentifyCertificate } from './trust.ts';

@@ -4,7 +4,7 @@
  */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { PeerRefusedError, ProtocolError, UnreachableError } from '../../errors.ts';
+import { PeerRefusedError, ProtocolError, UnreachableError } from '../../base/errors.ts';
 import { type Envelope, envelopeTo, type LocalIdentity, type Peer, type PeerEvents } from '../../ports/network.ts';
 import { greet } from './handshake.ts';
 import { type Attempt, call, errorOf, isCredentialRefused, isOurs, type Upgraded } from './http-client.ts';

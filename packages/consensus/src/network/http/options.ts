@@ -1,13 +1,13 @@
 /** Says what the options of both sides mean, and has their defaults and one check of all of them. */
 import type { ConnectionOptions } from 'node:tls';
+import { ConfigError, type ConfigProblem } from '../../base/errors.ts';
+import { type Check, flag, positiveInteger } from '../../base/field-checks.ts';
+import { checkOptionNames } from '../../base/option-names.ts';
 import { FRAME_HEADER_BYTES } from '../../codec/peer-frame.ts';
-import { ConfigError, type ConfigProblem } from '../../errors.ts';
 import type { Clock, Timers } from '../../ports/clock.ts';
-import { type Check, flag, positiveInteger } from '../../ports/field-checks.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { type InboundHandler, MESSAGE_OVERHEAD_BYTES, type NetworkSettings } from '../../ports/network.ts';
 import type { Observer } from '../../ports/observer.ts';
-import { checkOptionNames } from '../../ports/option-names.ts';
 import type { Random } from '../../ports/random.ts';
 import { backgroundTimers, systemClock, systemRandom } from '../../system/system-ports.ts';
 import { guardLogger, guardObserver } from '../../system/watchers.ts';

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import type { Server } from 'node:http';
 import { isIP } from 'node:net';
 import type { SecureContextOptions } from 'node:tls';
-import { ConfigError } from '../../errors.ts';
+import { ConfigError } from '../../base/errors.ts';
 import { http, https } from '../../system/node-http.ts';
 import { parseAddress } from './peer-address.ts';
 import type { RaftService } from './raft-service.ts';

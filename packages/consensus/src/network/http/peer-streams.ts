@@ -1,8 +1,9 @@
 /** The streams that peers opened, and what they share: turns of the event loop, memory, and answers that are awaited. */
+
+import { BusyError, ConsensusError } from '../../base/errors.ts';
 import type { NodeId } from '../../core/ids.ts';
-import { BusyError, ConsensusError } from '../../errors.ts';
 import { isClientId } from '../../ports/network.ts';
-import { TURN_BYTES } from './frame-intake.ts';
+import { TURN_BYTES } from './frame-receiver.ts';
 import type { RaftServiceConfig } from './options.ts';
 import { ServiceReport } from './service-report.ts';
 

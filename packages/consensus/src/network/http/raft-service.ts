@@ -2,9 +2,9 @@
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { toRemoteFailure } from '../../codec/remote-error.ts';
-import { ConsensusError, ProtocolError } from '../../errors.ts';
+import { ConsensusError, ProtocolError } from '../../base/errors.ts';
 import { isClientId } from '../../ports/network.ts';
+import { toRemoteFailure } from '../../rpc/remote-error.ts';
 import { http } from '../../system/node-http.ts';
 import { answerGreeting } from './handshake.ts';
 import { acceptStream } from './open-stream.ts';
@@ -15,7 +15,7 @@ import {
   resolveServiceOptions,
 } from './options.ts';
 import { PeerStreams } from './peer-streams.ts';
-import { type HttpHeaders, HttpRefusal } from './refusal.ts';
+import { type HttpHeaders, HttpRefusal } from './rejection.ts';
 import type { RaftServiceStats } from './service-report.ts';
 import { type NodeFor, requireCaller, requireMatch } from './trust.ts';
 import { listenForUpgrades, serverOf, type UpgradeService } from './upgrade-listener.ts';

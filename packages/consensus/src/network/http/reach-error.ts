@@ -1,5 +1,5 @@
 /** Turns an error of the system into why a peer can't be reached, in words that name the cure. */
-import { ConsensusError, UnreachableError } from '../../errors.ts';
+import { ConsensusError, UnreachableError } from '../../base/errors.ts';
 
 /** Has reason and cure for each code. */
 const REASONS: Readonly<Record<string, string>> = {

@@ -2,18 +2,16 @@
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import {
-  decodeEnvelope,
-  decodePeerRequest,
-  encodeLocalIdentity,
-  encodePeerResponse,
-  encodeRemoteFailure,
-} from '../../codec/envelope-bytes.ts';
+  BusyError,
+  ConsensusError,
+  IndeterminateError,
+  PayloadTooLargeError,
+  ProtocolError,
+} from '../../base/errors.ts';
 import { decodeMessage, encodeMessage } from '../../codec/message-bytes.ts';
 import { type Frame, type FrameType, frameBytes } from '../../codec/peer-frame.ts';
-import { toRemoteFailure } from '../../codec/remote-error.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';
-import { BusyError, ConsensusError, IndeterminateError, PayloadTooLargeError, ProtocolError } from '../../errors.ts';
 import {
   type Envelope,
   type InboundHandler,
@@ -21,8 +19,16 @@ import {
   type PeerRequest,
   type PeerResponse,
 } from '../../ports/network.ts';
+import {
+  decodeEnvelope,
+  decodePeerRequest,
+  encodeLocalIdentity,
+  encodePeerResponse,
+  encodeRemoteFailure,
+} from '../../rpc/envelope-bytes.ts';
+import { toRemoteFailure } from '../../rpc/remote-error.ts';
 import { isRevoked } from './bearer-token.ts';
-import { FrameIntake } from './frame-intake.ts';
+import { FrameIntake } from './frame-receiver.ts';
 import { FrameWriter, LARGE } from './frame-writer.ts';
 import { LOOK_INTERVAL_MS, type PeerStream, type PeerStreams } from './peer-streams.ts';
 import { maxFrameBytesOf, NO_REQUEST } from './wire.ts';

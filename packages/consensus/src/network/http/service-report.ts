@@ -1,7 +1,7 @@
 /** Counts what peers and strangers send that is not taken, and tells the logger of it, but not too often. */
 import type { IncomingMessage } from 'node:http';
 import type { RaftServiceConfig } from './options.ts';
-import { type HttpRefusal, type RefusalKind, STATUSES, toRefusal } from './refusal.ts';
+import { type HttpRefusal, type RefusalKind, STATUSES, toRefusal } from './rejection.ts';
 
 /** Counted since the service was made. */
 export interface RaftServiceStats {

@@ -5,11 +5,11 @@
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { PeerCertificate, TLSSocket } from 'node:tls';
+import { PeerRefusedError, UnauthenticatedError } from '../../base/errors.ts';
 import type { NodeId } from '../../core/ids.ts';
-import { PeerRefusedError, UnauthenticatedError } from '../../errors.ts';
 import type { InboundHandler } from '../../ports/network.ts';
 import { type AuthToken, isAuthorized } from './bearer-token.ts';
-import { HttpRefusal } from './refusal.ts';
+import { HttpRefusal } from './rejection.ts';
 
 /** Whom a certificate was made for. */
 export interface CertifiedNode {

@@ -1,10 +1,10 @@
 /** What both sides of the HTTP network agree on: paths, headers, and how these say who talks to whom. */
 import type { IncomingHttpHeaders } from 'node:http';
+import { PeerRefusedError, ProtocolError } from '../../base/errors.ts';
 import { isNodeId, type NodeId } from '../../core/ids.ts';
-import { PeerRefusedError, ProtocolError } from '../../errors.ts';
 import { type Envelope, PROTOCOL_MAX, PROTOCOL_MIN } from '../../ports/network.ts';
 import { DEFAULT_HTTP_NETWORK } from './options.ts';
-import type { HttpHeaders } from './refusal.ts';
+import type { HttpHeaders } from './rejection.ts';
 
 /** What the `upgrade` header names for the binary stream. */
 export const STREAM_PROTOCOL = 'zlayer-consensus';

@@ -1,5 +1,5 @@
 /** The way of a request, an answer or a snapshot chunk over the hub. */
-import { BusyError, UnreachableError } from '../../errors.ts';
+import { BusyError, UnreachableError } from '../../base/errors.ts';
 import type { Carried, MemFabric } from './mem-fabric.ts';
 
 export interface Crossing {

@@ -1,6 +1,7 @@
 /** One node as the others see it on a hub. */
+
+import { IndeterminateError } from '../../base/errors.ts';
 import type { Message } from '../../core/message.ts';
-import { IndeterminateError } from '../../errors.ts';
 import type { Envelope, InboundHandler } from '../../ports/network.ts';
 import { OpenCalls } from './open-calls.ts';
 

@@ -3,7 +3,7 @@
  * is on the path of a message but one flag.
  */
 
-import { ConfigError } from '../../errors.ts';
+import { ConfigError } from '../../base/errors.ts';
 import type { Timers } from '../../ports/clock.ts';
 import type { Random } from '../../ports/random.ts';
 import type { MemEndpoint, MemMessageFilter } from './mem-endpoint.ts';

@@ -1,5 +1,5 @@
 /** The network port of one node on a hub. */
-import { UnreachableError } from '../../errors.ts';
+import { UnreachableError } from '../../base/errors.ts';
 import type {
   HandshakeOptions,
   InboundHandler,

@@ -1,5 +1,5 @@
 /** Applies that wait while a snapshot needs the state as it is. */
-import { StorageError } from '../../errors.ts';
+import { StorageError } from '../../base/errors.ts';
 
 interface Waiting {
   readonly run: () => void;

@@ -1,10 +1,11 @@
 /** A log store that lives as long as its object: for tests, benchmarks and clusters that may forget. */
+
+import { StorageError } from '../../base/errors.ts';
 import type { Entry } from '../../core/entry.ts';
 import { type HardState, INITIAL_HARD_STATE } from '../../core/hard-state.ts';
 import { type LogId, type LogIndex, NO_LOG_ID } from '../../core/ids.ts';
-import { StorageError } from '../../errors.ts';
 import type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../ports/log-store.ts';
-import { checkAdoption, checkOwner } from '../../ports/store-identity.ts';
+import { checkAdoption, checkOwner } from '../store-identity.ts';
 import { EntryChunks } from './entry-chunks.ts';
 
 /** What every write in memory returns: it is as durable as it will ever be. */

@@ -1,6 +1,7 @@
 /** A snapshot store that lives as long as its object. */
+
+import { SnapshotError, StorageError } from '../../base/errors.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
-import { SnapshotError, StorageError } from '../../errors.ts';
 import type { SnapshotReader, SnapshotStore, SnapshotWriter, StoredSnapshot } from '../../ports/snapshot-store.ts';
 import { SnapshotBytes } from './snapshot-bytes.ts';
 

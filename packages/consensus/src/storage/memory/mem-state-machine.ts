@@ -1,17 +1,17 @@
 /** A state machine whose state is a value in memory; snapshots and the log make it durable. */
 
-import { NO_FAILED_ENTRIES, withFailedEntry } from '../../codec/failed-entries.ts';
+import { NO_FAILED_ENTRIES, withFailedEntry } from '../../apply/failed-entries.ts';
+import { ConsensusError, describeValue, SerializationError, SnapshotError, StorageError } from '../../base/errors.ts';
+import { checkOptionNames, type OptionNames } from '../../base/option-names.ts';
+import { Slices } from '../../base/slices.ts';
 import type { Entry } from '../../core/entry.ts';
 import { type LogId, NO_LOG_ID } from '../../core/ids.ts';
 import { NO_MEMBERSHIP, type StoredMembership } from '../../core/membership/membership.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
-import { ConsensusError, describeValue, SerializationError, SnapshotError, StorageError } from '../../errors.ts';
 import { type ApplyContext, assertSynchronous, type Synchronous } from '../../ports/apply-function.ts';
 import type { Clock, Timers } from '../../ports/clock.ts';
 import type { Codec } from '../../ports/codec.ts';
 import { entryFailure, FailedRequest } from '../../ports/failed-request.ts';
-import { checkOptionNames, type OptionNames } from '../../ports/option-names.ts';
-import { Slices } from '../../ports/slices.ts';
 import {
   type AppliedState,
   type ApplyResult,

@@ -1,9 +1,9 @@
 /** A consistent view of a state in memory, as bytes. */
-import { NO_FAILED_ENTRIES } from '../../codec/failed-entries.ts';
-import { hex } from '../../codec/sealed-bytes.ts';
+import { NO_FAILED_ENTRIES } from '../../apply/failed-entries.ts';
+import { ConsensusError, SnapshotError } from '../../base/errors.ts';
+import type { Slices } from '../../base/slices.ts';
+import { hex } from '../../codec/checksummed-bytes.ts';
 import { ValueFault } from '../../codec/value-writer.ts';
-import { ConsensusError, SnapshotError } from '../../errors.ts';
-import type { Slices } from '../../ports/slices.ts';
 import type { AppliedState, ContentChecksum, StateSnapshot } from '../../ports/state-machine.ts';
 import { PieceQueue } from './snapshot-frames.ts';
 import type { StateCopies } from './state-copy.ts';

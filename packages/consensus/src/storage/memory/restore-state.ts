@@ -1,8 +1,8 @@
 /** Builds a state from the values of a snapshot, aside: nothing that exists is changed. */
-import { NO_FAILED_ENTRIES } from '../../codec/failed-entries.ts';
+import { NO_FAILED_ENTRIES } from '../../apply/failed-entries.ts';
+import { ConsensusError, SnapshotError } from '../../base/errors.ts';
 import { isSameLogId, logId } from '../../core/ids.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
-import { ConsensusError, SnapshotError } from '../../errors.ts';
 import { kindOfState, type PlainStateKind, type SnapshotHeader, type StateKind } from './state-format.ts';
 
 /** How the values become a state: there is one, which is the state, or the application makes it of them. */

@@ -1,7 +1,8 @@
 /** Cuts the pieces of a state snapshot into chunks, and finds them again. See `state-format.ts`. */
+
+import { SnapshotError } from '../../base/errors.ts';
+import type { Slices } from '../../base/slices.ts';
 import { crcOf } from '../../codec/crc.ts';
-import { SnapshotError } from '../../errors.ts';
-import type { Slices } from '../../ports/slices.ts';
 import { ByteQueue } from './byte-queue.ts';
 import { StateReader, type StateReaderOptions } from './state-reader.ts';
 

@@ -9,7 +9,7 @@ import {
   voterIds,
 } from '../../../src/core/membership/membership.ts';
 import { leaveJoint, planChange } from '../../../src/core/membership/plan.ts';
-import type { MembershipRefusal } from '../../../src/core/refusal.ts';
+import type { MembershipRefusal } from '../../../src/core/rejection.ts';
 
 export function node(addr: string): BasicNode {
   return { addr, instanceId: 'store', metadata: null };

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Effect } from '../../../src/core/effect.ts';
 import { logId, type NodeId } from '../../../src/core/ids.ts';
-import type { NotLeader } from '../../../src/core/refusal.ts';
+import type { NotLeader } from '../../../src/core/rejection.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
 import {
   appendRequest,

@@ -3,7 +3,7 @@ import { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { describe, type TestContext, test } from 'node:test';
 import { encodeFrame } from '../../../src/codec/peer-frame.ts';
-import { FrameIntake, type FrameIntakeOptions, TURN_BYTES } from '../../../src/network/http/frame-intake.ts';
+import { FrameIntake, type FrameIntakeOptions, TURN_BYTES } from '../../../src/network/http/frame-receiver.ts';
 
 const FRAME = Buffer.concat(encodeFrame({ type: 'request', id: 1, body: [new Uint8Array(40)] }));
 const MESSAGE = Buffer.concat(encodeFrame({ type: 'message', id: 0, body: [new Uint8Array(40)] }));

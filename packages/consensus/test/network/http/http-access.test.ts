@@ -5,7 +5,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import { describe, type TestContext, test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
-import { ConfigError, ConsensusError, PeerRefusedError, UnreachableError } from '../../../src/errors.ts';
+import { ConfigError, ConsensusError, PeerRefusedError, UnreachableError } from '../../../src/base/errors.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { upgrade } from '../../../src/network/http/open-stream.ts';
 import { type RaftServiceOptions, resolveNetworkOptions } from '../../../src/network/http/options.ts';

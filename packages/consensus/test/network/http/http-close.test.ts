@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { RecordingEvents, snapshotRequest } from '../../../../testing/src/conformance/network-world.ts';
-import { IndeterminateError } from '../../../src/errors.ts';
+import { IndeterminateError } from '../../../src/base/errors.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { raftService } from '../../../src/network/http/raft-service.ts';
 import { listen } from './http-world.ts';

@@ -11,8 +11,13 @@ import {
   neverAborted,
   RecordingEvents,
 } from '../../../../testing/src/conformance/network-world.ts';
+import {
+  ConsensusError,
+  PayloadTooLargeError,
+  PeerRefusedError,
+  UnauthenticatedError,
+} from '../../../src/base/errors.ts';
 import { FRAME_HEADER_BYTES } from '../../../src/codec/peer-frame.ts';
-import { ConsensusError, PayloadTooLargeError, PeerRefusedError, UnauthenticatedError } from '../../../src/errors.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { HttpNetworkOptions } from '../../../src/network/http/options.ts';
 import type { PeerConnection } from '../../../src/ports/network.ts';

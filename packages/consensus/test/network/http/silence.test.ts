@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Silence } from '../../../src/network/http/silence.ts';
+import { Silence } from '../../../src/network/http/idle-timeout.ts';
 import { ManualTime } from './manual-time.ts';
 
 test('a silent peer is not blamed for a stall of this process: what arrived meanwhile is read first', () => {

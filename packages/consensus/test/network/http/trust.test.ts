@@ -8,7 +8,7 @@ import { describe, type TestContext, test } from 'node:test';
 import { connect as connectTls, type PeerCertificate } from 'node:tls';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
-import { ConfigError } from '../../../src/errors.ts';
+import { ConfigError } from '../../../src/base/errors.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { HttpNetworkOptions, RaftServiceOptions } from '../../../src/network/http/options.ts';
 import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { append, heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
-import { ConfigError, ConsensusError } from '../../../src/errors.ts';
+import { ConfigError, ConsensusError } from '../../../src/base/errors.ts';
 import { MemHub, type MemHubOptions } from '../../../src/network/memory/mem-hub.ts';
 import type { MemNetwork } from '../../../src/network/memory/mem-network.ts';
 import type { TimerHandle, Timers } from '../../../src/ports/clock.ts';

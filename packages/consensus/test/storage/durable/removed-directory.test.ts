@@ -6,7 +6,7 @@ import { type TestContext, test } from 'node:test';
 import { freeAddresses } from '../../../../../tools/shared/free-addresses.ts';
 import { diskStateMachine } from '../../../../coordination/src/index.ts';
 import { startNode } from '../../../src/index.ts';
-import { FileSnapshotStore } from '../../../src/storage/snapshot-files/file-snapshot-store.ts';
+import { FileSnapshotStore } from '../../../src/storage/snapshots/file-snapshot-store.ts';
 import { systemFileSystem } from '../../../src/system/system-file-system.ts';
 import { snapshotMeta } from '../../support/core-kit.ts';
 import { temporaryDirectory } from './run-log-process.ts';

@@ -4,8 +4,8 @@ import { once } from 'node:events';
 import { chmodSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { FileLogStore } from '../../../src/storage/log-files/index.ts';
-import { segmentName } from '../../../src/storage/log-files/segment-names.ts';
+import { FileLogStore } from '../../../src/storage/wal/index.ts';
+import { segmentName } from '../../../src/storage/wal/segment-names.ts';
 import { faultEntries, LOG_OPTIONS } from './log-process.ts';
 import { runLogProcess, temporaryDirectory } from './run-log-process.ts';
 

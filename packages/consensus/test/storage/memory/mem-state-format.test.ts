@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { expectSameValue } from '../../../../testing/src/conformance/same-value.ts';
+import { SnapshotError } from '../../../src/base/errors.ts';
 import { logId } from '../../../src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../../src/core/membership/membership.ts';
 import type { SnapshotMeta } from '../../../src/core/message.ts';
-import { SnapshotError } from '../../../src/errors.ts';
 import { collect, type Options, open, put, restore, take } from './mem-state-support.ts';
 
 const META: SnapshotMeta = { id: 'a', lastLogId: logId(3, 1), lastTimeMs: 9, membership: NO_MEMBERSHIP };

@@ -1,0 +1,10 @@
+/** Which entries a state machine failed to apply, as one number that snapshots hold and nodes compare. */
+
+import { crcOf } from '../codec/crc.ts';
+import type { LogIndex } from '../core/ids.ts';
+
+export const NO_FAILED_ENTRIES = 0;
+
+export function withFailedEntry(before: number, index: LogIndex): number {
+  return crcOf([new Uint8Array(Float64Array.of(index).buffer)], before);
+}

@@ -1,0 +1,41 @@
+/** The two decisions that only an operator may make. Each is rejected unless the node is waiting for it. */
+
+import { type CallOptions, pendingOptions } from '../base/call-options.ts';
+import { NotLeaderError, ProtocolError } from '../base/errors.ts';
+import type { Input } from '../core/input.ts';
+import type { Runtime } from '../engine/runtime.ts';
+import { Wait } from '../node/wait.ts';
+
+/** See `ConsensusNode.acceptLogLoss`. */
+export async function acceptLogLoss(runtime: Runtime, options: CallOptions): Promise<void> {
+  runtime.assertRunning();
+  const { nodeId, lostUpTo, leaderId, electionResetMs } = runtime.status;
+  const { clock, config } = runtime.host;
+  if (lostUpTo === null) {
+    throw new ProtocolError(`node ${nodeId} has lost no entries: use a node that reports LOG_INCOMPLETE`);
+  }
+  if (leaderId !== null && clock.nowMs() - electionResetMs <= config.electionTimeoutMaxMs) {
+    throw new ProtocolError(`node ${nodeId} is recovering its entries from leader ${leaderId}: wait for it to finish`);
+  }
+  await step(runtime, { type: 'accept-log-loss' }, options, () => runtime.status.lostUpTo === null);
+}
+
+/** See `ConsensusNode.acceptClockJump`. Runs on the leader. */
+export async function acceptClockJump(runtime: Runtime, options: CallOptions): Promise<void> {
+  const { core } = runtime.group;
+  const { nodeId } = runtime.host;
+  if (core.heldClockJumpMs === 0) {
+    throw new ProtocolError(`leader ${nodeId} is not holding back a jump of the wall clocks`);
+  }
+  await step(runtime, { type: 'accept-clock-jump' }, options, () => core.heldClockJumpMs === 0);
+  if (!core.isLeader) {
+    throw new NotLeaderError(nodeId, null, null);
+  }
+}
+
+async function step(runtime: Runtime, input: Input, options: CallOptions, isDone: () => boolean): Promise<void> {
+  const wait = new Wait(runtime, pendingOptions(options, runtime.host.config.proposeTimeoutMs));
+  options.signal?.throwIfAborted();
+  runtime.group.post(input);
+  await wait.metrics(isDone, input.type);
+}

@@ -1,0 +1,182 @@
+/** One call that forms a cluster, the same on every node and at every start, in any order. */
+
+import { CALL_OPTIONS, CallBudget } from '../base/call-options.ts';
+import { ConfigError, ConsensusError, TimeoutError } from '../base/errors.ts';
+import type { OptionNames } from '../base/option-names.ts';
+import type { JsonValue } from '../core/membership/membership.ts';
+import type { Runtime } from '../engine/runtime.ts';
+import type { RuntimeParts } from '../engine/runtime-parts.ts';
+import type { Introduction } from '../ports/network.ts';
+import { news } from '../rpc/retry.ts';
+import { type Greeting, ownPeer, shakeHands } from './admission-check.ts';
+import { judgeFounding, type PeerAnswer } from './bootstrap-decision.ts';
+import { formCluster, isInitialized, lostStoreError } from './initialize.ts';
+import { checkedMetadata } from './metadata.ts';
+import { addressProblem } from './node-info.ts';
+
+/** What the first voters must agree on, and how long to wait for them. */
+export interface FoundingOptions {
+  /**
+   * The addresses of all first voters, this node's among them, in any order: the same list on all of them. Once there
+   * is a cluster, it only says whom to ask: keep it up to date with the members. Of a list with this node alone nobody
+   * is asked: it is a cluster of one.
+   */
+  readonly peers: readonly string[];
+  /** The application's own data about this node, kept in the membership. Default `null`. */
+  readonly metadata?: JsonValue | undefined;
+  /** Ends the wait; the call rejects with the signal's reason. */
+  readonly signal?: AbortSignal | undefined;
+  /** Milliseconds from now. Default: it waits for as long as it takes. */
+  readonly timeoutMs?: number | undefined;
+}
+
+const OPTIONS: OptionNames<FoundingOptions> = { ...CALL_OPTIONS, peers: true, metadata: true };
+
+const A_LEADER: readonly string[] = Object.freeze(['a leader of the cluster that this node belongs to']);
+
+/**
+ * Resolves with whether this node formed the cluster: when there is a leader, or at once with `false` when it is a
+ * member already.
+ * @internal
+ */
+export async function found(runtime: Runtime, options: FoundingOptions): Promise<boolean> {
+  const { address, clock, config } = runtime.host;
+  const peers = checkPeers(options.peers, runtime.host);
+  const budget = new CallBudget(clock, options, Number.MAX_SAFE_INTEGER, OPTIONS);
+  const metadata = checkedMetadata(options.metadata ?? null);
+  runtime.loops.peers.moved.hint(peers);
+  if (knowsMembers(runtime)) {
+    return false;
+  }
+  const others = peers.filter((addr) => addr !== address);
+  runtime.host.identity.founding = { peers, unreached: others, metadata };
+  let isFounder = false;
+  let waitsFor: readonly string[] = [];
+  let pauseMs = config.heartbeatIntervalMs;
+  try {
+    while (!isServed(runtime)) {
+      const reasons = knowsMembers(runtime) ? A_LEADER : await tryToForm(runtime, others, budget);
+      isFounder ||= reasons === null;
+      const isSame = (reasons ?? A_LEADER).join() === waitsFor.join();
+      waitsFor = reasons ?? A_LEADER;
+      // The cluster may have formed while the others were asked.
+      if (!isSame && waitsFor !== A_LEADER && !knowsMembers(runtime)) {
+        runtime.host.events.emit({ type: 'waiting', for: waitsFor });
+      }
+      pauseMs = isSame ? Math.min(2 * pauseMs, config.electionTimeoutMaxMs) : config.heartbeatIntervalMs;
+      if (budget.leftMs === 0) {
+        throw outOfTime(budget, waitsFor);
+      }
+      await news(runtime, {
+        signal: budget.signal,
+        ms: Math.min(pauseMs, budget.leftMs),
+        hasNews: () => isServed(runtime),
+      });
+    }
+    return isFounder;
+  } finally {
+    runtime.host.identity.founding = null;
+  }
+}
+
+/** Asks all others once. Resolves with what this node waits for; `null` when it formed the cluster. */
+async function tryToForm(
+  runtime: Runtime,
+  others: readonly string[],
+  budget: CallBudget,
+): Promise<readonly string[] | null> {
+  const answers = await Promise.all(others.map((addr) => ask(runtime, addr, { budget })));
+  const { founding } = runtime.host.identity;
+  // A second call of this kind has ended meanwhile.
+  if (founding === null || knowsMembers(runtime)) {
+    return A_LEADER;
+  }
+  const unreached = answers.filter((answer) => 'failure' in answer).map(({ addr }) => addr);
+  runtime.host.identity.founding = { ...founding, unreached };
+  const own = { ...runtime.loops.inbound.introduce(), addr: runtime.host.address, founding };
+  const verdict = judgeFounding(own, answers);
+  if (verdict.type === 'lost-store') {
+    runtime.host.identity.noteEarlierStore(verdict);
+    throw lostStoreError(runtime, verdict);
+  }
+  // The node that forms the cluster must be reached by all; and one that was added already may be looked for at another
+  // address.
+  const mustBeReached = isKnown(own, answers) || (verdict.type === 'form' && !isInitialized(runtime));
+  const caller = ownPeer(runtime);
+  const calls = mustBeReached ? await Promise.all(others.map((addr) => ask(runtime, addr, { budget, caller }))) : [];
+  if (isInitialized(runtime)) {
+    const { clusterId } = runtime.host.identity.local;
+    return [`cluster ${clusterId}, which has called this node; if that is gone, start this node with an empty store`];
+  }
+  if (verdict.type === 'wait') {
+    return verdict.reasons;
+  }
+  const failures = calls.flatMap((call) => ('failure' in call ? [call.failure] : []));
+  if (failures.length > 0) {
+    return failures;
+  }
+  try {
+    await formCluster(runtime, verdict.members, budget);
+    return null;
+  } catch (error) {
+    // Whether it was written before the node stopped shows at the next start, which calls again.
+    runtime.assertRunning();
+    if (ConsensusError.is(error) && error.code === 'ALREADY_INITIALIZED') {
+      return A_LEADER;
+    }
+    throw error;
+  }
+}
+
+function isKnown({ nodeId, instanceId }: Introduction, answers: readonly PeerAnswer[]): boolean {
+  return answers.some((answer) => 'introduction' in answer && answer.introduction.members.get(nodeId) === instanceId);
+}
+
+async function ask(runtime: Runtime, addr: string, greeting: Greeting): Promise<PeerAnswer> {
+  try {
+    return { addr, introduction: await shakeHands(runtime, addr, greeting) };
+  } catch (error) {
+    runtime.assertRunning();
+    greeting.budget.signal?.throwIfAborted();
+    if (!ConsensusError.is(error)) {
+      throw error;
+    }
+    return { addr, failure: error.message };
+  }
+}
+
+function knowsMembers({ status }: Runtime): boolean {
+  return status.membership.membership.nodes.size > 0;
+}
+
+/** Somebody leads, and this node follows: calls succeed from now on. */
+function isServed(runtime: Runtime): boolean {
+  const { leaderId } = runtime.leaderHint();
+  return leaderId !== null && runtime.appliedLogId.term === runtime.status.term;
+}
+
+function outOfTime({ timeoutMs }: CallBudget, waitsFor: readonly string[]): TimeoutError {
+  return new TimeoutError('forming the cluster', timeoutMs, `this node waits for: ${waitsFor.join('; ')}`);
+}
+
+/** @throws ConfigError */
+function checkPeers(peers: unknown, { address: own, network }: RuntimeParts): readonly string[] {
+  const refuse = (rule: string): Error => new ConfigError([{ field: 'peers', value: peers, rule }]);
+  if (!Array.isArray(peers)) {
+    throw refuse(`must list the addresses of all first voters, such as ['${own}'] for a cluster of this node alone`);
+  }
+  const sorted: readonly unknown[] = peers.toSorted();
+  for (const [position, addr] of sorted.entries()) {
+    const problem = addressProblem(network, addr);
+    if (problem !== null) {
+      throw refuse(`each address ${problem}`);
+    }
+    if (addr === sorted[position - 1]) {
+      throw refuse(`${addr} is in it twice`);
+    }
+  }
+  if (!sorted.includes(own)) {
+    throw refuse(`must have the address of this node, ${own}, written in the same way; there are ${sorted.join(', ')}`);
+  }
+  return sorted as readonly string[];
+}

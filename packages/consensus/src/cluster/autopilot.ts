@@ -1,0 +1,103 @@
+/** A cluster that looks after its members: learners become voters, and take the place of voters that are gone. */
+import { ConfigError } from '../base/errors.ts';
+import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import type { Runtime } from '../engine/runtime.ts';
+import type { ConsensusNode } from '../node/consensus-node.ts';
+import type { TimerHandle } from '../ports/clock.ts';
+import { MemberWatch } from './member-watch.ts';
+import { type AutopilotRules, type NextChange, nextChange } from './next-change.ts';
+
+/** The same on all nodes. */
+export interface AutopilotOptions {
+  /** Learners get a vote until there are so many voters: 3 or 5. */
+  readonly voters: number;
+  /** A learner must have answered, and held all there is, for so long before it gets a vote, ms. Default 10,000. */
+  readonly stableMs?: number | undefined;
+  /**
+   * A voter that was silent for so long is removed when such a learner can take its place, ms. Default 600,000: a machine
+   * that is started again is back before.
+   */
+  readonly replaceAfterMs?: number | undefined;
+}
+
+const OPTIONS: OptionNames<AutopilotOptions> = { voters: 'count?', stableMs: 'count?', replaceAfterMs: 'count?' };
+
+/**
+ * Lets the node, whenever it leads, give votes to learners and replace voters that are gone. Each change is an event
+ * `members-managed` with its reason. Ends with the node, or with the function that is returned.
+ * @throws ConfigError
+ */
+export function startAutopilot(node: ConsensusNode<unknown, unknown>, options: AutopilotOptions): () => void {
+  checkOptionNames('the autopilot', options, OPTIONS);
+  const { voters, stableMs = 10_000, replaceAfterMs = 600_000 } = options;
+  if (!(voters >= 1)) {
+    throw new ConfigError([
+      { field: 'autopilot.voters', value: voters, rule: 'must say how many voters there shall be' },
+    ]);
+  }
+  const autopilot = new Autopilot(node.raft.runtime, { voters, stableMs, replaceAfterMs });
+  return () => autopilot.stop();
+}
+
+class Autopilot {
+  readonly #runtime: Runtime;
+  readonly #options: AutopilotRules;
+  readonly #watch = new MemberWatch();
+  #timer: TimerHandle | null = null;
+  #isStopped = false;
+  /** A failure that repeats is logged once. */
+  #lastWarning: string | null = null;
+
+  constructor(runtime: Runtime, options: AutopilotRules) {
+    this.#runtime = runtime;
+    this.#options = options;
+    runtime.host.stopSignal.addEventListener('abort', () => this.stop(), { once: true });
+    this.#lookAgain(runtime.host.config.heartbeatIntervalMs);
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+  }
+
+  #lookAgain(afterMs: number): void {
+    if (!this.#isStopped) {
+      this.#timer = this.#runtime.host.timers.setTimer(afterMs, () => this.#look());
+    }
+  }
+
+  #look(): void {
+    const { config, clock } = this.#runtime.host;
+    const metrics = this.#runtime.metrics();
+    const nowMs = clock.nowMs();
+    const next = nextChange(metrics, this.#watch.look(metrics, config, nowMs), this.#options, nowMs);
+    if (next === null) {
+      this.#lookAgain(config.heartbeatIntervalMs);
+      return;
+    }
+    this.#make(next).then(
+      () => this.#lookAgain(config.heartbeatIntervalMs),
+      (error: unknown) => {
+        // Usually another membership change is in progress, or the leader has changed. The next check plans again.
+        this.#report(error);
+        this.#lookAgain(config.electionTimeoutMaxMs);
+      },
+    );
+  }
+
+  #report(error: unknown): void {
+    const { logger, nodeId } = this.#runtime.host;
+    const message = `the autopilot could not change the members, and will retry: ${String(error)}`;
+    if (message !== this.#lastWarning && !this.#isStopped) {
+      logger.warn({ nodeId, error }, message);
+    }
+    this.#lastWarning = message;
+  }
+
+  async #make({ change, promoted, replaced, reason }: NextChange): Promise<void> {
+    const { group, config, events } = this.#runtime.host;
+    await group.changes.changeMembership(change, {}, { timeoutMs: config.proposeTimeoutMs });
+    this.#lastWarning = null;
+    events.emit({ type: 'members-managed', promoted, replaced, reason });
+  }
+}

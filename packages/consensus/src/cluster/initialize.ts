@@ -1,0 +1,93 @@
+/** The first step of a cluster: its identity, and its first membership. */
+
+import type { CallBudget } from '../base/call-options.ts';
+import { AlreadyInitializedError, IdentityError } from '../base/errors.ts';
+import type { NodeId } from '../core/ids.ts';
+import type { BasicNode, StoredMembership } from '../core/membership/membership.ts';
+import { refusalError } from '../engine/rejection-error.ts';
+import type { Runtime } from '../engine/runtime.ts';
+import type { LocalIdentity } from '../ports/network.ts';
+import type { EarlierStore } from './identity.ts';
+import { nameNodes } from './named-nodes.ts';
+import type { NodeInfo } from './node-info.ts';
+
+/** Between the instance id of the store in which a cluster id was made and its random part. */
+const SEPARATOR = '/';
+
+/**
+ * Does this node belong to a cluster? A cluster id without anything else is one that it adopted from its leader; but
+ * one that was made in this very store stems from an `initialize` that a crash cut short, and which may be repeated.
+ */
+export function isInitialized(runtime: Runtime): boolean {
+  if (runtime.status.last.index > 0) {
+    return true;
+  }
+  return runtime.host.identity.local.clusterId !== null && !isMadeHere(runtime.host.identity.local);
+}
+
+/** Was the id of the cluster made in this very store? */
+export function isMadeHere({ clusterId, instanceId }: LocalIdentity): boolean {
+  return clusterId?.startsWith(instanceId + SEPARATOR) === true;
+}
+
+/**
+ * Forms a cluster. Everything is checked before the cluster gets its id, and that is durable before the first entry is
+ * written: no node is ever part of a cluster that it could not name.
+ */
+export async function initialize(
+  runtime: Runtime,
+  nodes: ReadonlyMap<NodeId, NodeInfo>,
+  budget: CallBudget,
+): Promise<StoredMembership> {
+  const { nodeId } = runtime.host;
+  requireNew(runtime);
+  if (!nodes.has(nodeId)) {
+    throw notAmong(nodeId, [...nodes.keys()]);
+  }
+  return await formCluster(runtime, await nameNodes(runtime, nodes, budget), budget);
+}
+
+/** With members whose stores are known. */
+export async function formCluster(
+  runtime: Runtime,
+  members: ReadonlyMap<NodeId, BasicNode>,
+  budget: CallBudget,
+): Promise<StoredMembership> {
+  budget.signal?.throwIfAborted();
+  // A cluster may have called this node meanwhile.
+  requireNew(runtime);
+  const { random } = runtime.host;
+  const { instanceId, clusterId } = runtime.host.identity.local;
+  if (clusterId === null) {
+    await runtime.host.identity.join(`${instanceId}${SEPARATOR}${random.uniqueId()}`);
+  }
+  runtime.assertRunning();
+  return await runtime.group.changes.initialize(members, budget.rest);
+}
+
+function requireNew(runtime: Runtime): void {
+  runtime.assertRunning();
+  if (isInitialized(runtime)) {
+    const { last, term } = runtime.status;
+    throw new AlreadyInitializedError(runtime.host.nodeId, last, term);
+  }
+  const { earlierStore } = runtime.host.identity;
+  if (earlierStore !== null) {
+    throw lostStoreError(runtime, earlierStore);
+  }
+}
+
+/** This node is new only because its data is gone: it must not form a second cluster beside its own. */
+export function lostStoreError(runtime: Runtime, earlier: EarlierStore): IdentityError {
+  const { nodeId, address } = runtime.host;
+  return new IdentityError(
+    `node ${nodeId} is a member of cluster ${earlier.clusterId} with store ${earlier.instanceId}, but runs with the new store ` +
+      `${runtime.host.identity.local.instanceId}: its data was lost or exchanged. Give it its own data back, or replace it: on the ` +
+      `leader of that cluster call removeMember(${nodeId}), then addVoter(${nodeId}, '${address}')`,
+  );
+}
+
+function notAmong(ownId: NodeId, ids: readonly NodeId[]): Error {
+  const membership = { configs: [ids], nodes: new Map(), retainRemoved: false };
+  return refusalError({ code: 'not-in-members', nodeId: ownId, membership }, ownId);
+}

@@ -1,0 +1,226 @@
+/** One Raft group at work: its core, what happens to it in order, and whoever waits for that. It does no I/O. */
+
+import { ApplyQueue, type ApplyQueueParts } from '../apply/apply-queue.ts';
+import { CorruptionError } from '../base/errors.ts';
+import type { ConsensusConfig } from '../config.ts';
+import type { Effect } from '../core/effect.ts';
+import type { NodeId } from '../core/ids.ts';
+import type { Input, StepTime } from '../core/input.ts';
+import type { CoreOptions } from '../core/options.ts';
+import { RaftCore } from '../core/raft.ts';
+import type { RoleName } from '../core/role/role.ts';
+import type { InitialState } from '../core/state.ts';
+import type { Status } from '../core/status.ts';
+import type { Clock, Timers } from '../ports/clock.ts';
+import type { Observer } from '../ports/observer.ts';
+import type { Random } from '../ports/random.ts';
+import { DAMAGE_CURE } from '../storage/storage-failure.ts';
+import { Backlog } from './admission.ts';
+import { Calls } from './calls.ts';
+import { Changes } from './changes.ts';
+import { DurableGate } from './durable-gate.ts';
+import { Mailbox } from './input-queue.ts';
+import { type Proposal, Proposals } from './proposals.ts';
+import { Reads } from './reads.ts';
+import type { LeaderHint } from './rejection-error.ts';
+
+/** What a group asks of the loops around it in the midst of a call. Everything else it tells them by effects. */
+export interface GroupHooks {
+  /** Names the leader, and where it is now. */
+  readonly hint: () => LeaderHint;
+  /** Throws for a request that must not be appended. */
+  readonly check: (payload: Uint8Array) => void;
+  /** Brings a request to the leader, which is another node. */
+  readonly forward: (proposal: Proposal) => void;
+  /** There is something for the next turn. */
+  readonly onMail: () => void;
+}
+
+export interface GroupParts extends GroupHooks, Pick<ApplyQueueParts, 'stateMachine'> {
+  readonly nodeId: NodeId;
+  readonly config: ConsensusConfig;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly random: Random;
+  readonly observer: Observer;
+  readonly instanceId: string;
+}
+
+/** What the group answers by itself: somebody on this node asked for it. */
+type Answer = Extract<
+  Effect,
+  {
+    type:
+      | 'proposed'
+      | 'read-granted'
+      | 'read-refused'
+      | 'membership-changed'
+      | 'membership-refused'
+      | 'transfer-done'
+      | 'transfer-refused'
+      | 'snapshot-verdict';
+  }
+>;
+
+/** What needs a disk, a peer, a state machine, or somebody who listens. */
+export type HostEffect = Exclude<Effect, Answer>;
+
+/** The core without a way to step it. */
+export type CoreView = Omit<RaftCore, 'step' | 'stepAll'>;
+
+export class Group {
+  readonly backlog: Backlog;
+  readonly calls: Calls;
+  readonly proposals: Proposals;
+  readonly reads: Reads;
+  readonly changes: Changes;
+  readonly applyQueue: ApplyQueue;
+  readonly gate: DurableGate;
+  /** For figures that are asked for in every turn, or that depend on an argument. The rest is in `status`. */
+  readonly core: CoreView;
+  readonly #core: RaftCore;
+  readonly #onMail: () => void;
+  readonly #mailbox = new Mailbox();
+  #role: RoleName = 'follower';
+  #isStopped = false;
+
+  constructor(parts: GroupParts, initial: InitialState) {
+    const { nodeId, instanceId, config, clock, random, hint, check, forward, onMail, stateMachine } = parts;
+    const options = { ...config, nodeId, instanceId, random: () => random.next() };
+    this.#core = startCore(options, initial, { nowMs: clock.nowMs(), wallMs: clock.wallMs() });
+    this.core = this.#core;
+    this.#onMail = onMail;
+    const applyQueue = new ApplyQueue({ stateMachine, log: this.core }, initial.applied);
+    const settledIndex = (): number => applyQueue.settledIndex;
+    this.applyQueue = applyQueue;
+    this.gate = new DurableGate(settledIndex, onMail);
+    this.backlog = new Backlog({ clock, config, settledIndex, log: this.core });
+    this.calls = new Calls({ ...parts, backlog: this.backlog });
+    const { calls } = this;
+    const post = (input: Input): void => this.post(input);
+    this.proposals = new Proposals({
+      calls,
+      hint,
+      check,
+      forward,
+      post: (proposal) => {
+        this.#mailbox.propose(proposal);
+        onMail();
+      },
+    });
+    this.reads = new Reads({ nodeId, calls, post, wholeIndex: () => applyQueue.readableIndex });
+    this.changes = new Changes({ nodeId, calls, post });
+  }
+
+  /** What the core shows of itself. */
+  get status(): Status {
+    return this.core.status;
+  }
+
+  post(input: Input): void {
+    this.#mailbox.post(input);
+    this.#onMail();
+  }
+
+  /** A write is durable. A leader needs to hear that now; a follower only when it waits for something. */
+  onPersisted(seq: number): void {
+    this.#mailbox.post({ type: 'persisted', seq });
+    if (this.core.awaitsDisk || this.gate.isAwaited || this.applyQueue.isHeldBack) {
+      this.#onMail();
+    }
+  }
+
+  /** The apply queue has moved. That is not worth a turn: the core hears of it with whatever comes next. */
+  onApplied(): void {
+    const { applied, readableIndex } = this.applyQueue;
+    this.proposals.onApplied(applied);
+    this.backlog.onApplied(applied.index, this.core.knownCommitIndex);
+    this.#mailbox.post({ type: 'applied', logId: applied });
+    this.reads.onApplied(readableIndex ?? 0);
+    this.gate.advance();
+  }
+
+  /** A leader lets another voter take over, if there is one. */
+  giveUpLeading(): void {
+    const { nodeId, membership } = this.status;
+    if (membership.membership.configs.some((voters) => voters.some((id) => id !== nodeId))) {
+      this.post({ type: 'step-down' });
+    }
+  }
+
+  /**
+   * Steps everything that came since the last time as one batch: one write, and one message for each peer. Answers those
+   * who wait, and hands the rest to `execute`, in the order of the core.
+   */
+  step(time: StepTime, execute: (effect: HostEffect) => void): void {
+    this.reads.onTurn();
+    const inputs = this.#mailbox.take(this.proposals, this.calls.requestCount, time);
+    if (this.#mailbox.hasMail) {
+      this.#onMail();
+    }
+    for (const effect of this.#core.stepAll(inputs, time)) {
+      // What was executed before may have stopped the node.
+      if (this.#isStopped) {
+        return;
+      }
+      this.#bring(effect, execute);
+    }
+    this.gate.advance();
+  }
+
+  /** Ends every call. */
+  stop(error: Error): void {
+    this.#isStopped = true;
+    this.calls.stop(error);
+    this.gate.stop();
+  }
+
+  #bring(effect: Effect, execute: (effect: HostEffect) => void): void {
+    switch (effect.type) {
+      // The most frequent ones first.
+      case 'persist':
+      case 'replicate':
+      case 'send':
+      case 'commit':
+        execute(effect);
+        break;
+      case 'proposed':
+        this.proposals.onProposed(effect);
+        break;
+      case 'read-granted':
+        this.reads.onGranted(effect);
+        break;
+      case 'read-refused':
+        this.reads.onRefused(effect);
+        break;
+      case 'membership-changed':
+      case 'membership-refused':
+      case 'transfer-done':
+      case 'transfer-refused':
+        this.changes.onEffect(effect);
+        break;
+      case 'snapshot-verdict':
+        this.calls.resolve(effect.replyId, effect.verdict);
+        break;
+      case 'role-changed':
+        if (this.#role === 'leader' && effect.role !== 'leader') {
+          this.changes.onLeadershipLost();
+        }
+        this.#role = effect.role;
+        execute(effect);
+        break;
+      default:
+        execute(effect);
+    }
+  }
+}
+
+/** Each piece of what the stores hold may be sound, and yet no node can have been like that. */
+function startCore(options: CoreOptions, initial: InitialState, time: StepTime): RaftCore {
+  try {
+    return new RaftCore(options, initial, time);
+  } catch (error) {
+    const problem = error instanceof Error ? error.message : String(error);
+    throw new CorruptionError(`log, state and snapshot do not fit together: ${problem}; ${DAMAGE_CURE}`, error);
+  }
+}

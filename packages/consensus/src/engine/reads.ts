@@ -1,0 +1,136 @@
+/** Linearizable reads: a position confirmed by the leader, then a wait until it is applied here. */
+
+import { IndexQueue } from '../base/index-queue.ts';
+import { SerialMap } from '../base/serial-map.ts';
+import type { Effect } from '../core/effect.ts';
+import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
+import type { Input, ReadPolicy } from '../core/input.ts';
+import type { Awaited } from './call.ts';
+import type { Calls, PendingOptions } from './calls.ts';
+import { refusalError } from './rejection-error.ts';
+
+/** A position from which on reading is linearizable. */
+export interface ReadPosition {
+  readonly readLogId: LogId;
+  /** For a lease read: the answer is only good until this monotonic time. `null` for a read index. */
+  readonly leaseUntilMs: number | null;
+}
+
+export interface ReadsParts {
+  readonly nodeId: NodeId;
+  readonly calls: Calls;
+  readonly post: (input: Input) => void;
+  /** Reads may see the state as it is after this entry; `null` while others are being applied. */
+  readonly wholeIndex: () => LogIndex | null;
+}
+
+const POSITION: Awaited = Object.freeze({ what: 'confirming the leadership', countedAs: 'read' });
+const APPLIED: Awaited = Object.freeze({ what: 'applying the log up to the read position' });
+const READABLE: Awaited = Object.freeze({ ...APPLIED, countedAs: 'read' });
+
+export class Reads {
+  readonly #parts: ReadsParts;
+  /** The calls that wait for an index to be applied. */
+  readonly #waiting: IndexQueue;
+  /** The calls behind each question to the core, by the id of the first. */
+  readonly #asked = new SerialMap<number[]>();
+  /** Those behind a question for a read index that the core has not seen yet. */
+  #gathered: number[] | null = null;
+
+  constructor(parts: ReadsParts) {
+    this.#parts = parts;
+    this.#waiting = new IndexQueue((id) => parts.calls.isWaiting(id));
+  }
+
+  /** Asks this node, as leader, for a read position. */
+  position(policy: ReadPolicy, options: PendingOptions): Promise<ReadPosition> {
+    return this.#parts.calls.wait(POSITION, options, ({ id }) => this.#ask(id, policy));
+  }
+
+  /** The same for a peer that follows this node. What it confirms by asking holds for its own reads only. */
+  positionFor(peer: NodeId, options: PendingOptions): Promise<ReadPosition> {
+    return this.#parts.calls.wait(POSITION, options, ({ id }) => {
+      this.#asked.set(id, [id]);
+      this.#parts.post({ type: 'read', id, policy: 'read-index', askedBy: peer });
+    });
+  }
+
+  /** To be called before the core is stepped: a read that comes later must not rely on a round that began before it. */
+  onTurn(): void {
+    this.#gathered = null;
+  }
+
+  /**
+   * Resolves when the state machine holds everything up to `index`, and nothing of an entry that is still being applied.
+   * It stays like that for this turn of the event loop. An index of 0 is any state that is whole.
+   */
+  async whenApplied(index: LogIndex, options: PendingOptions): Promise<void> {
+    if (!this.hasApplied(index)) {
+      await this.#wait(APPLIED, index, options);
+    }
+  }
+
+  /**
+   * As `whenApplied`, for a read: any number may come to a node that is behind.
+   * @throws BusyError when too many wait already
+   */
+  async whenReadable(index: LogIndex, options: PendingOptions): Promise<void> {
+    if (!this.hasApplied(index)) {
+      await this.#wait(READABLE, index, options);
+    }
+  }
+
+  /** Is nothing being applied at this moment? */
+  get isWhole(): boolean {
+    return this.#parts.wholeIndex() !== null;
+  }
+
+  /** For a view of the state: `null` when nothing is being applied. Also resolves when the node stops. */
+  whenWhole(): Promise<void> | null {
+    if (this.isWhole) {
+      return null;
+    }
+    return this.whenApplied(0, { timeoutMs: Number.MAX_SAFE_INTEGER }).catch(() => undefined);
+  }
+
+  onApplied(appliedIndex: LogIndex): void {
+    for (let id = this.#waiting.take(appliedIndex); id !== null; id = this.#waiting.take(appliedIndex)) {
+      this.#parts.calls.resolve(id, undefined);
+    }
+  }
+
+  onGranted({ id, readLogId, leaseUntilMs }: Extract<Effect, { type: 'read-granted' }>): void {
+    const position = { readLogId, leaseUntilMs };
+    for (const each of this.#asked.take(id) ?? []) {
+      this.#parts.calls.resolve(each, position);
+    }
+  }
+
+  onRefused({ id, refusal }: Extract<Effect, { type: 'read-refused' }>): void {
+    const error = refusalError(refusal, this.#parts.nodeId);
+    for (const each of this.#asked.take(id) ?? []) {
+      this.#parts.calls.reject(each, error);
+    }
+  }
+
+  #ask(id: number, policy: ReadPolicy): void {
+    if (policy === 'read-index' && this.#gathered !== null) {
+      this.#gathered.push(id);
+      return;
+    }
+    const ids = [id];
+    this.#gathered = policy === 'read-index' ? ids : this.#gathered;
+    this.#asked.set(id, ids);
+    this.#parts.post({ type: 'read', id, policy });
+  }
+
+  #wait(awaited: Awaited, index: LogIndex, options: PendingOptions): Promise<void> {
+    return this.#parts.calls.wait(awaited, options, ({ id }) => this.#waiting.add(index, id));
+  }
+
+  /** Would `whenApplied` resolve at once? */
+  hasApplied(index: LogIndex): boolean {
+    const wholeIndex = this.#parts.wholeIndex();
+    return wholeIndex !== null && wholeIndex >= index;
+  }
+}

@@ -1,0 +1,70 @@
+/** When a group gets its turn. */
+
+import type { Clock, Timers } from '../ports/clock.ts';
+import type { Group, HostEffect } from './group.ts';
+
+export interface TurnsParts {
+  readonly group: Group;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly execute: (effect: HostEffect) => void;
+  /** After all effects of a turn. */
+  readonly onTurn: () => void;
+  /** Something threw: the node must not go on. */
+  readonly onFailure: (error: unknown) => void;
+}
+
+/**
+ * A turn is taken after the I/O of the event loop was read, so that the batch is as large as it can be without waiting.
+ */
+export class Turns {
+  readonly #parts: TurnsParts;
+  #isScheduled = false;
+  #isStopped = false;
+  /** For a millisecond it is the same. */
+  #wallMs = 0;
+  #wallUntilMs = Number.NEGATIVE_INFINITY;
+  readonly #turn = (): void => this.#take();
+
+  constructor(parts: TurnsParts) {
+    this.#parts = parts;
+  }
+
+  schedule(): void {
+    if (this.#isScheduled || this.#isStopped) {
+      return;
+    }
+    this.#isScheduled = true;
+    this.#parts.timers.nextTurn(this.#turn);
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  #take(): void {
+    this.#isScheduled = false;
+    if (this.#isStopped) {
+      return;
+    }
+    const { group, clock, execute, onTurn, onFailure } = this.#parts;
+    try {
+      const nowMs = clock.nowMs();
+      // Short turns follow each other so fast that reading two clocks for each would be felt.
+      if (nowMs >= this.#wallUntilMs) {
+        this.#wallMs = clock.wallMs();
+        this.#wallUntilMs = nowMs + 1;
+      }
+      group.step({ nowMs, wallMs: this.#wallMs }, execute);
+      if (this.#isStopped) {
+        return;
+      }
+      onTurn();
+      if (group.core.hasNotice) {
+        this.schedule();
+      }
+    } catch (error) {
+      onFailure(error);
+    }
+  }
+}

@@ -1,0 +1,35 @@
+/**
+ * The engine with openraft's surface, for those who want more control than `ConsensusNode`.
+ *
+ * @module zlayer-consensus/raft
+ */
+
+export type { CallOptions } from '../base/call-options.ts';
+export type { AddLearnerOptions } from '../cluster/members.ts';
+export type { NodeInfo } from '../cluster/node-info.ts';
+export type {
+  AppendRequest,
+  AppendResponse,
+  HeartbeatRequest,
+  HeartbeatResponse,
+  Message,
+  PreVoteRequest,
+  PreVoteResponse,
+  SnapshotResponse,
+  TimeoutNow,
+  VoteRequest,
+  VoteResponse,
+} from '../core/message.ts';
+export type { Status } from '../core/status.ts';
+export type { Metric, Vote } from './metric.ts';
+export type { RaftDataMetrics, RaftServerMetrics } from './metrics-parts.ts';
+export { Raft } from './raft.ts';
+export type {
+  ChangeMembershipOptions,
+  ClientWriteResponse,
+  LinearizableOptions,
+} from './raft-calls.ts';
+export type { RaftOptions } from './raft-options.ts';
+export type { RuntimeSwitches } from './runtime-switches.ts';
+export type { Trigger } from './trigger.ts';
+export type { Wait } from './wait.ts';

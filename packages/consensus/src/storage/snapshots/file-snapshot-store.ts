@@ -1,0 +1,322 @@
+/** A snapshot store that keeps its snapshots in files. */
+
+import { join } from 'node:path';
+import { CorruptionError, describeValue, StorageError } from '../../base/errors.ts';
+import { checkOptionNames } from '../../base/option-names.ts';
+import type { SnapshotMeta } from '../../core/message.ts';
+import type { FileSystem } from '../../ports/file-system.ts';
+import type { StoreIdentity, StoreOptions } from '../../ports/log-store.ts';
+import type {
+  DamagedSnapshot,
+  SnapshotReader,
+  SnapshotStore,
+  SnapshotWriter,
+  StoredSnapshot,
+} from '../../ports/snapshot-store.ts';
+import { retryTransient } from '../../system/retry-transient.ts';
+import { systemFileSystemWith } from '../../system/system-file-system.ts';
+import { bytesIn } from '../bytes-in.ts';
+import { checkedFileSystem } from '../checked-file-system.ts';
+import { isMissing } from '../storage-failure.ts';
+import { checkKeptFor, storeName } from '../store-identity.ts';
+import { readDirectory } from './directory-state.ts';
+import { BLOCK_BYTES_MAX, BLOCK_BYTES_MIN, encodeHeader, type FileHeader } from './file-format.ts';
+import { fileName } from './file-names.ts';
+import { FileSnapshotWriter } from './file-snapshot-writer.ts';
+import { drain, findProblem, type KeptFile, type VerifiedFile } from './inspect-files.ts';
+import { KeptSnapshot } from './retained-snapshot.ts';
+import { KeptSnapshots } from './retained-snapshots.ts';
+import { type UnfinishedPlace, UnfinishedSnapshot } from './unfinished-snapshot.ts';
+
+/** Where the snapshots are, and how many. */
+export interface FileSnapshotStoreOptions {
+  /** Created if missing. The caller must keep a second store out, e.g. with the log's lock. */
+  readonly directory: string;
+  /** How many complete snapshots stay beside the newest one. Default 1. */
+  readonly keepOlder?: number;
+  /**
+   * The size of a checksummed block, 512 B to 16 MiB. Snapshots are buffered and read a block at a time. Default 256
+   * KiB.
+   */
+  readonly blockBytes?: number;
+  /** Default: the real one. */
+  readonly fileSystem?: FileSystem;
+}
+
+/** The defaults of `FileSnapshotStoreOptions`. */
+export const FILE_SNAPSHOT_STORE_DEFAULTS: Readonly<{ keepOlder: number; blockBytes: number }> = Object.freeze({
+  keepOlder: 1,
+  blockBytes: 256 * 1024,
+});
+
+/**
+ * Each snapshot is a file of checksummed blocks. It gets its final name only when all of it is on the disk, so that a
+ * crash at any moment leaves it complete or unfinished; older ones are removed only after the new one is durable.
+ *
+ * `open` checks each file's header, trailer and size. Blocks are checked when they are read, as a snapshot may be much
+ * larger than memory. A damaged file is renamed to `*.damaged` and left for somebody to look at.
+ */
+export class FileSnapshotStore implements SnapshotStore {
+  readonly isDurable = true;
+  readonly #directory: string;
+  readonly #blockBytes: number;
+  readonly #fileSystem: FileSystem;
+  readonly #kept: KeptSnapshots;
+  #isOpen = false;
+  #storageTimeoutMs: number | undefined;
+  /** Serialises the calls that change something. */
+  #turn: Promise<unknown> = Promise.resolve();
+  #lastSequence = 0;
+  /** Names the log store beside it. */
+  #keptFor = '';
+  /** What may be resumed: of this run, or of an earlier one. */
+  #unfinished: UnfinishedSnapshot | null = null;
+  #resumable: UnfinishedPlace | null = null;
+  /** The only writer that may still write. */
+  #writer: SnapshotWriter | null = null;
+
+  /** @throws RangeError for an option that can't be used */
+  constructor(options: FileSnapshotStoreOptions) {
+    const names = { ...FILE_SNAPSHOT_STORE_DEFAULTS, directory: 'text', fileSystem: true };
+    checkOptionNames('FileSnapshotStore', options, names);
+    const { directory, keepOlder, blockBytes } = { ...FILE_SNAPSHOT_STORE_DEFAULTS, ...options };
+    requireWithin('keepOlder', keepOlder, [0, Number.MAX_SAFE_INTEGER]);
+    requireWithin('blockBytes', blockBytes, [BLOCK_BYTES_MIN, BLOCK_BYTES_MAX]);
+    this.#directory = directory;
+    this.#blockBytes = blockBytes;
+    const system = systemFileSystemWith((call) => retryTransient(call, this.#storageTimeoutMs));
+    this.#fileSystem = checkedFileSystem(options.fileSystem ?? system);
+    this.#kept = new KeptSnapshots({
+      fileSystem: this.#fileSystem,
+      directory,
+      keepOlder,
+      onDamage: (kept) => this.#exclusive(() => this.#kept.setAside(kept)),
+    });
+  }
+
+  /**
+   * Tools may omit `identity` to skip the ownership check.
+   * @throws IdentityError when one was kept beside another log
+   * @throws StorageError when it is open, when the directory can't be used, or for files of a newer release
+   */
+  open(identity?: StoreIdentity, options?: StoreOptions): Promise<StoredSnapshot | null> {
+    return this.#exclusive(async () => {
+      if (this.#isOpen) {
+        throw new StorageError('this FileSnapshotStore is open already: each node needs its own');
+      }
+      this.#storageTimeoutMs = options?.storageTimeoutMs;
+      await this.#fileSystem.makeDirectory(this.#directory);
+      const state = await readDirectory(this.#fileSystem, this.#directory);
+      if (identity !== undefined) {
+        for (const { file } of state.snapshots) {
+          checkKeptFor(file.header.keptFor, identity, this.#directory);
+        }
+      }
+      // A visible name may not be durable, if the last run ended before syncing it.
+      await this.#fileSystem.syncDirectory(this.#directory);
+      await this.#kept.load(state);
+      for (const path of state.useless) {
+        await this.#fileSystem.remove(path);
+      }
+      this.#lastSequence = state.lastSequence;
+      this.#resumable = state.unfinished;
+      this.#keptFor = identity === undefined ? '' : storeName(identity);
+      this.#isOpen = true;
+      return this.#kept.newest()?.snapshot ?? null;
+    });
+  }
+
+  create(meta: SnapshotMeta, codecId: string): Promise<SnapshotWriter> {
+    return this.#exclusive(async () => {
+      this.#checkOpen('create');
+      this.#writer = null;
+      const header = encodeHeader({ meta, codecId, keptFor: this.#keptFor, blockBytes: this.#blockBytes });
+      const unfinished = (await this.#resume(header)) ?? (await this.#begin(header));
+      const writer: SnapshotWriter = new FileSnapshotWriter(unfinished, {
+        exclusive: (run) => this.#exclusive(run),
+        isCurrent: () => this.#isOpen && this.#writer === writer,
+        discard: () => this.#discardUnfinished(),
+        publish: () => this.#publish(unfinished),
+      });
+      this.#unfinished = unfinished;
+      this.#writer = writer;
+      return writer;
+    });
+  }
+
+  /** `null` also when the newest one was found damaged or removed: see `discardLatest`. */
+  latest(): Promise<SnapshotReader | null> {
+    return this.#exclusive(async () => {
+      this.#checkOpen('latest');
+      const newest = this.#kept.newest();
+      return newest !== null && (await tryPin(newest)) ? this.#kept.read(newest) : null;
+    });
+  }
+
+  damaged(): readonly DamagedSnapshot[] {
+    return this.#kept.damaged;
+  }
+
+  discardLatest(reason: unknown): Promise<StoredSnapshot | null> {
+    return this.#exclusive(async () => {
+      this.#checkOpen('discardLatest');
+      const newest = this.#kept.list.at(-1);
+      if (newest === undefined) {
+        return null;
+      }
+      newest.damage ??= new CorruptionError(`snapshot file '${newest.path}' can't be used: ${String(reason)}`, reason);
+      await this.#kept.setAside(newest);
+      this.#kept.discardNewest();
+      return this.#kept.newest()?.snapshot ?? null;
+    });
+  }
+
+  /** The complete snapshots, newest first. */
+  list(): readonly KeptFile[] {
+    return this.#kept.list.map(({ path, snapshot }) => ({ path, snapshot })).toReversed();
+  }
+
+  /**
+   * Reads every byte of every complete snapshot, newest first. Snapshots may come and go meanwhile.
+   * @throws StorageError when a file can't be read, which is not the same as being damaged
+   */
+  async verify(): Promise<readonly VerifiedFile[]> {
+    const opened: { readonly path: string; readonly reader: SnapshotReader }[] = [];
+    const verified: VerifiedFile[] = [];
+    try {
+      await this.#exclusive(async () => {
+        this.#checkOpen('verify');
+        for (const kept of this.#kept.list.toReversed()) {
+          await kept.pin();
+          opened.push({ path: kept.path, reader: this.#kept.read(kept) });
+        }
+      });
+      for (const { path, reader } of opened) {
+        const problem = await findProblem(() => drain(reader.chunks(0)));
+        verified.push({ path, snapshot: reader.snapshot, problem });
+      }
+    } finally {
+      for (const { reader } of opened) {
+        await reader.close();
+      }
+    }
+    return verified;
+  }
+
+  /** @throws StorageError if the newest snapshot or the directory was removed */
+  async checkFiles(): Promise<void> {
+    const newest = this.#kept.newest();
+    const path = newest?.path ?? this.#directory;
+    // The store itself removes or renames a snapshot only after it has ceased to be the newest.
+    if ((await this.#fileSystem.exists?.(path)) === false && this.#isOpen && this.#kept.newest() === newest) {
+      throw new StorageError(`${path} was removed or replaced while in use`);
+    }
+  }
+
+  freeBytes(): Promise<number> {
+    return this.#fileSystem.freeBytes(this.#directory);
+  }
+
+  usedBytes(): Promise<number> {
+    return bytesIn(this.#fileSystem, this.#directory);
+  }
+
+  /** Waits for a write under way. Readers that are open can't read on. */
+  close(): Promise<void> {
+    return this.#exclusive(async () => {
+      this.#isOpen = false;
+      this.#writer = null;
+      await this.#unfinished?.file.close().catch(() => {});
+      this.#unfinished = null;
+      this.#resumable = null;
+      await this.#kept.close();
+    });
+  }
+
+  /** The unfinished snapshot, if it is this one. */
+  async #resume(header: FileHeader): Promise<UnfinishedSnapshot | null> {
+    if (isSame(this.#unfinished?.place.header, header)) {
+      return this.#unfinished;
+    }
+    const place = this.#resumable;
+    if (place === null || !isSame(place.header, header)) {
+      return null;
+    }
+    this.#resumable = null;
+    return await UnfinishedSnapshot.resume(this.#fileSystem, place);
+  }
+
+  async #begin(header: FileHeader): Promise<UnfinishedSnapshot> {
+    await this.#discardUnfinished();
+    this.#lastSequence += 1;
+    const path = join(this.#directory, fileName('unfinished', this.#lastSequence));
+    return await UnfinishedSnapshot.create(this.#fileSystem, { path, sequence: this.#lastSequence, header });
+  }
+
+  async #discardUnfinished(): Promise<void> {
+    await this.#unfinished?.discard();
+    // A failure only wastes space, until the next open removes the file.
+    if (this.#resumable !== null) {
+      await this.#fileSystem.remove(this.#resumable.path).catch(() => {});
+    }
+    this.#unfinished = null;
+    this.#resumable = null;
+  }
+
+  /** First the content, then the name: what has its final name is complete. */
+  async #publish(unfinished: UnfinishedSnapshot): Promise<SnapshotReader> {
+    const { sequence, header } = unfinished.place;
+    const snapshot = await unfinished.finish();
+    const path = join(this.#directory, fileName('snapshot', sequence));
+    await this.#fileSystem.rename(unfinished.place.path, path);
+    try {
+      await this.#fileSystem.syncDirectory(this.#directory);
+    } catch (error) {
+      // The file may or may not survive a crash. Either is safe: it was never reported, and older ones remain.
+      await this.#fileSystem.remove(path).catch(() => {});
+      throw error;
+    }
+    const kept = new KeptSnapshot(this.#fileSystem, sequence, { path, header, snapshot });
+    await kept.pin(unfinished.file);
+    this.#unfinished = null;
+    await this.#kept.add(kept);
+    return this.#kept.read(kept);
+  }
+
+  #checkOpen(action: string): void {
+    if (!this.#isOpen) {
+      throw new StorageError(`${action}: the snapshot store is closed`);
+    }
+  }
+
+  #exclusive<T>(run: () => Promise<T>): Promise<T> {
+    const result = this.#turn.then(run);
+    this.#turn = result.catch(() => {});
+    return result;
+  }
+}
+
+/** Somebody may have removed the file, to make room: then another one has to be built. */
+async function tryPin(kept: KeptSnapshot): Promise<boolean> {
+  try {
+    await kept.pin();
+    return true;
+  } catch (error) {
+    if (!isMissing(error)) {
+      throw error;
+    }
+    kept.damage = new CorruptionError(`snapshot file '${kept.path}' is gone`, error);
+    return false;
+  }
+}
+
+/** Of the same snapshot, in the same format. */
+function isSame(header: FileHeader | undefined, other: FileHeader): boolean {
+  return header !== undefined && Buffer.compare(header.bytes, other.bytes) === 0;
+}
+
+function requireWithin(name: string, value: number, [least, most]: readonly [number, number]): void {
+  if (!Number.isInteger(value) || value < least || value > most) {
+    throw new RangeError(`${name} must be an integer between ${least} and ${most}, not ${describeValue(value)}`);
+  }
+}

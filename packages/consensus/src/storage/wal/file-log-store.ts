@@ -1,0 +1,266 @@
+/** The log of a node in files of its own. */
+
+import { StorageError } from '../../base/errors.ts';
+import { checkOptionNames } from '../../base/option-names.ts';
+import { encodeInPieces } from '../../codec/record.ts';
+import type { Entry } from '../../core/entry.ts';
+import type { HardState } from '../../core/hard-state.ts';
+import type { LogId, LogIndex } from '../../core/ids.ts';
+import type { TimerHandle, Timers } from '../../ports/clock.ts';
+import type { FileSystem } from '../../ports/file-system.ts';
+import type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../ports/log-store.ts';
+import { type DirectoryLock, lockDirectory } from '../../system/directory-lock.ts';
+import { retryTransient } from '../../system/retry-transient.ts';
+import { systemFileSystemWith } from '../../system/system-file-system.ts';
+import { systemTimers } from '../../system/system-ports.ts';
+import { bytesIn } from '../bytes-in.ts';
+import { checkedFileSystem } from '../checked-file-system.ts';
+import { checkAdoption } from '../store-identity.ts';
+import { LogOutline } from './log-bounds.ts';
+import type { LogWrite } from './log-writer.ts';
+import { type OpenedLog, openLog } from './open-log.ts';
+import { SEGMENT_BYTES_MIN } from './segment-writer.ts';
+
+/**
+ * The delay of the two lazy writes: the commit position, if no batch has carried it by then, and the high-water mark.
+ * It is also the window in which the log cannot notice that the disk dropped a whole write.
+ */
+const LAZY_WRITE_MS = 100;
+
+/** Where a log is kept. */
+export interface FileLogStoreOptions {
+  /** A directory on a local disk, for this log only; created if missing. */
+  readonly directory: string;
+  /**
+   * The largest segment size in bytes; early ones are smaller. The log takes up to four times this, plus its content.
+   * Default 32 MiB.
+   */
+  readonly segmentBytes?: number;
+  /** Default: the real one, with the directory locked. A custom one must keep a second store out itself. */
+  readonly fileSystem?: FileSystem;
+  /** A lock that is already held; released on close. By default the store locks `directory`. */
+  readonly lock?: DirectoryLock;
+  /** Default: the system's. */
+  readonly timers?: Timers;
+}
+
+/** The defaults of `FileLogStoreOptions`. */
+export const FILE_LOG_STORE_DEFAULTS: Readonly<Pick<Required<FileLogStoreOptions>, 'segmentBytes'>> = Object.freeze({
+  segmentBytes: 32 * 1024 * 1024,
+});
+
+/**
+ * Keeps a node's log, hard state, positions and identity in one append-only stream. Concurrent writes share one device
+ * write. The format is in `docs/LOG-FORMAT.md`.
+ *
+ * ```ts
+ * const logStore = new FileLogStore({ directory: '/var/lib/app/log' });
+ * ```
+ */
+export class FileLogStore implements LogStore {
+  readonly isDurable = true;
+  readonly #directory: string;
+  readonly #segmentBytes: number;
+  readonly #fileSystem: FileSystem;
+  readonly #isLocking: boolean;
+  readonly #timers: Timers;
+  #lock: DirectoryLock | null = null;
+  #log: OpenedLog | null = null;
+  /** The log as it will be when all writes under way are done. */
+  #outline = new LogOutline();
+  #identity: StoreIdentity | null = null;
+  #lazyTimer: TimerHandle | null = null;
+  #onFailure: LogStoreOpenOptions['onFailure'];
+  #isOpened = false;
+  #storageTimeoutMs: number | undefined;
+  #failure: unknown = null;
+  #closing: Promise<void> | null = null;
+
+  /** Opens nothing yet: the node does that. */
+  constructor(options: FileLogStoreOptions) {
+    const names = { directory: 'text', segmentBytes: 'count?', fileSystem: '', lock: '', timers: '' } as const;
+    checkOptionNames('FileLogStore', options, names);
+    const { directory, segmentBytes = FILE_LOG_STORE_DEFAULTS.segmentBytes, fileSystem, lock = null, timers } = options;
+    if (segmentBytes < SEGMENT_BYTES_MIN) {
+      throw new RangeError(`FileLogStore: segmentBytes must be ${SEGMENT_BYTES_MIN} or more, not ${segmentBytes}`);
+    }
+    this.#directory = directory;
+    this.#segmentBytes = segmentBytes;
+    const system = systemFileSystemWith((call) => retryTransient(call, this.#storageTimeoutMs));
+    this.#fileSystem = checkedFileSystem(fileSystem ?? system);
+    this.#lock = lock;
+    this.#isLocking = fileSystem === undefined && lock === null;
+    this.#timers = timers ?? systemTimers;
+  }
+
+  /** @throws StorageError, CorruptionError, IdentityError */
+  async open(options: LogStoreOpenOptions): Promise<LogStoreState> {
+    if (this.#isOpened) {
+      throw new StorageError(`${this.#directory} is open already: each node needs its own`);
+    }
+    this.#isOpened = true;
+    this.#onFailure = options.onFailure;
+    this.#storageTimeoutMs = options.storageTimeoutMs;
+    try {
+      if (this.#isLocking) {
+        this.#lock = await lockDirectory(this.#directory);
+      }
+      await this.#fileSystem.makeDirectory(this.#directory);
+      const parts = { fileSystem: this.#fileSystem, directory: this.#directory, segmentBytes: this.#segmentBytes };
+      const log = await openLog(parts, options);
+      this.#log = log;
+      this.#outline = log.image.outline.copy();
+      this.#identity = log.identity;
+      const warnings = [this.#lock?.warning, log.warning].filter((warning) => warning !== undefined);
+      const { hardState, committed, outline } = log.image;
+      return {
+        identity: log.identity,
+        hardState,
+        committed,
+        lastPurged: outline.lastPurged,
+        lastLogId: outline.last,
+        ...(warnings.length > 0 ? { warning: warnings.join('; ') } : {}),
+      };
+    } catch (error) {
+      this.#failure = error;
+      await this.close();
+      throw error;
+    }
+  }
+
+  async saveIdentity(identity: StoreIdentity): Promise<void> {
+    const log = this.#writable('saveIdentity');
+    try {
+      checkAdoption(this.#identity ?? identity, identity);
+    } catch (error) {
+      this.#failure = error;
+      throw error;
+    }
+    this.#identity = identity;
+    await this.#write(log, { type: 'identity', identity });
+  }
+
+  async saveHardState(hardState: HardState): Promise<void> {
+    await this.#write(this.#writable('saveHardState'), { type: 'hard-state', hardState });
+  }
+
+  async saveCommitted(committed: LogId): Promise<void> {
+    this.#writable('saveCommitted').writer.carry({ type: 'committed', committed });
+    this.#scheduleLazyWrites();
+  }
+
+  async append(entries: readonly Entry[]): Promise<void> {
+    const log = this.#writable('append');
+    // Entries that can't be written throw here, before they are counted.
+    encodeInPieces(entries);
+    for (const { logId } of entries) {
+      const { term, index } = this.#outline.last;
+      if (!this.#outline.tryAdd(logId)) {
+        this.#failure = new StorageError(
+          `can't append ${logId.term}:${logId.index} to a log that ends with ${term}:${index}`,
+        );
+        throw this.#failure;
+      }
+    }
+    await this.#write(log, entries.length === 0 ? null : { type: 'append', entries });
+  }
+
+  async truncate(fromIndex: LogIndex): Promise<void> {
+    const log = this.#writable('truncate');
+    const isThere = fromIndex <= this.#outline.last.index;
+    this.#outline.truncate(fromIndex);
+    await this.#write(log, isThere ? { type: 'truncate', fromIndex } : null);
+  }
+
+  async purge(upTo: LogId): Promise<void> {
+    const log = this.#writable('purge');
+    const isNews = upTo.index > this.#outline.lastPurged.index;
+    this.#outline.purge(upTo);
+    await this.#write(log, isNews ? { type: 'purge', upTo } : null);
+    if (isNews) {
+      log.dropPurged();
+    }
+  }
+
+  async read(fromIndex: LogIndex, toIndex: LogIndex, maxBytes: number): Promise<readonly Entry[]> {
+    const log = this.#log;
+    if (log === null || this.#closing !== null) {
+      throw new StorageError('read: the log store is closed');
+    }
+    return await log.read({ fromIndex, toIndex }, maxBytes);
+  }
+
+  /** @throws StorageError if the current segment or the directory lock was removed or replaced */
+  async checkFiles(): Promise<void> {
+    if ((await this.#log?.isInPlace()) === false) {
+      throw new StorageError(`the log in ${this.#directory} was removed or replaced while in use`);
+    }
+    await this.#lock?.check();
+  }
+
+  async freeBytes(): Promise<number> {
+    return await this.#fileSystem.freeBytes(this.#directory);
+  }
+
+  async usedBytes(): Promise<number> {
+    return await bytesIn(this.#fileSystem, this.#directory);
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  /** After one write fails, all later ones are refused. */
+  async #write({ writer }: OpenedLog, write: LogWrite): Promise<void> {
+    try {
+      await writer.write(write);
+    } catch (error) {
+      this.#failure ??= error;
+      throw error;
+    }
+    this.#scheduleLazyWrites();
+  }
+
+  #writable(action: string): OpenedLog {
+    if (this.#closing !== null || this.#log === null) {
+      throw new StorageError(`${action}: the log store is closed`, this.#failure ?? undefined);
+    }
+    if (this.#failure !== null) {
+      throw new StorageError(`${action}: an earlier write failed`, this.#failure);
+    }
+    return this.#log;
+  }
+
+  #scheduleLazyWrites(): void {
+    if (this.#lazyTimer !== null || this.#closing !== null) {
+      return;
+    }
+    this.#lazyTimer = this.#timers.setTimer(LAZY_WRITE_MS, () => {
+      this.#lazyTimer = null;
+      this.#writeLazily().catch((error: unknown) => {
+        this.#failure ??= error;
+        this.#onFailure?.(error);
+      });
+    });
+  }
+
+  async #writeLazily(): Promise<void> {
+    const writer = this.#failure === null ? this.#log?.writer : undefined;
+    if (writer?.isCarrying === true) {
+      await writer.write(null);
+    }
+    if (this.#closing === null) {
+      await writer?.advanceHighWater();
+    }
+  }
+
+  async #close(): Promise<void> {
+    this.#lazyTimer?.cancel();
+    try {
+      await this.#log?.close();
+    } finally {
+      await this.#lock?.release();
+    }
+  }
+}

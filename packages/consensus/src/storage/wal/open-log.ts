@@ -1,0 +1,218 @@
+/** Makes a log ready to be written and read: a new one, or one that is there. */
+import { join } from 'node:path';
+import type { Entry } from '../../core/entry.ts';
+import type { LogIndex } from '../../core/ids.ts';
+import type { LogStoreOpenOptions, StoreIdentity } from '../../ports/log-store.ts';
+import { checkOwner } from '../store-identity.ts';
+import { HighWaterFile } from './high-water-mark.ts';
+import { BATCH_HEAD_BYTES, putEndMarker } from './log-batch.ts';
+import { LogImage } from './log-image.ts';
+import { LogReader } from './log-reader.ts';
+import { LogWriter } from './log-writer.ts';
+import { LogRecovery, type RecoveredLog } from './recover-log.ts';
+import { encodeSuccessor, SUCCESSOR_AT, storeCrcOf } from './segment-header.ts';
+import { segmentName } from './segment-names.ts';
+import { SegmentWriter, type SegmentWriterParts } from './segment-writer.ts';
+
+interface OpenedLogParts {
+  readonly image: LogImage;
+  readonly identity: StoreIdentity;
+  readonly segments: SegmentWriter;
+  readonly highWater: HighWaterFile;
+  readonly reader: LogReader;
+  readonly warning: string | undefined;
+}
+
+/** What is in the log, who writes it and who reads it. */
+export class OpenedLog {
+  /** What is on the disk. */
+  readonly image: LogImage;
+  /** Whose log it was when it was opened. */
+  readonly identity: StoreIdentity;
+  readonly warning: string | undefined;
+  readonly writer: LogWriter;
+  readonly #segments: SegmentWriter;
+  readonly #highWater: HighWaterFile;
+  readonly #reader: LogReader;
+  #firstSegment: number;
+  #dropping: Promise<void> = Promise.resolve();
+
+  constructor({ image, identity, segments, highWater, reader, warning }: OpenedLogParts) {
+    this.image = image;
+    this.identity = identity;
+    this.warning = warning;
+    this.writer = new LogWriter(image, segments, highWater);
+    this.#highWater = highWater;
+    this.#segments = segments;
+    this.#reader = reader;
+    this.#firstSegment = image.places.all[0]?.segment ?? segments.number;
+  }
+
+  /** See `LogStore.read`. It sees all earlier writes. */
+  async read(
+    { fromIndex, toIndex }: { readonly fromIndex: LogIndex; readonly toIndex: LogIndex },
+    maxBytes: number,
+  ): Promise<readonly Entry[]> {
+    if (this.writer.isChanging(toIndex)) {
+      // The write's caller gets the failure; earlier data is still readable.
+      await this.writer.write(null).catch(() => undefined);
+    }
+    const { image } = this;
+    const { cuts } = image;
+    const { last, lastPurged } = image.outline;
+    const range = {
+      fromIndex: Math.max(fromIndex, lastPurged.index + 1),
+      toIndex: Math.min(toIndex, last.index + 1),
+    };
+    if (range.fromIndex >= range.toIndex) {
+      return [];
+    }
+    try {
+      const entries = await this.#reader.read(image.places, range, maxBytes);
+      if (cuts === image.cuts) {
+        return entries;
+      }
+    } catch (error) {
+      if (cuts === image.cuts) {
+        throw error;
+      }
+    }
+    // The entries may have been removed and overwritten during the read.
+    return await this.read({ fromIndex, toIndex }, maxBytes);
+  }
+
+  /** False if the segment that is being written was removed or replaced. */
+  isInPlace(): Promise<boolean> {
+    return this.#segments.isInPlace();
+  }
+
+  /** Drops empty segments. A failed removal is retried at the next start. */
+  dropPurged(): void {
+    const firstNeeded = this.image.places.all[0]?.segment ?? this.#segments.number;
+    for (let number = this.#firstSegment; number < firstNeeded; number += 1) {
+      this.#dropping = this.#dropping.then(() => this.#drop(number)).catch(() => undefined);
+    }
+    this.#firstSegment = Math.max(this.#firstSegment, firstNeeded);
+  }
+
+  async close(): Promise<void> {
+    try {
+      await this.writer.close();
+    } catch {
+      // The caller of the failed write already has the error.
+    }
+    await this.#dropping;
+    await this.#reader.close();
+    await this.#segments.close();
+    await this.#highWater.close();
+  }
+
+  async #drop(number: number): Promise<void> {
+    await this.#reader.forget(number);
+    await this.#segments.drop(number);
+  }
+}
+
+/**
+ * @throws IdentityError when the log belongs to another node or cluster
+ * @throws CorruptionError, StorageError
+ */
+export async function openLog(parts: SegmentWriterParts, options: LogStoreOpenOptions): Promise<OpenedLog> {
+  const { fileSystem, directory } = parts;
+  const recovered = await new LogRecovery(fileSystem, directory).recover();
+  const image = recovered?.image ?? new LogImage();
+  const { nodeId, clusterName, newInstanceId } = options;
+  const identity = recovered?.identity ?? { nodeId, instanceId: newInstanceId, clusterId: null, clusterName };
+  checkOwner(identity, options, directory);
+  const segments = new SegmentWriter(parts);
+  const highWater = await HighWaterFile.open(parts, {
+    storeCrc: storeCrcOf(identity),
+    isMissing: !recovered?.highWater,
+  });
+  try {
+    if (recovered === null) {
+      image.identity = identity;
+      await highWater.save({ batchNumber: 0, hardState: image.hardState });
+      await new LogWriter(image, segments, highWater).begin();
+    } else {
+      await repair({ segments, highWater }, parts, recovered);
+    }
+  } catch (error) {
+    await segments.close();
+    await highWater.close();
+    throw error;
+  }
+  const reader = new LogReader(fileSystem, directory);
+  return new OpenedLog({ image, identity, segments, highWater, reader, warning: warningOf(parts, recovered) });
+}
+
+type LogFiles = Pick<OpenedLogParts, 'segments' | 'highWater'>;
+
+function warningOf({ directory }: SegmentWriterParts, recovered: RecoveredLog | null): string | undefined {
+  if (recovered === null || recovered.loss === null) {
+    return undefined;
+  }
+  const { segment, loss, image } = recovered;
+  const outcome =
+    image.hardState.lostUpTo === null
+      ? 'no entries were lost'
+      : 'entries may be lost, and are recovered if another node has them';
+  return `${join(directory, segmentName(segment.number))}: ${loss}; ${outcome}`;
+}
+
+/**
+ * Prepares a recovered log for new writes. That overwrites the evidence of a loss, so the loss mark is saved in the
+ * high-water file first, and in the log afterwards. After a crash in between, the next start finds it in that file.
+ */
+async function repair(files: LogFiles, parts: SegmentWriterParts, recovered: RecoveredLog): Promise<void> {
+  const { segments, highWater } = files;
+  const { image, end, loss } = recovered;
+  const { hardState } = image;
+  if (loss !== null) {
+    await highWater.save({ batchNumber: end.batchNumber - 1, hardState });
+  }
+  await goOn(files, parts, recovered);
+  if (loss !== null) {
+    await new LogWriter(image, segments, highWater).write({ type: 'hard-state', hardState });
+  }
+  await highWater.advance({ batchNumber: segments.lastBatchNumber, hardState });
+}
+
+/**
+ * Makes the recovered data durable before it is reported. After a failed write, the system may keep showing the data
+ * and report success at the next sync. So the last write is repeated: the last batch or, if that is a segment's first,
+ * the segment and its name.
+ */
+async function goOn(
+  { segments, highWater }: LogFiles,
+  parts: SegmentWriterParts,
+  recovered: RecoveredLog,
+): Promise<void> {
+  const { fileSystem, directory } = parts;
+  const { image, segment, end, lastBatch, hasPredecessor, unneeded, hasSpare } = recovered;
+  if (hasSpare) {
+    await segments.adoptSpare();
+  }
+  const before = segment.number - 1;
+  const firstNumber = image.places.all[0]?.segment ?? segment.number;
+  const predecessor = hasPredecessor
+    ? await fileSystem.openForDurableWriting(join(directory, segmentName(before)))
+    : null;
+  if (lastBatch === null) {
+    const sizeBytes = (await predecessor?.sizeBytes()) ?? 0;
+    const current = { ...segment, number: before, sizeBytes, file: predecessor };
+    segments.resume(current, { ...end, batchNumber: end.batchNumber - 1 }, firstNumber);
+    await new LogWriter(image, segments, highWater).begin();
+  } else {
+    await predecessor?.write(SUCCESSOR_AT, encodeSuccessor(segment.number));
+    await predecessor?.close();
+    const file = await fileSystem.openForDurableWriting(join(directory, segmentName(segment.number)));
+    segments.resume({ ...segment, file }, end, firstNumber);
+    const marker = new Uint8Array(BATCH_HEAD_BYTES);
+    putEndMarker(marker, { number: end.batchNumber - 1, upTo: image.outline.last }, segment.crc);
+    await file.write(lastBatch.offset, Buffer.concat([lastBatch.bytes, marker]));
+  }
+  for (const number of unneeded) {
+    await segments.drop(number);
+  }
+}

@@ -1,0 +1,258 @@
+/** Finds out what the files of a log hold, and where it goes on. */
+import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { CorruptionError } from '../../base/errors.ts';
+import { withLossMark } from '../../core/hard-state.ts';
+import { compareLogIds } from '../../core/ids.ts';
+import type { FileSystem } from '../../ports/file-system.ts';
+import type { StoreIdentity } from '../../ports/log-store.ts';
+import { DAMAGE_CURE, isMissing } from '../storage-failure.ts';
+import { storeName } from '../store-identity.ts';
+import { FrameCursor } from './frame-cursor.ts';
+import { decodeHighWaterMark, HIGH_WATER_BYTES, HIGH_WATER_NAME, type HighWaterMark } from './high-water-mark.ts';
+import { BATCH_HEAD_BYTES, batchAt, batchesFrom, endMarkerAt, type FoundBatch, findBatch } from './log-batch.ts';
+import { decodeChange } from './log-change.ts';
+import { LogImage } from './log-image.ts';
+import type { LogPlaces } from './log-positions.ts';
+import { type FoundHeader, readSegmentHeader, SEGMENT_HEADER_BYTES, storeCrcOf } from './segment-header.ts';
+import { SPARE_NAME, segmentName, segmentNumbers } from './segment-names.ts';
+import type { LogEnd } from './segment-writer.ts';
+
+export interface RecoveredLog {
+  /** The hard state includes a loss mark if entries may have been lost. */
+  readonly image: LogImage;
+  /** Whose log it is. */
+  readonly identity: StoreIdentity;
+  /** The segment in which the log ends. */
+  readonly segment: { readonly number: number; readonly sizeBytes: number; readonly crc: number };
+  readonly end: LogEnd;
+  /** The last batch; `null` when that is the first one of the segment. */
+  readonly lastBatch: { readonly offset: number; readonly bytes: Uint8Array } | null;
+  /** Why writes after the end may have been lost; `null` if none were. */
+  readonly loss: string | null;
+  /** `null` if its file is missing or corrupt. */
+  readonly highWater: HighWaterMark | null;
+  /** Is the segment before the last one still there? */
+  readonly hasPredecessor: boolean;
+  /** Segments with nothing that is needed. */
+  readonly unneeded: readonly number[];
+  /** Is there a spare segment? */
+  readonly hasSpare: boolean;
+}
+
+/** Reads the last segment, and the headers of those before it. */
+export class LogRecovery {
+  readonly #fileSystem: FileSystem;
+  readonly #directory: string;
+
+  constructor(fileSystem: FileSystem, directory: string) {
+    this.#fileSystem = fileSystem;
+    this.#directory = directory;
+  }
+
+  /**
+   * Changes nothing. `null` when there is no log yet.
+   * @throws CorruptionError when something is damaged or missing that may have been acknowledged
+   */
+  async recover(): Promise<RecoveredLog | null> {
+    const names = await this.#fileSystem.list(this.#directory);
+    const numbers = segmentNumbers(names);
+    const last = numbers.at(-1);
+    if (last === undefined) {
+      return null;
+    }
+    // Read first: on a running node, the mark must not be newer than the segment.
+    const markBytes = names.includes(HIGH_WATER_NAME) ? await this.#read(HIGH_WATER_NAME, HIGH_WATER_BYTES) : null;
+    const bytes = await this.#read(segmentName(last), Number.POSITIVE_INFINITY);
+    const header = this.#header(last, bytes);
+    const highWater = markBytes && decodeHighWaterMark(markBytes, header.storeCrc);
+    const { image, end, lastBatch } = this.#replay(last, header, bytes);
+    const { identity } = image;
+    if (identity === null) {
+      throw this.#damaged(last, 'it does not say whose log this is');
+    }
+    const firstNeeded = image.places.all[0]?.segment ?? last;
+    const unneeded = numbers.filter((number) => number < firstNeeded);
+    await this.#checkUnneeded(unneeded, header, identity);
+    await this.#checkOlder(numbers, header, { places: image.places, identity });
+    if (header.successor !== null) {
+      throw this.#missing(header.successor, 'the end of the log with it');
+    }
+    return {
+      image,
+      identity,
+      segment: { number: last, sizeBytes: bytes.byteLength, crc: header.crc },
+      end,
+      lastBatch,
+      loss: this.#markLoss(image, { header, bytes, end, highWater }),
+      highWater,
+      hasPredecessor: numbers.includes(last - 1),
+      unneeded,
+      hasSpare: names.includes(SPARE_NAME),
+    };
+  }
+
+  /**
+   * Looks for evidence that writes after the last valid batch were lost: a missing end marker, or a higher high-water
+   * mark. If there is any, adds a loss mark to the image's hard state and returns a description; otherwise `null`.
+   */
+  #markLoss(
+    image: LogImage,
+    found: { header: FoundHeader; bytes: Buffer; end: LogEnd; highWater: HighWaterMark | null },
+  ): string | null {
+    const { header, bytes, end, highWater } = found;
+    const hasEndMarker = endMarkerAt(bytes, end.offset, end.batchNumber - 1, header.crc) !== null;
+    const torn = `the last write, at byte ${end.offset}, is incomplete or corrupt`;
+    if (highWater === null) {
+      const problem = `the file ${HIGH_WATER_NAME} is missing or corrupt`;
+      if (!hasEndMarker) {
+        throw this.#damaged(header.number, `${torn}, and ${problem}, so the term and vote are unknown`);
+      }
+      image.hardState = withLossMark(image.hardState);
+      return problem;
+    }
+    const isConfirmed = highWater.batchNumber >= end.batchNumber;
+    const logged = image.hardState;
+    image.hardState = highWater.batchNumber >= end.batchNumber - 1 ? highWater.hardState : logged;
+    if (hasEndMarker && !isConfirmed) {
+      return isDeepStrictEqual(logged, image.hardState) ? null : 'an earlier repair of the log was interrupted';
+    }
+    // If only the content of one batch is corrupt, its end marker still says which entries it had.
+    const batchEnd = highWater.batchNumber > end.batchNumber ? undefined : batchAt(bytes, end.offset, header.crc)?.end;
+    const upTo = batchEnd === undefined ? null : endMarkerAt(bytes, batchEnd, end.batchNumber, header.crc);
+    if (upTo === null || compareLogIds(upTo, image.outline.last) > 0) {
+      image.hardState = withLossMark(image.hardState, { upTo: upTo ?? undefined, isConfirmed });
+    }
+    return hasEndMarker
+      ? `the log ends at batch ${end.batchNumber - 1}, but ${highWater.batchNumber} were written`
+      : torn;
+  }
+
+  /** Takes the batches as they were written, up to the first that is not whole. */
+  #replay(number: number, header: FoundHeader, bytes: Buffer): Pick<RecoveredLog, 'image' | 'end' | 'lastBatch'> {
+    const image = new LogImage();
+    let offset = SEGMENT_HEADER_BYTES;
+    let batchNumber = header.firstBatch;
+    let lastBatch: RecoveredLog['lastBatch'] = null;
+    for (const batch of batchesFrom(bytes, { offset, batchNumber }, header.crc)) {
+      this.#replayBatch(number, batch, bytes, image);
+      const isFirst = batchNumber === header.firstBatch;
+      lastBatch = isFirst ? null : { offset, bytes: bytes.subarray(offset, batch.end) };
+      offset = batch.end;
+      batchNumber += 1;
+    }
+    const sizeBytes = batchAt(bytes, offset, header.crc)?.end ?? offset + BATCH_HEAD_BYTES;
+    if (sizeBytes > bytes.byteLength) {
+      throw this.#damaged(
+        number,
+        `it was cut short: it has ${bytes.byteLength} bytes, and needs ${sizeBytes} at least`,
+      );
+    }
+    if (batchNumber === header.firstBatch) {
+      throw this.#damaged(number, `what was written at byte ${offset}, the index of the log, is damaged or missing`);
+    }
+    // One batch is written at a time: what comes before one that was begun was whole.
+    if (findBatch(bytes, offset, header.crc, batchNumber) !== null) {
+      const nextIndex = image.outline.last.index + 1;
+      throw this.#damaged(
+        number,
+        `what was written at byte ${offset}, behind entry ${nextIndex - 1}, is damaged or missing, and entry ${nextIndex} may be lost`,
+      );
+    }
+    return { image, end: { offset, batchNumber }, lastBatch };
+  }
+
+  #replayBatch(number: number, batch: FoundBatch, bytes: Buffer, image: LogImage): void {
+    const damaged = (problem: string): CorruptionError =>
+      this.#damaged(number, `the batch at byte ${batch.start - BATCH_HEAD_BYTES} can't be read: ${problem}`);
+    const cursor = new FrameCursor(bytes.subarray(0, batch.end), batch.start, damaged);
+    while (cursor.end < batch.end) {
+      if (!cursor.next()) {
+        throw damaged('its last frame is cut short');
+      }
+      if (cursor.type === 'change') {
+        image.apply(decodeChange(bytes.subarray(cursor.start, cursor.end), damaged));
+      } else if (cursor.type !== 'entry' || !image.tryAdd(cursor.logId(), number, cursor.start)) {
+        throw damaged(`entry ${image.outline.last.index} is not followed by the next one`);
+      }
+    }
+  }
+
+  /** The segments that still hold entries must be there, and of this log. */
+  async #checkOlder(
+    numbers: readonly number[],
+    newest: FoundHeader,
+    { places, identity }: { readonly places: LogPlaces; readonly identity: StoreIdentity },
+  ): Promise<void> {
+    const storeCrc = storeCrcOf(identity);
+    for (const number of new Set([...places.all.map(({ segment }) => segment), newest.number])) {
+      if (!numbers.includes(number)) {
+        const { index } = places.all.find(({ segment }) => segment === number) ?? { index: 0 };
+        throw this.#missing(number, `entry ${index} and some after it with it`);
+      }
+      const header =
+        number === newest.number
+          ? newest
+          : this.#header(number, await this.#read(segmentName(number), SEGMENT_HEADER_BYTES));
+      if (header.storeCrc !== storeCrc) {
+        throw this.#ofAnotherLog(number, newest, identity);
+      }
+    }
+  }
+
+  /** They will be removed. If the newest segments are strays, these may be the node's own. Damage does not matter. */
+  async #checkUnneeded(numbers: readonly number[], newest: FoundHeader, identity: StoreIdentity): Promise<void> {
+    for (const number of numbers) {
+      try {
+        const header = this.#header(number, await this.#read(segmentName(number), SEGMENT_HEADER_BYTES));
+        if (header.storeCrc === newest.storeCrc) {
+          continue;
+        }
+      } catch (error) {
+        if (error instanceof CorruptionError || isMissing(error)) {
+          continue;
+        }
+        throw error;
+      }
+      throw this.#ofAnotherLog(number, newest, identity);
+    }
+  }
+
+  #ofAnotherLog(number: number, newest: FoundHeader, identity: StoreIdentity): CorruptionError {
+    const other = `that of ${storeName(identity)}, which ends in ${segmentName(newest.number)}`;
+    return this.#damaged(
+      number,
+      `it belongs to another log than ${other}: leave this node's own files here, and no others`,
+    );
+  }
+
+  #header(number: number, bytes: Uint8Array): FoundHeader {
+    if (bytes.byteLength < SEGMENT_HEADER_BYTES) {
+      throw this.#damaged(number, `it was cut short: it has only ${bytes.byteLength} bytes`);
+    }
+    const header = readSegmentHeader(bytes, (problem) => this.#damaged(number, problem));
+    if (header.number !== number) {
+      throw this.#damaged(number, `it is segment ${header.number} under the name of another: put the right file back`);
+    }
+    return header;
+  }
+
+  async #read(name: string, lengthMax: number): Promise<Buffer> {
+    const file = await this.#fileSystem.openForReading(join(this.#directory, name));
+    try {
+      const bytes = await file.read(0, Math.min(await file.sizeBytes(), lengthMax));
+      return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+    } finally {
+      await file.close();
+    }
+  }
+
+  #missing(number: number, lost: string): CorruptionError {
+    const path = join(this.#directory, segmentName(number));
+    return new CorruptionError(`${path} is missing, and ${lost}: put it back, or ${DAMAGE_CURE}`);
+  }
+
+  #damaged(number: number, problem: string): CorruptionError {
+    return new CorruptionError(`${join(this.#directory, segmentName(number))}: ${problem}; ${DAMAGE_CURE}`);
+  }
+}

@@ -1,0 +1,124 @@
+/** A cluster as one of its nodes sees it, ready for JSON. */
+
+import { BUCKET_ENDS_MS } from '../base/histogram.ts';
+import { canStop, spareVoters } from '../cluster/fault-tolerance.ts';
+import type { ConsensusConfig } from '../config.ts';
+import type { NodeId } from '../core/ids.ts';
+import type { Membership } from '../core/membership/membership.ts';
+import type { Raft } from '../node/raft.ts';
+import { type LeaderInfo, leaderInfo } from '../rpc/leadership.ts';
+import type { NodeHealth } from './health-reason.ts';
+import type { RaftMetrics } from './metrics.ts';
+
+/** A voter; one that gets everything and votes on nothing; or, while a change is under way, one that becomes or was a voter. */
+export type MemberRole = 'voter' | 'learner' | 'joining' | 'leaving';
+
+/** What is known of a member; of other members only a leader knows more than where they are. */
+export interface MemberStatus {
+  readonly id: NodeId;
+  readonly address: string;
+  readonly role: MemberRole;
+  /** How many entries it lacks. */
+  readonly lag: number | null;
+  /** How long ago it was last heard, ms. */
+  readonly contactAgeMs: number | null;
+  readonly isReachable: boolean | null;
+  /** The member may have lost entries that it acknowledged, and has not received all of them again. */
+  readonly isRecovering: boolean;
+  /** It was told that it may be stopped, and counts as stopped until it has restarted. */
+  readonly isDrained: boolean;
+  /** Would writes go on at once if it were stopped now? */
+  readonly canStop: boolean | null;
+}
+
+/** What was measured since the node started, by the upper ends of the buckets in ms; the last bucket has none. */
+export interface Durations {
+  readonly bucketEndsMs: readonly number[];
+  readonly counts: Readonly<Record<string, readonly number[]>>;
+}
+
+/** What `zlayer-consensus status` and the dashboard show. */
+export interface ClusterStatus {
+  /** When this was so, in ms since 1970, by the clock of the node. */
+  readonly atMs: number;
+  readonly clusterName: string;
+  /** Distinguishes clusters that have the same name; `null` until the node has joined one. */
+  readonly clusterId: string | null;
+  readonly nodeId: NodeId;
+  readonly address: string;
+  readonly state: RaftMetrics['state'];
+  readonly term: number;
+  readonly leader: LeaderInfo | null;
+  /** When the node learned of this leader, in ms since 1970. */
+  readonly leaderSinceMs: number | null;
+  readonly lastIndex: number;
+  readonly committedIndex: number;
+  readonly appliedIndex: number;
+  readonly snapshotIndex: number;
+  readonly health: NodeHealth;
+  /** How many more voters may fail; `null` on a node that does not lead. */
+  readonly spareVoters: number | null;
+  readonly members: readonly MemberStatus[];
+  readonly durations: Durations;
+}
+
+const SHOWN_DURATIONS = ['propose.ms', 'persist.ms', 'apply.ms', 'event-loop.late.ms'] as const;
+
+/** Works at once and in any condition of the node, also when it has stopped. */
+export function clusterStatus(raft: Raft<unknown, unknown>): ClusterStatus {
+  const { runtime } = raft;
+  const metrics = raft.metrics();
+  const { clock, observer, config, address } = runtime.host;
+  const { durations, leaderSinceMs } = observer;
+  return {
+    atMs: clock.wallMs(),
+    clusterName: config.clusterName,
+    clusterId: runtime.host.identity.local.clusterId,
+    nodeId: metrics.id,
+    address,
+    state: metrics.state,
+    term: metrics.currentTerm,
+    leader: metrics.stopped === null ? leaderInfo(runtime) : null,
+    leaderSinceMs,
+    lastIndex: metrics.lastLogIndex,
+    committedIndex: metrics.committed.index,
+    appliedIndex: metrics.lastApplied.index,
+    snapshotIndex: metrics.snapshot.index,
+    health: raft.health(),
+    spareVoters: spareVoters(metrics, config),
+    members: membersOf(metrics, config),
+    durations: {
+      bucketEndsMs: BUCKET_ENDS_MS,
+      counts: Object.fromEntries(SHOWN_DURATIONS.map((name) => [name, durations.get(name)?.counts ?? []])),
+    },
+  };
+}
+
+function membersOf(metrics: RaftMetrics, config: ConsensusConfig): MemberStatus[] {
+  const { id: ownId, replication, lastLogIndex } = metrics;
+  const { membership } = metrics.membership;
+  return [...membership.nodes].map(([id, { addr }]) => {
+    const known = replication?.get(id);
+    const own = id === ownId ? { lag: 0, contactAgeMs: 0, isReachable: true } : null;
+    const peer = known && {
+      lag: Math.max(0, lastLogIndex - known.matchIndex),
+      contactAgeMs: Math.round(known.contactAgeMs),
+      isReachable: known.isReachable,
+    };
+    const unknown = { lag: null, contactAgeMs: null, isReachable: null };
+    const role = roleOf(membership, id);
+    const marks = { isRecovering: known?.isRecovering === true, isDrained: metrics.draining.includes(id) };
+    return { id, address: addr, role, ...(own ?? peer ?? unknown), ...marks, canStop: canStop(metrics, config, id) };
+  });
+}
+
+function roleOf({ configs }: Membership, id: NodeId): MemberRole {
+  const votes = configs.filter((voters) => voters.includes(id)).length;
+  if (votes === 0) {
+    return 'learner';
+  }
+  if (votes === configs.length) {
+    return 'voter';
+  }
+  return configs.at(-1)?.includes(id) === true ? 'joining' : 'leaving';
+}

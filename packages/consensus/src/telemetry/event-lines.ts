@@ -1,0 +1,127 @@
+/** Events in the words of an operator: what happened, to whom, and what to do. */
+import type { Logger } from '../ports/logger.ts';
+import type { NodeEvent } from './events.ts';
+
+export interface EventLine {
+  readonly level: keyof Logger;
+  /** Lines about the same thing take each other's place when they come too fast. */
+  readonly subject: string;
+  readonly message: string;
+  readonly fields?: object;
+}
+
+/** `null`: not worth a line. */
+export function lineOf(event: NodeEvent, nodeId: number): EventLine | null {
+  // The entry under a type takes the events of that type.
+  const describe = LINES[event.type] as (event: NodeEvent, nodeId: number) => EventLine | null;
+  return describe(event, nodeId);
+}
+
+const SLOW = {
+  disk: 'a write to the log is slow: if it recurs, look at what else uses the disk',
+  apply: 'apply is slow: if it recurs, make requests smaller',
+  snapshot: "writes wait while a snapshot is built: for a large state in memory, see 'mutableLevels'",
+  'event-loop': 'the event loop was blocked: if it recurs, look for long tasks, or too little CPU',
+  leader: 'the disk of this leader is slower than those of the others: it hands over',
+} as const;
+
+const LINES: {
+  readonly [Type in NodeEvent['type']]: (event: NodeEvent & { type: Type }, nodeId: number) => EventLine | null;
+} = {
+  'role-changed': ({ role, term, leaderId }, nodeId) => {
+    // Candidates come and go; that no leader is found has a line of its own.
+    if (leaderId === null) {
+      return null;
+    }
+    const message = role === 'leader' ? `node ${nodeId} leads` : `node ${nodeId} is a ${role} of node ${leaderId}`;
+    return { level: 'info', subject: 'role', message: `${message} in term ${term}`, fields: { role, term, leaderId } };
+  },
+  'membership-changed': ({ isCommitted, membership: { membership } }) => {
+    if (!isCommitted) {
+      return null;
+    }
+    const voters = membership.configs.map((config) => config.join(', ')).join(' and ');
+    const message = `the members are ${[...membership.nodes.keys()].join(', ')}; the voters are ${voters}`;
+    return { level: 'info', subject: 'membership', message };
+  },
+  'members-managed': ({ promoted, replaced, reason }) => ({
+    level: replaced === null ? 'info' : 'warn',
+    subject: 'autopilot',
+    message: `node ${promoted} votes${replaced === null ? '' : ` in the place of node ${replaced}`}: ${reason}`,
+    fields: { promoted, replaced },
+  }),
+  'action-requested': ({ action, message }) => ({ level: 'info', subject: message, message, fields: { action } }),
+  waiting: ({ for: reasons }) => ({
+    level: 'info',
+    // Once there are members, their line takes the place of one that had to wait.
+    subject: 'membership',
+    message: `the cluster can't form yet: ${reasons.join('; ')}`,
+  }),
+  'snapshot-built': () => null,
+  'snapshot-installed': ({ from }) => ({
+    level: 'info',
+    subject: 'snapshot',
+    message: `took a snapshot from node ${from}`,
+  }),
+  'snapshot-failed': ({ peer, error }) => {
+    const what = peer === null ? 'a snapshot could not be built' : `a snapshot could not be sent to node ${peer}`;
+    const message = `${what}; the log is kept and grows until one succeeds: ${error.message}`;
+    return { level: 'warn', subject: 'snapshot', message, fields: { peer, error } };
+  },
+  'request-failed': ({ logId: { term, index }, isUndone, error }) => {
+    const rest = isUndone ? 'nothing of it was applied' : 'the state may be half changed';
+    const message = `apply threw for the request of entry ${term}:${index}; ${rest}, on every node alike`;
+    return { level: isUndone ? 'info' : 'warn', subject: 'apply', message, fields: { error } };
+  },
+  'log-purged': () => null,
+  'peer-reachable': ({ peer }) => ({
+    level: 'info',
+    subject: `node ${peer}`,
+    message: `node ${peer} is back`,
+    fields: { peer },
+  }),
+  'peer-unreachable': ({ peer, error }) => ({
+    level: 'warn',
+    subject: `node ${peer}`,
+    message: `node ${peer} can't be reached: ${error.message}`,
+    fields: { peer, error },
+  }),
+  'peer-refused': ({ peer, error }) => ({
+    level: 'error',
+    subject: `node ${peer}`,
+    message: `node ${peer} and this node refuse each other: ${error.message}`,
+    fields: { peer, error },
+  }),
+  'peer-recovering': ({ peer }) => ({
+    level: 'warn',
+    subject: `recovery ${peer}`,
+    message: `node ${peer} may have lost entries that it acknowledged, and is receiving them again; check its disk`,
+    fields: { peer },
+  }),
+  'states-differ': ({ at, checksums }) => {
+    const message = `nodes ${[...checksums.keys()].join(', ')} have different states after entry ${at.term}:${at.index}`;
+    return { level: 'error', subject: 'states', message, fields: { at, checksums: Object.fromEntries(checksums) } };
+  },
+  'clock-wrong': ({ nodeId, aheadMs }) => ({
+    level: 'warn',
+    subject: `clock ${nodeId}`,
+    message: `the clock of node ${nodeId} is ${Math.abs(aheadMs)} ms ${aheadMs > 0 ? 'ahead of' : 'behind'} the median of the voters' clocks, and not used: synchronise it`,
+    fields: { nodeId, aheadMs },
+  }),
+  slow: ({ what, ms }) => ({ level: 'warn', subject: `slow ${what}`, message: SLOW[what], fields: { ms } }),
+  'reason-stated': ({ reason: { code, message } }) => ({
+    // These belong to every restart.
+    level: code === 'DRAINING' || code === 'CATCHING_UP' ? 'info' : 'error',
+    subject: code,
+    message,
+    fields: { code },
+  }),
+  'reason-withdrawn': ({ code }) => ({ level: 'info', subject: code, message: `${code} is over`, fields: { code } }),
+  overflow: () => null,
+  stopped: ({ error }) => {
+    if (error === null) {
+      return { level: 'info', subject: 'stopped', message: 'the node was shut down' };
+    }
+    return { level: 'error', subject: 'stopped', message: 'the node stops for good', fields: { error } };
+  },
+};

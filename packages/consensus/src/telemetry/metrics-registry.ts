@@ -1,0 +1,126 @@
+/** What was measured in a node since it started, for whoever asks; the observer of the application hears all of it, too. */
+
+import { Histogram } from '../base/histogram.ts';
+import type { NodeId } from '../core/ids.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { Logger } from '../ports/logger.ts';
+import type { Observer } from '../ports/observer.ts';
+import { lineOf } from './event-lines.ts';
+import type { Events, NodeEvent } from './events.ts';
+
+/** Hears durations as they are measured, in ms. */
+type RecordListener = (name: string, ms: number) => void;
+
+/** Something that happened, as the log has it. */
+export interface HistoryLine {
+  /** Counts up from 1 while the node runs. */
+  readonly number: number;
+  /** In ms since 1970, by the clock of the node. */
+  readonly atMs: number;
+  readonly level: keyof Logger;
+  readonly message: string;
+}
+
+/** The oldest line goes when there are more. */
+const HISTORY_MAX = 200;
+
+/** These may come every second, and would push elections and faults out: the same line is noted once in this time. */
+const RECURRING: ReadonlySet<NodeEvent['type']> = new Set(['slow', 'action-requested']);
+const RECURRING_MS = 60_000;
+
+export class Meter implements Observer {
+  readonly #observer: Observer;
+  readonly #counts = new Map<string, number>();
+  readonly #durations = new Map<string, Histogram>();
+  readonly #listeners = new Set<RecordListener>();
+  #leaderId: NodeId | null = null;
+  #leaderSinceMs: number | null = null;
+  readonly #history: HistoryLine[] = [];
+  #lines = 0;
+
+  constructor(observer: Observer) {
+    this.#observer = observer;
+  }
+
+  /** By the name of what was counted. */
+  get counts(): ReadonlyMap<string, number> {
+    return this.#counts;
+  }
+
+  /** By the name of what was measured. */
+  get durations(): ReadonlyMap<string, Histogram> {
+    return this.#durations;
+  }
+
+  count(name: string, count: number): void {
+    this.#counts.set(name, (this.#counts.get(name) ?? 0) + count);
+    this.#observer.count(name, count);
+  }
+
+  record(name: string, value: number): void {
+    let histogram = this.#durations.get(name);
+    if (histogram === undefined) {
+      histogram = new Histogram();
+      this.#durations.set(name, histogram);
+    }
+    histogram.add(value);
+    this.#observer.record(name, value);
+    if (this.#listeners.size > 0) {
+      for (const listener of this.#listeners) {
+        listener(name, value);
+      }
+    }
+  }
+
+  /** Returns what ends that. */
+  listen(listener: RecordListener): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  /** What happened last, oldest first. */
+  get history(): readonly HistoryLine[] {
+    return this.#history;
+  }
+
+  /** When this node learned of its leader, in ms since 1970; `null` while it knows none. */
+  get leaderSinceMs(): number | null {
+    return this.#leaderSinceMs;
+  }
+
+  /** Counts what happens in the node, and remembers the last of it. */
+  follow(events: Events, node: { readonly nodeId: NodeId; readonly clock: Pick<Clock, 'wallMs'> }): void {
+    events.listen((event) => {
+      const atMs = node.clock.wallMs();
+      this.count(`event.${event.type}`, 1);
+      this.#noteLeader(event, atMs);
+      // Of failed requests there may be any number, and they say nothing of the cluster.
+      const line = event.type === 'request-failed' ? null : lineOf(event, node.nodeId);
+      if (line !== null && !(RECURRING.has(event.type) && this.#hasSaid(line.message, atMs))) {
+        this.#lines += 1;
+        this.#history.push({ number: this.#lines, atMs, level: line.level, message: line.message });
+      }
+      if (this.#history.length > HISTORY_MAX) {
+        this.#history.shift();
+      }
+    });
+  }
+
+  #hasSaid(message: string, nowMs: number): boolean {
+    return this.#history.some((line) => line.message === message && Math.abs(nowMs - line.atMs) < RECURRING_MS);
+  }
+
+  #noteLeader(event: NodeEvent, atMs: number): void {
+    if (event.type !== 'role-changed') {
+      return;
+    }
+    const { leaderId } = event;
+    if (leaderId === null || this.#leaderSinceMs === null || leaderId !== this.#leaderId) {
+      this.#leaderSinceMs = leaderId === null ? null : atMs;
+    }
+    if (leaderId !== null && leaderId !== this.#leaderId) {
+      this.#leaderId = leaderId;
+      this.count('leader.changed', 1);
+    }
+  }
+}

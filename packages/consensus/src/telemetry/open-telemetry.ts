@@ -1,0 +1,97 @@
+/** The metrics of a node through the API of OpenTelemetry. It is the application's: the library never loads it. */
+
+import { BUCKET_ENDS_MS } from '../base/histogram.ts';
+import type { ConsensusNode } from '../node/consensus-node.ts';
+import { type Attributes, attributeIn, attributesOf, pictureOf, readingsOf } from './measured.ts';
+import { METRIC_PREFIX, METRICS, type MetricSpec, type NodePicture } from './metric-table.ts';
+
+interface InstrumentOptions {
+  readonly description: string;
+  readonly unit: string;
+  readonly advice?: { explicitBucketBoundaries: number[] };
+}
+
+interface Recorder {
+  record(value: number, attributes: Attributes): void;
+}
+
+interface Observed<Instrument> {
+  observe(instrument: Instrument, value: number, attributes: Attributes): void;
+}
+
+/** The part of a `Meter` of `@opentelemetry/api` that is used. */
+export interface OpenTelemetryMeter<Instrument> {
+  createObservableGauge(name: string, options: InstrumentOptions): Instrument;
+  createObservableCounter(name: string, options: InstrumentOptions): Instrument;
+  createHistogram(name: string, options: InstrumentOptions): Recorder;
+  addBatchObservableCallback(callback: (result: Observed<Instrument>) => void, instruments: Instrument[]): void;
+  removeBatchObservableCallback(callback: (result: Observed<Instrument>) => void, instruments: Instrument[]): void;
+}
+
+/**
+ * Reports the metrics of a node to OpenTelemetry, until the function is called that it returns:
+ *
+ * ```js
+ * import { metrics } from '@opentelemetry/api';
+ *
+ * reportMetrics(node, metrics.getMeter('zlayer-consensus'));
+ * ```
+ */
+export function reportMetrics<Instrument>(
+  { raft }: ConsensusNode<unknown, unknown>,
+  meter: OpenTelemetryMeter<Instrument>,
+): () => void {
+  const instruments = new Map<MetricSpec, Instrument>();
+  for (const spec of METRICS) {
+    if (spec.type !== 'histogram') {
+      const make = spec.type === 'gauge' ? 'createObservableGauge' : 'createObservableCounter';
+      instruments.set(spec, meter[make](METRIC_PREFIX + spec.name, { description: spec.about, unit: spec.unit }));
+    }
+  }
+  const onCollect = (result: Observed<Instrument>): void => {
+    const picture = pictureOf(raft);
+    for (const [spec, instrument] of instruments) {
+      for (const [of, value] of readingsOf(spec, picture)) {
+        result.observe(instrument, value, attributesOf(picture, spec, of));
+      }
+    }
+  };
+  const observed = [...instruments.values()];
+  meter.addBatchObservableCallback(onCollect, observed);
+  const stopRecording = recordDurations(pictureOf(raft), meter);
+  return () => {
+    stopRecording();
+    meter.removeBatchObservableCallback(onCollect, observed);
+  };
+}
+
+/** OpenTelemetry asks nobody for histograms: it wants each value when it is measured. */
+function recordDurations<Instrument>(picture: NodePicture, meter: OpenTelemetryMeter<Instrument>): () => void {
+  const histograms = METRICS.flatMap((spec) => {
+    if (spec.type !== 'histogram') {
+      return [];
+    }
+    const advice = { explicitBucketBoundaries: BUCKET_ENDS_MS.map((ms) => ms / 1000) };
+    const options = { description: spec.about, unit: spec.unit, advice };
+    return [{ spec, recorder: meter.createHistogram(METRIC_PREFIX + spec.name, options) }];
+  });
+  const known = new Map<string, (ms: number) => void>();
+  const find = (name: string): ((ms: number) => void) => {
+    for (const { spec, recorder } of histograms) {
+      const of = attributeIn(spec, name);
+      if (of !== undefined) {
+        const attributes = attributesOf(picture, spec, of);
+        return (ms) => recorder.record(ms / 1000, attributes);
+      }
+    }
+    return () => undefined;
+  };
+  return picture.meter.listen((name, ms) => {
+    let record = known.get(name);
+    if (record === undefined) {
+      record = find(name);
+      known.set(name, record);
+    }
+    record(ms);
+  });
+}

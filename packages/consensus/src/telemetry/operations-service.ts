@@ -1,0 +1,187 @@
+/** What people and their tools ask a node over HTTP, besides its peers: is it well, and how is it doing? */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { ConfigError, ProtocolError } from '../base/errors.ts';
+import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { type AuthToken, tokenProblems } from '../network/http/bearer-token.ts';
+import type { RaftService } from '../network/http/raft-service.ts';
+import { HttpRefusal, toRefusal } from '../network/http/rejection.ts';
+import { type IdentifyCertificate, identifyByAltName } from '../network/http/trust.ts';
+import type { ConsensusNode } from '../node/consensus-node.ts';
+import { type Access, type AccessConfig, accessOf, requireAccess } from './access.ts';
+import { answer, type OperationsCall, ROUTES, type Route } from './routes.ts';
+
+/** All optional. */
+export interface OperationsOptions {
+  /** The path before `/metrics` and the others, seen from the root of the server. Default `/raft`. */
+  readonly prefix?: string | undefined;
+  /** Whether `/livez` and `/readyz` are served, too. Default true; false on a server that has its own. */
+  readonly probes?: boolean | undefined;
+  /** The one of the nodes: whoever has it may look, and change the cluster. Without it, this machine may look. */
+  readonly authToken?: AuthToken;
+  /** For those who only look, such as Prometheus: it opens nothing else. */
+  readonly readToken?: AuthToken;
+  /** Whether other machines may look without any proof. Default false. */
+  readonly allowUnauthenticated?: boolean | undefined;
+  /**
+   * Whether pages in browsers may change the cluster, too, for those with the `authToken`. Default false: they show, and the
+   * command line acts.
+   */
+  readonly allowActions?: boolean | undefined;
+  /** As for `raftService`. */
+  readonly identifyCertificate?: IdentifyCertificate | undefined;
+}
+
+const OPTIONS: OptionNames<OperationsOptions> = {
+  prefix: 'text?',
+  probes: 'flag?',
+  authToken: true,
+  readToken: true,
+  allowUnauthenticated: 'flag?',
+  allowActions: 'flag?',
+  identifyCertificate: 'function?',
+};
+
+/** A request handler for `node:http`. */
+export interface OperationsService {
+  /** With `next` (Express, Connect) requests that are not for this service are passed on; without it they get a 404. */
+  (request: IncomingMessage, response: ServerResponse, next?: (error?: unknown) => void): void;
+  /** Whether a request is for this service, by its path. */
+  handles(request: IncomingMessage): boolean;
+}
+
+/** The node; or a function, which returns `null` while it is being started. */
+export type OperationsTarget = ConsensusNode<unknown, unknown> | (() => ConsensusNode<unknown, unknown> | null);
+
+/** The page of the dashboard, behind the prefix. It holds no data, and so needs no token: it asks for one. */
+const PAGE = '/ui';
+
+const PROBES: readonly string[] = ['/livez', '/readyz'];
+
+/**
+ * Serves what watches a node:
+ *
+ * | path | says |
+ * |---|---|
+ * | `/livez` | 200 unless the process should be restarted |
+ * | `/readyz` | 200 when the node should get requests |
+ * | `/raft/ui` | the dashboard, for a browser |
+ * | `/raft/metrics` | the metrics, for Prometheus |
+ * | `/raft/status`, `/raft/watch` | how the cluster is, once or every second |
+ * | `/raft/actions/...` | changes the cluster, for the command line |
+ *
+ * The first two are answered to anybody, and tell the reasons to those who may look.
+ *
+ * ```ts
+ * const operations = operationsService(node, { authToken });
+ * createServer((request, response) => operations(request, response, () => raft(request, response)));
+ * ```
+ *
+ * @throws ConfigError, TypeError for options that are wrong
+ */
+export function operationsService(target: OperationsTarget, options: OperationsOptions = {}): OperationsService {
+  checkOptionNames('operationsService', options, OPTIONS);
+  const { prefix = '/raft', probes = true, readToken, authToken, allowUnauthenticated = false } = options;
+  const read = 'readToken' in options ? tokenProblems({ authToken: readToken as AuthToken }) : [];
+  const problems = [...tokenProblems(options), ...read.map((problem) => ({ ...problem, field: 'readToken' }))];
+  if (problems.length > 0) {
+    throw new ConfigError(problems);
+  }
+  const { identifyCertificate = identifyByAltName, allowActions = false } = options;
+  const config = { authToken, readToken, allowUnauthenticated, identifyCertificate, allowActions };
+  const nodeOf = typeof target === 'function' ? target : () => target;
+  const pathOf = (request: IncomingMessage): string => {
+    // Express shortens `url` below the path of a mount.
+    const { originalUrl = request.url ?? '' } = request as { readonly originalUrl?: string };
+    return originalUrl.split('?', 1)[0] ?? '';
+  };
+  const routeOf = (path: string): Route | undefined =>
+    path.startsWith(`${prefix}/`) ? ROUTES.get(path.slice(prefix.length)) : undefined;
+  const handles = (request: IncomingMessage): boolean => {
+    const path = pathOf(request);
+    return (probes && PROBES.includes(path)) || path === prefix + PAGE || routeOf(path) !== undefined;
+  };
+  const handle = (request: IncomingMessage, response: ServerResponse, next?: () => void): void => {
+    if (next !== undefined && !handles(request)) {
+      next();
+      return;
+    }
+    const path = pathOf(request);
+    if (path === prefix + PAGE) {
+      servePage(response).catch((error: unknown) => refuse(response, error));
+      return;
+    }
+    const node = nodeOf();
+    serve({ path, route: routeOf(path), node, request, response, config }).catch((error: unknown) =>
+      refuse(response, error),
+    );
+  };
+  return Object.assign(handle, { handles });
+}
+
+/** One service for the peers of a node and for those who watch it. */
+export function mountedWith(operations: OperationsService, peers: RaftService): RaftService {
+  const handle = (request: IncomingMessage, response: ServerResponse, next?: (error?: unknown) => void): void =>
+    operations(request, response, () => peers(request, response, next));
+  const handles = (request: IncomingMessage): boolean => operations.handles(request) || peers.handles(request);
+  return Object.assign(handle, { ...peers, handles });
+}
+
+interface Served extends Pick<OperationsCall, 'request' | 'response'> {
+  readonly path: string;
+  readonly route: Route | undefined;
+  readonly node: ConsensusNode<unknown, unknown> | null;
+  readonly config: Omit<AccessConfig, 'clusterName'> & Pick<OperationsCall, 'allowActions'>;
+}
+
+async function serve({ path, route, node, request, response, config }: Served): Promise<void> {
+  const clusterName = node?.raft.config().clusterName ?? null;
+  const access = accessOf(request, { ...config, clusterName });
+  if (PROBES.includes(path)) {
+    answerProbe(path, node, access, response);
+    return;
+  }
+  if (route === undefined) {
+    throw new HttpRefusal('no-such-endpoint', new ProtocolError(`there is nothing at ${path}`));
+  }
+  requireAccess(access, route.needs);
+  if (request.method !== route.method) {
+    const error = new ProtocolError(`only ${route.method} is possible here, not ${request.method}`);
+    throw new HttpRefusal('no-such-endpoint', error, 405, { allow: route.method });
+  }
+  if (node === null) {
+    throw new HttpRefusal('not-ready', new Error('the node is reading its data: ask again later'));
+  }
+  await route.run({ node, access, allowActions: config.allowActions, request, response });
+}
+
+async function servePage(response: ServerResponse): Promise<void> {
+  const { DASHBOARD_PAGE } = await import('./dashboard-page.ts');
+  // Another page must not lead a click on to this one.
+  response.setHeader('content-security-policy', "frame-ancestors 'none'");
+  response.setHeader('referrer-policy', 'no-referrer');
+  answer(response, 200, 'text/html; charset=utf-8', DASHBOARD_PAGE);
+}
+
+/** To anybody by the status; the reasons are for those who may look. */
+function answerProbe(
+  path: string,
+  node: ConsensusNode<unknown, unknown> | null,
+  access: Access,
+  response: ServerResponse,
+): void {
+  // While it starts, restarting it would only make it begin anew.
+  const health = node?.health() ?? { ready: false, reasons: [] };
+  const isLive = !health.reasons.some(({ code }) => code === 'FATAL');
+  const isGood = path === '/livez' ? isLive : health.ready;
+  const reasons = access === 'none' ? {} : { isStarting: node === null, reasons: health.reasons };
+  answer(response, isGood ? 200 : 503, 'application/json', JSON.stringify({ ok: isGood, ...reasons }));
+}
+
+function refuse(response: ServerResponse, error: unknown): void {
+  const refusal = toRefusal(error);
+  const { message } = refusal.error;
+  if (refusal.status === 401) {
+    response.setHeader('www-authenticate', 'Bearer');
+  }
+  answer(response, refusal.status, 'application/json', JSON.stringify({ error: { message } }));
+}

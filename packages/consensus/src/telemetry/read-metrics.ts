@@ -1,0 +1,69 @@
+/** Gathers the metrics of a node. */
+import { frozen } from '../core/frozen.ts';
+import { type LogId, logId, type NodeId } from '../core/ids.ts';
+import type { CoreView } from '../engine/group.ts';
+import type { Host } from '../engine/host.ts';
+import type { Loops } from '../engine/loops.ts';
+import type { Peers } from '../engine/peers.ts';
+import type { RaftMetrics, ReplicationStatus } from './metrics.ts';
+
+export function readMetrics(host: Host, { peers, disk }: Loops): RaftMetrics {
+  const { group, cache } = host;
+  const [nowMs, identity, stopped] = [host.clock.nowMs(), host.identity.local, host.stopped()];
+  const { core, status, calls, backlog } = group;
+  const contactMs = stopped === null ? core.quorumContactMs(nowMs) : null;
+  return {
+    stopped,
+    id: status.nodeId,
+    clusterId: identity.clusterId,
+    instanceId: identity.instanceId,
+    currentTerm: status.term,
+    votedFor: status.votedFor,
+    isRecovering: status.lostUpTo !== null,
+    state: stopped === null ? status.role : 'shutdown',
+    currentLeader: stopped === null ? status.leaderId : null,
+    lastLogIndex: status.last.index,
+    durableIndex: status.durableIndex,
+    committed: status.committed,
+    lastApplied: copyOf(group.applyQueue.applied),
+    snapshot: copyOf(status.snapshot),
+    purged: copyOf(status.purged),
+    membership: status.membership,
+    committedMembership: status.committedMembership,
+    millisSinceQuorumAck: contactMs === null ? null : Math.max(0, nowMs - contactMs),
+    clockSkewMs: stopped === null ? core.clockSkewMs({ nowMs, wallMs: host.clock.wallMs() }) : 0,
+    replication: stopped === null ? readReplication(core, peers.lines, nowMs) : null,
+    draining: peers.drains.granted,
+    pendingProposals: calls.requestCount,
+    pendingReads: calls.readCount,
+    uncommittedBytes: backlog.bytes,
+    logCacheBytes: cache.bytes,
+    freeDiskBytes: disk.room.freeBytes,
+    usedDiskBytes: disk.room.usedBytes,
+  };
+}
+
+/** The node goes on with its own. */
+function copyOf({ term, index }: LogId): LogId {
+  return logId(term, index);
+}
+
+function readReplication(core: CoreView, lines: Peers, nowMs: number): ReadonlyMap<NodeId, ReplicationStatus> | null {
+  if (core.status.role !== 'leader') {
+    return null;
+  }
+  const peers = new Map<NodeId, ReplicationStatus>();
+  for (const [peer, { matchIndex, state, contactMs, isMember, isRecovering }] of core.peers()) {
+    if (!isMember) {
+      continue;
+    }
+    peers.set(peer, {
+      matchIndex,
+      state,
+      contactAgeMs: nowMs - contactMs,
+      isReachable: !lines.isUnreachable(peer),
+      isRecovering,
+    });
+  }
+  return frozen(peers);
+}

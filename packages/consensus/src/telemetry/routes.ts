@@ -1,0 +1,75 @@
+/** What is served below the prefix to those with a credential. */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { ConsensusError, ProtocolError, UnauthenticatedError } from '../base/errors.ts';
+import { HttpRefusal } from '../network/http/rejection.ts';
+import type { ConsensusNode } from '../node/consensus-node.ts';
+import { ACTIONS, act } from '../rpc/actions.ts';
+import { toRemoteFailure } from '../rpc/remote-error.ts';
+import type { Access } from './access.ts';
+import { clusterStatus } from './cluster-status.ts';
+import { pictureOf } from './measured.ts';
+import { PROMETHEUS_TYPE, prometheusText } from './prometheus-text.ts';
+import { streamStatus } from './status-stream.ts';
+
+/** One request, and what is known of who sent it. */
+export interface OperationsCall {
+  readonly node: ConsensusNode<unknown, unknown>;
+  readonly access: Access;
+  /** Whether a page in a browser may act, too. */
+  readonly allowActions: boolean;
+  readonly request: IncomingMessage;
+  readonly response: ServerResponse;
+}
+
+export interface Route {
+  readonly method: 'GET' | 'POST';
+  readonly needs: Exclude<Access, 'none'>;
+  readonly run: (call: OperationsCall) => void | Promise<void>;
+}
+
+const JSON_TYPE = 'application/json';
+
+export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
+  [
+    '/metrics',
+    look(({ node, response }) => answer(response, 200, PROMETHEUS_TYPE, prometheusText(pictureOf(node.raft)))),
+  ],
+  ['/status', look(({ node, response }) => answer(response, 200, JSON_TYPE, JSON.stringify(clusterStatus(node.raft))))],
+  [
+    '/watch',
+    look(({ node, access, allowActions, response }) => streamStatus(node, access === 'act' && allowActions, response)),
+  ],
+  ...[...ACTIONS.keys()].map((name): [string, Route] => [
+    `/actions/${name}`,
+    { method: 'POST', needs: 'act', run: (call) => answerAction(name, call) },
+  ]),
+]);
+
+function look(run: Route['run']): Route {
+  return { method: 'GET', needs: 'read', run };
+}
+
+/** Whoever may act also learns what went wrong, and who leads. */
+async function answerAction(name: string, { node, allowActions, request, response }: OperationsCall): Promise<void> {
+  // Browsers say for each page where it came from; nothing else does.
+  if (request.headers.origin !== undefined && !allowActions) {
+    const message = 'pages in browsers may only look: start the nodes with allowActions, or use the command line';
+    throw new HttpRefusal('unauthenticated', new UnauthenticatedError(message), 403);
+  }
+  try {
+    await act(node, name, request);
+    answer(response, 200, JSON_TYPE, '{}');
+  } catch (error) {
+    const isWrong = error instanceof ProtocolError || error instanceof TypeError || error instanceof RangeError;
+    const status = isWrong ? 400 : ConsensusError.is(error) ? 409 : 500;
+    answer(response, status, JSON_TYPE, JSON.stringify({ error: toRemoteFailure(error) }));
+  }
+}
+
+export function answer(response: ServerResponse, status: number, type: string, body: string): void {
+  if (response.headersSent) {
+    response.end();
+    return;
+  }
+  response.writeHead(status, { 'content-type': type, 'cache-control': 'no-store' }).end(body);
+}

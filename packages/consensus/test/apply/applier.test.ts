@@ -1,0 +1,251 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Applier } from '../../src/apply/applier.ts';
+import { ApplyQueue } from '../../src/apply/apply-queue.ts';
+import { type LogId, NO_LOG_ID } from '../../src/core/ids.ts';
+import { LogCache } from '../../src/engine/log-cache.ts';
+import { entries, watch } from '../support/fake-node.ts';
+import { FakeStateMachine } from '../support/fake-state-machine.ts';
+import { FakeLogStore } from '../support/fake-stores.ts';
+import { FakeTime, settle } from '../support/fake-time.ts';
+
+interface Kit {
+  readonly time: FakeTime;
+  readonly store: FakeLogStore;
+  readonly cache: LogCache;
+  readonly machine: FakeStateMachine;
+  readonly applier: Applier;
+  readonly results: string[];
+  readonly applied: number[];
+  readonly failures: unknown[];
+}
+
+/** A log of `lastIndex` entries of term 1, all cached, none applied. */
+async function makeKit(lastIndex: number, cacheBytes: number = 1e9): Promise<Kit> {
+  const time = new FakeTime();
+  const store = new FakeLogStore();
+  await store.open({ nodeId: 1, clusterName: 'test', newInstanceId: 'i' });
+  await store.append(entries(1, 1, lastIndex + 1));
+  const cache = new LogCache(0, cacheBytes);
+  cache.append(entries(1, 1, lastIndex + 1));
+  const machine = new FakeStateMachine();
+  const kit = {
+    time,
+    store,
+    cache,
+    machine,
+    results: [] as string[],
+    applied: [] as number[],
+    failures: [] as unknown[],
+  };
+  const applier = new Applier(
+    {
+      stateMachine: machine,
+      logStore: store,
+      cache,
+      clock: time,
+      timers: time,
+      keep: (_id: LogId, response: unknown) => response,
+      taker: () => ({ nextIndex: Number.POSITIVE_INFINITY, taking: null }),
+      onResult: (id, response) => kit.results.push(`${id.index}=${String(response)}`),
+      onApplied: (id) => kit.applied.push(id.index),
+      onFailure: (error) => kit.failures.push(error),
+    },
+    new ApplyQueue({ stateMachine: machine, log: { durableIndex: Number.MAX_SAFE_INTEGER } }, NO_LOG_ID),
+  );
+  return { ...kit, applier };
+}
+
+function journal(machine: FakeStateMachine): number[] {
+  return machine.journal.map(({ logId }) => logId.index);
+}
+
+function upTo(last: number): number[] {
+  return Array.from({ length: last }, (_, index) => index + 1);
+}
+
+test('applies in order, each entry once, and at once when everything is at hand', async () => {
+  const { applier, machine, results, applied } = await makeKit(5);
+  applier.commit(3);
+  assert.deepEqual([journal(machine), applied.at(-1)], [upTo(3), 3]);
+  applier.commit(2);
+  applier.commit(3);
+  applier.commit(5);
+  assert.deepEqual(journal(machine), upTo(5));
+  assert.deepEqual(results, ['1=done r1', '2=done r2', '3=done r3', '4=done r4', '5=done r5']);
+  assert.equal(applier.queue.applied.index, 5);
+});
+
+test('after about 2 ms of work it lets the loop have a turn, whatever an entry costs', async () => {
+  for (const costMs of [0.01, 0.3, 4]) {
+    const { time, applier, machine, applied } = await makeKit(3000);
+    machine.onApply = () => time.spend(costMs);
+    applier.commit(3000);
+    assert.ok(time.nowMs() >= 2, `only ${time.nowMs()} ms of work at ${costMs} ms an entry`);
+    assert.ok(time.nowMs() < 2 + Math.max(0.5, costMs), `${time.nowMs()} ms of work at ${costMs} ms an entry`);
+    await time.runTurns();
+    assert.deepEqual([applier.queue.applied.index, applied.at(-1)], [3000, 3000]);
+    assert.deepEqual(journal(machine), upTo(3000));
+  }
+});
+
+test('beside long turns of others it works for longer, but not for more than 10 ms', async () => {
+  const { time, applier, machine } = await makeKit(100);
+  machine.onApply = () => time.spend(1);
+  applier.commit(100);
+  time.spend(50);
+  await time.runTurn();
+  assert.equal(applier.queue.applied.index, 2 + 10);
+});
+
+test('entries that suddenly cost a thousand times as much hold the loop once, and not for long', async () => {
+  const { time, applier, machine } = await makeKit(3000);
+  machine.onApply = ({ logId }) => time.spend(logId.index > 1000 ? 4 : 0.004);
+  let longestMs = 0;
+  applier.commit(3000);
+  for (let beforeMs = 0; applier.queue.applied.index < 3000; beforeMs = time.nowMs(), await time.runTurn()) {
+    longestMs = Math.max(longestMs, time.nowMs() - beforeMs);
+  }
+  assert.ok(longestMs < 300, `the loop stood still for ${longestMs} ms`);
+});
+
+test('entries from the log are applied in slices too', async () => {
+  const { time, applier, cache, machine, store } = await makeKit(100, 1);
+  cache.evictTo(100);
+  machine.onApply = () => time.spend(4);
+  applier.commit(100);
+  await settle();
+  assert.deepEqual([journal(machine), time.nowMs()], [[1], 4]);
+  await time.runTurns();
+  assert.deepEqual([journal(machine), store.gate.count('read')], [upTo(100), 1]);
+});
+
+test('entries that left the cache come from the store', async () => {
+  const { applier, cache, machine, store } = await makeKit(10, 1);
+  cache.evictTo(6);
+  applier.commit(10);
+  await settle();
+  assert.deepEqual(journal(machine), upTo(10));
+  assert.equal(store.gate.count('read'), 1);
+});
+
+test('commits during a read from the store neither reorder nor repeat', async () => {
+  const { applier, cache, machine, store } = await makeKit(10, 1);
+  cache.evictTo(6);
+  store.gate.hold('read');
+  applier.commit(4);
+  applier.commit(8);
+  await settle();
+  assert.deepEqual(journal(machine), []);
+  store.gate.release();
+  await settle();
+  assert.deepEqual(journal(machine), upTo(8));
+});
+
+test('an asynchronous state machine is called with one slice at a time', async () => {
+  const { time, applier, machine, results } = await makeKit(600);
+  machine.gate.hold('apply');
+  applier.commit(1);
+  applier.commit(600);
+  await settle();
+  assert.deepEqual([machine.batches, journal(machine)], [[1], []]);
+  assert.equal(applier.queue.startedMs, 0);
+  machine.gate.releaseOne();
+  await settle();
+  // Those who waited for a whole state have this turn for themselves.
+  assert.deepEqual([machine.batches, applier.queue.readableIndex], [[1], 1]);
+  await time.runTurn();
+  assert.equal(applier.queue.readableIndex, null);
+  assert.deepEqual([machine.batches, journal(machine)], [[1, 2], [1]]);
+  machine.gate.release();
+  await time.runTurns();
+  assert.deepEqual([journal(machine), results.length], [upTo(600), 600]);
+  assert.equal(applier.queue.startedMs, null);
+});
+
+test('the age of the call under way is known', async () => {
+  const { time, applier, machine } = await makeKit(5);
+  machine.gate.hold('apply');
+  time.spend(20);
+  applier.commit(5);
+  time.spend(30);
+  assert.equal(applier.queue.startedMs, 20);
+});
+
+test('a wrong number of results is a failure, and nobody gets an answer', async () => {
+  const { applier, machine, results, failures } = await makeKit(5);
+  machine.answer = (all) => all.slice(1);
+  applier.commit(5);
+  assert.match(String(failures[0]), /answered 0 results for 1 entries/);
+  assert.deepEqual([results, failures.length], [[], 1]);
+});
+
+test('after a throw nothing is applied any more', async () => {
+  const { applier, machine, results, failures } = await makeKit(5);
+  const broken = new Error('no');
+  machine.gate.failNext('apply', broken);
+  applier.commit(3);
+  applier.commit(5);
+  await settle();
+  assert.deepEqual([failures, results, journal(machine)], [[broken], [], []]);
+});
+
+test('a rejected call is a failure too', async () => {
+  const { applier, machine, results, failures } = await makeKit(5);
+  machine.gate.hold('apply');
+  applier.commit(3);
+  const broken = new Error('no');
+  machine.gate.failOne(broken);
+  await settle();
+  applier.commit(5);
+  await settle();
+  assert.deepEqual([failures, results, machine.batches], [[broken], [], [1]]);
+});
+
+test('a committed entry that the log does not have is a failure', async () => {
+  const { applier, failures } = await makeKit(5);
+  applier.commit(6);
+  await settle();
+  assert.match(String(failures[0]), /the log has no entry 1|the log has no entry 6/);
+});
+
+test('while it is held nothing is applied; what was being applied ends first', async () => {
+  const { applier, machine } = await makeKit(10);
+  machine.gate.hold('apply');
+  applier.commit(1);
+  applier.hold();
+  applier.commit(4);
+  const quiet = watch(applier.whenQuiet());
+  await settle();
+  assert.equal(quiet.status(), 'pending');
+  machine.gate.release();
+  await settle();
+  assert.equal(quiet.status(), 'fulfilled');
+  assert.deepEqual(journal(machine), [1]);
+});
+
+test('after a snapshot took the place of the state it goes on behind it', async () => {
+  const { applier, machine, applied } = await makeKit(10);
+  applier.commit(2);
+  applier.hold();
+  applier.commit(9);
+  await applier.whenQuiet();
+  const lastApplied = { term: 1, index: 7 };
+  machine.setApplied({ ...machine.applied(), lastApplied });
+  applier.resume(lastApplied);
+  assert.deepEqual(journal(machine), [1, 2, 8, 9]);
+  assert.deepEqual(applied, [1, 2, 7, 9]);
+});
+
+test('stop lets the call under way end, and applies nothing after it', async () => {
+  const { applier, machine } = await makeKit(600);
+  machine.gate.hold('apply');
+  applier.commit(600);
+  const stopped = watch(applier.stop());
+  await settle();
+  assert.equal(stopped.status(), 'pending');
+  machine.gate.release();
+  await settle();
+  assert.equal(stopped.status(), 'fulfilled');
+  assert.deepEqual(machine.batches, [1]);
+});

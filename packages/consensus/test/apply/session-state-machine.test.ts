@@ -1,0 +1,215 @@
+/** What a state machine is given of requests in client sessions, and what their callers are told (thesis §6.3). */
+import assert from 'node:assert/strict';
+import { buffer } from 'node:stream/consumers';
+import { describe, test } from 'node:test';
+import { CheckedCodec } from '../../src/apply/checked-codec.ts';
+import { KeptResponse, Refusal } from '../../src/apply/result-codec.ts';
+import { encodeForSession, encodeRegistration, putSessionHead } from '../../src/apply/session-bytes.ts';
+import { SessionStateMachine } from '../../src/apply/session-state-machine.ts';
+import { ConsensusError } from '../../src/base/errors.ts';
+import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
+import { blankEntry, type Entry, normalEntry } from '../../src/core/entry.ts';
+import { logId } from '../../src/core/ids.ts';
+import { MemStateMachine } from '../../src/storage/memory/mem-state-machine.ts';
+
+const IDENTITY = { nodeId: 1, clusterName: 'test', clusterId: null, instanceId: 'a' };
+const plainCodec = msgpackCodec<unknown, unknown>();
+
+/** A node's state machine, which notes what is applied, and a log that is written by hand. */
+class Applied {
+  readonly requests: unknown[] = [];
+  readonly codec = new CheckedCodec(plainCodec, {}, 1_000_000);
+  readonly machine = new SessionStateMachine(
+    new MemStateMachine<unknown[], unknown, unknown>({
+      initialState: () => [],
+      apply: (state, request) => {
+        if (request === 'fail') {
+          throw Object.assign(new Error('it failed'), { why: 7 });
+        }
+        this.requests.push(request);
+        return { count: state.push(request) };
+      },
+    }),
+    this.codec,
+  );
+
+  async open(): Promise<this> {
+    await this.machine.open(this.codec, IDENTITY);
+    return this;
+  }
+
+  /** The results as a caller gets them. */
+  async apply(...entries: readonly Entry[]): Promise<readonly unknown[]> {
+    return (await this.machine.apply(entries)).map((result) => {
+      if (result instanceof Refusal) {
+        return result.error.code;
+      }
+      return result instanceof KeptResponse ? plainCodec.decodeResponse(result.bytes ?? new Uint8Array(0)) : result;
+    });
+  }
+}
+
+const registration = (index: number, ttlMs = 1000, timeMs = 0): Entry =>
+  normalEntry(logId(1, index), timeMs, encodeRegistration(ttlMs));
+
+interface Sent {
+  readonly session: number;
+  readonly number: number;
+  readonly answeredUpTo?: number;
+  readonly request?: unknown;
+  readonly timeMs?: number;
+}
+
+function sent(index: number, { session, number, answeredUpTo = 0, request = `r${number}`, timeMs = 0 }: Sent): Entry {
+  const bytes = encodeForSession(plainCodec, request);
+  putSessionHead(bytes, session, number, answeredUpTo);
+  return normalEntry(logId(1, index), timeMs, bytes);
+}
+
+describe('requests in client sessions', () => {
+  test('are applied once, and answered with the first response, in one call of apply or in several', async () => {
+    const entries = [
+      registration(1),
+      sent(2, { session: 1, number: 1 }),
+      normalEntry(logId(1, 3), 0, plainCodec.encodeRequest('plain')),
+      sent(4, { session: 1, number: 1 }),
+      blankEntry(logId(2, 5), 0),
+      sent(6, { session: 1, number: 2 }),
+      sent(7, { session: 1, number: 1 }),
+    ];
+    const expected = [undefined, { count: 1 }, { count: 2 }, { count: 1 }, undefined, { count: 3 }, { count: 1 }];
+    const together = await new Applied().open();
+    assert.deepEqual(await together.apply(...entries), expected);
+    const oneByOne = await new Applied().open();
+    const results: unknown[] = [];
+    for (const entry of entries) {
+      results.push(...(await oneByOne.apply(entry)));
+    }
+    assert.deepEqual(results, expected);
+    for (const { requests } of [together, oneByOne]) {
+      assert.deepEqual(requests, ['r1', 'plain', 'r2']);
+    }
+  });
+
+  test('may come in any order: one that is missing between others is still applied', async () => {
+    const applied = await new Applied().open();
+    const results = await applied.apply(
+      registration(1),
+      sent(2, { session: 1, number: 3 }),
+      sent(3, { session: 1, number: 1 }),
+      sent(4, { session: 1, number: 2 }),
+      sent(5, { session: 1, number: 3 }),
+    );
+    assert.deepEqual(results, [undefined, { count: 1 }, { count: 2 }, { count: 3 }, { count: 1 }]);
+  });
+
+  test('have numbers of their own in each session', async () => {
+    const applied = await new Applied().open();
+    await applied.apply(registration(1), registration(2));
+    const results = await applied.apply(sent(3, { session: 1, number: 1 }), sent(4, { session: 2, number: 1 }));
+    assert.deepEqual(results, [{ count: 1 }, { count: 2 }]);
+  });
+
+  test('are never applied once their caller has given them up', async () => {
+    const applied = await new Applied().open();
+    await applied.apply(registration(1), sent(2, { session: 1, number: 2, answeredUpTo: 1 }));
+    assert.deepEqual(await applied.apply(sent(3, { session: 1, number: 1 })), ['SESSION_EXPIRED']);
+    assert.deepEqual(applied.requests, ['r2']);
+  });
+
+  test('that failed fail again in the same way, with what the application threw', async () => {
+    const applied = await new Applied().open();
+    await applied.apply(registration(1), sent(2, { session: 1, number: 1, request: 'fail' }));
+    const [repeated] = await applied.machine.apply([sent(3, { session: 1, number: 1, request: 'fail' })]);
+    assert.ok(repeated instanceof Refusal && repeated.error.code === 'APPLY_FAILED');
+    assert.deepEqual(
+      { ...repeated.error },
+      {
+        ...repeated.error,
+        logId: logId(1, 2),
+        isUndone: false,
+        thrown: { name: 'Error', message: 'it failed', fields: { why: 7 } },
+      },
+    );
+  });
+
+  test('are refused when the session has expired by the time of the log, and only then', async () => {
+    const applied = await new Applied().open();
+    await applied.apply(
+      registration(1, 1000, 0),
+      sent(2, { session: 1, number: 1, timeMs: 900 }),
+      // In one call with the entry that renews the session.
+      sent(3, { session: 1, number: 2, timeMs: 1800 }),
+    );
+    assert.deepEqual(await applied.apply(sent(4, { session: 1, number: 3, timeMs: 2801 })), ['SESSION_EXPIRED']);
+    assert.deepEqual(applied.requests, ['r1', 'r2']);
+  });
+
+  test('of a session that there never was are refused', async () => {
+    const applied = await new Applied().open();
+    assert.deepEqual(await applied.apply(sent(1, { session: 9, number: 1 })), ['SESSION_EXPIRED']);
+  });
+});
+
+describe('a snapshot', () => {
+  async function restored(from: Applied): Promise<Applied> {
+    const snapshot = await from.machine.snapshot();
+    const { lastApplied, lastTimeMs, membership } = snapshot.applied;
+    const meta = { id: 'a', lastLogId: lastApplied, lastTimeMs, membership };
+    const chunks: Uint8Array[] = [];
+    for await (const chunk of snapshot.chunks()) {
+      chunks.push(chunk);
+    }
+    const bytes = Buffer.concat(chunks);
+    async function* inPieces(): AsyncGenerator<Uint8Array, void> {
+      for (let at = 0; at < bytes.byteLength; at += 7) {
+        yield bytes.subarray(at, at + 7);
+      }
+    }
+    const other = await new Applied().open();
+    await other.machine.verify?.(meta, snapshot.codecId, inPieces());
+    await other.machine.restore(meta, snapshot.codecId, inPieces());
+    assert.ok(other.machine.snapshotFormats?.includes(snapshot.codecId));
+    await assert.rejects(
+      async () => other.machine.verify?.(meta, snapshot.codecId, inPiecesOf(bytes.subarray(0, 20))),
+      (error) => ConsensusError.is(error) && error.code === 'SNAPSHOT',
+    );
+    return other;
+  }
+
+  async function* inPiecesOf(bytes: Uint8Array): AsyncGenerator<Uint8Array, void> {
+    yield bytes;
+  }
+
+  test('holds the sessions, so that what is repeated after it is applied once', async () => {
+    const first = await new Applied().open();
+    await first.apply(
+      registration(1),
+      sent(2, { session: 1, number: 2 }),
+      sent(3, { session: 1, number: 1, request: 'fail' }),
+      normalEntry(logId(1, 4), 5, plainCodec.encodeRequest('plain')),
+    );
+    const second = await restored(await restored(first));
+    const results = await second.apply(sent(5, { session: 1, number: 2 }), sent(6, { session: 1, number: 1 }));
+    assert.deepEqual(results, [{ count: 1 }, 'APPLY_FAILED']);
+    assert.deepEqual(second.requests, []);
+  });
+
+  test('has the same checksum on all nodes, and another one when the sessions differ', async () => {
+    const checksumOf = async ({ machine }: Applied): Promise<unknown> => {
+      const snapshot = await machine.snapshot();
+      const bytes = await buffer(snapshot.chunks());
+      assert.deepEqual(await machine.checksumOf(snapshot.codecId, inPiecesOf(bytes)), snapshot.checksum?.());
+      return snapshot.checksum?.();
+    };
+    const entries = [registration(1), sent(2, { session: 1, number: 2 }), sent(3, { session: 1, number: 1 })];
+    const [one, other] = [await new Applied().open(), await new Applied().open()];
+    await one.apply(...entries);
+    await other.apply(...entries);
+    const copy = await restored(one);
+    assert.deepEqual(await checksumOf(copy), await checksumOf(other));
+    await copy.apply(sent(4, { session: 1, number: 1 }));
+    await other.apply(sent(4, { session: 1, number: 2, answeredUpTo: 1 }));
+    assert.notDeepEqual(await checksumOf(copy), await checksumOf(other));
+  });
+});

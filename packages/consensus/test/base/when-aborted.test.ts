@@ -1,0 +1,30 @@
+import assert from 'node:assert/strict';
+import { getEventListeners } from 'node:events';
+import { test } from 'node:test';
+import { whenAborted } from '../../src/base/when-aborted.ts';
+
+test('calls that share a signal cost it one listener, and none when they are over', () => {
+  const { signal } = new AbortController();
+  const ends = Array.from({ length: 1000 }, () => whenAborted(signal, assert.fail));
+  assert.equal(getEventListeners(signal, 'abort').length, 1);
+  for (const end of ends) {
+    end();
+  }
+  assert.equal(getEventListeners(signal, 'abort').length, 0);
+});
+
+test('an abort is told to each call once, but not to those that ended or that it ended', () => {
+  const abort = new AbortController();
+  const told: string[] = [];
+  const endFirst = whenAborted(abort.signal, () => told.push('first'));
+  endFirst();
+  whenAborted(abort.signal, () => {
+    told.push('second');
+    endThird();
+  });
+  endFirst();
+  const endThird = whenAborted(abort.signal, () => told.push('third'));
+  whenAborted(abort.signal, () => told.push('fourth'));
+  abort.abort();
+  assert.deepEqual(told, ['second', 'fourth']);
+});

@@ -1,0 +1,133 @@
+import assert from 'node:assert/strict';
+import { mock, test } from 'node:test';
+import { NoSpaceError } from '../../src/base/errors.ts';
+import type { NodeId } from '../../src/core/ids.ts';
+import { drive, FakeCluster, watch } from '../support/fake-node.ts';
+
+const MIN_FREE = 1000;
+
+/** Three nodes whose disks have as much room as `free` says. */
+async function makeCluster(): Promise<{ readonly cluster: FakeCluster; readonly free: Map<NodeId, number> }> {
+  const cluster = await new FakeCluster({ config: { minFreeDiskBytes: MIN_FREE } }).form();
+  const free = new Map<NodeId, number>();
+  for (const [id, { logStore }] of cluster.nodes) {
+    logStore.freeBytes = async () => free.get(id) ?? 1e9;
+  }
+  return { cluster, free };
+}
+
+function healthOf(cluster: FakeCluster, id: NodeId): readonly unknown[] {
+  const { ready, reasons } = cluster.node(id).runtime.host.health.read();
+  return [ready, ...reasons.map(({ code }) => code)];
+}
+
+test('writes are refused before the disks of a majority are full, reads go on, and writes come back', async () => {
+  const { cluster, free } = await makeCluster();
+  const { time, leader } = cluster;
+  const [low, other] = cluster.followers.map(({ id }) => id);
+  assert.ok(low !== undefined && other !== undefined);
+  free.set(low, MIN_FREE - 1);
+  await time.advance(1000);
+  // One that is full is no reason to stop the others.
+  await drive(time, leader.propose('a'));
+  assert.deepEqual([healthOf(cluster, low), healthOf(cluster, leader.id)], [[true, 'NO_SPACE'], [true]]);
+  free.set(other, 0);
+  await time.advance(1000);
+  await assert.rejects(leader.propose('b'), (error) => {
+    assert.ok(error instanceof NoSpaceError && error.retry === 'safe');
+    assert.deepEqual([[...error.nodes].sort(), error.minFreeBytes], [[low, other].sort(), MIN_FREE]);
+    return true;
+  });
+  assert.deepEqual(healthOf(cluster, leader.id), [true, 'NO_SPACE']);
+  await drive(time, leader.runtime.group.reads.position('read-index', { timeoutMs: 1000 }));
+  free.clear();
+  await time.advance(1000);
+  await drive(time, leader.propose('c'));
+  for (const id of cluster.nodes.keys()) {
+    assert.deepEqual(healthOf(cluster, id), [true]);
+  }
+});
+
+for (const lateMs of [100, 3000]) {
+  test(`a message that comes ${lateMs} ms late does not stop the writes again`, async () => {
+    const { cluster, free } = await makeCluster();
+    const { time, leader } = cluster;
+    for (const { id } of cluster.followers) {
+      free.set(id, 0);
+    }
+    await time.advance(1000);
+    free.clear();
+    await time.advance(lateMs);
+    for (const { id } of cluster.followers) {
+      leader.runtime.loops.disk.room.onTold(id, { type: 'disk-room', hasRoom: false, timeoutMs: 1 });
+    }
+    await assert.rejects(leader.propose('a'), { code: 'NO_SPACE' });
+    await time.advance(leader.runtime.host.config.electionTimeoutMaxMs);
+    await drive(time, leader.propose('b'));
+  });
+}
+
+test('a voter that does not answer has no room for anybody', async () => {
+  const { cluster, free } = await makeCluster();
+  const { time, leader } = cluster;
+  const [dead, low] = cluster.followers;
+  assert.ok(dead !== undefined && low !== undefined);
+  await dead.shutdown();
+  await time.advance(3000);
+  await drive(time, leader.propose('a'));
+  free.set(low.id, 0);
+  await time.advance(1000);
+  await assert.rejects(leader.propose('b'), { code: 'NO_SPACE' });
+  // Without any quorum there is another reason why nothing is committed.
+  assert.deepEqual(leader.runtime.host.health.read().reasons.length, 1);
+});
+
+test('a new leader hears of full disks too', async () => {
+  const { cluster, free } = await makeCluster();
+  const { time, leader } = cluster;
+  for (const { id } of cluster.nodes.values()) {
+    free.set(id, 0);
+  }
+  await time.advance(1000);
+  await assert.rejects(leader.propose('a'), { code: 'NO_SPACE' });
+  const [next] = cluster.followers;
+  assert.ok(next !== undefined);
+  await drive(time, leader.runtime.group.changes.transfer(next.id, { timeoutMs: 1000 }));
+  await time.advance(1000);
+  assert.equal(cluster.leader, next);
+  await assert.rejects(next.propose('b'), { code: 'NO_SPACE' });
+});
+
+test('a volume that does not say how much room it has stops nothing', async () => {
+  const { cluster } = await makeCluster();
+  const { time, leader } = cluster;
+  for (const { logStore } of cluster.nodes.values()) {
+    logStore.freeBytes = () => new Promise(() => undefined);
+  }
+  await time.advance(1000);
+  const answer = watch(leader.propose('a'));
+  await time.runTurns();
+  assert.equal(answer.status(), 'fulfilled');
+});
+
+test('what the stores take on the disk is told, a while after the start', async () => {
+  const { cluster } = await makeCluster();
+  const { time, leader } = cluster;
+  assert.equal(leader.runtime.metrics().usedDiskBytes, null);
+  await time.advance(11_000);
+  assert.equal(leader.runtime.metrics().usedDiskBytes, 7);
+});
+
+test('logs once, and reports free space as unknown, while the disk cannot be measured', async () => {
+  const { cluster } = await makeCluster();
+  const { time, leader } = cluster;
+  await time.advance(1000);
+  const warn = mock.method(leader.runtime.host.logger, 'warn');
+  leader.logStore.freeBytes = () => Promise.reject(new Error('EIO'));
+  await time.advance(1000);
+  assert.deepEqual(
+    warn.mock.calls.map((call) => call.arguments[1]),
+    [`node ${leader.id} cannot measure its disk space: Error: EIO`],
+  );
+  assert.equal(leader.runtime.loops.disk.room.freeBytes, null);
+});

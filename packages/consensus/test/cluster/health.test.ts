@@ -1,0 +1,96 @@
+/** What a node says of itself to whoever decides where requests go. */
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { StorageError } from '../../src/base/errors.ts';
+import type { NodeEvent } from '../../src/telemetry/events.ts';
+import { type KvNode, startCluster } from '../support/cluster.ts';
+import { ScriptedPeers } from '../support/scripted-peers.ts';
+
+const codes = (node: { health(): ReturnType<KvNode['health']> }): readonly string[] => {
+  const { ready, reasons } = node.health();
+  assert.equal(ready, reasons.length === 0);
+  return reasons.map(({ code }) => code);
+};
+
+describe('health', () => {
+  test('members of a cluster with a leader are ready, a node of no cluster is not', async (t) => {
+    const cluster = await startCluster(t, { ids: [1, 2], learners: [3], spares: [4] });
+    for (const id of [1, 2, 3]) {
+      assert.deepEqual(codes(cluster.node(id)), []);
+    }
+    const [reason] = cluster.node(4).health().reasons;
+    assert.equal(reason?.code, 'NO_CLUSTER');
+    assert.match(reason?.message ?? '', /addVoter/);
+  });
+
+  test('without a quorum nobody is ready', async (t) => {
+    const cluster = await startCluster(t, { ids: [1, 2, 3] });
+    await Promise.all([2, 3].map((id) => cluster.stop(id)));
+    await cluster
+      .node(1)
+      .wait()
+      .metrics(() => !cluster.node(1).health().ready, 'this node to miss the others');
+    assert.deepEqual(codes(cluster.node(1)), ['NO_LEADER']);
+  });
+
+  test('a removed member says so', async (t) => {
+    const cluster = await startCluster(t, { ids: [1, 2, 3] });
+    await cluster.node(1).removeMember(3);
+    await cluster
+      .node(3)
+      .wait()
+      .metrics(() => !cluster.node(3).health().ready, 'node 3 to learn it');
+    assert.deepEqual(codes(cluster.node(3)), ['NOT_MEMBER']);
+  });
+
+  test('a stopped node says whether it may simply be started again', async (t) => {
+    const onApply = ({ value }: { value: unknown }, id: number): void => {
+      if (value === 'bad' && id === 2) {
+        throw new StorageError('no such file');
+      }
+    };
+    const cluster = await startCluster(t, { ids: [1, 2, 3], onApply, isThrowFatal: true });
+    await cluster.node(1).propose({ key: 'a', value: 'bad' });
+    await cluster
+      .node(2)
+      .wait()
+      .metrics(({ stopped }) => stopped !== null, 'node 2 to stop')
+      .catch(() => undefined);
+    assert.deepEqual(codes(cluster.node(2)), ['FATAL']);
+    assert.match(cluster.node(2).health().reasons[0]?.message ?? '', /no such file/);
+    await cluster.node(3).shutdown();
+    assert.deepEqual(codes(cluster.node(3)), ['STOPPED']);
+  });
+
+  test('a follower misses its leader also when it can elect no other', async () => {
+    const { node, time } = await new ScriptedPeers().follow();
+    const { health } = node.runtime.host;
+    assert.ok(health.read().reasons.every(({ code }) => code !== 'NO_LEADER'));
+    node.runtime.group.post({ type: 'switch', tick: false, heartbeat: true, elect: false });
+    await time.advance(node.runtime.host.config.electionTimeoutMaxMs + 1);
+    assert.deepEqual(
+      health.read().reasons.map(({ code }) => code),
+      ['NO_LEADER'],
+    );
+  });
+
+  test('a reason that a part of the node finds is an event, stays until it is withdrawn, and is told once', async () => {
+    const { node } = await new ScriptedPeers().lead();
+    const { health, events } = node.runtime.host;
+    const seen: NodeEvent[] = [];
+    events.listen((event) => seen.push(event));
+    health.state('NOT_MEMBER', 'as a part of the node found');
+    health.state('NOT_MEMBER', 'as a part of the node found');
+    assert.deepEqual(health.read(), {
+      ready: false,
+      reasons: [{ code: 'NOT_MEMBER', message: 'as a part of the node found' }],
+    });
+    health.withdraw('NOT_MEMBER');
+    health.withdraw('NOT_MEMBER');
+    assert.equal(health.read().ready, true);
+    assert.deepEqual(
+      seen.map(({ type }) => type),
+      ['reason-stated', 'reason-withdrawn'],
+    );
+  });
+});

@@ -1,0 +1,82 @@
+/** Nodes that ask to become members, in the place of an operator. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { type ClusterDoor, joinCluster } from '../../src/cluster/join-cluster.ts';
+import { startNode } from '../../src/index.ts';
+import { type KvNode, SILENT, startCluster } from '../support/cluster.ts';
+
+/** What a client does through any node that it reaches. */
+function doorAt(node: KvNode): ClusterDoor {
+  return {
+    status: async () => {
+      const { replication, membership } = node.metrics();
+      const ageOf = (id: number): number | null => replication?.get(id)?.contactAgeMs ?? null;
+      return { members: [...membership.membership.nodes.keys()].map((id) => ({ id, contactAgeMs: ageOf(id) })) };
+    },
+    addLearner: (id, address, options) => node.addLearner(id, address, options),
+    removeMember: (id) => node.removeMember(id),
+  };
+}
+
+test('a new node becomes a learner, and one that is a member stays what it is', async (t) => {
+  const cluster = await startCluster(t, { ids: [1, 2], spares: [3] });
+  const door = doorAt(cluster.node(1));
+  await joinCluster(cluster.node(3).raft.runtime, door);
+  await cluster.node(3).wait().appliedIndexAtLeast(3);
+  assert.deepEqual([cluster.node(1).voterIds(), cluster.node(1).learnerIds()], [[1, 2], [3]]);
+  const { lastLogIndex } = cluster.node(1).metrics();
+  await joinCluster(cluster.node(2).raft.runtime, door);
+  assert.equal(cluster.node(1).metrics().lastLogIndex, lastLogIndex);
+});
+
+test('a node that lost its data takes the place of what it was, once nobody hears that any more', async (t) => {
+  const cluster = await startCluster(t, { ids: [1, 2, 3] });
+  const leader = cluster.node(1);
+  const removed: number[] = [];
+  const door = doorAt(leader);
+  const watched: ClusterDoor = {
+    ...door,
+    removeMember: async (id) => {
+      removed.push(leader.metrics().replication?.get(id)?.contactAgeMs ?? 0);
+      await door.removeMember(id);
+    },
+  };
+  await cluster.stop(3);
+  const node = await cluster.startNode(3, { isNew: true });
+  await joinCluster(node.raft.runtime, watched, { formerSelfSilentMs: 1000 });
+  assert.ok(removed.length === 1 && (removed[0] ?? 0) >= 1000);
+  await node.wait().appliedIndexAtLeast(5);
+  assert.deepEqual([leader.voterIds(), leader.learnerIds()], [[1, 2], [3]]);
+});
+
+test('of two nodes that join with one id, the second waits and is told why', async (t) => {
+  const peers = await freeAddresses(3);
+  const told = Promise.withResolvers<void>();
+  const stop = new AbortController();
+  const start = async (id: number, address = '') => {
+    const node = await startNode({
+      id,
+      address,
+      peers: peers.slice(0, 1),
+      join: true,
+      signal: stop.signal,
+      logger: {
+        ...SILENT,
+        info: (_fields, message) => message.includes('give each node its own id') && told.resolve(),
+      },
+      config: { heartbeatIntervalMs: 50, electionTimeoutMinMs: 300, electionTimeoutMaxMs: 600 },
+      initialState: () => ({}),
+      apply: () => null,
+    });
+    t.after(() => node.shutdown());
+    return node;
+  };
+  const leader = await start(1, peers[0]);
+  await start(2, peers[1]);
+  const twin = start(2, peers[2]);
+  await told.promise;
+  assert.equal(leader.metrics().membership.membership.nodes.get(2)?.addr, peers[1]);
+  stop.abort();
+  await assert.rejects(twin, { name: 'AbortError' });
+});

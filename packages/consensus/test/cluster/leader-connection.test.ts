@@ -1,0 +1,33 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { UnreachableError } from '../../src/base/errors.ts';
+import type { Network, PeerConnection } from '../../src/ports/network.ts';
+import { drive, FakeCluster } from '../support/fake-node.ts';
+
+test('a follower that hears its leader, but cannot call it, is not ready until it can again', async () => {
+  let isBlocked = true;
+  const wrap = (network: Network): Network => {
+    const connect = network.connect.bind(network);
+    network.connect = (peer, events): PeerConnection => {
+      const line = connect(peer, events);
+      const request = line.request.bind(line);
+      line.request = (asked, options) =>
+        isBlocked ? Promise.reject(new UnreachableError(peer.addr, 'a firewall')) : request(asked, options);
+      return line;
+    };
+    return network;
+  };
+  const cluster = await new FakeCluster({ wrap }).form();
+  const { host, loops } = cluster.node(2).runtime;
+  const codes = (): string[] => host.health.read().reasons.map(({ code }) => code);
+  await cluster.time.advance(2 * host.config.heartbeatIntervalMs);
+  await assert.rejects(drive(cluster.time, loops.peers.forwarder.readPosition({ timeoutMs: 1000 })), UnreachableError);
+  await cluster.time.advance(host.config.electionTimeoutMaxMs);
+  assert.deepEqual(codes(), []);
+  await cluster.time.advance(2 * host.config.electionTimeoutMaxMs);
+  assert.deepEqual([codes(), host.health.read().ready], [['LEADER_UNREACHABLE'], false]);
+  isBlocked = false;
+  await cluster.time.advance(3 * host.config.heartbeatIntervalMs);
+  assert.deepEqual(codes(), []);
+  await cluster.close();
+});

@@ -1,0 +1,208 @@
+/** Members start again under other addresses, with their data: they find each other, and nobody else gets in. */
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { UnreachableError } from '../../src/base/errors.ts';
+import type { NodeId } from '../../src/core/ids.ts';
+import { type Cluster, SILENT, startCluster, writeMany } from '../support/cluster.ts';
+import { basicNode, drive } from '../support/fake-node.ts';
+import { ScriptedPeers } from '../support/scripted-peers.ts';
+
+const newAddress = (id: NodeId): string => `moved-${id}:1`;
+const PEERS = [1, 2, 3].map(newAddress);
+
+/** The node stops, and comes back elsewhere. */
+async function move(cluster: Cluster, id: NodeId): Promise<void> {
+  await cluster.startNode(id, { address: newAddress(id) });
+}
+
+function addressesOf(cluster: Cluster, id: NodeId): readonly string[] {
+  const { nodes } = cluster.node(id).metrics().membership.membership;
+  return [...nodes].sort(([a], [b]) => a - b).map(([, { addr }]) => addr);
+}
+
+async function knows(cluster: Cluster, id: NodeId, addresses: readonly string[]): Promise<void> {
+  const isKnown = (): boolean => addressesOf(cluster, id).join() === addresses.join();
+  await cluster.node(id).wait().metrics(isKnown, 'the new addresses in the membership');
+}
+
+describe('members that moved', () => {
+  test('elect a leader when all of them did, which notes the new addresses in the log', async (t) => {
+    const cluster = await startCluster(t, { ids: [1, 2, 3] });
+    await writeMany(cluster.node(1), 3);
+    for (const id of [1, 2, 3]) {
+      await cluster.stop(id);
+    }
+    for (const id of [1, 2, 3]) {
+      await move(cluster, id);
+    }
+    for (const id of [1, 2, 3]) {
+      assert.equal(await cluster.node(id).bootstrapIfNeeded({ peers: PEERS }), false);
+    }
+    await cluster.leader();
+    assert.equal(await cluster.node(3).propose({ key: 'k', value: 4 }), 3);
+    for (const id of [1, 2, 3]) {
+      await knows(cluster, id, PEERS);
+    }
+    // From then on nobody has to look: this one is started without any list.
+    await cluster.stop(2);
+    await move(cluster, 2);
+    assert.equal(await cluster.node(2).propose({ key: 'k', value: 5 }), 4);
+  });
+
+  test('are followed by a leader that stayed, without a list', async (t) => {
+    const cluster = await startCluster(t, { ids: [1, 2, 3] });
+    for (const id of [2, 3]) {
+      await cluster.stop(id);
+    }
+    for (const id of [2, 3]) {
+      await move(cluster, id);
+    }
+    await cluster.leader();
+    await cluster.node(3).propose({ key: 'k', value: 1 });
+    await knows(cluster, 1, ['n1:1', newAddress(2), newAddress(3)]);
+  });
+
+  test('are found by a leader that joined while they were away', async (t) => {
+    const cluster = await startCluster(t, { ids: [1, 2, 3], spares: [4] });
+    await cluster.stop(3);
+    await cluster.node(1).addVoter(4, 'n4:1');
+    await cluster.node(1).transferLeadership(4);
+    await move(cluster, 3);
+    await cluster.node(3).wait().currentLeader(4);
+    await knows(cluster, 4, ['n1:1', 'n2:1', newAddress(3), 'n4:1']);
+  });
+
+  test('are found also when they had nothing of the log yet', async (t) => {
+    const cluster = await startCluster(t, { ids: [1, 2], spares: [3] });
+    cluster.hub.filter(({ to }, { type }) => (to === 3 && type === 'append-request' ? 'drop' : 'deliver'));
+    await cluster.node(1).addLearner(3, 'n3:1', { blocking: false });
+    await cluster.node(3).wait().currentLeader(1);
+    await cluster.stop(3);
+    await move(cluster, 3);
+    cluster.heal();
+    assert.equal(await cluster.node(3).bootstrapIfNeeded({ peers: ['n1:1', 'n2:1', newAddress(3)] }), false);
+    await knows(cluster, 3, ['n1:1', 'n2:1', newAddress(3)]);
+  });
+
+  test('hear from one that both know where the others are', async (t) => {
+    const cluster = await startCluster(t, { ids: [1, 2, 3] });
+    for (const id of [1, 2, 3]) {
+      await cluster.stop(id);
+    }
+    for (const id of [1, 2, 3]) {
+      await move(cluster, id);
+    }
+    cluster.node(1).raft.runtimeConfig().elect(false);
+    for (const id of [2, 3]) {
+      await cluster.node(id).bootstrapIfNeeded({ peers: [newAddress(1), newAddress(id)] });
+    }
+    await cluster.leader([2, 3]);
+    for (const id of [2, 3]) {
+      await knows(cluster, id, PEERS);
+    }
+  });
+
+  test('need nobody to tell when there are no others', async (t) => {
+    const cluster = await startCluster(t, { ids: [1], spares: [2] });
+    await cluster.stop(1);
+    await move(cluster, 1);
+    await knows(cluster, 1, [newAddress(1)]);
+    await cluster.node(1).addVoter(2, 'n2:1');
+  });
+
+  test('a member that was given a wrong address keeps its place, and hears of it', async (t) => {
+    const warnings: string[] = [];
+    const cluster: Cluster = await startCluster(t, {
+      ids: [],
+      // Wherever node 1 says that it is, it is where it was.
+      adapt: (parts, id) => (id === 1 ? { ...parts, network: cluster.hub.network('n1:1') } : parts),
+      logger: { ...SILENT, warn: (_fields, message) => void warnings.push(message) },
+    });
+    for (const id of [1, 2]) {
+      await cluster.startNode(id);
+    }
+    await cluster.node(1).bootstrap();
+    await cluster.node(1).addVoter(2, 'n2:1');
+    await cluster.stop(1);
+    await move(cluster, 1);
+    await cluster.node(1).propose({ key: 'k', value: 1 });
+    assert.deepEqual(addressesOf(cluster, 2), ['n1:1', 'n2:1']);
+    assert.ok(
+      warnings.some((text) => /^node 2 can't reach node 1 at moved-1:1/.test(text)),
+      warnings.join(),
+    );
+  });
+
+  test('are found though they moved before their leader called them for the first time', async (t) => {
+    const cluster = await startCluster(t, { ids: [1], spares: [2] });
+    cluster.hub.filter(() => 'drop');
+    await cluster.node(1).addLearner(2, 'n2:1', { blocking: false });
+    await cluster.stop(2);
+    await move(cluster, 2);
+    cluster.hub.filter(null);
+    assert.equal(await cluster.node(2).bootstrapIfNeeded({ peers: ['n1:1', newAddress(2)] }), false);
+    assert.deepEqual(cluster.node(2).learnerIds(), [2]);
+  });
+
+  test('are told apart by their stores: a node without the store of a member is not taken for it', async (t) => {
+    const cluster = await startCluster(t, { ids: [1, 2, 3] });
+    await writeMany(cluster.node(1), 1);
+    for (const id of [1, 2, 3]) {
+      await cluster.stop(id);
+    }
+    for (const id of [1, 2]) {
+      await move(cluster, id);
+    }
+    await cluster.startNode(3, { address: newAddress(3), isNew: true });
+    for (const id of [1, 2]) {
+      await cluster.node(id).bootstrapIfNeeded({ peers: PEERS });
+    }
+    const leader = await cluster.leader([1, 2]);
+    await knows(cluster, leader.nodeId, [newAddress(1), newAddress(2), 'n3:1']);
+    assert.equal(cluster.node(3).isInitialized(), false);
+  });
+
+  test('keep their place while they answer there: what answers elsewhere may run with a copy of the store', async () => {
+    const { node, network, time } = await new ScriptedPeers().lead();
+    const second = { nodeId: 2, instanceId: basicNode(2).instanceId };
+    const signal = new AbortController().signal;
+    const identity = { ...network.inbound.identity(), ...second, startId: 'any' };
+    const places = new Set(['n2:1', 'elsewhere:1']);
+    network.onHandshake = async (addr) => {
+      if (places.has(addr)) {
+        return identity;
+      }
+      throw new UnreachableError(addr, 'nobody is there');
+    };
+    const lines = network.connections.length;
+    await drive(time, network.inbound.callBack({ ...second, addr: 'elsewhere:1' }, { signal }));
+    assert.equal(network.connections.length, lines);
+    places.delete('n2:1');
+    await drive(time, network.inbound.callBack({ ...second, addr: 'elsewhere:1' }, { signal }));
+    assert.deepEqual(network.to(2).peer, { ...second, addr: 'elsewhere:1' });
+    assert.equal(node.isLeader, true);
+  });
+
+  test('are not looked for by a leader wherever they ever were', async () => {
+    const { node, network, time } = await new ScriptedPeers().lead();
+    // With this in somebody's list, the leader goes on looking.
+    node.runtime.loops.peers.moved.hint(['nobody:1']);
+    const second = { ...network.inbound.identity(), nodeId: 2, instanceId: basicNode(2).instanceId, startId: 'any' };
+    let answers = 0;
+    let asked: string[] = [];
+    network.onHandshake = async (addr) => {
+      asked.push(addr);
+      if (addr !== 'n2:1') {
+        throw new UnreachableError(addr, 'nobody is there');
+      }
+      answers += 1;
+      const introduction = { ...second, addresses: [`place-${answers}-of-3:1`] };
+      return introduction;
+    };
+    await time.until(() => answers >= 20, 3_600_000);
+    asked = [];
+    await time.until(() => answers >= 30, 3_600_000);
+    assert.ok(asked.length < 50, `${asked.length} questions for 10 answers`);
+    assert.ok(asked.includes('place-21-of-3:1'));
+  });
+});

@@ -1,0 +1,61 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { findMajority } from '../../src/cluster/state-majority.ts';
+import { logId, type NodeId } from '../../src/core/ids.ts';
+import type { StateChecksum } from '../../src/ports/network.ts';
+import { membershipOf } from '../support/core-kit.ts';
+
+const AT = logId(2, 100);
+
+interface Case {
+  readonly voters: readonly NodeId[] | readonly (readonly NodeId[])[];
+  readonly learners?: readonly NodeId[];
+  readonly states: Readonly<Record<NodeId, string>>;
+}
+
+function compare({ voters, learners, states }: Case) {
+  const known = new Map<NodeId, StateChecksum>();
+  for (const [id, value] of Object.entries(states)) {
+    known.set(Number(id), { at: value === 'later' ? logId(2, 200) : AT, method: value === 'new' ? 'b' : 'a', value });
+  }
+  const { majority, differing } = findMajority(known, AT, membershipOf(voters, learners));
+  return { majority: majority?.value ?? null, differing: [...differing.keys()] };
+}
+
+const CASES: Readonly<Record<string, readonly [Case, string | null, readonly NodeId[]]>> = {
+  'two of three': [{ voters: [1, 2, 3], states: { 1: 'x', 2: 'x', 3: 'y' } }, 'x', [1, 2, 3]],
+  'all who were compared': [{ voters: [1, 2, 3], states: { 1: 'x', 2: 'x' } }, 'x', []],
+  'nobody, of two who differ': [{ voters: [1, 2], states: { 1: 'x', 2: 'y' } }, null, [1, 2]],
+  'nobody, as long as only one is known': [{ voters: [1], states: { 1: 'x' } }, null, []],
+  'nobody, of one voter and one learner': [{ voters: [1], learners: [2], states: { 1: 'x', 2: 'y' } }, null, [1, 2]],
+  'not learners against their only voter': [
+    { voters: [1], learners: [2, 3], states: { 1: 'x', 2: 'y', 3: 'y' } },
+    null,
+    [1, 2, 3],
+  ],
+  'voters, of whom a learner differs': [
+    { voters: [1, 2], learners: [3], states: { 1: 'x', 2: 'x', 3: 'y' } },
+    'x',
+    [1, 2, 3],
+  ],
+  'of both configs during a change': [
+    {
+      voters: [
+        [1, 2, 3],
+        [3, 4, 5],
+      ],
+      states: { 1: 'x', 2: 'x', 3: 'x' },
+    },
+    null,
+    [],
+  ],
+  'nobody who is no member': [{ voters: [1, 2], states: { 1: 'x', 7: 'x' } }, null, []],
+  'only what was computed alike': [{ voters: [1, 2, 3], states: { 1: 'x', 2: 'x', 3: 'new' } }, 'x', []],
+  'only what is of the same entry': [{ voters: [1, 2, 3], states: { 1: 'x', 2: 'x', 3: 'later' } }, 'x', []],
+};
+
+for (const [name, [given, majority, differing]] of Object.entries(CASES)) {
+  test(`the majority is ${name}`, () => {
+    assert.deepEqual(compare(given), { majority, differing });
+  });
+}

@@ -1,0 +1,172 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { CorruptionError } from '../../src/base/errors.ts';
+import { resolveConfig } from '../../src/config.ts';
+import type { Effect } from '../../src/core/effect.ts';
+import type { Input } from '../../src/core/input.ts';
+import type { InitialState } from '../../src/core/state.ts';
+import { Group, type HostEffect } from '../../src/engine/group.ts';
+import { loadInitialState } from '../../src/engine/recovery.ts';
+import { Turns } from '../../src/engine/step-scheduler.ts';
+import { RecordingObserver, START_PORTS } from '../support/fake-ports.ts';
+import { encodeText, FakeStateMachine } from '../support/fake-state-machine.ts';
+import { FakeLogStore, FakeSnapshotStore } from '../support/fake-stores.ts';
+import { FakeTime } from '../support/fake-time.ts';
+import { steppedCore } from '../support/open-core.ts';
+
+const TICK: Input = { type: 'tick' };
+const COMMIT: Effect = { type: 'commit', logId: { term: 1, index: 1 } };
+
+async function makeKit(found: Partial<InitialState> = {}) {
+  const time = new FakeTime();
+  const logStore = new FakeLogStore();
+  const stateMachine = new FakeStateMachine();
+  const logState = await logStore.open({ nodeId: 1, clusterName: 'test', newInstanceId: 'i' });
+  const parts = { logStore, logState, snapshotStore: new FakeSnapshotStore(), snapshot: null, stateMachine };
+  const ports = { ...START_PORTS, clock: time, timers: time };
+  const initial = await loadInitialState({ ...parts, ...ports, applied: stateMachine.applied() });
+  const kit = { batches: [] as string[][], effects: [] as HostEffect[], turns: 0, failures: [] as unknown[] };
+  const control = { answer: (): Effect[] => [], onEffect: (): void => undefined };
+  const group: Group = new Group(
+    {
+      nodeId: 1,
+      instanceId: 'store-1',
+      config: resolveConfig(),
+      clock: time,
+      timers: time,
+      random: START_PORTS.random,
+      observer: new RecordingObserver(),
+      hint: () => ({ nodeId: 1, leaderId: null, leaderNode: null }),
+      forward: () => undefined,
+      check: () => undefined,
+      stateMachine,
+      onMail: () => turns.schedule(),
+    },
+    { ...initial, ...found },
+  );
+  steppedCore(group).stepAll = (inputs) => {
+    kit.batches.push(inputs.map(({ type }) => type));
+    return control.answer();
+  };
+  const turns: Turns = new Turns({
+    group,
+    clock: time,
+    timers: time,
+    execute: (effect) => {
+      kit.effects.push(effect);
+      control.onEffect();
+    },
+    onTurn: () => {
+      kit.turns += 1;
+    },
+    onFailure: (error) => kit.failures.push(error),
+  });
+  return { ...kit, kit, time, control, group, turns };
+}
+
+test('stores that contradict each other are called damaged, whatever it is that does not fit', async () => {
+  const last = { term: 3, index: 1 };
+  for (const found of [{ last }, { last, boundaries: [last] }, { applied: last }]) {
+    await assert.rejects(makeKit(found), (error) => {
+      return error instanceof CorruptionError && /log, state and snapshot do not fit together/.test(error.message);
+    });
+  }
+});
+
+test('rule 1 what comes in one turn is one batch, in its order; requests beside each other are one', async () => {
+  const { time, group, batches, kit } = await makeKit();
+  const ask = (signal?: AbortSignal): Promise<unknown> =>
+    group.proposals.add(encodeText('a'), { timeoutMs: 1000, signal }, () => null);
+  group.post(TICK);
+  void ask();
+  void ask();
+  group.post({ type: 'transfer', id: 1, to: 2 });
+  await assert.rejects(ask(AbortSignal.abort()));
+  group.post({ type: 'step-down' });
+  void ask();
+  assert.deepEqual(batches, []);
+  await time.runTurns();
+  assert.deepEqual([batches, kit.turns], [[['tick', 'propose', 'transfer', 'step-down', 'propose']], 1]);
+});
+
+test('news passes large requests and reads that are left for later turns, and no other call does', async () => {
+  const { time, group, batches } = await makeKit();
+  for (let count = 0; count < 3; count += 1) {
+    void group.proposals.add(new Uint8Array(2 ** 20), { timeoutMs: 1000 }, () => null);
+  }
+  group.post({ type: 'read', id: 9, policy: 'read-index' });
+  group.post(TICK);
+  group.onPersisted(1);
+  group.post({ type: 'step-down' });
+  group.post(TICK);
+  await time.runTurns();
+  assert.deepEqual(batches, [['propose', 'tick', 'persisted'], ['propose'], ['propose', 'read', 'step-down', 'tick']]);
+});
+
+test('news of the disk that nobody awaits waits for whatever comes next', async () => {
+  const { time, group, batches } = await makeKit();
+  group.onPersisted(1);
+  await time.runTurns();
+  assert.deepEqual(batches, []);
+  group.post(TICK);
+  await time.runTurns();
+  assert.deepEqual(batches, [['persisted', 'tick']]);
+});
+
+test('what an effect posts is stepped in the next turn', async () => {
+  const { time, group, control, batches } = await makeKit();
+  control.answer = () => {
+    control.answer = () => [];
+    return [COMMIT];
+  };
+  control.onEffect = () => group.post({ type: 'heartbeat' });
+  group.post(TICK);
+  await time.runTurn();
+  assert.deepEqual(batches, [['tick']]);
+  await time.runTurn();
+  assert.deepEqual(batches, [['tick'], ['heartbeat']]);
+});
+
+test('rule 6 an effect that stops the node is the last one', async () => {
+  const { time, group, turns, control, effects, kit } = await makeKit();
+  control.answer = () => [COMMIT, COMMIT, COMMIT];
+  control.onEffect = () => {
+    turns.stop();
+    group.stop(new Error('the end'));
+  };
+  group.post(TICK);
+  await time.runTurns();
+  group.post(TICK);
+  await time.runTurns();
+  assert.deepEqual([effects.length, kit.batches.length], [1, 1]);
+});
+
+for (const [what, breakIt] of [
+  [
+    'a step',
+    (control: { answer: () => Effect[] }, broken: Error) => {
+      control.answer = () => {
+        throw broken;
+      };
+    },
+  ],
+  [
+    'an effect',
+    (control: { answer: () => Effect[]; onEffect: () => void }, broken: Error) => {
+      control.answer = () => [COMMIT, COMMIT];
+      control.onEffect = () => {
+        throw broken;
+      };
+    },
+  ],
+] as const) {
+  test(`rule 6 ${what} that throws is a failure, and no turn`, async () => {
+    const { time, group, control, failures, kit } = await makeKit();
+    const broken = new Error('no');
+    breakIt(control, broken);
+    group.post(TICK);
+    await time.runTurns();
+    assert.deepEqual([failures, kit.turns], [[broken], 0]);
+    assert.ok(kit.effects.length <= 1);
+  });
+}

@@ -1,0 +1,109 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { FatalError, StorageError } from '../../src/base/errors.ts';
+import { answered } from '../../src/engine/storage-timeout.ts';
+import { MemHub } from '../../src/network/memory/index.ts';
+import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
+import { FakeCluster, type FakeNode, watch } from '../support/fake-node.ts';
+import { SeededRandom } from '../support/fake-ports.ts';
+import { FakeStateMachine } from '../support/fake-state-machine.ts';
+import { FakeLogStore, FakeSnapshotStore } from '../support/fake-stores.ts';
+import { FakeTime } from '../support/fake-time.ts';
+
+const TIMEOUT_MS = 1000;
+const CONFIG = { storageTimeoutMs: TIMEOUT_MS, snapshotLogsSinceLast: 5, maxInSnapshotLogToKeep: 0 };
+/** What may look at all data gets ten times as long; and then the stores are not closed either. */
+const LONGEST_MS = 12 * TIMEOUT_MS;
+
+/** It ended, said why, and a shutdown comes back although the store still does not. */
+async function assertEnded(cluster: FakeCluster, { runtime }: FakeNode): Promise<void> {
+  assert.ok(runtime.stopped instanceof FatalError, 'the node still runs');
+  assert.match(runtime.stopped.message, /no answer for \d+ ms to the call to .*: the volume hangs/);
+  const closed = watch(runtime.shutdown());
+  await cluster.time.advance(2 * TIMEOUT_MS);
+  assert.equal(closed.status(), 'fulfilled');
+}
+
+for (const [call, hold] of [
+  ['the publication', ({ snapshotStore }: FakeNode) => snapshotStore.gate.hold('publish')],
+  ['the state', ({ stateMachine }: FakeNode) => stateMachine.gate.hold('restore')],
+  ['the log', ({ logStore }: FakeNode) => logStore.gate.hold('purge')],
+] as const) {
+  test(`a follower ends when ${call} never answers while a snapshot is installed`, async () => {
+    const cluster = await new FakeCluster({ config: CONFIG }).form();
+    const [node] = cluster.followers;
+    assert.ok(node !== undefined);
+    cluster.hub.isolate(`n${node.id}:1`);
+    for (let request = 0; request < 12; request += 1) {
+      watch(cluster.leader.propose(`r${request}`));
+      await cluster.time.advance(10);
+    }
+    hold(node);
+    cluster.hub.heal();
+    await cluster.time.advance(LONGEST_MS + 2000);
+    await assertEnded(cluster, node);
+  });
+}
+
+test('a leader without other voters waits for its disk, and then does what it was asked', async () => {
+  const cluster = await new FakeCluster({ ids: [1] }).form();
+  const { leader } = cluster;
+  const { term } = leader.runtime.status;
+  leader.logStore.gate.hold('append');
+  const proposed = watch(leader.propose('request'));
+  await cluster.time.advance(3000);
+  leader.logStore.gate.release();
+  await cluster.time.advance(100);
+  assert.deepEqual([proposed.status(), leader.runtime.status.term], ['fulfilled', term]);
+});
+
+test('a node ends when its disk never answers while it builds a snapshot', async () => {
+  const cluster = await new FakeCluster({ config: CONFIG }).form();
+  const [node] = cluster.followers;
+  assert.ok(node !== undefined);
+  node.snapshotStore.gate.hold('write');
+  for (let request = 0; request < 6; request += 1) {
+    watch(cluster.leader.propose(`r${request}`));
+  }
+  await cluster.time.advance(LONGEST_MS);
+  await assertEnded(cluster, node);
+});
+
+test('a start on stores that never answer fails', async () => {
+  const open = {
+    log: ({ logStore }: Parts) => logStore.gate.hold('open', 'close'),
+    snapshots: ({ snapshotStore }: Parts) => snapshotStore.gate.hold('open', 'close'),
+    state: ({ stateMachine }: Parts) => stateMachine.gate.hold('open', 'close'),
+  };
+  for (const [what, hold] of Object.entries(open)) {
+    const time = new FakeTime();
+    const parts = new Parts();
+    hold(parts);
+    const starting = new ConsensusNodeBuilder<unknown, unknown>(1, 'n1:1')
+      .withConfig({ storageTimeoutMs: TIMEOUT_MS })
+      .withPorts({ clock: time, timers: time })
+      .buildWith(parts, parts.stateMachine, new MemHub({ timers: time, random: new SeededRandom(1) }).network('n1:1'));
+    const start = watch(starting);
+    await time.advance(LONGEST_MS);
+    assert.equal(start.status(), 'rejected', what);
+    await assert.rejects(starting, (error: Error) => error instanceof StorageError && error.message.includes(what));
+  }
+});
+
+class Parts {
+  readonly logStore = new FakeLogStore();
+  readonly snapshotStore = new FakeSnapshotStore();
+  readonly stateMachine = new FakeStateMachine();
+}
+
+test('a process that stood still for hours still gets its answer', async () => {
+  const time = new FakeTime();
+  const { promise, resolve } = Promise.withResolvers<string>();
+  const answer = watch(answered({ timers: time, config: { storageTimeoutMs: TIMEOUT_MS } }, 'open the log', promise));
+  await time.advance(TIMEOUT_MS / 2);
+  time.spend(10_000_000);
+  time.io(() => resolve('here it is'));
+  await time.runTurns();
+  assert.equal(answer.status(), 'fulfilled');
+  assert.equal(time.timerCount, 0);
+});

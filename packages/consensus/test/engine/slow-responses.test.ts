@@ -1,0 +1,36 @@
+/** State machines that work asynchronously: their state may be ahead of what they have answered. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { FakeCluster, type FakeNode, watch } from '../support/fake-node.ts';
+
+/** From now on what is applied takes effect at once, and is answered when the returned function was called. */
+function holdAnswers({ stateMachine }: FakeNode): () => void {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const apply = stateMachine.apply.bind(stateMachine);
+  stateMachine.apply = async (entries) => {
+    const results = await apply(entries);
+    await promise;
+    return results;
+  };
+  return resolve;
+}
+
+test('a snapshot of more than has been answered is published once it is, and the node goes on', async () => {
+  const cluster = await new FakeCluster({ ids: [1], config: { snapshotLogsSinceLast: 0 } }).form();
+  const { leader, time } = cluster;
+  const { runtime, stateMachine } = leader;
+  stateMachine.gate.hold('snapshot');
+  const building = watch(runtime.loops.snapshots.builder.build());
+  const answer = holdAnswers(leader);
+  const proposal = watch(leader.propose('a'));
+  await time.runTurns();
+  assert.deepEqual(stateMachine.state, ['a']);
+  stateMachine.gate.release();
+  await time.advance(100);
+  assert.deepEqual([runtime.stopped, building.status(), proposal.status()], [null, 'pending', 'pending']);
+  answer();
+  await time.runTurns();
+  assert.deepEqual([building.status(), proposal.status()], ['fulfilled', 'fulfilled']);
+  assert.equal(runtime.status.snapshot.index, runtime.appliedLogId.index);
+  await cluster.close();
+});

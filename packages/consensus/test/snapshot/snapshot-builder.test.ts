@@ -1,0 +1,301 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { logId } from '../../src/core/ids.ts';
+import type { StoredSnapshot } from '../../src/ports/snapshot-store.ts';
+import { SnapshotBuilder } from '../../src/snapshot/snapshot-builder.ts';
+import { drive, entries, watch } from '../support/fake-node.ts';
+import { SeededRandom } from '../support/fake-ports.ts';
+import { FakeStateMachine } from '../support/fake-state-machine.ts';
+import { FakeSnapshotStore } from '../support/fake-stores.ts';
+import { FakeTime } from '../support/fake-time.ts';
+
+interface KitOptions {
+  readonly logsSinceLast?: number;
+  /** Every entry counts for 10 bytes. */
+  readonly logBytesSinceLast?: number;
+  readonly lastSnapshot?: number;
+  readonly lastBytes?: number;
+  readonly isLogDurable?: boolean;
+}
+
+async function makeKit(options: KitOptions = {}) {
+  const time = new FakeTime();
+  const machine = new FakeStateMachine();
+  const store = new FakeSnapshotStore();
+  await store.open();
+  const kit = { time, machine, store, built: [] as StoredSnapshot[], failures: [] as unknown[], mayWrite: true };
+  const stream = { isBegun: false };
+  const builder = new SnapshotBuilder(
+    {
+      stateMachine: machine,
+      snapshotStore: store,
+      timers: time,
+      random: new SeededRandom(1),
+      logsSinceLast: options.logsSinceLast ?? 10,
+      logBytesSinceLast: options.logBytesSinceLast ?? 0,
+      logBytes: (after, index) => 10 * (index - after),
+      isLogDurable: options.isLogDurable ?? true,
+      whenWhole: () => null,
+      whenDurable: async () => undefined,
+      mayWrite: () => kit.mayWrite,
+      hasGivenWay: () => stream.isBegun,
+      isStateWrong: () => false,
+      onBuilt: (snapshot) => kit.built.push(snapshot),
+      onFailed: (error) => kit.failures.push(error),
+    },
+    logId(1, options.lastSnapshot ?? 0),
+    options.lastBytes ?? 0,
+  );
+  const apply = (toIndex: number): void => {
+    void machine.apply(entries(1, machine.applied().lastApplied.index + 1, toIndex + 1));
+    builder.onApplied(toIndex);
+  };
+  return Object.assign(kit, { builder, apply, stream });
+}
+
+function builtIndexes({ built }: { readonly built: readonly StoredSnapshot[] }): number[] {
+  return built.map(({ meta }) => meta.lastLogId.index);
+}
+
+test('a snapshot is built after every so many entries, the same on all nodes', async () => {
+  const kit = await makeKit();
+  for (let index = 1; index <= 35; index += 1) {
+    kit.apply(index);
+    await kit.time.runTurns();
+  }
+  assert.deepEqual(builtIndexes(kit), [10, 20, 30]);
+  const latest = await kit.store.inner.latest();
+  assert.equal(latest?.snapshot.meta.lastLogId.index, 30);
+});
+
+test('also after a restart, and after a snapshot of the leader', async () => {
+  const kit = await makeKit({ lastSnapshot: 11 });
+  kit.machine.setApplied({ ...kit.machine.applied(), lastApplied: logId(1, 11) });
+  kit.apply(19);
+  await kit.time.runTurns();
+  assert.deepEqual(builtIndexes(kit), []);
+  kit.builder.onInstalled(20, 0);
+  kit.apply(29);
+  await kit.time.runTurns();
+  assert.deepEqual(builtIndexes(kit), []);
+  kit.apply(30);
+  await kit.time.runTurns();
+  assert.deepEqual(builtIndexes(kit), [30]);
+});
+
+test('after a failure it is not tried again with every entry', async () => {
+  const kit = await makeKit({ logsSinceLast: 100 });
+  kit.store.gate.failNext('create', new Error('no room'));
+  for (let index = 95; index <= 112; index += 1) {
+    kit.apply(index);
+    await kit.time.runTurns();
+  }
+  assert.equal(kit.failures.length, 1);
+  assert.deepEqual(builtIndexes(kit), [110]);
+});
+
+test('one is also built when the log has grown by so many bytes, and by no fewer than the last one has', async () => {
+  const kit = await makeKit({ logsSinceLast: 1000, logBytesSinceLast: 200, lastBytes: 300 });
+  const applyUpTo = async (last: number): Promise<void> => {
+    for (let index = kit.machine.applied().lastApplied.index + 1; index <= last; index += 1) {
+      kit.apply(index);
+      await kit.time.runTurns();
+    }
+  };
+  await applyUpTo(29);
+  assert.deepEqual(builtIndexes(kit), []);
+  await applyUpTo(49);
+  assert.deepEqual(builtIndexes(kit), [30]);
+  // One of 500 bytes came from the leader.
+  kit.builder.onInstalled(49, 500);
+  await applyUpTo(98);
+  assert.deepEqual(builtIndexes(kit), [30]);
+  await applyUpTo(99);
+  assert.deepEqual(builtIndexes(kit), [30, 99]);
+});
+
+test('a large state is not built for a short log: when both are as large, after entries that all nodes choose', async () => {
+  // 400 kB of log in each interval.
+  const kit = await makeKit({ logsSinceLast: 40_000, lastBytes: 1_500_000 });
+  const applyTo = async (...indexes: readonly number[]): Promise<void> => {
+    for (const index of indexes) {
+      kit.apply(index);
+      await kit.time.runTurns();
+    }
+  };
+  await applyTo(40_000, 80_000, 120_000);
+  assert.deepEqual(builtIndexes(kit), []);
+  kit.store.gate.failNext('create', new Error('no room'));
+  await applyTo(160_000, 163_999);
+  assert.deepEqual([builtIndexes(kit), kit.failures.length], [[], 1]);
+  await applyTo(164_000);
+  assert.deepEqual(builtIndexes(kit), [164_000], 'what failed is tried again soon');
+});
+
+/** Which of the intervals from `first` on end with a snapshot, when they end at these times of the log. */
+async function pacedOf(timesMs: readonly number[], options: KitOptions = {}, first = 1): Promise<number[]> {
+  const { logsSinceLast = 10_000 } = options;
+  const kit = await makeKit({ logsSinceLast, lastSnapshot: (first - 1) * logsSinceLast, ...options });
+  for (const [at, lastTimeMs] of timesMs.entries()) {
+    const index = (first + at) * logsSinceLast;
+    kit.machine.setApplied({ ...kit.machine.applied(), lastApplied: logId(1, index), lastTimeMs });
+    kit.builder.onApplied(index);
+    await kit.time.runTurns();
+  }
+  return builtIndexes(kit).map((index) => index / logsSinceLast);
+}
+
+const BUSY_MS = [100, 400, 900, 1100, 1500, 1999, 2000, 9000];
+
+test('a busy node builds one in each second of the log, and so does one that has started meanwhile', async () => {
+  assert.deepEqual(await pacedOf(BUSY_MS), [1, 4, 7, 8]);
+  assert.deepEqual(await pacedOf(BUSY_MS.slice(2), {}, 3), [3, 4, 7, 8]);
+});
+
+test('none is left out of short intervals, nor for a log in memory', async () => {
+  assert.deepEqual(await pacedOf(BUSY_MS, { logsSinceLast: 9999 }), [1, 2, 3, 4, 5, 6, 7, 8]);
+  assert.deepEqual(await pacedOf(BUSY_MS, { isLogDurable: false }), [1, 2, 3, 4, 5, 6, 7, 8]);
+});
+
+test('some are built while the time of the log stands still', async () => {
+  assert.deepEqual(await pacedOf(new Array(70).fill(5000)), [1, 32, 64]);
+});
+
+test('after a failure the log grows by as much again before it is tried for its size', async () => {
+  const kit = await makeKit({ logsSinceLast: 1000, logBytesSinceLast: 200 });
+  kit.store.gate.failNext('create', new Error('no room'));
+  for (let index = 1; index <= 45; index += 1) {
+    kit.apply(index);
+    await kit.time.runTurns();
+  }
+  assert.equal(kit.failures.length, 1);
+  assert.deepEqual(builtIndexes(kit), [40]);
+});
+
+test('0 means only on demand', async () => {
+  const kit = await makeKit({ logsSinceLast: 0 });
+  kit.apply(100);
+  await kit.time.runTurns();
+  assert.deepEqual(builtIndexes(kit), []);
+  const built = await drive(kit.time, kit.builder.build());
+  assert.equal(built?.meta.lastLogId.index, 100);
+  assert.equal(await drive(kit.time, kit.builder.build()), null);
+});
+
+test('one is built at a time; a call made meanwhile joins', async () => {
+  const kit = await makeKit();
+  kit.machine.gate.hold('chunk');
+  kit.apply(10);
+  await kit.time.runTurns();
+  const joined = kit.builder.build();
+  kit.apply(20);
+  await kit.time.runTurns();
+  assert.equal(kit.machine.gate.count('snapshot'), 1);
+  kit.machine.gate.release();
+  assert.equal((await drive(kit.time, joined))?.meta.lastLogId.index, 10);
+  assert.deepEqual(builtIndexes(kit), [10]);
+});
+
+test('the loop gets a turn between two chunks', async () => {
+  const kit = await makeKit();
+  kit.apply(40);
+  let turns = 0;
+  while (builtIndexes(kit).length === 0 && turns < 100) {
+    await kit.time.runTurn();
+    turns += 1;
+  }
+  assert.ok(turns >= 10, `built within ${turns} turns`);
+  assert.equal(kit.machine.openViews, 0);
+  assert.equal(kit.store.openWriters, 0);
+});
+
+for (const call of ['create', 'write', 'publish'] as const) {
+  test(`a store that fails at ${call}: view and writer are closed, the failure is told, the next one succeeds`, async () => {
+    const kit = await makeKit();
+    const broken = new Error('full');
+    kit.store.gate.failNext(call, broken);
+    kit.apply(10);
+    await kit.time.runTurns();
+    assert.deepEqual([kit.failures, kit.built], [[broken], []]);
+    assert.deepEqual([kit.machine.openViews, kit.store.openWriters], [0, 0]);
+    assert.equal(await kit.store.inner.latest(), null);
+    kit.apply(11);
+    await kit.time.runTurns();
+    assert.deepEqual(builtIndexes(kit), [11]);
+  });
+}
+
+for (const call of ['snapshot', 'chunk'] as const) {
+  test(`a state machine that fails at ${call}: view and writer are closed, the failure is told`, async () => {
+    const kit = await makeKit();
+    kit.machine.gate.failNext(call);
+    kit.apply(10);
+    await kit.time.runTurns();
+    assert.equal(kit.failures.length, 1);
+    assert.deepEqual([kit.machine.openViews, kit.store.openWriters, kit.built], [0, 0, []]);
+    await assert.rejects(async () => {
+      kit.machine.gate.failNext(call);
+      await drive(kit.time, kit.builder.build());
+    }, /injected/);
+  });
+}
+
+test('stop ends the one being built at its next chunk; nothing is published, everything is closed', async () => {
+  const kit = await makeKit();
+  kit.machine.gate.hold('chunk');
+  kit.apply(40);
+  await kit.time.runTurns();
+  const stopped = watch(kit.builder.stop());
+  await kit.time.runTurns();
+  assert.equal(stopped.status(), 'pending');
+  kit.machine.gate.releaseOne();
+  await kit.time.runTurns();
+  assert.equal(stopped.status(), 'fulfilled');
+  assert.deepEqual([kit.built, kit.failures, kit.store.gate.count('publish')], [[], [], 0]);
+  assert.deepEqual([kit.machine.openViews, kit.store.openWriters], [0, 0]);
+});
+
+test("nothing is written while a leader's snapshot waits to be installed", async () => {
+  const kit = await makeKit();
+  kit.mayWrite = false;
+  kit.apply(10);
+  await kit.time.runTurns();
+  assert.equal(kit.store.gate.count('create'), 0);
+  assert.deepEqual([kit.machine.openViews, kit.failures], [0, []]);
+});
+
+test("one whose place in the store a leader's snapshot takes has not failed", async () => {
+  const kit = await makeKit();
+  kit.machine.gate.hold('chunk');
+  kit.apply(10);
+  await kit.time.runTurns();
+  const { lastTimeMs, membership } = kit.machine.applied();
+  const writer = await kit.store.create({ id: 'leader', lastLogId: logId(1, 50), lastTimeMs, membership }, 'any');
+  kit.stream.isBegun = true;
+  kit.machine.gate.releaseOne();
+  await kit.time.runTurns();
+  await writer.close({ keep: false });
+  assert.deepEqual([kit.builder.isBuilding, kit.built, kit.failures], [false, [], []]);
+  assert.deepEqual([kit.machine.openViews, kit.store.openWriters], [0, 0]);
+});
+
+test('two snapshots of one position have different ids', async () => {
+  const first = await makeKit();
+  first.store.gate.failNext('publish');
+  first.apply(10);
+  await first.time.runTurns();
+  await drive(first.time, first.builder.build());
+  assert.deepEqual(
+    first.built.map(({ meta }) => meta.id),
+    ['1-10-id-1-2'],
+  );
+});
+
+test('one that can not be used is built anew, although nothing was applied since', async () => {
+  const kit = await makeKit();
+  kit.apply(5);
+  await drive(kit.time, kit.builder.build());
+  assert.equal(await drive(kit.time, kit.builder.build()), null);
+  assert.equal((await drive(kit.time, kit.builder.rebuild()))?.meta.lastLogId.index, 5);
+  assert.deepEqual(builtIndexes(kit), [5, 5]);
+});

@@ -1,0 +1,263 @@
+/** A snapshot on its way: what sends it and what takes it, together. */
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { SnapshotError, StorageError } from '../../src/base/errors.ts';
+import { logId } from '../../src/core/ids.ts';
+import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
+import type { Message } from '../../src/core/message.ts';
+import type { SnapshotHeader, SnapshotPiece } from '../../src/ports/network.ts';
+import { SnapshotInbox, type SnapshotReception } from '../../src/snapshot/snapshot-inbox.ts';
+import { PIECES_UNDER_WAY, type SnapshotAnswer, streamSnapshot } from '../../src/snapshot/snapshot-stream.ts';
+import { watch } from '../support/fake-node.ts';
+import { FakeTime } from '../support/fake-time.ts';
+
+const TIMEOUT_MS = 1000;
+
+function headerOf(id: string, sizeBytes: number, epoch = 5): SnapshotHeader {
+  const meta = { id, lastLogId: logId(3, 9), lastTimeMs: 0, membership: NO_MEMBERSHIP };
+  return { offer: { term: 3, epoch, meta }, snapshot: { meta, sizeBytes, checksum: 0, codecId: 'x' } };
+}
+
+/** Bytes that differ from their neighbours, so that a piece in the wrong place is noticed. */
+function bytesOf(sizeBytes: number): Uint8Array {
+  return Uint8Array.from({ length: sizeBytes }, (_, offset) => offset * 31 + (offset >> 8));
+}
+
+const INSTALLED: Message = { type: 'snapshot-response', term: 3, epoch: 5, matchIndex: 9 };
+
+/** A receiver that keeps unfinished snapshots by their id, as a store does. */
+class Receiver {
+  readonly time = new FakeTime();
+  readonly stored = new Map<string, number[]>();
+  readonly installed: string[] = [];
+  /** Writers that are open now. */
+  open = 0;
+  refusal: Message | null = null;
+  beforeWrite: () => Promise<void> = async () => undefined;
+  beforeInstalled: () => Promise<void> = async () => undefined;
+  readonly inbox = new SnapshotInbox({ timers: this.time, receive: async (_from, header) => this.#receive(header) });
+
+  readonly send = async (piece: SnapshotPiece, from = 1): Promise<SnapshotAnswer> =>
+    await this.inbox.take(from, { type: 'snapshot', piece, timeoutMs: TIMEOUT_MS });
+
+  #receive({ offer }: SnapshotHeader): SnapshotReception {
+    if (this.refusal !== null) {
+      return { accept: false, response: this.refusal };
+    }
+    const { id } = offer.meta;
+    const bytes = this.stored.get(id) ?? [];
+    this.stored.set(id, bytes);
+    this.open += 1;
+    let isOpen = true;
+    const close = async (): Promise<void> => {
+      this.open -= isOpen ? 1 : 0;
+      isOpen = false;
+    };
+    const write = async (piece: Uint8Array): Promise<void> => {
+      assert.ok(isOpen, 'nothing is written to what was closed');
+      await this.beforeWrite();
+      bytes.push(...piece);
+    };
+    const finish = async (): Promise<Message> => {
+      await close();
+      await this.beforeInstalled();
+      this.installed.push(id);
+      return INSTALLED;
+    };
+    return { accept: true, sink: { offsetBytes: bytes.length, write, finish, abort: close } };
+  }
+}
+
+/** Reads a snapshot, and notes from where it was asked to and how far it got. */
+class Source {
+  readonly startedAt: number[] = [];
+  readBytes = 0;
+  readonly #bytes: Uint8Array;
+
+  constructor(bytes: Uint8Array) {
+    this.#bytes = bytes;
+  }
+
+  readonly from = async function* (this: Source, fromOffset: number): AsyncGenerator<Uint8Array> {
+    this.startedAt.push(fromOffset);
+    for (let offset = fromOffset; offset < this.#bytes.byteLength; offset += 250) {
+      const chunk = this.#bytes.subarray(offset, offset + 250);
+      this.readBytes = offset + chunk.byteLength;
+      yield chunk;
+    }
+  }.bind(this);
+}
+
+const PIECES = { maxPieceBytes: (): number => 100 };
+
+describe('a snapshot on its way', () => {
+  for (const sizeBytes of [0, 1, 100, 10_001]) {
+    test(`arrives whole, ${sizeBytes} bytes`, async () => {
+      const receiver = new Receiver();
+      const source = new Source(bytesOf(sizeBytes));
+      const header = headerOf('s', sizeBytes);
+      assert.deepEqual(
+        await streamSnapshot({ ...PIECES, header, chunks: source.from, send: receiver.send }),
+        INSTALLED,
+      );
+      assert.deepEqual(receiver.stored.get('s'), [...bytesOf(sizeBytes)]);
+      assert.deepEqual([receiver.installed, receiver.open, receiver.time.timerCount], [['s'], 0, 0]);
+    });
+  }
+
+  test('is not read when it is not wanted', async () => {
+    const receiver = new Receiver();
+    receiver.refusal = { ...INSTALLED, matchIndex: 0 };
+    const source = new Source(bytesOf(500));
+    const sent = streamSnapshot({ ...PIECES, header: headerOf('s', 500), chunks: source.from, send: receiver.send });
+    assert.deepEqual(await sent, receiver.refusal);
+    assert.deepEqual(source.startedAt, []);
+  });
+
+  test('goes no faster than it is written', async () => {
+    const receiver = new Receiver();
+    const source = new Source(bytesOf(5000));
+    let furthestAhead = 0;
+    receiver.beforeWrite = async () => {
+      await receiver.time.runTurns();
+      furthestAhead = Math.max(furthestAhead, source.readBytes - (receiver.stored.get('s')?.length ?? 0));
+    };
+    await streamSnapshot({ ...PIECES, header: headerOf('s', 5000), chunks: source.from, send: receiver.send });
+    assert.ok(furthestAhead <= PIECES_UNDER_WAY * 100 + 250, `${furthestAhead} bytes were read ahead`);
+  });
+
+  test('goes on where it broke; another one begins with its first byte', async () => {
+    const receiver = new Receiver();
+    const source = new Source(bytesOf(1000));
+    let pieces = 0;
+    const breaking = async (piece: SnapshotPiece): Promise<SnapshotAnswer> => {
+      pieces += 1;
+      if (pieces > 5) {
+        throw new StorageError('broken off');
+      }
+      return await receiver.send(piece);
+    };
+    const header = headerOf('s', 1000);
+    await assert.rejects(streamSnapshot({ ...PIECES, header, chunks: source.from, send: breaking }), StorageError);
+    await streamSnapshot({ ...PIECES, header, chunks: source.from, send: receiver.send });
+    assert.deepEqual(source.startedAt, [0, 400]);
+    assert.deepEqual(receiver.stored.get('s'), [...bytesOf(1000)]);
+    await streamSnapshot({ ...PIECES, header: headerOf('t', 1000), chunks: source.from, send: receiver.send });
+    assert.deepEqual(source.startedAt, [0, 400, 0]);
+  });
+
+  test('survives pieces that overtake each other or come twice', async () => {
+    const receiver = new Receiver();
+    const source = new Source(bytesOf(2000));
+    let held: (() => void) | null = null;
+    let pieces = 0;
+    const shuffling = async (piece: SnapshotPiece): Promise<SnapshotAnswer> => {
+      pieces += 1;
+      if (pieces % 7 === 3 && held === null) {
+        await new Promise<void>((resolve) => (held = resolve));
+      }
+      const answer = receiver.send(piece);
+      if (pieces % 5 === 0) {
+        await receiver.send(piece);
+      }
+      held?.();
+      held = null;
+      return await answer;
+    };
+    await streamSnapshot({ ...PIECES, header: headerOf('s', 2000), chunks: source.from, send: shuffling });
+    assert.deepEqual(receiver.stored.get('s'), [...bytesOf(2000)]);
+    assert.ok(source.startedAt.length > 1, 'some did overtake others');
+  });
+
+  test('may take long to install: the sender hears again and again that it is not forgotten', async () => {
+    const receiver = new Receiver();
+    const installing = Promise.withResolvers<void>();
+    receiver.beforeInstalled = () => installing.promise;
+    let answers = 0;
+    const send = async (piece: SnapshotPiece): Promise<SnapshotAnswer> => {
+      const answer = await receiver.send(piece);
+      answers += 1;
+      return answer;
+    };
+    const source = new Source(bytesOf(10));
+    const sent = watch(streamSnapshot({ ...PIECES, header: headerOf('s', 10), chunks: source.from, send }));
+    await receiver.time.runTurns();
+    const before = answers;
+    await receiver.time.advance(10 * TIMEOUT_MS);
+    assert.equal(answers - before, 20);
+    installing.resolve();
+    await receiver.time.runTurns();
+    assert.deepEqual([sent.status(), receiver.installed], ['fulfilled', ['s']]);
+  });
+
+  test('fails with what the receiver fails with, which keeps what it has and lets go of it', async () => {
+    const receiver = new Receiver();
+    receiver.beforeWrite = async () => {
+      if (receiver.stored.get('s')?.length === 200) {
+        throw new StorageError('the disk is full');
+      }
+    };
+    const source = new Source(bytesOf(1000));
+    const header = headerOf('s', 1000);
+    const sent = streamSnapshot({ ...PIECES, header, chunks: source.from, send: receiver.send });
+    await assert.rejects(sent, /the disk is full/);
+    await receiver.time.runTurns();
+    assert.equal(receiver.stored.get('s')?.length, 200);
+    await receiver.inbox.stop();
+    assert.equal(receiver.open, 0);
+  });
+
+  test('that is shorter than announced is an error, and not asked for without end', async () => {
+    const receiver = new Receiver();
+    const source = new Source(bytesOf(300));
+    const sent = streamSnapshot({ ...PIECES, header: headerOf('s', 301), chunks: source.from, send: receiver.send });
+    await assert.rejects(sent, SnapshotError);
+    assert.deepEqual(receiver.installed, []);
+  });
+});
+
+describe('a receiver of snapshots', () => {
+  const first = (header: SnapshotHeader, bytes: Uint8Array = new Uint8Array(0)): SnapshotPiece => ({
+    header,
+    offsetBytes: 0,
+    bytes,
+  });
+
+  test('has one writer at a time: a new leader ends what the one before began, also of the same snapshot', async () => {
+    const receiver = new Receiver();
+    await receiver.send(first(headerOf('s', 1000), bytesOf(100)), 1);
+    assert.equal(receiver.open, 1);
+    const answer = await receiver.send(first(headerOf('s', 1000, 6)), 2);
+    assert.deepEqual([answer, receiver.open], [{ type: 'snapshot-arrived', offsetBytes: 100 }, 1]);
+    await receiver.inbox.stop();
+    assert.equal(receiver.open, 0);
+  });
+
+  test('takes a bounded number of pieces that wait', async () => {
+    const receiver = new Receiver();
+    const disk = Promise.withResolvers<void>();
+    receiver.beforeWrite = () => disk.promise;
+    const header = headerOf('s', 1000);
+    const calls = Array.from({ length: 20 }, () => watch(receiver.send(first(header, bytesOf(100)))));
+    await receiver.time.runTurns();
+    assert.equal(calls.filter(({ status }) => status() === 'rejected').length, 4);
+    disk.resolve();
+    await receiver.time.runTurns();
+    assert.equal(calls.filter(({ status }) => status() === 'fulfilled').length, 16);
+    assert.equal(receiver.stored.get('s')?.length, 100);
+  });
+
+  test('takes a bounded number of bytes that wait, and a single larger piece', async () => {
+    const receiver = new Receiver();
+    const disk = Promise.withResolvers<void>();
+    receiver.beforeWrite = () => disk.promise;
+    const large = new Uint8Array(40 * 1024 * 1024);
+    const header = headerOf('s', large.byteLength);
+    const calls = Array.from({ length: 2 }, () => watch(receiver.send(first(header, large))));
+    await receiver.time.runTurns();
+    assert.deepEqual(
+      calls.map(({ status }) => status()),
+      ['pending', 'rejected'],
+    );
+  });
+});

@@ -1,0 +1,188 @@
+/** The builder with a state that is only synced when a snapshot is due. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { CheckedCodec } from '../../src/apply/checked-codec.ts';
+import { SessionStateMachine } from '../../src/apply/session-state-machine.ts';
+import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
+import { logId } from '../../src/core/ids.ts';
+import { SnapshotBuilder } from '../../src/snapshot/snapshot-builder.ts';
+import { Gate } from '../support/fake-gate.ts';
+import { drive, watch } from '../support/fake-node.ts';
+import { SeededRandom } from '../support/fake-ports.ts';
+import { FakeStateMachine } from '../support/fake-state-machine.ts';
+import { FakeSnapshotStore } from '../support/fake-stores.ts';
+import { FakeTime } from '../support/fake-time.ts';
+
+/** So many of the newest entries are known by their size, as in the core. */
+const KNOWN_ENTRIES = 65_536;
+
+/** One is due after every 10 entries. */
+async function makeKit({ logBytesSinceLast = 0, startIndex = 0 } = {}) {
+  const time = new FakeTime();
+  const machine = new FakeStateMachine();
+  machine.setApplied({ ...machine.applied(), lastApplied: logId(1, startIndex) });
+  const store = new FakeSnapshotStore();
+  await store.open();
+  const gate = new Gate<'sync' | 'log'>();
+  const seen = { synced: [] as number[], built: [] as number[], failures: [] as unknown[] };
+  const kit = { time, gate, ...seen, entryBytes: 10, stateBytes: 100, roomBytes: 100 };
+  const builder = new SnapshotBuilder(
+    {
+      stateMachine: machine,
+      snapshotStore: store,
+      timers: time,
+      random: new SeededRandom(1),
+      logsSinceLast: 10,
+      logBytesSinceLast,
+      logBytes: (after, index) => kit.entryBytes * Math.min(index - after, KNOWN_ENTRIES),
+      isLogDurable: true,
+      whenWhole: () => null,
+      whenDurable: async () => void (await gate.enter('log')),
+      mayWrite: () => true,
+      isStateWrong: () => false,
+      onBuilt: ({ meta }) => kit.built.push(meta.lastLogId.index),
+      onFailed: (error) => kit.failures.push(error),
+      inPlace: {
+        sync: async () => {
+          await gate.enter('sync');
+          return kit.stateBytes;
+        },
+        onSynced: ({ lastLogId }) => kit.synced.push(lastLogId.index),
+        roomBytes: async () => kit.roomBytes,
+      },
+    },
+    logId(1, startIndex),
+    0,
+  );
+  const jumpTo = async (index: number): Promise<void> => {
+    machine.setApplied({ ...machine.applied(), lastApplied: logId(1, index) });
+    builder.onApplied(index);
+    await time.runTurns();
+  };
+  const applyTo = async (lastIndex: number): Promise<void> => {
+    for (let index = machine.applied().lastApplied.index + 1; index <= lastIndex; index += 1) {
+      await jumpTo(index);
+    }
+  };
+  return Object.assign(kit, { builder, machine, jumpTo, applyTo });
+}
+
+test('when a snapshot is due the state is synced, and neither viewed nor copied', async () => {
+  const kit = await makeKit();
+  await kit.applyTo(35);
+  assert.deepEqual([kit.synced, kit.built, kit.machine.gate.calls], [[10, 20, 30], [], []]);
+});
+
+for (const call of ['sync', 'log'] as const) {
+  test(`nothing is covered before the ${call} is done, and then not what was applied meanwhile`, async () => {
+    const kit = await makeKit();
+    kit.gate.hold(call);
+    await kit.applyTo(25);
+    assert.deepEqual([kit.synced, kit.gate.heldCount, kit.builder.taking], [[], 1, null]);
+    kit.gate.release();
+    await kit.time.runTurns();
+    assert.deepEqual(kit.synced, [10]);
+  });
+}
+
+test('a sync that fails covers nothing, is reported, and is tried again', async () => {
+  const kit = await makeKit();
+  const error = new Error('the disk failed');
+  kit.gate.failNext('sync', error);
+  await kit.applyTo(20);
+  assert.deepEqual([kit.synced, kit.failures], [[20], [error]]);
+});
+
+test('a node that stops waits for the sync, which then covers nothing', async () => {
+  const kit = await makeKit();
+  kit.gate.hold('sync');
+  await kit.applyTo(10);
+  const stopped = watch(kit.builder.stop());
+  await kit.time.runTurns();
+  assert.equal(stopped.status(), 'pending');
+  kit.gate.release();
+  await kit.time.runTurns();
+  assert.deepEqual([stopped.status(), kit.synced], ['fulfilled', []]);
+});
+
+test('the log of a large state is cut no more often than with snapshots, so that peers find it', async () => {
+  const kit = await makeKit();
+  kit.entryBytes = 100_000;
+  kit.stateBytes = 4_000_000;
+  await kit.applyTo(90);
+  assert.deepEqual(kit.synced, [10, 40, 80]);
+});
+
+test('a snapshot is built on request where the state was synced, also while that goes on', async () => {
+  const kit = await makeKit();
+  kit.gate.hold('log');
+  await kit.applyTo(10);
+  const building = kit.builder.build();
+  kit.gate.release();
+  assert.equal((await drive(kit.time, building))?.meta.lastLogId.index, 10);
+  assert.equal(await drive(kit.time, kit.builder.build()), null);
+});
+
+test('and after a start with a log that begins where the state is, and no snapshot', async () => {
+  const kit = await makeKit({ startIndex: 12 });
+  assert.equal((await drive(kit.time, kit.builder.build()))?.meta.lastLogId.index, 12);
+});
+
+test('the log behind a snapshot that was asked for stays until it is large', async () => {
+  const kit = await makeKit({ logBytesSinceLast: 500 });
+  await kit.applyTo(19);
+  await drive(kit.time, kit.builder.build());
+  await kit.applyTo(68);
+  assert.deepEqual([kit.synced, kit.built], [[10], [19]]);
+  await kit.applyTo(80);
+  assert.deepEqual(kit.synced, [10, 69, 70, 80]);
+});
+
+test('what came during the build does not count for that, nor as much again: a backup copies it afterwards', async () => {
+  const kit = await makeKit({ logBytesSinceLast: 500 });
+  await kit.applyTo(9);
+  kit.gate.hold('log');
+  const building = kit.builder.build();
+  await kit.time.runTurns();
+  await kit.applyTo(100);
+  kit.gate.release();
+  assert.equal((await drive(kit.time, building))?.meta.lastLogId.index, 9);
+  // 91 entries twice, and the 50 of the limit.
+  await kit.applyTo(240);
+  assert.deepEqual(kit.synced, []);
+  await kit.applyTo(241);
+  assert.deepEqual(kit.synced, [241]);
+});
+
+for (const [what, entryBytes, lastIndex] of [
+  ['too many to know the size of each', 10, 200_010],
+  ['of unknown size', 0, 10_240_010],
+] as const) {
+  test(`it does not stay for good when its entries are ${what}`, async () => {
+    const kit = await makeKit({ logBytesSinceLast: 2_000_000 });
+    kit.entryBytes = entryBytes;
+    await kit.applyTo(5);
+    await drive(kit.time, kit.builder.build());
+    await kit.jumpTo(lastIndex - 10);
+    await kit.jumpTo(lastIndex);
+    assert.deepEqual(kit.synced, [lastIndex]);
+  });
+}
+
+test('a snapshot that would fill the disk is refused before a byte is written, and the log is cut as before', async () => {
+  const kit = await makeKit({ logBytesSinceLast: 500 });
+  kit.roomBytes = kit.stateBytes - 1;
+  await kit.applyTo(5);
+  await assert.rejects(drive(kit.time, kit.builder.build()), { code: 'SNAPSHOT', message: /100 bytes.*make room/ });
+  await kit.applyTo(10);
+  assert.deepEqual([kit.synced, kit.machine.gate.calls], [[10], []]);
+});
+
+test('a state that does not survive a restart gets its snapshots, whatever it says of syncing', () => {
+  const codec = new CheckedCodec(msgpackCodec<unknown, unknown>(), {}, 1000);
+  const isSynced = (isDurable: boolean): boolean => {
+    const inner = Object.assign(new FakeStateMachine(), { isDurable, syncInPlace: async () => 0 });
+    return new SessionStateMachine(inner, codec).syncInPlace !== undefined;
+  };
+  assert.deepEqual([isSynced(false), isSynced(true)], [false, true]);
+});

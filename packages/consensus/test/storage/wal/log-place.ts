@@ -1,0 +1,94 @@
+/** Places of the conformance suite with a log in files: on the real disk, and on one that crashes and fails. */
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { FaultSwitch } from '../../../../testing/src/conformance/fault-switch.ts';
+import type { LogStoreDamage, LogStorePlace } from '../../../../testing/src/conformance/log-store-place.ts';
+import type { PlaceFault } from '../../../../testing/src/conformance/place.ts';
+import { SeededRandom } from '../../../../testing/src/seeded-random.ts';
+import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
+import type { Timers } from '../../../src/ports/clock.ts';
+import type { LogStore } from '../../../src/ports/log-store.ts';
+import { FileLogStore } from '../../../src/storage/wal/index.ts';
+import { damagedSegment } from './damaged-segment.ts';
+
+export const DIRECTORY = '/node/log';
+
+/** Small ones are made and read in less time. */
+const SEGMENT_BYTES = 4 * 1024 * 1024;
+
+/** Nobody waits for the committed position to be noted. */
+export const QUICK_TIMERS: Timers = {
+  setTimer: (_delayMs, callback) => {
+    const handle = setImmediate(callback);
+    return { cancel: () => clearImmediate(handle) };
+  },
+  nextTurn: (callback) => void setImmediate(callback),
+};
+
+export function diskPlace(): LogStorePlace {
+  const directory = mkdtempSync(join(tmpdir(), 'zlayer-log-'));
+  return {
+    location: directory,
+    make: () => new FileLogStore({ directory, segmentBytes: SEGMENT_BYTES, timers: QUICK_TIMERS }),
+    remove: () => rmSync(directory, { recursive: true }),
+    damage: (damage) => {
+      const name = readdirSync(directory).findLast((each) => each.endsWith('.log')) ?? '';
+      writeFileSync(join(directory, name), damagedSegment(readFileSync(join(directory, name)), damage));
+    },
+  };
+}
+
+/** A disk in memory: what was not synced may be lost in any sectors. */
+export class MemoryPlace implements LogStorePlace {
+  readonly location: string = DIRECTORY;
+  readonly #segmentBytes: number;
+  readonly #faults = new FaultSwitch();
+  fileSystem: MemFileSystem = new MemFileSystem({ faults: this.#faults });
+
+  /** The first segment has a 32nd of it. */
+  constructor(segmentBytes: number) {
+    this.#segmentBytes = segmentBytes;
+  }
+
+  make(): LogStore {
+    const { fileSystem } = this;
+    const segmentBytes = this.#segmentBytes;
+    return new FileLogStore({ directory: DIRECTORY, segmentBytes, fileSystem, timers: QUICK_TIMERS });
+  }
+
+  /** A kill, a power failure that leaves nothing, or one that leaves something of what was not synced. */
+  crash(seed: number): void {
+    const before = this.fileSystem;
+    if (seed % 5 === 4) {
+      this.fileSystem = before.kill();
+    } else {
+      const random = new SeededRandom(seed);
+      const source = { next: () => random.next(), uniqueId: () => String(seed) };
+      this.fileSystem = before.crash(seed % 5 === 3 ? null : source);
+    }
+    this.#faults.thaw();
+  }
+
+  freezeAfter(operations: number): Promise<void> {
+    return this.#faults.freezeAfter(operations);
+  }
+
+  failNext(fault: PlaceFault): void {
+    this.#faults.failNext(fault);
+  }
+
+  relieve(): void {
+    this.#faults.relieve();
+  }
+
+  async damage(damage: LogStoreDamage): Promise<void> {
+    const path = this.fileSystem.filePaths().findLast((each) => each.endsWith('.log')) ?? '';
+    const bytes = damagedSegment(this.fileSystem.fileBytes(path), damage);
+    const file = await this.fileSystem.openForWriting(path);
+    await file.truncate(bytes.byteLength);
+    await file.write(0, bytes);
+    await file.sync();
+    await file.close();
+  }
+}

@@ -1,0 +1,54 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Events } from '../../src/telemetry/events.ts';
+import { Meter } from '../../src/telemetry/metrics-registry.ts';
+import { RecordingObserver } from '../support/fake-ports.ts';
+import { FakeTime } from '../support/fake-time.ts';
+
+function makeKit() {
+  const [time, events, observer] = [new FakeTime(), new Events(), new RecordingObserver()];
+  const meter = new Meter(observer);
+  meter.follow(events, { nodeId: 1, clock: time });
+  return { time, events, observer, meter };
+}
+
+test('what is measured is kept and handed on, and so is what happens', () => {
+  const { events, observer, meter } = makeKit();
+  meter.record('persist.ms', 3);
+  events.emit({ type: 'peer-reachable', peer: 2 });
+  assert.equal(meter.durations.get('persist.ms')?.count, 1);
+  assert.deepEqual([...meter.counts], [['event.peer-reachable', 1]]);
+  assert.deepEqual([...observer.values], [['persist.ms', [3]]]);
+  assert.deepEqual([...observer.counts], [['event.peer-reachable', 1]]);
+});
+
+test('a leader counts once, however often this node hears of it, and from when it led last', async () => {
+  const { time, events, meter } = makeKit();
+  const follow = (leaderId: number | null): void =>
+    events.emit({ type: 'role-changed', role: 'follower', term: 1, leaderId });
+  assert.equal(meter.leaderSinceMs, null);
+  follow(2);
+  const firstMs = time.wallMs();
+  await time.advance(50);
+  follow(2);
+  assert.equal(meter.leaderSinceMs, firstMs);
+  follow(null);
+  assert.equal(meter.leaderSinceMs, null);
+  await time.advance(50);
+  follow(2);
+  assert.equal(meter.leaderSinceMs, firstMs + 100);
+  assert.equal(meter.counts.get('leader.changed'), 1);
+  follow(3);
+  assert.equal(meter.counts.get('leader.changed'), 2);
+});
+
+test('the history has the last lines, numbered, and none for requests that failed', () => {
+  const { events, meter } = makeKit();
+  const logId = { term: 1, index: 1 };
+  events.emit({ type: 'request-failed', logId, isUndone: true, error: new Error('no') });
+  for (let peer = 1; peer <= 201; peer += 1) {
+    events.emit({ type: 'peer-reachable', peer });
+  }
+  assert.equal(meter.history.length, 200);
+  assert.deepEqual([meter.history[0]?.number, meter.history[0]?.message], [2, 'node 2 is back']);
+});

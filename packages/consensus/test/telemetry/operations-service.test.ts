@@ -1,0 +1,167 @@
+/** What strangers, watchers and orchestrators get of a node over HTTP. */
+import assert from 'node:assert/strict';
+import { createServer, request } from 'node:http';
+import { describe, type TestContext, test } from 'node:test';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { ConfigError, startNode } from '../../src/index.ts';
+import {
+  type OperationsOptions,
+  type OperationsTarget,
+  operationsService,
+  type StatusUpdate,
+} from '../../src/telemetry/index.ts';
+import { closeServer, listen } from '../network/http/http-world.ts';
+import { SILENT, startCluster } from '../support/cluster.ts';
+
+async function serve(t: TestContext, target: OperationsTarget, options?: OperationsOptions): Promise<string> {
+  const server = createServer(operationsService(target, options));
+  t.after(() => closeServer(server));
+  return `http://${await listen(server)}`;
+}
+
+const statusOf = async (url: string, token?: string): Promise<number> =>
+  (await fetch(url, token === undefined ? {} : { headers: { authorization: `Bearer ${token}` } })).status;
+
+describe('operationsService', () => {
+  test('probes are answered to anybody, with reasons for those who may look', async (t) => {
+    const cluster = await startCluster(t, { ids: [1], spares: [2] });
+    const options = { authToken: 'secret', readToken: 'look' };
+    const [member, spare] = await Promise.all([1, 2].map((id) => serve(t, cluster.node(id), options)));
+    assert.equal(await statusOf(`${member}/livez`), 200);
+    assert.equal(await statusOf(`${member}/readyz`), 200);
+    assert.equal(await statusOf(`${spare}/livez`), 200, 'a restart would help nobody');
+    assert.equal(await statusOf(`${spare}/readyz`), 503);
+    assert.deepEqual(await (await fetch(`${spare}/readyz`)).json(), { ok: false });
+    const headers = { authorization: 'Bearer look' };
+    const told = (await (await fetch(`${spare}/readyz`, { headers })).json()) as { reasons: { code: string }[] };
+    assert.deepEqual(
+      told.reasons.map(({ code }) => code),
+      ['NO_CLUSTER'],
+    );
+  });
+
+  test('a node that starts is live and not ready; one that failed is neither', async (t) => {
+    const starting = await serve(t, () => null);
+    assert.equal(await statusOf(`${starting}/livez`), 200);
+    assert.equal(await statusOf(`${starting}/readyz`), 503);
+    assert.equal(await statusOf(`${starting}/raft/metrics`), 503);
+    const cluster = await startCluster(t, { ids: [1] });
+    const node = cluster.node(1);
+    const failed = await serve(t, node);
+    node.raft.runtime.fail(new Error('the disk is gone'));
+    assert.equal(await statusOf(`${failed}/livez`), 503);
+    assert.equal(await statusOf(`${failed}/readyz`), 503);
+    assert.equal(await statusOf(`${failed}/raft/metrics`), 200, 'it still tells');
+  });
+
+  test('metrics are for those with a token, and either will do', async (t) => {
+    const cluster = await startCluster(t, { ids: [1] });
+    const url = `${await serve(t, cluster.node(1), { authToken: ['new', 'old'], readToken: 'look' })}/raft/metrics`;
+    assert.equal(await statusOf(url), 401);
+    assert.equal(await statusOf(url, 'wrong'), 401);
+    for (const token of ['new', 'old', 'look']) {
+      assert.equal(await statusOf(url, token), 200);
+    }
+    assert.match(await (await fetch(url, { headers: { authorization: 'Bearer look' } })).text(), /^# HELP zlayer_/);
+  });
+
+  test('without a token, this machine may look, but no page that gave it another name', async (t) => {
+    const cluster = await startCluster(t, { ids: [1] });
+    const url = await serve(t, cluster.node(1));
+    assert.equal(await statusOf(`${url}/raft/metrics`), 200);
+    const status = await new Promise((resolve, reject) => {
+      request(`${url}/raft/metrics`, { headers: { host: 'page.example:9000' } }, (response) => {
+        response.resume();
+        resolve(response.statusCode);
+      })
+        .on('error', reject)
+        .end();
+    });
+    assert.equal(status, 401);
+  });
+
+  test('options that are wrong are named, and a token that is not set opens nothing', () => {
+    const none = undefined as unknown as string;
+    assert.throws(() => operationsService(() => null, { readToken: none }), ConfigError);
+    assert.throws(() => operationsService(() => null, { authToken: none }), ConfigError);
+    assert.throws(() => operationsService(() => null, { token: 'x' } as never), /no option 'token'/);
+  });
+
+  test('startNode serves all of it, and on a second server while the node waits for others', async (t) => {
+    const [address = '', other = '', operationsAddress = ''] = await freeAddresses(3);
+    const giveUp = new AbortController();
+    const apply = (lines: string[], line: string): number => lines.push(line);
+    const common = { id: 1, address, logger: SILENT, initialState: (): string[] => [], apply };
+    const options = { ...common, authToken: 'secret', readToken: 'look', operationsAddress };
+    const { promise: isWaiting, resolve } = Promise.withResolvers<void>();
+    const logger = { ...SILENT, info: () => resolve() };
+    const waiting = startNode({ ...options, peers: [address, other], logger, signal: giveUp.signal });
+    await isWaiting;
+    assert.equal(await statusOf(`http://${operationsAddress}/livez`), 200);
+    assert.equal(await statusOf(`http://${operationsAddress}/readyz`), 503);
+    giveUp.abort(new Error('enough'));
+    await assert.rejects(waiting, /enough/);
+
+    const node = await startNode({ ...options, peers: [address] });
+    t.after(() => node.shutdown());
+    for (const server of [address, operationsAddress]) {
+      assert.equal(await statusOf(`http://${server}/readyz`), 200);
+      assert.equal(await statusOf(`http://${server}/raft/metrics`), 401);
+      assert.equal(await statusOf(`http://${server}/raft/metrics`, 'look'), 200);
+    }
+    assert.equal(await statusOf(`http://${operationsAddress}/raft/handshake`, 'secret'), 404, 'peers are elsewhere');
+    assert.equal(await statusOf(`http://${address}/raft/handshake`, 'look'), 401, 'who may look is no peer');
+    await node.shutdown();
+    await assert.rejects(fetch(`http://${operationsAddress}/livez`));
+  });
+
+  test('changes need the token of the cluster, and pages in browsers may only look unless that is allowed', async (t) => {
+    const cluster = await startCluster(t, { ids: [1, 2, 3] });
+    const options = { authToken: 'secret', readToken: 'look' };
+    const [shown, acting, open] = await Promise.all([
+      serve(t, cluster.node(1), options),
+      serve(t, cluster.node(1), { ...options, allowActions: true }),
+      serve(t, cluster.node(1)),
+    ]);
+    const remove = async (url: string, token: string, headers: Record<string, string> = {}): Promise<number> => {
+      const authorization = `Bearer ${token}`;
+      const options = { method: 'POST', body: '{"id":3}', headers: { authorization, ...headers } };
+      return (await fetch(`${url}/raft/actions/remove`, options)).status;
+    };
+    const origin = { origin: 'http://127.0.0.1' };
+    assert.equal(await remove(shown, 'wrong'), 401);
+    assert.equal(await remove(acting, 'look'), 403);
+    assert.equal(await remove(open, ''), 403, 'without a token nobody may act');
+    assert.equal(await remove(shown, 'secret', origin), 403);
+    assert.equal(cluster.node(1).voterCount(), 3);
+    assert.equal(await remove(acting, 'secret', origin), 200);
+    assert.equal(cluster.node(1).voterCount(), 2);
+    const wrong = { method: 'POST', body: '{"id":"3"}', headers: { authorization: 'Bearer secret' } };
+    const refused = await fetch(`${acting}/raft/actions/remove`, wrong);
+    assert.equal(refused.status, 400);
+    assert.match(await refused.text(), /the request may have id, force, timeoutMs/);
+    assert.equal(await statusOf(`${acting}/raft/actions/remove`, 'secret'), 405);
+  });
+
+  test('the status is streamed until the node stops, and a reader who leaves costs nothing more', async (t) => {
+    const cluster = await startCluster(t, { ids: [1] });
+    const url = `${await serve(t, cluster.node(1))}/raft/watch`;
+    const leaving = new AbortController();
+    await fetch(url, { signal: leaving.signal });
+    leaving.abort();
+    const response = await fetch(url);
+    await cluster.node(1).shutdown();
+    const updates = (await response.text())
+      .trim()
+      .split('\n')
+      .map((line) => JSON.parse(line) as StatusUpdate);
+    assert.equal(updates.at(-1)?.status.state, 'shutdown');
+    const told = updates.flatMap(({ history }) => history);
+    assert.deepEqual(
+      told.map(({ number }) => number),
+      told.map((_, index) => index + 1),
+      'each line once',
+    );
+    assert.ok(told.some(({ message }) => message === 'node 1 leads in term 1'));
+  });
+});
