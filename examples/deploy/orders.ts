@@ -1,4 +1,4 @@
-/** One node of a service, as Kubernetes, Docker Compose and systemd start it: docs/DEPLOY.md has the files for each. */
+/** One node of a service, as Kubernetes, Docker Compose and systemd start it: docs/operations/deployment.md has the files for each. */
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { startNode, stopOnSignals } from 'zlayer-consensus';

@@ -104,4 +104,4 @@ tests:
           - exp_labels: { cluster: orders, code: BUSY, severity: warning }
             exp_annotations:
               summary: Requests to orders fail with BUSY, 2 each second.
-              action: docs/ERRORS.md says what the code means.
+              action: docs/reference/errors.md says what the code means.

@@ -1,4 +1,4 @@
-# Alerts for Prometheus: what to do is in docs/OPERATIONS.md. `promtool test rules alerts.test.yml` tests them.
+# Alerts for Prometheus: what to do is in docs/operations/monitoring.md. `promtool test rules alerts.test.yml` tests them.
 groups:
   - name: zlayer-consensus
     rules:
@@ -57,4 +57,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Requests to {{ $labels.cluster }} fail with {{ $labels.code }}, {{ $value | humanize }} each second.
-          action: docs/ERRORS.md says what the code means.
+          action: docs/reference/errors.md says what the code means.

@@ -4,10 +4,10 @@ import { DEFAULT_HTTP_NETWORK, DEFAULT_RAFT_SERVICE } from '../../packages/conse
 import { HEADERS, ROUTES } from '../../packages/consensus/src/network/http/wire.ts';
 import { findSections, readRepositoryFile } from './markdown.ts';
 
-const text = readRepositoryFile('docs/HTTP.md');
+const text = readRepositoryFile('docs/operations/networking.md');
 const sections = [...findSections(text, 2), ...findSections(text, 3)];
 
-describe('docs/HTTP.md', () => {
+describe('docs/operations/networking.md', () => {
   test('lists every endpoint and no other', () => {
     const paths = firstColumn('Endpoints').map(([path]) => path);
     assert.deepEqual(

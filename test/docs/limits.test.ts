@@ -6,12 +6,12 @@ import { DEFAULT_CONFIG } from '../../packages/consensus/src/config.ts';
 import { DEFAULT_HTTP_NETWORK, DEFAULT_RAFT_SERVICE } from '../../packages/consensus/src/network/http/index.ts';
 import { findSections, readRepositoryFile } from './markdown.ts';
 
-const sections = findSections(readRepositoryFile('docs/LIMITS.md'), 2);
+const sections = findSections(readRepositoryFile('docs/reference/limits.md'), 2);
 
 /** By the names that settings have here: a new one that limits something is found without being told. */
 const LIMIT = /^(max|min)[A-Z]|TimeoutMs$|CacheBytes$/;
 
-describe('docs/LIMITS.md', () => {
+describe('docs/reference/limits.md', () => {
   for (const [heading, defaults] of [
     ['A node', DEFAULT_CONFIG],
     ['HttpNetwork', DEFAULT_HTTP_NETWORK],

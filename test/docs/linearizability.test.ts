@@ -9,11 +9,11 @@ import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const DEADLINE_MS = 60_000;
 
-const page = readRepositoryFile('docs/LINEARIZABILITY.md');
+const page = readRepositoryFile('docs/guide/linearizability.md');
 const blocks = findCodeBlocks(page);
 const run = promisify(execFile);
 
-describe('docs/LINEARIZABILITY.md', () => {
+describe('docs/guide/linearizability.md', () => {
   test('has programs that print what it says', async () => {
     const programs = blocks.filter(({ language }) => language === 'ts');
     assert.equal(programs.length, 2);

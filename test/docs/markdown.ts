@@ -29,7 +29,9 @@ export function readRepositoryFile(path: string): string {
 
 /** All documents that users read. */
 export function readDocuments(): readonly Document[] {
-  const docs = readdirSync(new URL('docs/', root)).filter((name) => name.endsWith('.md'));
+  const docs = readdirSync(new URL('docs/', root), { recursive: true, encoding: 'utf8' }).filter((name) =>
+    name.endsWith('.md'),
+  );
   const paths = ['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', ...docs.map((name) => `docs/${name}`)];
   return paths.map((path) => ({ path, text: readRepositoryFile(path) }));
 }

@@ -27,9 +27,9 @@ const isReady = drainOnSignals(node, server, 1);
 server.listen(0, '127.0.0.1', () => console.log(server.address().port));
 `;
 
-describe('docs/OPERATIONS.md', () => {
+describe('docs/operations/running.md', () => {
   test('has a way to stop that answers what clients wait for', async () => {
-    const blocks = findCodeBlocks(readRepositoryFile('docs/OPERATIONS.md'));
+    const blocks = findCodeBlocks(readRepositoryFile('docs/operations/running.md'));
     const drain = blocks.find(({ code }) => code.includes('drainOnSignals'))?.code ?? '';
     const [address] = await freeAddresses(1);
     const child = spawn(

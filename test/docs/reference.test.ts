@@ -9,8 +9,8 @@ import { HEALTH_CODES } from '../../packages/consensus/src/telemetry/health-reas
 import { ENTRY_POINTS } from './entry-points.ts';
 import { findSections, readRepositoryFile } from './markdown.ts';
 
-describe('docs/ERRORS.md', () => {
-  const sections = findSections(readRepositoryFile('docs/ERRORS.md'), 2);
+describe('docs/reference/errors.md', () => {
+  const sections = findSections(readRepositoryFile('docs/reference/errors.md'), 2);
 
   test('documents every error code, each once, and no other', () => {
     const documented = sections.map(({ heading }) => heading);
@@ -39,17 +39,17 @@ describe('docs/ERRORS.md', () => {
   });
 });
 
-describe('docs/OPERATIONS.md', () => {
+describe('docs/operations/monitoring.md', () => {
   test('explains every reason of health, each once, and no other', () => {
-    const sections = findSections(readRepositoryFile('docs/OPERATIONS.md'), 2);
+    const sections = findSections(readRepositoryFile('docs/operations/monitoring.md'), 2);
     const health = sections.find(({ heading }) => heading === 'Health')?.text ?? '';
     const documented = [...health.matchAll(/^\| `([A-Z_]+)` \| [^|]+ \| [^|]+ \|$/gm)].map(([, code]) => code);
     assert.deepEqual(documented, [...HEALTH_CODES]);
   });
 });
 
-describe('docs/INVARIANTS.md', () => {
-  const sections = findSections(readRepositoryFile('docs/INVARIANTS.md'), 2).filter(({ heading }) =>
+describe('docs/internals/invariants.md', () => {
+  const sections = findSections(readRepositoryFile('docs/internals/invariants.md'), 2).filter(({ heading }) =>
     /^I\d+$/.test(heading),
   );
   const declaration =
@@ -73,11 +73,12 @@ describe('docs/INVARIANTS.md', () => {
   }
 });
 
-describe('docs/CONFIGURATION.md', () => {
-  const sections = findSections(readRepositoryFile('docs/CONFIGURATION.md'), 3);
+describe('docs/reference/configuration.md', () => {
+  const sections = findSections(readRepositoryFile('docs/reference/configuration.md'), 3);
 
   test('lists every option of startNode, in order, and no other', async () => {
-    const [, table = ''] = /## What startNode takes(.+?)\n## /s.exec(readRepositoryFile('docs/CONFIGURATION.md')) ?? [];
+    const [, table = ''] =
+      /## What startNode takes(.+?)\n## /s.exec(readRepositoryFile('docs/reference/configuration.md')) ?? [];
     const listed = [...table.matchAll(/^\| `(\w+)` \|/gm)].map(([, name]) => name);
     const wrong = { noSuchOption: 1, stateMachine: {} } as unknown as Parameters<typeof startNode>[0];
     // An option that does not exist is refused with a list of those that do.
@@ -101,10 +102,12 @@ describe('docs/CONFIGURATION.md', () => {
   }
 });
 
-describe('docs/PORTS.md', () => {
+describe('docs/guide/custom-adapters.md', () => {
   const root = fileURLToPath(new URL('../../', import.meta.url));
   const rows = [
-    ...readRepositoryFile('docs/PORTS.md').matchAll(/^\| (`[\w`, ]+`) \| \[[\w-]+\.ts\]\(\S+\) \| (.+) \|$/gm),
+    ...readRepositoryFile('docs/guide/custom-adapters.md').matchAll(
+      /^\| (`[\w`, ]+`) \| \[[\w-]+\.ts\]\(\S+\) \| (.+) \|$/gm,
+    ),
   ];
   const adaptersOf = new Map(
     rows.flatMap(([, ports = '', adapters = '']) => wordsIn(ports).map((port) => [port, wordsIn(adapters)] as const)),
@@ -129,8 +132,8 @@ function wordsIn(cell: string): readonly string[] {
   return [...cell.matchAll(/`(\w+)`/g)].flatMap(([, word]) => word ?? []);
 }
 
-describe('docs/GLOSSARY.md', () => {
-  const terms = [...readRepositoryFile('docs/GLOSSARY.md').matchAll(/^- \*\*([^*]+)\*\*: /gm)].flatMap(
+describe('docs/internals/glossary.md', () => {
+  const terms = [...readRepositoryFile('docs/internals/glossary.md').matchAll(/^- \*\*([^*]+)\*\*: /gm)].flatMap(
     ([, term]) => term ?? [],
   );
 

@@ -11,10 +11,10 @@ import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 
-const blocks = findCodeBlocks(readRepositoryFile('docs/STATE_MACHINES.md'));
+const blocks = findCodeBlocks(readRepositoryFile('docs/guide/state-machines.md'));
 const codeIn = (wanted: string) => blocks.flatMap(({ language, code }) => (language === wanted ? code : []));
 
-describe('docs/STATE_MACHINES.md', () => {
+describe('docs/guide/state-machines.md', () => {
   test('says what its first program prints', async () => {
     const [address = ''] = await freeAddresses(1);
     const program = codeIn('ts')[0]?.replaceAll('127.0.0.1:9000', address) ?? '';

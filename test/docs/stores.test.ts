@@ -9,9 +9,9 @@ import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 const FILES = ['log-lines.ts', 'own-log-store.ts', 'own-store-place.ts', 'own-log-store.test.ts'];
 
 const create = () => new OwnStorePlace();
-const page = readRepositoryFile('docs/STORES.md');
+const page = readRepositoryFile('docs/guide/custom-log-store.md');
 
-describe('docs/STORES.md', () => {
+describe('docs/guide/custom-log-store.md', () => {
   test('shows all of the store that is compiled and tested, in order', () => {
     const shown = findCodeBlocks(page).flatMap(({ language, code }) => (language === 'typescript' ? code : []));
     const source = FILES.map((name) => readRepositoryFile(`examples/own-store/${name}`));

@@ -9,10 +9,10 @@ import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const DEADLINE_MS = 60_000;
 
-const page = readRepositoryFile('docs/TESTING.md');
+const page = readRepositoryFile('docs/guide/testing.md');
 const run = promisify(execFile);
 
-describe('docs/TESTING.md', () => {
+describe('docs/guide/testing.md', () => {
   test('has a test of a cluster that passes', async () => {
     const code = findCodeBlocks(page).find((block) => block.code.includes('startTestCluster'))?.code ?? '';
     const { stdout } = await run(

@@ -73,7 +73,7 @@ describe('the packed package', { timeout: DEADLINE_MS }, () => {
       return targets.filter((target) => !existsSync(join(installed, target))).map((target) => `${path} -> ${target}`);
     });
     assert.deepEqual(broken, []);
-    assert.ok(existsSync(join(installed, 'docs/OPERATIONS.md')));
+    assert.ok(existsSync(join(installed, 'docs/operations/running.md')));
   });
 
   test('has a command line', () => {

@@ -1,4 +1,4 @@
-/** `npm run fuzz`: hostile bytes for everything that reads bytes. See docs/FUZZING.md. */
+/** `npm run fuzz`: hostile bytes for everything that reads bytes. See docs/internals/fuzzing.md. */
 import { runCommand } from '../shared/command.ts';
 import { tableLine } from '../shared/table.ts';
 import { HELP, parseArguments } from './fuzz-arguments.ts';

@@ -1,4 +1,4 @@
-/** `npm run mutants`: is every known bug caught, if somebody puts it back? See docs/MUTANTS.md. */
+/** `npm run mutants`: is every known bug caught, if somebody puts it back? See docs/internals/mutants.md. */
 import { availableParallelism } from 'node:os';
 import process from 'node:process';
 import { EXIT_CODES, runCommand } from '../shared/command.ts';

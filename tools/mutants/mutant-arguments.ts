@@ -3,7 +3,7 @@ import { flag, integer, readArguments, text } from '../shared/arguments.ts';
 import { UsageError } from '../shared/usage-error.ts';
 
 export const HELP: string = `Puts known bugs of consensus systems back into the library, one at a time and only in the processes that this command
-starts, and runs the simulator on each until it catches the bug. Fails when it misses one. See docs/MUTANTS.md.
+starts, and runs the simulator on each until it catches the bug. Fails when it misses one. See docs/internals/mutants.md.
 
   npm run mutants -- [options]
 

@@ -15,7 +15,7 @@ if (process.argv[2] === 'add') {
   for (const name of DOCUMENTS) {
     cpSync(join(ROOT, name), name, { recursive: true });
   }
-  for (const path of globSync(['*.md', 'docs/*.md'])) {
+  for (const path of globSync(['*.md', 'docs/**/*.md'])) {
     writeFileSync(path, withoutBrokenLinks(path, readFileSync(path, 'utf8')));
   }
 }

@@ -1,4 +1,4 @@
-/** Runs the simulator from the command line: see `--help` and docs/SIMULATOR.md. */
+/** Runs the simulator from the command line: see `--help` and docs/internals/simulator.md. */
 import { availableParallelism } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import process from 'node:process';

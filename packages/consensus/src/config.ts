@@ -3,7 +3,7 @@
 import { ConfigError, type ConfigProblem } from './base/errors.ts';
 import { type Check, flag, positiveInteger } from './base/field-checks.ts';
 
-/** Times are in ms, sizes in bytes. See docs/CONFIGURATION.md for how to tune each field. */
+/** Times are in ms, sizes in bytes. See docs/reference/configuration.md for how to tune each field. */
 export interface ConsensusConfig {
   /** The cluster's name. Stores and nodes with a different name are refused. Default `'zlayer'`. */
   readonly clusterName: string;

@@ -15,7 +15,7 @@ export type CallOutcome =
   | { readonly type: 'ok'; readonly output: ClientOutput }
   | { readonly type: 'failed' | 'unknown'; readonly code: string };
 
-/** Besides those with `retry: 'safe'`: the library says of them that nothing was applied. See docs/ERRORS.md. */
+/** Besides those with `retry: 'safe'`: the library says of them that nothing was applied. See docs/reference/errors.md. */
 export const NOT_APPLIED: ReadonlySet<string> = new Set(['FATAL', 'STOPPED', 'PAYLOAD_TOO_LARGE', 'PEER_REFUSED']);
 
 export interface CallOptions {

@@ -54,7 +54,7 @@ describe('the mutants', () => {
   });
 
   test('stand in their document, all of them and no others', () => {
-    const rows = readSource('docs/MUTANTS.md').match(/^\| `[\w-]+` \|/gm) ?? [];
+    const rows = readSource('docs/internals/mutants.md').match(/^\| `[\w-]+` \|/gm) ?? [];
     assert.deepEqual(
       rows.map((row) => row.slice(3, -3)),
       MUTANTS.map(({ name }) => name),

@@ -38,7 +38,7 @@ export const ERROR_CODES = {
   STOPPED: 'safe',
 } as const;
 
-/** The value to match on. docs/ERRORS.md explains each code and what to do. */
+/** The value to match on. docs/reference/errors.md explains each code and what to do. */
 export type ErrorCode = keyof typeof ERROR_CODES;
 /** May the same call be made again? See `ERROR_CODES`. */
 export type Retry = 'safe' | 'unsafe' | 'never';

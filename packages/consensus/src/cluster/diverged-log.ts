@@ -19,7 +19,7 @@ export function reportDivergedLog(
     `node ${by} leads and sent the entry ${received.term}:${received.index}, but on node ${nodeId} the entry ` +
     `${committed.term}:${committed.index} is committed there: storage has lost or replaced data. Node ${nodeId} may have ` +
     'the only copy of acknowledged writes, even if all other nodes agree. Keep its data directory, and see ' +
-    '"Diverged logs" in docs/OPERATIONS.md';
+    '"Diverged logs" in docs/operations/backup-and-recovery.md';
   health.state('LOG_DIVERGED', message);
   switches.forbidLeading('LOG_DIVERGED');
 }

@@ -1,7 +1,7 @@
 /** What must be true after every step, also in production. A violation stops the node for good. */
 import type { CoreState } from './state.ts';
 
-/** Each id is explained in docs/INVARIANTS.md. */
+/** Each id is explained in docs/internals/invariants.md. */
 export type InvariantId = 'I1' | 'I2' | 'I3' | 'I4' | 'I5' | 'I6' | 'I7' | 'I8' | 'I9' | 'I10';
 
 /** A bug, a broken disk or a broken peer made the state impossible. Nothing may be written or answered after it. */
@@ -35,7 +35,7 @@ export interface Watermark {
 }
 
 /**
- * Constant-time checks; see docs/INVARIANTS.md. They avoid `invariant`, because this runs several times per write, and
+ * Constant-time checks; see docs/internals/invariants.md. They avoid `invariant`, because this runs several times per write, and
  * its closures would be most of what a turn allocates.
  */
 export function checkState(state: CoreState, before: Watermark): void {

@@ -409,7 +409,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
   }
 
   /**
-   * Should this node get traffic? Each reason against it has a code and says what to do; docs/OPERATIONS.md lists them.
+   * Should this node get traffic? Each reason against it has a code and says what to do; docs/operations/monitoring.md lists them.
    * Costs next to nothing, never throws, and also answers when the node stopped.
    */
   health(): NodeHealth {

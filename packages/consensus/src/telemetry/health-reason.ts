@@ -1,6 +1,6 @@
 /** What can speak against sending requests to a node. */
 
-/** Every code, each explained in docs/OPERATIONS.md. */
+/** Every code, each explained in docs/operations/monitoring.md. */
 export const HEALTH_CODES = [
   'STOPPED',
   'FATAL',
@@ -23,7 +23,7 @@ export const HEALTH_CODES = [
   'CLOCK_SKEW',
 ] as const;
 
-/** docs/OPERATIONS.md says of each what to do. */
+/** docs/operations/monitoring.md says of each what to do. */
 export type HealthCode = (typeof HEALTH_CODES)[number];
 
 /**

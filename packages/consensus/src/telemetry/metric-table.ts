@@ -1,6 +1,6 @@
 /**
  * Every metric of a node, once: what it is called by OpenTelemetry, and where its value comes from. The names for
- * Prometheus follow by rule. docs/METRICS.md has the same table, with what to watch for.
+ * Prometheus follow by rule. docs/reference/metrics.md has the same table, with what to watch for.
  */
 
 import { spareVoters } from '../cluster/fault-tolerance.ts';

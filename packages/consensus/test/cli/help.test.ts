@@ -7,9 +7,9 @@ import { commandHelp, programHelp } from '../../src/cli/help.ts';
 import { COMMANDS } from '../../src/cli/run-cli.ts';
 import { runProgram } from './program.ts';
 
-const document = readRepositoryFile('docs/CLI.md');
+const document = readRepositoryFile('docs/reference/cli.md');
 
-describe('docs/CLI.md', () => {
+describe('docs/reference/cli.md', () => {
   test('has the help of the program and of every command, in order', () => {
     const shown = findCodeBlocks(document).filter(({ code }) => code.startsWith('Usage: '));
     assert.deepEqual(

@@ -1,4 +1,4 @@
-/** What calls try again by themselves is what docs/ERRORS.md promises, and never what may have been applied. */
+/** What calls try again by themselves is what docs/reference/errors.md promises, and never what may have been applied. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { findSections, readRepositoryFile } from '../../../../test/docs/markdown.ts';
@@ -15,7 +15,7 @@ import { heartbeat, ScriptedPeers } from '../support/scripted-peers.ts';
 
 const CODES = Object.keys(ERROR_CODES) as ErrorCode[];
 const sections = new Map(
-  findSections(readRepositoryFile('docs/ERRORS.md'), 2).map(({ heading, text }) => [heading, text]),
+  findSections(readRepositoryFile('docs/reference/errors.md'), 2).map(({ heading, text }) => [heading, text]),
 );
 
 /** Who tries again for the caller, in the words of the document. */

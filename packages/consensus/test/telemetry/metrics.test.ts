@@ -1,4 +1,4 @@
-/** What a node measures, as Prometheus and OpenTelemetry get it, and as docs/METRICS.md says. */
+/** What a node measures, as Prometheus and OpenTelemetry get it, and as docs/reference/metrics.md says. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
@@ -97,8 +97,8 @@ describe('metrics', () => {
     assert.equal((kept as DataPoint<HistogramValue> | undefined)?.value.count, 3, 'nothing came after it was stopped');
   });
 
-  test('docs/METRICS.md has a line for each, with its name, type, unit and label', async () => {
-    const text = await readFile(new URL('docs/METRICS.md', ROOT), 'utf8');
+  test('docs/reference/metrics.md has a line for each, with its name, type, unit and label', async () => {
+    const text = await readFile(new URL('docs/reference/metrics.md', ROOT), 'utf8');
     const documented = text.split('\n').filter((line) => /^\| `zlayer_\w+` \| \w+ \|/.test(line));
     const units: Readonly<Record<string, string>> = { s: 'seconds', By: 'bytes', '1': 'ratio', '': '0 or 1' };
     const expected = METRICS.map(({ unit, attribute = '', about, ...spec }) =>

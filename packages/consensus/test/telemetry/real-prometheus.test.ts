@@ -1,4 +1,4 @@
-/** A real Prometheus, configured as docs/METRICS.md says, looks at a cluster. */
+/** A real Prometheus, configured as docs/reference/metrics.md says, looks at a cluster. */
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -26,7 +26,9 @@ interface Answer {
 /** Resolves with a function that asks it, once it answers. */
 async function startPrometheus(t: TestContext, targets: readonly string[], token: string) {
   const folder = mkdtempSync(join(tmpdir(), 'prometheus-'));
-  const documented = findCodeBlocks(readRepositoryFile('docs/METRICS.md')).find(({ language }) => language === 'yaml');
+  const documented = findCodeBlocks(readRepositoryFile('docs/reference/metrics.md')).find(
+    ({ language }) => language === 'yaml',
+  );
   const config = (documented?.code ?? '')
     .replace('/etc/prometheus/orders-token', join(folder, 'token'))
     .replace(/targets: .*\]/, `targets: ${JSON.stringify(targets)} }]`);

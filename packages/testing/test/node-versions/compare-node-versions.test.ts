@@ -63,10 +63,10 @@ describe('compareNodeVersions', () => {
   });
 });
 
-test('the test in docs/TESTING.md fails on Node.js 22 as the page says', { timeout: 280_000 }, async (t) => {
+test('the test in docs/guide/testing.md fails on Node.js 22 as the page says', { timeout: 280_000 }, async (t) => {
   const folder = await mkdtemp(join(tmpdir(), 'zlayer-versions-'));
   t.after(() => rm(folder, { recursive: true }));
-  const [, page = ''] = readRepositoryFile('docs/TESTING.md').split('## On several versions');
+  const [, page = ''] = readRepositoryFile('docs/guide/testing.md').split('## On several versions');
   const [apply, install, program, output] = findCodeBlocks(page).map(({ code }) => code);
   assert.ok(apply !== undefined && install !== undefined && program !== undefined && output !== undefined);
   await writeFile(join(folder, 'package.json'), '{ "type": "module", "private": true }');

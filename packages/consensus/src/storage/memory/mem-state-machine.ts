@@ -38,7 +38,7 @@ export interface MemStateMachineOptions<State, Request, Response> {
   readonly initialState: () => State;
   /**
    * Applies a request to the state, in place. Synchronous and deterministic: it may use nothing but its arguments, or
-   * the nodes drift apart; docs/APPLY.md lists what differs between versions of Node.js. It may return a part of the
+   * the nodes drift apart; docs/guide/determinism.md lists what differs between versions of Node.js. It may return a part of the
    * state: callers get a copy. When it throws, the caller gets an `ApplyFailedError`, and what it changed before that
    * stays: throw first, change later.
    */
@@ -62,7 +62,7 @@ export interface MemStateMachineOptions<State, Request, Response> {
   readonly isThrowFatal?: boolean;
   /**
    * Whether a query that changes the state fails, with a `TypeError` that names the path. The check slows down each access
-   * of a query to the state; docs/APPLY.md says what it covers. Default: `true` unless `NODE_ENV` is `production`.
+   * of a query to the state; docs/guide/determinism.md says what it covers. Default: `true` unless `NODE_ENV` is `production`.
    */
   readonly guardsQueries?: boolean | undefined;
   /**

@@ -51,7 +51,7 @@ export const FILE_LOG_STORE_DEFAULTS: Readonly<Pick<Required<FileLogStoreOptions
 
 /**
  * Keeps a node's log, hard state, positions and identity in one append-only stream. Concurrent writes share one device
- * write. The format is in `docs/LOG-FORMAT.md`.
+ * write. The format is in `docs/internals/log-format.md`.
  *
  * ```ts
  * const logStore = new FileLogStore({ directory: '/var/lib/app/log' });

@@ -29,7 +29,7 @@ async function appWithWs(raft: RaftService, isAttachedBefore: boolean): Promise<
   return { addr: await listen(server), close: async () => await closeServer(server) };
 }
 
-/** As the recipe of docs/HTTP.md mounts the service. */
+/** As the recipe of docs/operations/networking.md mounts the service. */
 async function appWithFastify(raft: RaftService): Promise<App> {
   const app = fastify();
   await app.register(websocket);
