@@ -42,7 +42,7 @@ export {
   UnreachableError,
 } from './base/errors.ts';
 export type { Session, SessionCallOptions, SessionOptions } from './client/session.ts';
-export type { FoundingOptions } from './cluster/auto-bootstrap.ts';
+export type { BootstrapIfNeededOptions } from './cluster/auto-bootstrap.ts';
 export type { AutopilotOptions } from './cluster/autopilot.ts';
 export { startAutopilot } from './cluster/autopilot.ts';
 export type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from './cluster/members.ts';

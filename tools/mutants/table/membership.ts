@@ -147,7 +147,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §4.2.1',
     patches: [
       {
-        file: 'packages/consensus/src/cluster/learner-catch-up.ts',
+        file: 'packages/consensus/src/cluster/members.ts',
         search: 'if (status.matchIndex < targetIndex)',
         replace: 'if (status.matchIndex < targetIndex) return true;\n    if (status.matchIndex < targetIndex)',
       },
@@ -201,7 +201,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     origin: 'this library, in clusters formed by `initialize`; the survey drmingdrmer/raft-rejoin-bug has others',
     patches: [
       {
-        file: 'packages/consensus/src/cluster/check-envelope.ts',
+        file: 'packages/consensus/src/cluster/identity.ts',
         search: 'if (envelope.toInstanceId !== instanceId)',
         replace: "if (envelope.toInstanceId === '')",
       },
@@ -233,12 +233,12 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     origin: 'this library, while a first node formed its cluster without asking anybody',
     patches: [
       {
-        file: 'packages/consensus/src/cluster/bootstrap-decision.ts',
+        file: 'packages/consensus/src/cluster/auto-bootstrap.ts',
         search: "'failure' in answer ? answer.failure : problemOf",
         replace: "'failure' in answer ? null : problemOf",
       },
       {
-        file: 'packages/consensus/src/cluster/bootstrap-decision.ts',
+        file: 'packages/consensus/src/cluster/auto-bootstrap.ts',
         search: 'return unreached.length === 0 ? null :',
         replace: 'return unreached.length >= 0 ? null :',
       },

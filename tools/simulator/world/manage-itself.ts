@@ -1,7 +1,7 @@
 /** What the program of a node does whose cluster looks after its members by itself. */
 import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import { type AutopilotOptions, startAutopilot } from '../../../packages/consensus/src/cluster/autopilot.ts';
-import { type ClusterDoor, joinCluster } from '../../../packages/consensus/src/cluster/join-cluster.ts';
+import { type JoinClient, joinCluster } from '../../../packages/consensus/src/cluster/join-cluster.ts';
 import { callNode } from './call-node.ts';
 import type { SimCluster } from './sim-cluster.ts';
 import type { KvNode, SimNode } from './sim-node.ts';
@@ -25,7 +25,7 @@ export async function manageItself({ cluster, node, kvNode, autopilot }: Managed
 }
 
 /** Whoever leads, as a client finds it. */
-function doorOf(cluster: SimCluster): ClusterDoor {
+function doorOf(cluster: SimCluster): JoinClient {
   const atLeader = async <T>(call: (leader: KvNode) => Promise<T>): Promise<T> => {
     const leader = cluster.leader();
     const answer = leader === null ? null : await callNode(leader, call);

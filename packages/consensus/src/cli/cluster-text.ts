@@ -9,14 +9,14 @@ export function statusText(status: ClusterStatus): string {
   return [`${clusterName}: ${leads}, term ${term}${spareText(status)}`, ...reasons, '', membersText(status)].join('\n');
 }
 
-function spareText({ spareVoters }: ClusterStatus): string {
-  if (spareVoters === null) {
+function spareText({ faultTolerance }: ClusterStatus): string {
+  if (faultTolerance === null) {
     return '';
   }
-  if (spareVoters < 0) {
+  if (faultTolerance < 0) {
     return '; NO QUORUM, writes wait';
   }
-  return spareVoters === 0 ? '; NO further voter may fail' : `; ${countOf(spareVoters, 'more voter')} may fail`;
+  return faultTolerance === 0 ? '; NO further voter may fail' : `; ${countOf(faultTolerance, 'more voter')} may fail`;
 }
 
 export function membersText({ members, leader }: ClusterStatus): string {

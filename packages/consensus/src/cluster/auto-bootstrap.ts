@@ -1,21 +1,119 @@
 /** One call that forms a cluster, the same on every node and at every start, in any order. */
-
 import { CALL_OPTIONS, CallBudget } from '../base/call-options.ts';
 import { ConfigError, ConsensusError, TimeoutError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
-import type { JsonValue } from '../core/membership/membership.ts';
+import type { NodeId } from '../core/ids.ts';
+import type { BasicNode, JsonValue } from '../core/membership/membership.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import type { RuntimeParts } from '../engine/runtime-parts.ts';
-import type { Introduction } from '../ports/network.ts';
+import type { Founding, Introduction } from '../ports/network.ts';
 import { news } from '../rpc/retry.ts';
-import { type Greeting, ownPeer, shakeHands } from './admission-check.ts';
-import { judgeFounding, type PeerAnswer } from './bootstrap-decision.ts';
-import { formCluster, isInitialized, lostStoreError } from './initialize.ts';
-import { checkedMetadata } from './metadata.ts';
-import { addressProblem } from './node-info.ts';
+import { formCluster, isInitialized, lostStoreError } from './bootstrap.ts';
+import { type Greeting, handshake, ownPeer } from './handshake.ts';
+import { addressProblem, checkedMetadata } from './node-info.ts';
+
+/** May this node form the cluster now? Decided from what its peers answered, never from its own disk alone. */
+
+/** What came of asking at one address: an introduction, or why there is none. */
+export type PeerAnswer =
+  | { readonly addr: string; readonly introduction: Introduction }
+  | { readonly addr: string; readonly failure: string };
+
+/** The node that asks. */
+export interface Founder extends Introduction {
+  readonly addr: string;
+  readonly founding: Founding;
+}
+
+export type BootstrapDecision =
+  /** All agree: this node forms the cluster with these voters. */
+  | { readonly type: 'form'; readonly members: ReadonlyMap<NodeId, BasicNode> }
+  /** For what it waits, a phrase each. */
+  | { readonly type: 'wait'; readonly reasons: readonly string[] }
+  /** A cluster knows this node with another store, and nobody contradicts. */
+  | { readonly type: 'lost-store'; readonly instanceId: string; readonly clusterId: string };
+
+/**
+ * The lowest id forms, when all first voters have answered, were given the same list, reach each other, and know no
+ * cluster. As all of them are voters of the first membership, and a store joins one cluster only, two clusters could not
+ * both find a majority, whatever is lost or repeated on the way.
+ */
+export function decideBootstrap(own: Founder, answers: readonly PeerAnswer[]): BootstrapDecision {
+  const lost = findLostStore(own, answers);
+  if (lost !== null) {
+    return lost;
+  }
+  const reasons: string[] = [];
+  const members = new Map<NodeId, BasicNode>([[own.nodeId, nodeOf(own, own.addr)]]);
+  for (const answer of answers) {
+    const problem = 'failure' in answer ? answer.failure : problemOf(own, answer.introduction, answer.addr);
+    if (problem !== null) {
+      reasons.push(problem);
+    }
+    if (!('introduction' in answer)) {
+      continue;
+    }
+    const { addr, introduction } = answer;
+    const other = members.get(introduction.nodeId);
+    if (other !== undefined) {
+      reasons.push(
+        `node ${introduction.nodeId} answers at ${other.addr} and at ${addr}: each node needs its own id and address`,
+      );
+    }
+    members.set(introduction.nodeId, nodeOf(introduction, addr));
+  }
+  if (reasons.length > 0) {
+    return { type: 'wait', reasons };
+  }
+  const founder = Math.min(...members.keys());
+  if (founder === own.nodeId) {
+    return { type: 'form', members };
+  }
+  return { type: 'wait', reasons: [`node ${founder} at ${members.get(founder)?.addr} is about to form the cluster`] };
+}
+
+/** A peer that is behind may still know the store that was here before this node was removed and added as new. */
+function findLostStore(own: Founder, answers: readonly PeerAnswer[]): BootstrapDecision | null {
+  const known = answers.flatMap((answer) => ('introduction' in answer ? [answer.introduction] : []));
+  const ofClusters = known.filter(({ members }) => members.size > 0);
+  const [first] = ofClusters;
+  const instanceId = first?.members.get(own.nodeId);
+  if (first?.clusterId == null || instanceId === undefined) {
+    return null;
+  }
+  const isLost = ofClusters.every(({ members }) => (members.get(own.nodeId) ?? own.instanceId) !== own.instanceId);
+  return isLost ? { type: 'lost-store', instanceId, clusterId: first.clusterId } : null;
+}
+
+function problemOf(own: Founder, peer: Introduction, addr: string): string | null {
+  const who = `node ${peer.nodeId} at ${addr}`;
+  if (peer.clusterName !== own.clusterName) {
+    return `${who} is of cluster name '${peer.clusterName}', this node of '${own.clusterName}': correct clusterName`;
+  }
+  if (peer.members.size > 0) {
+    return peer.members.has(own.nodeId)
+      ? `${who} is of a cluster with this node as member: its leader has not called yet`
+      : `${who} is of a cluster already: add this node there with addVoter(${own.nodeId}, '${own.addr}')`;
+  }
+  if (peer.clusterId !== null) {
+    return `${who} is joining cluster ${peer.clusterId}; if that is gone, start node ${peer.nodeId}, which holds nothing, with an empty store`;
+  }
+  if (peer.founding === null) {
+    return `${who} has not called bootstrapIfNeeded yet`;
+  }
+  if (peer.founding.peers.join() !== own.founding.peers.join()) {
+    return `${who} was given the peers ${peer.founding.peers.join(', ')}, this node ${own.founding.peers.join(', ')}: give all the same`;
+  }
+  const { unreached } = peer.founding;
+  return unreached.length === 0 ? null : `${who} has not reached ${unreached.join(', ')} yet`;
+}
+
+function nodeOf({ instanceId, founding }: Introduction, addr: string): BasicNode {
+  return Object.freeze({ addr, instanceId, metadata: founding?.metadata ?? null });
+}
 
 /** What the first voters must agree on, and how long to wait for them. */
-export interface FoundingOptions {
+export interface BootstrapIfNeededOptions {
   /**
    * The addresses of all first voters, this node's among them, in any order: the same list on all of them. Once there
    * is a cluster, it only says whom to ask: keep it up to date with the members. Of a list with this node alone nobody
@@ -30,7 +128,7 @@ export interface FoundingOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-const OPTIONS: OptionNames<FoundingOptions> = { ...CALL_OPTIONS, peers: true, metadata: true };
+const OPTIONS: OptionNames<BootstrapIfNeededOptions> = { ...CALL_OPTIONS, peers: true, metadata: true };
 
 const A_LEADER: readonly string[] = Object.freeze(['a leader of the cluster that this node belongs to']);
 
@@ -39,7 +137,7 @@ const A_LEADER: readonly string[] = Object.freeze(['a leader of the cluster that
  * member already.
  * @internal
  */
-export async function found(runtime: Runtime, options: FoundingOptions): Promise<boolean> {
+export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapIfNeededOptions): Promise<boolean> {
   const { address, clock, config } = runtime.host;
   const peers = checkPeers(options.peers, runtime.host);
   const budget = new CallBudget(clock, options, Number.MAX_SAFE_INTEGER, OPTIONS);
@@ -94,7 +192,7 @@ async function tryToForm(
   const unreached = answers.filter((answer) => 'failure' in answer).map(({ addr }) => addr);
   runtime.host.identity.founding = { ...founding, unreached };
   const own = { ...runtime.loops.inbound.introduce(), addr: runtime.host.address, founding };
-  const verdict = judgeFounding(own, answers);
+  const verdict = decideBootstrap(own, answers);
   if (verdict.type === 'lost-store') {
     runtime.host.identity.noteEarlierStore(verdict);
     throw lostStoreError(runtime, verdict);
@@ -134,7 +232,7 @@ function isKnown({ nodeId, instanceId }: Introduction, answers: readonly PeerAns
 
 async function ask(runtime: Runtime, addr: string, greeting: Greeting): Promise<PeerAnswer> {
   try {
-    return { addr, introduction: await shakeHands(runtime, addr, greeting) };
+    return { addr, introduction: await handshake(runtime, addr, greeting) };
   } catch (error) {
     runtime.assertRunning();
     greeting.budget.signal?.throwIfAborted();

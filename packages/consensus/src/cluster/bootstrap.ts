@@ -1,11 +1,98 @@
 /** Forms a cluster of this node alone. */
-
 import type { CallBudget } from '../base/call-options.ts';
-import { AlreadyInitializedError, TimeoutError } from '../base/errors.ts';
+import { AlreadyInitializedError, IdentityError, TimeoutError } from '../base/errors.ts';
+import type { NodeId } from '../core/ids.ts';
+import type { BasicNode, StoredMembership } from '../core/membership/membership.ts';
+import { refusalError } from '../engine/rejection-error.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import { Wait } from '../node/wait.ts';
-import { initialize, isMadeHere } from './initialize.ts';
+import type { LocalIdentity } from '../ports/network.ts';
+import type { EarlierStore } from './identity.ts';
+import { resolveNodes } from './members.ts';
 import type { NodeInfo } from './node-info.ts';
+
+/** The first step of a cluster: its identity, and its first membership. */
+
+/** Between the instance id of the store in which a cluster id was made and its random part. */
+const SEPARATOR = '/';
+
+/**
+ * Does this node belong to a cluster? A cluster id without anything else is one that it adopted from its leader; but
+ * one that was made in this very store stems from an `initialize` that a crash cut short, and which may be repeated.
+ */
+export function isInitialized(runtime: Runtime): boolean {
+  if (runtime.status.last.index > 0) {
+    return true;
+  }
+  return runtime.host.identity.local.clusterId !== null && !isClusterIdLocal(runtime.host.identity.local);
+}
+
+/** Was the id of the cluster made in this very store? */
+export function isClusterIdLocal({ clusterId, instanceId }: LocalIdentity): boolean {
+  return clusterId?.startsWith(instanceId + SEPARATOR) === true;
+}
+
+/**
+ * Forms a cluster. Everything is checked before the cluster gets its id, and that is durable before the first entry is
+ * written: no node is ever part of a cluster that it could not name.
+ */
+export async function initialize(
+  runtime: Runtime,
+  nodes: ReadonlyMap<NodeId, NodeInfo>,
+  budget: CallBudget,
+): Promise<StoredMembership> {
+  const { nodeId } = runtime.host;
+  requireNew(runtime);
+  if (!nodes.has(nodeId)) {
+    throw notAmong(nodeId, [...nodes.keys()]);
+  }
+  return await formCluster(runtime, await resolveNodes(runtime, nodes, budget), budget);
+}
+
+/** With members whose stores are known. */
+export async function formCluster(
+  runtime: Runtime,
+  members: ReadonlyMap<NodeId, BasicNode>,
+  budget: CallBudget,
+): Promise<StoredMembership> {
+  budget.signal?.throwIfAborted();
+  // A cluster may have called this node meanwhile.
+  requireNew(runtime);
+  const { random } = runtime.host;
+  const { instanceId, clusterId } = runtime.host.identity.local;
+  if (clusterId === null) {
+    await runtime.host.identity.join(`${instanceId}${SEPARATOR}${random.uniqueId()}`);
+  }
+  runtime.assertRunning();
+  return await runtime.group.changes.initialize(members, budget.rest);
+}
+
+function requireNew(runtime: Runtime): void {
+  runtime.assertRunning();
+  if (isInitialized(runtime)) {
+    const { last, term } = runtime.status;
+    throw new AlreadyInitializedError(runtime.host.nodeId, last, term);
+  }
+  const { earlierStore } = runtime.host.identity;
+  if (earlierStore !== null) {
+    throw lostStoreError(runtime, earlierStore);
+  }
+}
+
+/** This node is new only because its data is gone: it must not form a second cluster beside its own. */
+export function lostStoreError(runtime: Runtime, earlier: EarlierStore): IdentityError {
+  const { nodeId, address } = runtime.host;
+  return new IdentityError(
+    `node ${nodeId} is a member of cluster ${earlier.clusterId} with store ${earlier.instanceId}, but runs with the new store ` +
+      `${runtime.host.identity.local.instanceId}: its data was lost or exchanged. Give it its own data back, or replace it: on the ` +
+      `leader of that cluster call removeMember(${nodeId}), then addVoter(${nodeId}, '${address}')`,
+  );
+}
+
+function notAmong(ownId: NodeId, ids: readonly NodeId[]): Error {
+  const membership = { configs: [ids], nodes: new Map(), retainRemoved: false };
+  return refusalError({ code: 'not-in-members', nodeId: ownId, membership }, ownId);
+}
 
 /** Resolves when the node leads. A call that finds an earlier one under way, or given up, goes on with it. */
 export async function bootstrap(runtime: Runtime, own: NodeInfo, budget: CallBudget): Promise<void> {
@@ -35,5 +122,5 @@ export async function bootstrap(runtime: Runtime, own: NodeInfo, budget: CallBud
 function isBeingFormed(runtime: Runtime): boolean {
   const { nodes } = runtime.status.membership.membership;
   const isAlone = nodes.size === 1 && nodes.has(runtime.host.nodeId);
-  return isAlone && isMadeHere(runtime.host.identity.local) && runtime.appliedLogId.term === 0;
+  return isAlone && isClusterIdLocal(runtime.host.identity.local) && runtime.appliedLogId.term === 0;
 }

@@ -12,7 +12,7 @@ import type { Switches } from '../engine/switches.ts';
 import type { PeerConnection, PeerResponse } from '../ports/network.ts';
 import type { Health } from '../telemetry/health.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
-import { canStop, takesPart } from './fault-tolerance.ts';
+import { canStop, takesPart } from './cluster-view.ts';
 
 export interface DrainsParts extends Pick<RuntimeParts, 'nodeId' | 'config' | 'clock' | 'timers'> {
   readonly group: Group;

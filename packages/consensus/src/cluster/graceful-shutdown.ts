@@ -1,18 +1,20 @@
 /** What a node does before it leaves: finish what it began, and hand over what others need. */
 
 import { CallBudget, NO_OPTIONS } from '../base/call-options.ts';
+import { ConsensusError, MembershipError } from '../base/errors.ts';
 import { voterIds } from '../core/membership/membership.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import { Wait } from '../node/wait.ts';
-import { isLiveLeader } from '../rpc/leadership.ts';
+import { isCoreLeader, isLiveLeader } from '../rpc/leadership.ts';
 import type { Proposer } from '../rpc/proposer.ts';
+import { news } from '../rpc/retry.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
 
 /**
  * Brings to an end what was begun, and hands leadership to another voter, so that nobody has to wait for an election.
  * Takes an election timeout at most; that it did not succeed is no reason to stay.
  */
-export async function depart(runtime: Runtime, proposer: Proposer): Promise<void> {
+export async function prepareShutdown(runtime: Runtime, proposer: Proposer): Promise<void> {
   const { clock, config, logger, nodeId } = runtime.host;
   const budget = new CallBudget(clock, NO_OPTIONS, config.electionTimeoutMaxMs);
   try {
@@ -51,4 +53,56 @@ async function transferred(runtime: Runtime, budget: CallBudget): Promise<void> 
 function hasSuccessor(runtime: Runtime): boolean {
   const { replication, membership, id } = runtime.metrics();
   return voterIds(membership.membership).some((voter) => voter !== id && replication?.get(voter)?.isReachable === true);
+}
+
+/** Makes a node one that the others can do without, before its process is stopped. */
+
+const WAITS_FOR = 'the others to do without this node: a majority of them must answer and have caught up';
+
+/** Resolves when the leader, another node by then, says that this one may be stopped. */
+export async function drain(runtime: Runtime, budget: CallBudget): Promise<void> {
+  const { drains } = runtime.loops.peers;
+  const { status, host } = runtime;
+  const { configs } = status.membership.membership;
+  if (configs.every((voters) => voters.length === 1 && voters[0] === host.nodeId)) {
+    const message = `node ${host.nodeId} is the only voter: writes stop when it does. Add others before, or shut it down`;
+    throw new MembershipError(message);
+  }
+  drains.announce();
+  try {
+    while (!drains.isSafe) {
+      if (isCoreLeader(runtime)) {
+        await transferForDrain(runtime, budget);
+      } else {
+        drains.begin();
+        await new Wait(runtime, budget.rest).metrics(() => drains.isSafe || isCoreLeader(runtime), WAITS_FOR);
+      }
+    }
+  } catch (error) {
+    // The yes may have come at the last moment.
+    if (!drains.isSafe) {
+      drains.cancel();
+      throw error;
+    }
+  }
+}
+
+/** Not before the others are well: whoever leads next must be able to go on without this node. */
+async function transferForDrain(runtime: Runtime, budget: CallBudget): Promise<void> {
+  const { drains } = runtime.loops.peers;
+  const { group } = runtime;
+  await new Wait(runtime, budget.rest).metrics(() => !isCoreLeader(runtime) || drains.successor() !== null, WAITS_FOR);
+  const successor = drains.successor();
+  if (successor === null) {
+    return;
+  }
+  try {
+    await group.changes.transfer(successor, budget.rest);
+  } catch (error) {
+    // It did not take over in time, or somebody else hands over: the next attempt sees how things are.
+    if (!ConsensusError.is(error) || !['TRANSFER', 'NOT_LEADER', 'BUSY'].includes(error.code)) {
+      throw error;
+    }
+    await news(runtime, { signal: budget.signal, ms: runtime.host.config.heartbeatIntervalMs, hasNews: () => false });
+  }
 }

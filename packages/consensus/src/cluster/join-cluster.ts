@@ -7,7 +7,7 @@ import { news } from '../rpc/retry.ts';
 import type { AddLearnerOptions } from './members.ts';
 
 /** The cluster, as a node sees it that is no member yet: a `ConsensusClient`. */
-export interface ClusterDoor {
+export interface JoinClient {
   status(): Promise<{ readonly members: readonly { readonly id: NodeId; readonly contactAgeMs: number | null }[] }>;
   addLearner(nodeId: NodeId, address: string, options: AddLearnerOptions): Promise<void>;
   removeMember(nodeId: NodeId): Promise<void>;
@@ -31,7 +31,7 @@ export interface JoinOptions extends Pick<AddLearnerOptions, 'metadata' | 'signa
  */
 export async function joinCluster(
   runtime: Runtime,
-  door: ClusterDoor,
+  door: JoinClient,
   { metadata, signal, formerSelfSilentMs = FORMER_SELF_SILENT_MS }: JoinOptions = {},
 ): Promise<void> {
   const { nodeId, address, config, logger } = runtime.host;
@@ -71,7 +71,7 @@ function isMember({ status, host }: Runtime): boolean {
 }
 
 /** Has the cluster remove what this node was before it lost its data, if that is what stands in the way. Says why to wait. */
-async function letGo(runtime: Runtime, door: ClusterDoor, error: unknown, silentMs: number): Promise<string> {
+async function letGo(runtime: Runtime, door: JoinClient, error: unknown, silentMs: number): Promise<string> {
   const message = error instanceof Error ? error.message : String(error);
   if (!ConsensusError.is(error) || error.code !== 'PEER_REFUSED' || (error as PeerRefusedError).reason !== 'instance') {
     return message;

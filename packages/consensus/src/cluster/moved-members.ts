@@ -8,7 +8,6 @@
  *
  * An answer may also show that this node is no member any more, or that there is a second cluster.
  */
-
 import { deadlineSignal } from '../base/deadline-signal.ts';
 import { PeerRefusedError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
@@ -20,7 +19,40 @@ import type { RuntimeParts } from '../engine/runtime-parts.ts';
 import type { Introduction, LocalIdentity, Peer } from '../ports/network.ts';
 import type { Events } from '../telemetry/events.ts';
 import type { Health } from '../telemetry/health.ts';
-import { removal, secondCluster } from './other-clusters.ts';
+
+/** What a node learns about its own cluster from how another one introduces itself. */
+
+/**
+ * Restoring one backup on several nodes, or recovering several survivors, makes as many clusters. Each of them looks well,
+ * and takes writes that the others lack. `null` when there is no such thing here.
+ */
+export function secondCluster(own: LocalIdentity, found: Introduction, address: string): string | null {
+  const { clusterId, clusterName } = own;
+  const isOther = found.clusterId !== null && found.members.size > 0 && found.clusterId !== clusterId;
+  if (clusterId === null || !isOther || found.clusterName !== clusterName) {
+    return null;
+  }
+  return (
+    `there are two clusters '${clusterName}': node ${found.nodeId} at ${address} is of ${found.clusterId}, node ` +
+    `${own.nodeId} of ${clusterId}, and what one takes the other lacks. Decide which one is to stay, stop the nodes of the ` +
+    'other, remove their data, and add them as new'
+  );
+}
+
+/** Nobody tells a node that was removed while it was down. `null` when it is a member there, too. */
+export function removal(own: LocalIdentity, found: Introduction, address: string): string | null {
+  const { nodeId, instanceId, clusterId } = own;
+  const isSame = clusterId !== null && found.clusterId === clusterId && found.members.size > 0;
+  if (!isSame || found.members.get(nodeId) === instanceId) {
+    return null;
+  }
+  const members = [...found.members.keys()].join(', ');
+  const what = found.members.has(nodeId) ? `has node ${nodeId} with another store` : `has the members ${members}`;
+  return (
+    `the cluster ${what}, as node ${found.nodeId} at ${address} says: if this one was removed, stop its process, or add ` +
+    'it again on the leader'
+  );
+}
 
 type Ports = 'nodeId' | 'address' | 'clock' | 'timers' | 'network' | 'config' | 'logger';
 

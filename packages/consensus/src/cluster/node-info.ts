@@ -1,13 +1,59 @@
 /** Members as users write them. */
-
-import { checkNodeId } from '../base/arguments.ts';
+import { checkNodeId, checkNodeIds, checkObject } from '../base/arguments.ts';
 import { describeValue } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import { frozen } from '../core/frozen.ts';
 import type { NodeId } from '../core/ids.ts';
+import type { MembershipChange } from '../core/membership/change.ts';
 import type { BasicNode, JsonValue } from '../core/membership/membership.ts';
 import type { Network } from '../ports/network.ts';
-import { checkedMetadata } from './metadata.ts';
+
+/** What an application says of a node: it becomes part of the log, and must come back from there as it went in. */
+
+/** It is in every snapshot, and in every entry that changes a member. */
+const METADATA_LENGTH_MAX = 64 * 1024;
+
+/**
+ * A copy, made of the text that is stored.
+ * @throws TypeError naming the place of what is no JSON, RangeError when it is longer than 64 KiB
+ */
+export function checkedMetadata(metadata: JsonValue): JsonValue {
+  checkJson(metadata, 'metadata', []);
+  const text = JSON.stringify(metadata);
+  if (text.length > METADATA_LENGTH_MAX) {
+    throw new RangeError(`metadata has ${text.length} characters as JSON, more than ${METADATA_LENGTH_MAX}`);
+  }
+  return JSON.parse(text);
+}
+
+function checkJson(value: unknown, place: string, above: readonly unknown[]): void {
+  if (value === null || typeof value === 'string' || typeof value === 'boolean' || Number.isFinite(value)) {
+    return;
+  }
+  if (above.includes(value)) {
+    throw new TypeError(`${place} contains itself: it is no JSON value`);
+  }
+  if (Array.isArray(value)) {
+    // Not `forEach`, which passes over holes.
+    for (const [position, item] of value.entries()) {
+      checkJson(item, `${place}[${position}]`, [...above, value]);
+    }
+  } else if (isPlainObject(value)) {
+    for (const [name, item] of Object.entries(value)) {
+      checkJson(item, `${place}.${name}`, [...above, value]);
+    }
+  } else {
+    throw new TypeError(`${place} is ${describeValue(value)}, which is no JSON value`);
+  }
+}
+
+function isPlainObject(value: unknown): value is object {
+  if (typeof value !== 'object' || value === null) {
+    return false;
+  }
+  const prototype: unknown = Object.getPrototypeOf(value);
+  return prototype === null || Object.getPrototypeOf(prototype) === null;
+}
 
 /** Where a member lives. Its store is not for the user to name: the node itself is asked. */
 export interface NodeInfo {
@@ -62,4 +108,48 @@ export function checkNodeInfos(nodes: ReadonlyMap<NodeId, NodeInfo>): void {
 export function checkNodeInfo(info: NodeInfo): void {
   checkOptionNames('a node', info, INFO_NAMES);
   checkedMetadata(info.metadata ?? null);
+}
+
+/** Is this a change of the membership at all? Whether it is possible is for the leader to say. */
+
+/** What each change says besides its type. */
+const PARTS: { readonly [Type in MembershipChange['type']]: 'ids' | 'nodes' | 'changes' } = {
+  'add-voter-ids': 'ids',
+  'add-voters': 'nodes',
+  'remove-voters': 'ids',
+  'replace-all-voters': 'ids',
+  'add-nodes': 'nodes',
+  'set-nodes': 'nodes',
+  'remove-nodes': 'ids',
+  'replace-all-nodes': 'nodes',
+  batch: 'changes',
+};
+
+/** @throws TypeError, RangeError */
+export function checkChange(change: MembershipChange<NodeInfo>): void {
+  checkObject('a change of the membership', change);
+  const { type } = change;
+  if (!Object.hasOwn(PARTS, type)) {
+    const types = Object.keys(PARTS).join(', ');
+    throw new TypeError(
+      `the type of a change is one of ${types}, not ${describeValue(type)}; to name all voters, give their ids as an array`,
+    );
+  }
+  checkOptionNames(`the change '${type}'`, change as object, { type: true, [PARTS[type]]: true });
+  if ('ids' in change) {
+    checkNodeIds(change.ids);
+  } else if ('nodes' in change) {
+    checkNodeInfos(change.nodes);
+  } else {
+    checkChanges(change.changes);
+  }
+}
+
+function checkChanges(changes: readonly MembershipChange<NodeInfo>[]): void {
+  if (!Array.isArray(changes)) {
+    throw new TypeError(`changes are given as an array, not as ${describeValue(changes)}`);
+  }
+  for (const part of changes) {
+    checkChange(part);
+  }
 }

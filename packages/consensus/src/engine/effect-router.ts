@@ -1,8 +1,7 @@
 /** Brings what a group wants done to the loop that does it. */
 
 import type { Applier } from '../apply/applier.ts';
-import { reportDivergedLog } from '../cluster/diverged-log.ts';
-import { RefusedClaims } from '../cluster/rejected-claims.ts';
+import { RejectedClaims, reportDivergedLog } from '../cluster/health-checks.ts';
 import type { Effect } from '../core/effect.ts';
 import { assertNever } from '../core/invariants.ts';
 import type { Snapshots } from '../snapshot/snapshots.ts';
@@ -20,11 +19,11 @@ export interface EffectRouterParts extends Host {
 
 export class EffectRouter {
   readonly #parts: EffectRouterParts;
-  readonly #refusedClaims: RefusedClaims;
+  readonly #refusedClaims: RejectedClaims;
 
   constructor(parts: EffectRouterParts) {
     this.#parts = parts;
-    this.#refusedClaims = new RefusedClaims(parts);
+    this.#refusedClaims = new RejectedClaims(parts);
   }
 
   execute(effect: HostEffect): void {

@@ -13,8 +13,8 @@
 
 import type { Applier } from '../apply/applier.ts';
 import { applyLoop } from '../apply/apply-loop.ts';
-import { watchLoop } from '../cluster/watch-loop.ts';
 import type { Watchdog } from '../cluster/watchdog.ts';
+import { createWatchdog } from '../cluster/watchdog.ts';
 import type { InboundHandler } from '../ports/network.ts';
 import { Inbound } from '../rpc/inbound.ts';
 import { routeRequest } from '../rpc/request-router.ts';
@@ -46,7 +46,7 @@ export function makeLoops(host: Host, found: FoundSnapshot): Loops {
   const disk = new DiskLoop(host, peers, snapshots.receiver);
   const parts = { ...host, peers, applier, snapshots, disk };
   const inbound = new Inbound({ ...parts, request: (...asked) => routeRequest(parts, ...asked) });
-  const watchdog = watchLoop(host, peers, disk, snapshots.builder);
+  const watchdog = createWatchdog(host, peers, disk, snapshots.builder);
   const router = new EffectRouter(parts);
   const ticker = new Ticker(host.clock, host.timers, () => group.post({ type: 'tick' }));
   const turns = new Turns({

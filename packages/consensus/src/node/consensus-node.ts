@@ -10,11 +10,10 @@ import type { OptionNames } from '../base/option-names.ts';
 import { openSession } from '../client/node-session.ts';
 import type { Session, SessionOptions } from '../client/session.ts';
 import { acceptLogLoss } from '../cluster/accept-risk.ts';
-import { type FoundingOptions, found } from '../cluster/auto-bootstrap.ts';
+import { type BootstrapIfNeededOptions, bootstrapIfNeeded } from '../cluster/auto-bootstrap.ts';
 import { bootstrap } from '../cluster/bootstrap.ts';
-import { drain } from '../cluster/drain.ts';
-import { canStop } from '../cluster/fault-tolerance.ts';
-import { depart } from '../cluster/graceful-shutdown.ts';
+import { canStop } from '../cluster/cluster-view.ts';
+import { drain, prepareShutdown } from '../cluster/graceful-shutdown.ts';
 import type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from '../cluster/members.ts';
 import { checkNodeInfo } from '../cluster/node-info.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
@@ -288,9 +287,9 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * @throws IdentityError when the cluster knows this node, but with another store: its data was lost
    * @throws TimeoutError saying what it waits for, if `timeoutMs` is given
    */
-  async bootstrapIfNeeded(options: FoundingOptions): Promise<boolean> {
+  async bootstrapIfNeeded(options: BootstrapIfNeededOptions): Promise<boolean> {
     this.#assertOpen();
-    return await found(this.#runtime, options ?? {});
+    return await bootstrapIfNeeded(this.#runtime, options ?? {});
   }
 
   /** Is this node part of a cluster? */
@@ -442,7 +441,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
 
   async #close(): Promise<void> {
     try {
-      await depart(this.#runtime, this.#proposer);
+      await prepareShutdown(this.#runtime, this.#proposer);
     } finally {
       await this.raft.shutdown();
     }

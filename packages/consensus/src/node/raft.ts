@@ -4,12 +4,9 @@ import { checkFunction } from '../base/arguments.ts';
 import { CallBudget, type CallOptions, NO_OPTIONS, pendingOptions } from '../base/call-options.ts';
 import { LeaseExpiredError } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
-import { checkChange } from '../cluster/change-check.ts';
-import { initialize, isInitialized } from '../cluster/initialize.ts';
-import { type AddLearnerOptions, Members } from '../cluster/members.ts';
-import { nameStores } from '../cluster/named-nodes.ts';
-import { checkNodeInfo, checkNodeInfos, type NodeInfo } from '../cluster/node-info.ts';
-import { reportSpareVoters } from '../cluster/report-fault-tolerance.ts';
+import { initialize, isInitialized } from '../cluster/bootstrap.ts';
+import { type AddLearnerOptions, Members, resolveInstanceIds, warnIfNoFaultTolerance } from '../cluster/members.ts';
+import { checkChange, checkNodeInfo, checkNodeInfos, type NodeInfo } from '../cluster/node-info.ts';
 import type { ConsensusConfig } from '../config.ts';
 import { frozen } from '../core/frozen.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
@@ -237,9 +234,9 @@ export class Raft<Request, Response> {
     const wanted = isIds(change) ? ({ type: 'replace-all-voters', ids: change } as const) : change;
     checkChange(wanted);
     assertInCluster(this.#runtime.group);
-    const named = await nameStores(this.#runtime, wanted, budget);
+    const named = await resolveInstanceIds(this.#runtime, wanted, budget);
     const stored = await this.#runtime.group.changes.changeMembership(named, options, budget.rest);
-    reportSpareVoters(this.#runtime);
+    warnIfNoFaultTolerance(this.#runtime);
     return stored;
   }
 

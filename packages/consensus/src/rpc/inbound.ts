@@ -1,8 +1,8 @@
 /** What a node offers to its peers, and to clients, through the network adapters. */
 
 import { PeerRefusedError, ProtocolError } from '../base/errors.ts';
-import { callBack } from '../cluster/call-back.ts';
-import { checkEnvelope, isForEarlierStore } from '../cluster/check-envelope.ts';
+import { callBack } from '../cluster/handshake.ts';
+import { checkEnvelope, isForEarlierStore } from '../cluster/identity.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
 import type { Message } from '../core/message.ts';

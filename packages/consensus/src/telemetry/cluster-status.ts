@@ -1,7 +1,7 @@
 /** A cluster as one of its nodes sees it, ready for JSON. */
 
 import { BUCKET_ENDS_MS } from '../base/histogram.ts';
-import { canStop, spareVoters } from '../cluster/fault-tolerance.ts';
+import { canStop, faultTolerance } from '../cluster/cluster-view.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
@@ -57,7 +57,7 @@ export interface ClusterStatus {
   readonly snapshotIndex: number;
   readonly health: NodeHealth;
   /** How many more voters may fail; `null` on a node that does not lead. */
-  readonly spareVoters: number | null;
+  readonly faultTolerance: number | null;
   readonly members: readonly MemberStatus[];
   readonly durations: Durations;
 }
@@ -85,7 +85,7 @@ export function clusterStatus(raft: Raft<unknown, unknown>): ClusterStatus {
     appliedIndex: metrics.lastApplied.index,
     snapshotIndex: metrics.snapshot.index,
     health: raft.health(),
-    spareVoters: spareVoters(metrics, config),
+    faultTolerance: faultTolerance(metrics, config),
     members: membersOf(metrics, config),
     durations: {
       bucketEndsMs: BUCKET_ENDS_MS,

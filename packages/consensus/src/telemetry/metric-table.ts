@@ -3,7 +3,7 @@
  * Prometheus follow by rule. docs/reference/metrics.md has the same table, with what to watch for.
  */
 
-import { spareVoters } from '../cluster/fault-tolerance.ts';
+import { faultTolerance } from '../cluster/cluster-view.ts';
 import type { ConsensusConfig } from '../config.ts';
 import { HEALTH_CODES, type NodeHealth } from './health-reason.ts';
 import type { RaftMetrics } from './metrics.ts';
@@ -112,7 +112,7 @@ const GAUGES: readonly GaugeSpec[] = [
     type: 'gauge',
     unit: '{voter}',
     about: 'How many more voters may fail before writes stop. Told by the leader.',
-    read: ({ metrics, config }) => one(spareVoters(metrics, config)),
+    read: ({ metrics, config }) => one(faultTolerance(metrics, config)),
   },
   {
     name: 'quorum.contact.age',

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type PeerRefusal, PeerRefusedError, StoppedError } from '../../src/base/errors.ts';
-import { checkEnvelope } from '../../src/cluster/check-envelope.ts';
+import { checkEnvelope } from '../../src/cluster/identity.ts';
 import { EMPTY_MEMBERSHIP, type Membership } from '../../src/core/membership/membership.ts';
 import { type Envelope, type LocalIdentity, PROTOCOL_MAX, PROTOCOL_MIN } from '../../src/ports/network.ts';
 import { basicNode, drive } from '../support/fake-node.ts';

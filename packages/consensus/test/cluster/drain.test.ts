@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CallBudget } from '../../src/base/call-options.ts';
 import { MembershipError, TimeoutError } from '../../src/base/errors.ts';
-import { drain } from '../../src/cluster/drain.ts';
+import { drain } from '../../src/cluster/graceful-shutdown.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import { Raft } from '../../src/node/raft.ts';
 import { startCluster } from '../support/cluster.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { canStop, spareVoters } from '../../src/cluster/fault-tolerance.ts';
+import { canStop, faultTolerance } from '../../src/cluster/cluster-view.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import type { RaftMetrics, ReplicationStatus } from '../../src/telemetry/metrics.ts';
 import { basicNode } from '../support/fake-node.ts';
@@ -34,18 +34,18 @@ function leader(configs: readonly (readonly NodeId[])[], peers: Readonly<Record<
 
 test('spare are the voters that answer beyond a majority, in each set that decides', () => {
   const silent = { contactAgeMs: 1000 };
-  assert.equal(spareVoters(leader([[1, 2, 3]]), LIMITS), 1);
-  assert.equal(spareVoters(leader([[1, 2, 3]], { 2: silent }), LIMITS), 0);
-  assert.equal(spareVoters(leader([[1, 2, 3]], { 2: silent, 3: silent }), LIMITS), -1);
-  assert.equal(spareVoters(leader([[1, 2, 3, 4, 5]]), LIMITS), 2);
-  assert.equal(spareVoters(leader([[1, 2, 3], [1]]), LIMITS), 0);
-  assert.equal(spareVoters({ ...leader([[1, 2, 3]]), replication: null }, LIMITS), null);
+  assert.equal(faultTolerance(leader([[1, 2, 3]]), LIMITS), 1);
+  assert.equal(faultTolerance(leader([[1, 2, 3]], { 2: silent }), LIMITS), 0);
+  assert.equal(faultTolerance(leader([[1, 2, 3]], { 2: silent, 3: silent }), LIMITS), -1);
+  assert.equal(faultTolerance(leader([[1, 2, 3, 4, 5]]), LIMITS), 2);
+  assert.equal(faultTolerance(leader([[1, 2, 3], [1]]), LIMITS), 0);
+  assert.equal(faultTolerance({ ...leader([[1, 2, 3]]), replication: null }, LIMITS), null);
 });
 
 test('a voter that has lost entries answers, but neither is spare nor lets another one stop', () => {
   const picture = leader([[1, 2, 3]], { 2: { isRecovering: true } });
   assert.deepEqual(
-    [spareVoters(picture, LIMITS), canStop(picture, LIMITS, 3), canStop(picture, LIMITS, 2)],
+    [faultTolerance(picture, LIMITS), canStop(picture, LIMITS, 3), canStop(picture, LIMITS, 2)],
     [0, false, true],
   );
 });

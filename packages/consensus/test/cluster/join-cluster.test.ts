@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
-import { type ClusterDoor, joinCluster } from '../../src/cluster/join-cluster.ts';
+import { type JoinClient, joinCluster } from '../../src/cluster/join-cluster.ts';
 import { startNode } from '../../src/index.ts';
 import { type KvNode, SILENT, startCluster } from '../support/cluster.ts';
 
 /** What a client does through any node that it reaches. */
-function doorAt(node: KvNode): ClusterDoor {
+function doorAt(node: KvNode): JoinClient {
   return {
     status: async () => {
       const { replication, membership } = node.metrics();
@@ -35,7 +35,7 @@ test('a node that lost its data takes the place of what it was, once nobody hear
   const leader = cluster.node(1);
   const removed: number[] = [];
   const door = doorAt(leader);
-  const watched: ClusterDoor = {
+  const watched: JoinClient = {
     ...door,
     removeMember: async (id) => {
       removed.push(leader.metrics().replication?.get(id)?.contactAgeMs ?? 0);

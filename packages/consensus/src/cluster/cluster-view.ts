@@ -10,7 +10,7 @@ type Limits = Pick<ConsensusConfig, 'electionTimeoutMinMs' | 'maxInSnapshotLogTo
  * How many more of the voters that answer may fail before writes stop; negative when they have. `null` on a node that
  * doesn't lead: it does not know who answers.
  */
-export function spareVoters(picture: Picture, limits: Limits): number | null {
+export function faultTolerance(picture: Picture, limits: Limits): number | null {
   return spareAmong(picture, (id) => takesPart(picture, limits, id));
 }
 

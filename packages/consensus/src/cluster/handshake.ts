@@ -1,10 +1,10 @@
 /** Asks who answers at an address, before it becomes part of the cluster. */
-
 import type { CallBudget } from '../base/call-options.ts';
 import { deadlineSignal } from '../base/deadline-signal.ts';
 import { PeerRefusedError, UnreachableError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Runtime } from '../engine/runtime.ts';
+import type { RuntimeParts } from '../engine/runtime-parts.ts';
 import type { Introduction, LocalIdentity, Peer } from '../ports/network.ts';
 
 export interface Candidate {
@@ -20,14 +20,14 @@ export interface Candidate {
  * @throws PeerRefusedError for another node, a member of another cluster, or a store other than the one that is known;
  *   also when that node does not reach this one
  */
-export async function checkAdmission(
+export async function verifyCandidate(
   runtime: Runtime,
   candidate: Candidate,
   budget: CallBudget,
 ): Promise<LocalIdentity> {
   const { nodeId, address } = candidate;
   const own = runtime.host.identity.local;
-  const identity = await shakeHands(runtime, address, { budget });
+  const identity = await handshake(runtime, address, { budget });
   if (identity.nodeId !== nodeId) {
     const message = `node ${identity.nodeId} answers at ${address}, not node ${nodeId}: correct the id or the address`;
     throw new PeerRefusedError('node', message);
@@ -52,7 +52,7 @@ export async function checkAdmission(
     );
   }
   if (nodeId !== own.nodeId) {
-    await shakeHands(runtime, address, { budget, caller: ownPeer(runtime, candidate.from) });
+    await handshake(runtime, address, { budget, caller: ownPeer(runtime, candidate.from) });
   }
   return identity;
 }
@@ -86,7 +86,7 @@ export interface Greeting {
  * Asks whoever answers at an address who it is.
  * @throws UnreachableError when nobody answers, PeerRefusedError when that node does not reach the `caller`
  */
-export async function shakeHands(
+export async function handshake(
   runtime: Runtime,
   address: string,
   { budget, caller }: Greeting,
@@ -105,6 +105,47 @@ export async function shakeHands(
       throw new UnreachableError(address, `nobody answered within ${Math.ceil(limitMs)} ms`, error);
     }
     throw error;
+  } finally {
+    release();
+  }
+}
+
+/**
+ * A node that adds another one reaches it; whether the other way works too shows only when leadership moves. So it asks to
+ * be called back, under the address at which the cluster knows it.
+ */
+
+export type CallBackParts = Pick<RuntimeParts, 'nodeId' | 'network' | 'timers' | 'config'>;
+
+/** @throws PeerRefusedError when somebody else answers, or nobody */
+export async function callBack(parts: CallBackParts, caller: Peer, signal: AbortSignal): Promise<void> {
+  const found = await answerAt(parts, caller.addr, signal);
+  if (typeof found !== 'string' && found.instanceId === caller.instanceId) {
+    return;
+  }
+  const why = typeof found === 'string' ? found : `node ${found.nodeId} of cluster name '${found.clusterName}' answers`;
+  throw new PeerRefusedError(
+    'address',
+    `node ${parts.nodeId} can't reach node ${caller.nodeId} at ${caller.addr}: ${why}. Correct that address, or open the way`,
+  );
+}
+
+/** Returns the node that answers, or why nobody does. */
+async function answerAt(
+  { network, timers, config }: CallBackParts,
+  addr: string,
+  caller: AbortSignal,
+): Promise<LocalIdentity | string> {
+  // The caller waits for so long, and shall hear what came of it.
+  const timeoutMs = config.rpcTimeoutMs / 2;
+  const { signal, release } = deadlineSignal(timers, { signal: caller, timeoutMs });
+  try {
+    return await network.handshake(addr, { signal });
+  } catch (error) {
+    if (signal.aborted) {
+      return `nobody answered within ${timeoutMs} ms`;
+    }
+    return error instanceof Error ? error.message : String(error);
   } finally {
     release();
   }
