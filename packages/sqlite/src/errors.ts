@@ -30,6 +30,6 @@ export class ReplicaFileError extends Error {
 }
 
 /** Would a copy of another node's file help? */
-export function isDamage(error: unknown): error is ReplicaFileError {
+export function isCorruption(error: unknown): error is ReplicaFileError {
   return error instanceof ReplicaFileError && (error.code === 'DIVERGED' || error.code === 'FOREIGN_WRITE');
 }

@@ -1,14 +1,14 @@
 export type { AsyncTransaction, AsyncTransactionOptions } from './database/async-transaction.ts';
 export type { Database, TransactionOptions } from './database/database.ts';
 export type { Migrations } from './database/migrations.ts';
-export { readMigrations } from './database/read-migrations.ts';
+export { readMigrations } from './database/migrations.ts';
 export type { Changes, Transaction } from './database/transaction.ts';
 export type { Prepared, PrepareOptions, Row, View } from './database/view.ts';
 export type { ReplicaFileErrorCode } from './errors.ts';
 export { ReplicaFileError } from './errors.ts';
 export type { DatabaseOptions } from './open-database.ts';
 export { openDatabase } from './open-database.ts';
-export type { Applied } from './replica/replica.ts';
+export type { ApplyOutcome } from './replica/replica.ts';
 export type { Column, StatementResult } from './sql/connection.ts';
 export type { Sql, SqlValue } from './sql/sql.ts';
 export { sql } from './sql/sql.ts';

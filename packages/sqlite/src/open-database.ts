@@ -3,8 +3,7 @@ import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { type CommonNodeOptions, ConsensusError, consoleLogger, DEFAULT_CONFIG } from 'zlayer-consensus';
 import { Database } from './database/database.ts';
-import { type Migrations, migrate, START_TIMEOUT_MS } from './database/migrations.ts';
-import { readMigrations } from './database/read-migrations.ts';
+import { type Migrations, migrate, readMigrations, START_TIMEOUT_MS } from './database/migrations.ts';
 import { importDatabase } from './import/import-database.ts';
 import { checkFinished, checkRestored, RESTORED_NAME } from './import/restored-file.ts';
 import { SqliteStateMachine } from './state-machine/sqlite-state-machine.ts';
@@ -86,7 +85,7 @@ async function confirmFile(
   signal: AbortSignal | undefined,
 ): Promise<void> {
   const options = { signal, timeoutMs: START_TIMEOUT_MS };
-  while (state.condition !== 'sound' && (await node.read(() => state.condition !== 'sound', options))) {
+  while (state.condition !== 'valid' && (await node.read(() => state.condition !== 'valid', options))) {
     await state
       .transaction(() => undefined, options)
       .catch((error: unknown) => {

@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 import { lockDirectory } from 'zlayer-consensus/internal';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { SOURCE_FLAGS } from '../../../tools/shared/source-flags.ts';
-import { restoreFile } from '../src/offline/copy-file.ts';
+import { restoreFile } from '../src/offline/backup-restore.ts';
 import { sql } from '../src/sql/sql.ts';
 import { IN_THIS_THREAD, newCluster, openAlone } from './support/databases.ts';
 import { newPath } from './support/replica.ts';
@@ -88,7 +88,7 @@ describe('a node stops, and its watches throw, when', () => {
       await assert.rejects(database.run(INSERT));
       await database.close();
       if (name === 'its database is replaced') {
-        assert.equal(readFileSync(`${path}-seal`, 'utf8'), 'unverified');
+        assert.equal(readFileSync(`${path}-status`, 'utf8'), 'unverified');
       }
     });
   }

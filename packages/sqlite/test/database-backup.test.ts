@@ -46,9 +46,9 @@ describe('a backup', () => {
   test('replaces a file that is damaged or no database, with the log that it may have', async (t) => {
     const database = await openAlone(t);
     const path = newPath(t);
-    for (const damage of [() => writeFileSync(path, 'no database'.repeat(500)), () => truncateSync(path, 5000)]) {
+    for (const corruption of [() => writeFileSync(path, 'no database'.repeat(500)), () => truncateSync(path, 5000)]) {
       for (const logs of [[], [''], ['no log'.repeat(100)]]) {
-        damage();
+        corruption();
         for (const log of logs) {
           writeFileSync(`${path}-wal`, log);
         }

@@ -95,14 +95,14 @@ describe('a read', () => {
 describe('a statement', () => {
   test('that would not do what it says is refused, and changes nothing', async (t) => {
     const database = await openAlone(t);
-    const refused = ['BEGIN', 'commit', ' /* a */ -- b\n;ROLLBACK', 'SAVEPOINT zlayer', "ATTACH 'a' AS a", 'VACUUM'];
-    refused.push('PRAGMA journal_mode = delete', 'pragma main.foreign_keys=off', 'CREATE TEMP TABLE a (b)');
-    refused.push('CREATE TABLE IF NOT EXISTS "temp".a (b)', 'CREATE TABLE temp.a (b)');
-    refused.push('CREATE /* a */ TEMP TABLE a (b)', 'CREATE TEMP-- a\nVIEW a AS SELECT 1', "CREATE TABLE'temp'.a (b)");
-    refused.push('CREATE VIRTUAL TABLE temp.a USING fts5 (b)', 'ANALYZE temp', 'PRAGMA temp.user_version = 1');
-    refused.push('CREATE TRIGGER temp/**/.a AFTER INSERT ON item BEGIN SELECT 1; END');
-    refused.push('SAVEPOINT /* a */ zlayer', 'RELEASE  zlayer', 'EXPLAIN PRAGMA foreign_keys = off');
-    for (const text of refused) {
+    const rejected = ['BEGIN', 'commit', ' /* a */ -- b\n;ROLLBACK', 'SAVEPOINT zlayer', "ATTACH 'a' AS a", 'VACUUM'];
+    rejected.push('PRAGMA journal_mode = delete', 'pragma main.foreign_keys=off', 'CREATE TEMP TABLE a (b)');
+    rejected.push('CREATE TABLE IF NOT EXISTS "temp".a (b)', 'CREATE TABLE temp.a (b)');
+    rejected.push('CREATE /* a */ TEMP TABLE a (b)', 'CREATE TEMP-- a\nVIEW a AS SELECT 1', "CREATE TABLE'temp'.a (b)");
+    rejected.push('CREATE VIRTUAL TABLE temp.a USING fts5 (b)', 'ANALYZE temp', 'PRAGMA temp.user_version = 1');
+    rejected.push('CREATE TRIGGER temp/**/.a AFTER INSERT ON item BEGIN SELECT 1; END');
+    rejected.push('SAVEPOINT /* a */ zlayer', 'RELEASE  zlayer', 'EXPLAIN PRAGMA foreign_keys = off');
+    for (const text of rejected) {
       const query = { ...INSERT, text };
       assert.throws(() => database.get(query), /can't be used in a replicated database/, text);
       await assert.rejects(database.run(query), TypeError);

@@ -20,9 +20,9 @@ async function clusterWithOrphans(t: TestContext): Promise<OpenNode> {
 describe('rows that referred to nothing before', () => {
   test('fail no migration, also if it makes their table anew', async (t) => {
     const open = await clusterWithOrphans(t);
-    const anew = `CREATE TABLE new_book (id INTEGER PRIMARY KEY, shelf REFERENCES shelf, sequel REFERENCES book);
+    const recreate = `CREATE TABLE new_book (id INTEGER PRIMARY KEY, shelf REFERENCES shelf, sequel REFERENCES book);
       INSERT INTO new_book SELECT id, shelf, NULL FROM book; DROP TABLE book; ALTER TABLE new_book RENAME TO book`;
-    const database = await open(1, { migrations: { '001': 'CREATE TABLE item (text)', '002': anew } });
+    const database = await open(1, { migrations: { '001': 'CREATE TABLE item (text)', '002': recreate } });
     assert.equal(database.all(sql`SELECT sequel FROM book`).length, 3);
   });
 

@@ -5,9 +5,8 @@ import * as nodeFs from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, type TestContext, test } from 'node:test';
 import { Worker } from 'node:worker_threads';
-import type { FileSystemCalls } from '../src/open-files.ts';
-import { checkPlatform } from '../src/platform.ts';
-import { ReplicaFile } from '../src/replica-file.ts';
+import type { FileSystemCalls } from '../src/file/open-files.ts';
+import { checkPlatform, ReplicaFile } from '../src/file/replica-file.ts';
 import { OtherProcess } from './support/other-process.ts';
 import { change, openReplica, readTexts } from './support/replica.ts';
 
@@ -40,7 +39,7 @@ describe('another process that has the file open', () => {
     assert.deepEqual(await other.run(INSERT), LOCKED);
     change(file, INSERT);
     assert.deepEqual(await other.run('DELETE FROM item'), LOCKED);
-    file.keep();
+    file.confirm();
     assert.deepEqual(await other.run('SELECT text FROM item'), { values: ['a'], error: null });
     file.close();
   });
@@ -51,7 +50,7 @@ describe('another process that has the file open', () => {
     await other.run('BEGIN');
     await other.run('SELECT count(*) FROM item');
     change(file, INSERT);
-    file.keep();
+    file.confirm();
     const identify = (): readonly number[] =>
       ['-shm', '-wal'].flatMap((suffix) => [nodeFs.statSync(path + suffix).ino, nodeFs.statSync(path + suffix).size]);
     const before = identify();
@@ -71,7 +70,7 @@ describe('another process that has the file open', () => {
       loseLocks(path);
       assert.deepEqual(await other.run(INSERT), { values: [], error: null });
       assert.throws(() => use(file), { code: 'FOREIGN_WRITE', message: /needs a fresh copy/ });
-      assert.throws(() => file.keep(), { code: 'FOREIGN_WRITE' });
+      assert.throws(() => file.confirm(), { code: 'FOREIGN_WRITE' });
       file.close();
     }
   });
@@ -103,7 +102,7 @@ describe('the locks of this process', () => {
     const { file, path } = openReplica(t);
     readOldState(t, path);
     change(file, INSERT);
-    file.keep();
+    file.confirm();
     file.close();
     assert.equal(await isHeldUp(new OtherProcess(t, path)), true);
   });
@@ -159,8 +158,8 @@ describe('the log', () => {
     const ahead = t.mock.method(fs, 'fdatasync', () => undefined);
     const awaited = t.mock.method(fs, 'fdatasyncSync');
     const { file } = openReplica(t, { fileSystem: fs });
-    file.syncAhead();
-    file.syncAhead();
+    file.syncInBackground();
+    file.syncInBackground();
     file.sync();
     assert.equal(ahead.mock.callCount(), 1);
     const [descriptor = -1, onDone] = ahead.mock.calls[0]?.arguments ?? [];
@@ -197,7 +196,7 @@ describe('the log', () => {
     };
     const { file, path } = openReplica(t, { fileSystem: { ...nodeFs, writeSync } });
     change(file, INSERT);
-    file.keep();
+    file.confirm();
     const { written } = change(file, 'DELETE FROM item');
     file.undo();
     isFull = true;
@@ -220,10 +219,10 @@ describe('the platform', () => {
   });
 
   test('is refused with what to do instead', () => {
-    const refuses = (change: object, message: RegExp): void =>
+    const assertRejected = (change: object, message: RegExp): void =>
       assert.throws(() => checkPlatform({ ...here, ...change }), { code: 'UNSUPPORTED', message });
-    refuses({ system: 'win32' }, /use a container, or WSL/);
-    refuses({ nodeVersion: '22.15.1' }, /22.16 or newer/);
-    refuses({ endianness: 'BE' }, /little-endian/);
+    assertRejected({ system: 'win32' }, /use a container, or WSL/);
+    assertRejected({ nodeVersion: '22.15.1' }, /22.16 or newer/);
+    assertRejected({ endianness: 'BE' }, /little-endian/);
   });
 });

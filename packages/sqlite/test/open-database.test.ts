@@ -95,13 +95,13 @@ describe('openDatabase', () => {
     const before = `CREATE TABLE shelf (id INTEGER PRIMARY KEY); INSERT INTO shelf VALUES (1);
       CREATE TABLE book (shelf REFERENCES shelf ON DELETE CASCADE); INSERT INTO book VALUES (1)`;
     // As Drizzle and Prisma write it.
-    const anew = `PRAGMA foreign_keys=OFF;--> statement-breakpoint
+    const recreate = `PRAGMA foreign_keys=OFF;--> statement-breakpoint
       CREATE TABLE new_shelf (id INTEGER PRIMARY KEY, name TEXT);
       INSERT INTO new_shelf (id) SELECT id FROM shelf;
       DROP TABLE shelf;
       ALTER TABLE new_shelf RENAME TO shelf;
       PRAGMA foreign_keys=ON;`;
-    const database = await open(1, { migrations: { '001': before, '002': anew } });
+    const database = await open(1, { migrations: { '001': before, '002': recreate } });
     assert.equal(database.get(sql`SELECT count(*) AS count FROM book`)?.['count'], 1);
     await assert.rejects(database.run(sql`INSERT INTO book VALUES (2)`), { message: 'FOREIGN KEY constraint failed' });
     await database.close();

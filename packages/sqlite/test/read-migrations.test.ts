@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
-import { readMigrations } from '../src/database/read-migrations.ts';
+import { readMigrations } from '../src/database/migrations.ts';
 import { sql } from '../src/sql/sql.ts';
 import { openAlone } from './support/databases.ts';
 import { newPath } from './support/replica.ts';

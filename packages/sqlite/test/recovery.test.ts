@@ -5,7 +5,7 @@ import { type TestContext, test } from 'node:test';
 import { backupStorage, recoverQuorum, restoreBackup } from 'zlayer-consensus/offline';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import type { Database } from '../src/database/database.ts';
-import { restoreFile } from '../src/offline/copy-file.ts';
+import { restoreFile } from '../src/offline/backup-restore.ts';
 import { sql } from '../src/sql/sql.ts';
 import { CONFIG, IN_THIS_THREAD, newCluster, openAlone } from './support/databases.ts';
 import { newPath } from './support/replica.ts';

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, test } from 'node:test';
-import { createDatabaseFile } from '../src/database-file.ts';
-import { ReplicaFile } from '../src/replica-file.ts';
+import { createDatabaseFile } from '../src/file/database-file.ts';
+import { ReplicaFile } from '../src/file/replica-file.ts';
 import { change, newPath, openReplica, readTexts } from './support/replica.ts';
 
 describe('a group', () => {
@@ -11,7 +11,7 @@ describe('a group', () => {
     const { file } = openReplica(t);
     change(file, "INSERT INTO item (text) VALUES ('a')");
     assert.deepEqual(readTexts(file), []);
-    file.keep();
+    file.confirm();
     assert.deepEqual(readTexts(file), ['a']);
     change(file, "INSERT INTO item (text) VALUES ('b'); DELETE FROM item WHERE text = 'a'");
     file.undo();
@@ -26,7 +26,7 @@ describe('a group', () => {
     const [first, second] = [ReplicaFile.open(leftPath), ReplicaFile.open(rightPath)];
     for (const sql of ["INSERT INTO item (text) VALUES ('a')", 'CREATE INDEX text ON item (text)']) {
       second.append(change(first, sql).written);
-      first.keep();
+      first.confirm();
     }
     assert.deepEqual(readTexts(second), ['a']);
     first.close();
@@ -37,7 +37,7 @@ describe('a group', () => {
   test('that makes the database smaller is undone with the pages that it gave back', (t) => {
     const { file, path } = openReplica(t);
     change(file, "INSERT INTO item (text) VALUES ('a' || printf('%50000c', 'b'))");
-    file.keep();
+    file.confirm();
     file.checkpoint();
     const before = readFileSync(path);
     const { written, replaced } = change(file, 'DELETE FROM item; PRAGMA incremental_vacuum');
@@ -49,16 +49,16 @@ describe('a group', () => {
 
   test('that throws is rolled back, and one without changes leaves nothing to keep', (t) => {
     const { file } = openReplica(t);
-    const refuse = (): never => {
+    const fail = (): never => {
       throw new Error('not enough');
     };
-    const changeAndRefuse = (writer: DatabaseSync): void => {
+    const changeAndFail = (writer: DatabaseSync): void => {
       writer.exec("INSERT INTO item (text) VALUES ('a')");
-      refuse();
+      fail();
     };
-    assert.throws(() => file.write(changeAndRefuse), /not enough/);
+    assert.throws(() => file.write(changeAndFail), /not enough/);
     const count = file.write((writer) => writer.prepare('SELECT count(*) AS count FROM item').get()?.['count']);
-    assert.deepEqual(count, { result: 0, group: null });
+    assert.deepEqual(count, { result: 0, batch: null });
     file.close();
   });
 
@@ -74,7 +74,7 @@ describe('a group', () => {
   test('is pending again after a restart, and can be undone then', (t) => {
     const { file, path } = openReplica(t);
     change(file, "INSERT INTO item (text) VALUES ('a')");
-    file.keep();
+    file.confirm();
     change(file, "UPDATE item SET text = 'b'");
     const copy = newPath(t);
     for (const suffix of ['', '-wal']) {
@@ -94,16 +94,16 @@ describe('a group', () => {
     const { file, path } = openReplica(t);
     file.checkpoint();
     change(file, "INSERT INTO item (text) VALUES ('a')");
-    file.keep();
+    file.confirm();
     const other = new DatabaseSync(path);
     other.exec('BEGIN; SELECT count(*) FROM item');
     other.prepare('SELECT count(*) FROM item').get();
     assert.equal(file.checkpoint(), false);
     other.close();
-    const before = file.logFrames;
+    const before = file.walFrames;
     // Its first frame takes the place of the page that it replaces.
     const { written } = change(file, "CREATE TABLE other (id); UPDATE item SET text = 'b'");
-    assert.ok(file.logFrames === written.pages.length && before > 0);
+    assert.ok(file.walFrames === written.pages.length && before > 0);
     file.undo();
     assert.deepEqual(readTexts(file), ['a']);
     file.close();
@@ -116,7 +116,7 @@ describe('a group', () => {
     assert.deepEqual(other.prepare('SELECT * FROM shape').all(), []);
     file.undo();
     change(file, 'CREATE TABLE shape (two); INSERT INTO shape VALUES (2)');
-    file.keep();
+    file.confirm();
     assert.deepEqual({ ...other.prepare('SELECT * FROM shape').get() }, { two: 2 });
     other.close();
     file.close();

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { describe, test } from 'node:test';
 import { MessageChannel } from 'node:worker_threads';
-import { settleInTime } from '../src/state-machine/settle-in-time.ts';
-import { Calls } from '../src/thread/calls.ts';
+import { awaitWithTimeout } from '../src/replica/waiting-transaction.ts';
+import { ThreadRpc } from '../src/thread/thread-rpc.ts';
 
 /** `call` must resolve if it `ends`, and otherwise wait for its signal. */
 async function assertShared(call: (signal: AbortSignal, ends: boolean) => Promise<unknown>): Promise<void> {
@@ -22,15 +22,15 @@ describe('a signal has one listener, and aborts all,', () => {
   test('of the transactions that share it', async () => {
     await assertShared((signal, ends) => {
       const { promise, reject } = Promise.withResolvers<void>();
-      return settleInTime(() => ({ done: ends ? Promise.resolve() : promise, giveUp: reject }), { signal });
+      return awaitWithTimeout(() => ({ done: ends ? Promise.resolve() : promise, abort: reject }), { signal });
     });
   });
 
   test('of the calls to another thread that share it', async (t) => {
     const { port1, port2 } = new MessageChannel();
     t.after(() => port1.close());
-    new Calls(port2, { wait: (_signal, ends: boolean) => ends || new Promise(() => undefined) });
-    const { call } = new Calls(port1, {});
+    new ThreadRpc(port2, { wait: (_signal, ends: boolean) => ends || new Promise(() => undefined) });
+    const { call } = new ThreadRpc(port1, {});
     await assertShared((signal, ends) => call('wait', [ends], { signal }));
   });
 });

@@ -24,7 +24,7 @@ class Shop {
   readonly #nodes = new Map<number, ChildProcess>();
   readonly #soldOut = new Set<number>();
   #failure: Error | null = null;
-  #onNews: () => void = () => undefined;
+  #onEvent: () => void = () => undefined;
 
   constructor(t: TestContext, peers: readonly string[]) {
     this.#peers = peers;
@@ -44,7 +44,7 @@ class Shop {
       if (code !== null) {
         this.#failure = new Error(`node ${id} ended by itself: see above`);
       }
-      this.#onNews();
+      this.#onEvent();
     });
     createInterface({ input: node.stdout }).on('line', (line) => {
       if (line === 'sold out') {
@@ -52,7 +52,7 @@ class Shop {
       } else {
         this.sales.push(Number(line.replace('sale ', '')));
       }
-      this.#onNews();
+      this.#onEvent();
     });
   }
 
@@ -65,7 +65,7 @@ class Shop {
 
   async whenSoldOut(): Promise<void> {
     while (this.#soldOut.size < IDS.length) {
-      await this.#news();
+      await this.#nextEvent();
     }
   }
 
@@ -73,16 +73,16 @@ class Shop {
   async sell(count: number): Promise<void> {
     const enough = this.sales.length + count;
     while (this.sales.length < enough) {
-      await this.#news();
+      await this.#nextEvent();
     }
   }
 
-  async #news(): Promise<void> {
+  async #nextEvent(): Promise<void> {
     if (this.#failure !== null) {
       throw this.#failure;
     }
     await new Promise<void>((resolve) => {
-      this.#onNews = resolve;
+      this.#onEvent = resolve;
     });
   }
 }
@@ -113,12 +113,12 @@ describe('the shop of the README', () => {
       assert.deepEqual({ ...totals }, { stock: 0, sold: PENS });
       const numbers = database.prepare('SELECT id FROM sale').all();
       // What was answered is there, and was answered once.
-      const answered = new Set(shop.sales);
-      assert.equal(answered.size, shop.sales.length);
+      const acknowledged = new Set(shop.sales);
+      assert.equal(acknowledged.size, shop.sales.length);
       for (const { id: number } of numbers) {
-        answered.delete(Number(number));
+        acknowledged.delete(Number(number));
       }
-      assert.deepEqual([...answered], []);
+      assert.deepEqual([...acknowledged], []);
       database.close();
     }
   });

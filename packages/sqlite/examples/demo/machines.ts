@@ -3,7 +3,7 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { Ask, Told } from './messages.ts';
+import type { Command, NodeMessage } from './messages.ts';
 import type { ItemBook } from './shop.ts';
 
 const NODE = fileURLToPath(new URL('./node.ts', import.meta.url));
@@ -53,7 +53,7 @@ export class Machines {
     this.#processes.set(id, child);
     const { sold = 0, books = [], isRight = true } = this.#machines.get(id) ?? {};
     this.#machines.set(id, { id, pid: child.pid ?? null, state: 'starts', sold, books, isRight });
-    child.on('message', (message: Told) => this.#hear(id, message));
+    child.on('message', (message: NodeMessage) => this.#receive(id, message));
     // However it ended: by the button, or by a command in a terminal.
     child.on('exit', () => {
       this.#processes.delete(id);
@@ -67,32 +67,32 @@ export class Machines {
   }
 
   open(): void {
-    for (const child of this.#processes.values()) child.send({ type: 'open' } satisfies Ask);
+    for (const child of this.#processes.values()) child.send({ type: 'open' } satisfies Command);
   }
 
   /** Lets the customers finish, and resolves with what is wrong in the books of any node that runs. */
   async close(): Promise<readonly string[]> {
-    await Promise.all(this.#ask({ type: 'close' }, 'closed'));
-    const found = await Promise.all(this.#ask({ type: 'check', sales: this.#sales }, 'checked'));
-    return found.flatMap((answer) => {
-      if (answer.type !== 'checked' || (answer.isRight && answer.missing === 0)) return [];
-      return `${answer.missing} sales are missing, and the sums are ${answer.isRight ? 'right' : 'wrong'}`;
+    await Promise.all(this.#send({ type: 'close' }, 'closed'));
+    const found = await Promise.all(this.#send({ type: 'check', sales: this.#sales }, 'checked'));
+    return found.flatMap((response) => {
+      if (response.type !== 'checked' || (response.isRight && response.missing === 0)) return [];
+      return `${response.missing} sales are missing, and the sums are ${response.isRight ? 'right' : 'wrong'}`;
     });
   }
 
   /** Of each node that runs; one that is killed meanwhile counts as closed. */
-  #ask(ask: Ask, type: Told['type']): Promise<Told>[] {
+  #send(command: Command, type: NodeMessage['type']): Promise<NodeMessage>[] {
     return [...this.#processes.values()].map(
       (child) =>
         new Promise((resolve) => {
-          child.on('message', (message: Told) => message.type === type && resolve(message));
+          child.on('message', (message: NodeMessage) => message.type === type && resolve(message));
           child.on('exit', () => resolve({ type: 'closed' }));
-          child.send(ask);
+          child.send(command);
         }),
     );
   }
 
-  #hear(id: number, message: Told): void {
+  #receive(id: number, message: NodeMessage): void {
     if (message.type === 'sold') {
       this.#sales.push(message.sale);
       this.#change(id, { sold: (this.#machines.get(id)?.sold ?? 0) + 1 });

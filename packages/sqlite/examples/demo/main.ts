@@ -48,7 +48,7 @@ const actions: { readonly [path: string]: (id: number) => unknown } = {
   '/open': open,
 };
 
-async function answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+async function handleRequest(request: IncomingMessage, response: ServerResponse): Promise<void> {
   const { pathname, searchParams } = new URL(request.url ?? '/', 'http://localhost');
   const action = actions[pathname];
   if (request.method === 'POST' && action !== undefined) {
@@ -92,6 +92,6 @@ if (values.smoke) {
   console.log(found);
   await end(found.startsWith('right') ? 0 : 1);
 }
-createServer((request, response) => void answer(request, response)).listen(port, '127.0.0.1', () => {
+createServer((request, response) => void handleRequest(request, response)).listen(port, '127.0.0.1', () => {
   console.log(`the shop is open: look at http://127.0.0.1:${port}, and kill its nodes there or with kill -9`);
 });

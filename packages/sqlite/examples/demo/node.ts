@@ -4,11 +4,11 @@ import { flushCompileCache } from 'node:module';
 import { setInterval, setTimeout } from 'node:timers/promises';
 import { ConsensusError } from 'zlayer-consensus';
 import { openDatabase } from 'zlayer-sqlite';
-import type { Ask, Told } from './messages.ts';
+import type { Command, NodeMessage } from './messages.ts';
 import { areRight, countMissing, deliver, ITEMS, MIGRATIONS, type Order, readBooks, sell } from './shop.ts';
 
 const CUSTOMERS = 8;
-const LOOK_MS = 500;
+const POLL_INTERVAL_MS = 500;
 
 const [id = '1', directory = '', ...peers] = process.argv.slice(2);
 const database = await openDatabase({
@@ -23,12 +23,12 @@ let isOpen = true;
 /** Customers who wait for an answer. */
 let served = 0;
 
-function tell(message: Told): void {
+function send(message: NodeMessage): void {
   process.send?.(message);
 }
 
 /** A cluster without a majority says that it does not know. The same order may be placed again then. */
-async function place(order: Order): Promise<number | null> {
+async function placeOrder(order: Order): Promise<number | null> {
   for (;;) {
     try {
       return await sell(database, order);
@@ -44,18 +44,18 @@ async function shop(): Promise<void> {
     if (!isOpen) continue;
     served += 1;
     const item = ITEMS[randomInt(ITEMS.length)] ?? 'pen';
-    const sale = await place({ id: randomUUID(), item, count: 1 + randomInt(5) });
-    if (sale !== null) tell({ type: 'sold', sale });
+    const sale = await placeOrder({ id: randomUUID(), item, count: 1 + randomInt(5) });
+    if (sale !== null) send({ type: 'sold', sale });
     else await deliver(database, item).catch(() => undefined);
     served -= 1;
   }
 }
 
-process.on('message', async (message: Ask) => {
+process.on('message', async (message: Command) => {
   isOpen = message.type === 'open';
   if (message.type === 'close') {
     while (served > 0) await setTimeout(10);
-    tell({ type: 'closed' });
+    send({ type: 'closed' });
   }
   if (message.type === 'check') {
     // By default a read sees all that was acknowledged anywhere.
@@ -63,14 +63,14 @@ process.on('message', async (message: Ask) => {
       isRight: areRight(readBooks(view)),
       missing: countMissing(view, message.sales),
     }));
-    tell({ type: 'checked', ...found });
+    send({ type: 'checked', ...found });
   }
 });
 process.on('disconnect', () => process.exit());
 
 for (let customer = 0; customer < CUSTOMERS; customer += 1) void shop();
-for await (const _ of setInterval(LOOK_MS)) {
+for await (const _ of setInterval(POLL_INTERVAL_MS)) {
   const { state } = await database.node.metrics();
   const books = readBooks(database);
-  tell({ type: 'state', leads: state === 'leader', books, isRight: areRight(books) });
+  send({ type: 'state', leads: state === 'leader', books, isRight: areRight(books) });
 }

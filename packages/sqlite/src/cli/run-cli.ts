@@ -3,8 +3,8 @@ import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { crc32 } from 'node:zlib';
-import { backupFile, restoreFile } from '../offline/copy-file.ts';
-import { findDifferences, type Survey, surveyFile } from '../offline/survey-file.ts';
+import { backupFile, restoreFile } from '../offline/backup-restore.ts';
+import { findDifferences, type Inspection, inspectFile } from '../offline/inspect-file.ts';
 
 const HELP = `Looks at the databases of nodes, which may run meanwhile.
 
@@ -48,10 +48,10 @@ async function run(command: string, paths: readonly string[], { to, print }: Con
     throw new TypeError(`${command} needs a path: see --help`);
   }
   if (command === 'check') {
-    return check(paths.map(surveyDatabase), print);
+    return check(paths.map(inspectDatabase), print);
   }
   if (command === 'compare') {
-    return compare(paths.map(surveyDatabase), print);
+    return compare(paths.map(inspectDatabase), print);
   }
   if (command !== 'backup' && command !== 'restore') {
     throw new TypeError(`there is no command ${command}: see --help`);
@@ -68,47 +68,47 @@ async function run(command: string, paths: readonly string[], { to, print }: Con
   return 0;
 }
 
-function check(surveys: readonly Survey[], print: (line: string) => void): 0 | 1 {
-  for (const survey of surveys) {
-    print(describe(survey));
-    for (const fault of survey.faults) {
-      print(`  ${fault}`);
+function check(inspections: readonly Inspection[], print: (line: string) => void): 0 | 1 {
+  for (const inspection of inspections) {
+    print(describe(inspection));
+    for (const problem of inspection.problems) {
+      print(`  ${problem}`);
     }
   }
-  return surveys.some(({ faults }) => faults.length > 0) ? 1 : 0;
+  return inspections.some(({ problems }) => problems.length > 0) ? 1 : 0;
 }
 
 /** Each with the first one that has the same state. */
-function compare(surveys: readonly Survey[], print: (line: string) => void): 0 | 1 | 2 {
+function compare(inspections: readonly Inspection[], print: (line: string) => void): 0 | 1 | 2 {
   let hasDifference = false;
-  for (const [index, survey] of surveys.entries()) {
-    print(describe(survey));
-    const other = surveys.slice(0, index).find(({ groupId }) => groupId === survey.groupId);
-    const pages = other === undefined ? [] : findDifferences(other, survey);
+  for (const [index, inspection] of inspections.entries()) {
+    print(describe(inspection));
+    const other = inspections.slice(0, index).find(({ batchId }) => batchId === inspection.batchId);
+    const pages = other === undefined ? [] : findDifferences(other, inspection);
     if (pages.length === 0) {
       continue;
     }
     hasDifference = true;
     print(`  differs from ${other?.path} in ${pages.length} pages, first in ${pages[0]}: replace one of the two`);
   }
-  const stateCount = new Set(surveys.map(({ groupId }) => groupId)).size;
+  const stateCount = new Set(inspections.map(({ batchId }) => batchId)).size;
   if (stateCount > 1) {
     print(`${stateCount} states: only equal ones can be compared, so stop writes and try again`);
   }
-  if (hasDifference || surveys.some(({ faults }) => faults.length > 0)) {
+  if (hasDifference || inspections.some(({ problems }) => problems.length > 0)) {
     return 1;
   }
   return stateCount > 1 ? 2 : 0;
 }
 
-function describe({ path, groupId, pageCount, checksums, faults }: Survey): string {
+function describe({ path, batchId, pageCount, checksums, problems }: Inspection): string {
   const checksum = crc32(new Uint8Array(checksums.buffer)).toString(16).padStart(8, '0');
-  const finding = faults.length > 0 ? 'damaged' : 'sound';
-  return `${path}: ${finding}, state ${groupId.slice(0, 8)}, ${pageCount} pages, checksum ${checksum}`;
+  const status = problems.length > 0 ? 'damaged' : 'valid';
+  return `${path}: ${status}, state ${batchId.slice(0, 8)}, ${pageCount} pages, checksum ${checksum}`;
 }
 
-function surveyDatabase(path: string): Survey {
-  return { ...surveyFile(fileOf(path)), path };
+function inspectDatabase(path: string): Inspection {
+  return { ...inspectFile(fileOf(path)), path };
 }
 
 function fileOf(path: string): string {

@@ -9,26 +9,26 @@ import {
   SnapshotError,
 } from 'zlayer-consensus';
 import { ConsensusClient } from 'zlayer-consensus/client';
-import { PAGE_BYTES } from '../database-file.ts';
-import { PIECE_BYTES } from '../frozen-file.ts';
-import { decodeAppliedState } from '../state-machine/applied-state-bytes.ts';
+import { PAGE_BYTES } from '../file/database-file.ts';
+import { CHUNK_BYTES } from '../file/file-snapshot.ts';
+import { decodeAppliedState } from '../state-machine/entries.ts';
 import type { RemoteFile } from '../thread/remote-file.ts';
-import type { Asker, BegunCopy, Question } from './donor.ts';
-import { type ChangedPages, digestPages, mergePages } from './page-digests.ts';
+import type { CopyRequest, CopyStart, Requester } from './donor.ts';
+import { type ChangedPages, digestPages, mergePages } from './donor.ts';
 
-const PIECE_PAGES = PIECE_BYTES / PAGE_BYTES;
+const CHUNK_PAGES = CHUNK_BYTES / PAGE_BYTES;
 
-export interface Wanted {
+export interface CopyTarget {
   readonly atLeast: LogIndex;
   readonly membership: Membership;
   /** Must a majority of the voters have got so far? Then they agree with one another, and this node is the odd one. */
   readonly needsMajority: boolean;
 }
 
-export interface FetcherParts {
+export interface FetcherDeps {
   readonly options: CommonNodeOptions;
   readonly file: RemoteFile;
-  readonly asker: Asker;
+  readonly requester: Requester;
   readonly logger: Logger;
   /** From now on the file may be replaced. */
   readonly onBegin: () => void;
@@ -37,33 +37,33 @@ export interface FetcherParts {
 
 /** For one attempt. With a client of its own, because the node has no network yet while it starts. */
 export class Fetcher {
-  readonly #parts: FetcherParts;
+  readonly #deps: FetcherDeps;
   readonly #clients = new Map<string, ConsensusClient>();
 
-  constructor(parts: FetcherParts) {
-    this.#parts = parts;
+  constructor(deps: FetcherDeps) {
+    this.#deps = deps;
   }
 
   /** @throws SnapshotError when no node can give what is wanted; whatever ends the copy */
-  async fetch(wanted: Wanted): Promise<void> {
+  async fetch(target: CopyTarget): Promise<void> {
     try {
-      const address = await this.#findDonor(wanted);
-      const { copyId, applied } = await this.#ask<BegunCopy>(address, { type: 'begin/1', atLeast: wanted.atLeast });
-      this.#parts.onBegin();
-      await this.#parts.file.restore(decodeAppliedState(applied), this.#read(address, copyId));
+      const address = await this.#findDonor(target);
+      const { copyId, applied } = await this.#request<CopyStart>(address, { type: 'begin/1', atLeast: target.atLeast });
+      this.#deps.onBegin();
+      await this.#deps.file.restore(decodeAppliedState(applied), this.#read(address, copyId));
     } finally {
       await Promise.all([...this.#clients.values()].map((client) => client.close()));
     }
   }
 
-  async #findDonor({ atLeast, membership, needsMajority }: Wanted): Promise<string> {
-    const { peers, address: own } = this.#parts.options;
+  async #findDonor({ atLeast, membership, needsMajority }: CopyTarget): Promise<string> {
+    const { peers, address: own } = this.#deps.options;
     const addresses = new Set([...peers, ...[...membership.nodes.values()].map(({ addr }) => addr)]);
     addresses.delete(own);
     const ready = new Set<NodeId>();
     const hasMajority = (ids: readonly NodeId[]): boolean => 2 * ids.filter((id) => ready.has(id)).length > ids.length;
     const probes = [...addresses].map(async (address) => {
-      ready.add(await this.#ask<NodeId>(address, { type: 'probe/1', atLeast }));
+      ready.add(await this.#request<NodeId>(address, { type: 'probe/1', atLeast }));
       if (needsMajority && !membership.configs.every(hasMajority)) {
         throw new SnapshotError(`no majority is known to agree with ${address}`);
       }
@@ -75,12 +75,12 @@ export class Fetcher {
   }
 
   async *#read(address: string, copyId: string): AsyncGenerator<Uint8Array, void> {
-    const { file, logger } = this.#parts;
+    const { file, logger } = this.#deps;
     let [pages, sentPages] = [0, 0];
     for (let number = 0; ; number += 1) {
-      const own = await file.readPages(1 + number * PIECE_PAGES, PIECE_PAGES);
-      const question = { type: 'piece/1', copyId, number, digests: digestPages(own) } as const;
-      const changed = await this.#ask<ChangedPages>(address, question);
+      const own = await file.readPages(1 + number * CHUNK_PAGES, CHUNK_PAGES);
+      const request = { type: 'chunk/1', copyId, number, digests: digestPages(own) } as const;
+      const changed = await this.#request<ChangedPages>(address, request);
       if (changed.length === 0) {
         logger.info(
           { pages, sentPages },
@@ -94,8 +94,8 @@ export class Fetcher {
     }
   }
 
-  #ask<Answer>(address: string, question: Question): Promise<Answer> {
-    const { options, asker, signal } = this.#parts;
+  #request<Response>(address: string, request: CopyRequest): Promise<Response> {
+    const { options, requester, signal } = this.#deps;
     const { clusterName, rpcTimeoutMs, storageTimeoutMs } = resolveConfig(options.config);
     const token = 'authToken' in options && { authToken: options.authToken };
     const client =
@@ -103,7 +103,7 @@ export class Fetcher {
       new ConsensusClient({ endpoints: [address], ...token, tls: options.tls, clusterName });
     this.#clients.set(address, client);
     // A copy that has begun is worth waiting for a donor whose application blocks.
-    const timeoutMs = question.type === 'piece/1' ? storageTimeoutMs : rpcTimeoutMs;
-    return client.ask<Answer>({ ...question, ...asker }, { address, signal, timeoutMs });
+    const timeoutMs = request.type === 'chunk/1' ? storageTimeoutMs : rpcTimeoutMs;
+    return client.ask<Response>({ ...request, ...requester }, { address, signal, timeoutMs });
   }
 }

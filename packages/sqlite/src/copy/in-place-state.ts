@@ -27,38 +27,37 @@ import {
   type StoreIdentity,
 } from 'zlayer-consensus';
 import { fileId, freeBytes, retryTransient } from 'zlayer-consensus/internal';
-import { isDamage } from '../errors.ts';
-import type { Applied } from '../replica/replica.ts';
-import { NOTHING_APPLIED } from '../state-machine/applied-state-bytes.ts';
-import { appliedAfter, checkGroup } from '../state-machine/group-entries.ts';
+import { isCorruption } from '../errors.ts';
+import type { ApplyOutcome } from '../replica/replica.ts';
+import { appliedAfter, checkBatch, NOTHING_APPLIED } from '../state-machine/entries.ts';
 import { nowMs, pause } from '../system/pause.ts';
-import { Onlooker } from '../thread/onlooker.ts';
+import { ApplyThrottle } from '../thread/apply-throttle.ts';
 import type { RemoteFile } from '../thread/remote-file.ts';
-import { Fetcher, type Wanted } from './fetcher.ts';
-import { FileMarks } from './file-marks.ts';
+import { type CopyTarget, Fetcher } from './fetcher.ts';
+import { FileMarkers } from './file-markers.ts';
 
 export interface NodeOptions extends CommonNodeOptions {
   readonly directory: string;
 }
 
-type Results = readonly (Applied | undefined)[];
+type Results = readonly (ApplyOutcome | undefined)[];
 
 /** Between two attempts to get a copy: it doubles up to the maximum. */
 const RETRY_MIN_MS = 50;
 const RETRY_MAX_MS = 10_000;
 
-const START_ANEW = 'begin a new cluster from the best file, with `zlayer-sqlite check`, `backup` and `restore`';
+const REBUILD_HINT = 'begin a new cluster from the best file, with `zlayer-sqlite check`, `backup` and `restore`';
 
-export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined> {
+export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, undefined> {
   readonly isDurable = true;
   readonly snapshotFormats: readonly string[] = [IN_PLACE_FORMAT];
   /** To be told of the callers of this node. */
-  readonly onlooker: Onlooker = new Onlooker();
+  readonly throttle: ApplyThrottle = new ApplyThrottle();
   readonly #file: RemoteFile;
   readonly #options: NodeOptions;
   readonly #logger: Logger;
   readonly #path: string;
-  readonly #marks: FileMarks;
+  readonly #markers: FileMarkers;
   readonly #stopping = new AbortController();
   #instanceId: string | null = null;
   #applied: AppliedState = NOTHING_APPLIED;
@@ -72,22 +71,22 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
     this.#options = options;
     this.#logger = options.logger ?? consoleLogger;
     this.#path = join(options.directory, 'db');
-    this.#marks = new FileMarks(this.#path);
+    this.#markers = new FileMarkers(this.#path);
   }
 
-  async open(codec: Codec<Uint8Array, Applied>, identity: StoreIdentity): Promise<AppliedState> {
-    const found = this.#marks.load();
+  async open(codec: Codec<Uint8Array, ApplyOutcome>, identity: StoreIdentity): Promise<AppliedState> {
+    const found = this.#markers.load();
     if (found === 'unverified') {
-      this.#marks.markSuspect(found);
+      this.#markers.markSuspect(found);
     }
     await this.#file.open(codec, identity);
     this.#instanceId = identity.instanceId;
     this.#fileIds = await this.#readFileIds();
     if (found === 'intact' || (await this.#compare(found === 'corrupt'))) {
-      this.#marks.markInUse();
+      this.#markers.markInUse();
     }
     // The library then goes on from its snapshot, instead of refusing a state that is ahead of the log.
-    this.#applied = this.#marks.isAhead ? NOTHING_APPLIED : this.#file.applied;
+    this.#applied = this.#markers.isAhead ? NOTHING_APPLIED : this.#file.applied;
     return this.#applied;
   }
 
@@ -96,7 +95,7 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
   }
 
   validate(entry: unknown): void {
-    checkGroup(entry);
+    checkBatch(entry);
     // The library has decoded it for this alone.
     freeBytes(entry);
   }
@@ -106,16 +105,16 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
     const startMs = nowMs();
     let results: Results;
     try {
-      results = await this.#inTurn(() => this.#applyNew(entries));
+      results = await this.#serialized(() => this.#applyNew(entries));
     } catch (error) {
-      if (!isDamage(error)) {
+      if (!isCorruption(error)) {
         throw error;
       }
       await this.#repair(error, applied);
-      results = entries.map(resultOfKnown);
+      results = entries.map(resultOfDuplicate);
     }
     if (results.at(-1) === 'applied') {
-      await this.onlooker.rest(nowMs() - startMs);
+      await this.throttle.delay(nowMs() - startMs);
     }
     this.#applied = applied;
     return results;
@@ -129,12 +128,12 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
 
   /** The copy is fetched here, not in `restore`: until then the node has its log and its vote, whatever becomes of donors. */
   verify(meta: SnapshotMeta): Promise<void> {
-    return this.#reach(wantedFor(meta), Number.POSITIVE_INFINITY);
+    return this.#catchUp(targetFor(meta), Number.POSITIVE_INFINITY);
   }
 
   /** The file is behind only if it was removed, or replaced by an older one. */
   async restore(meta: SnapshotMeta): Promise<void> {
-    await this.#reach(wantedFor(meta), this.#patienceMs);
+    await this.#catchUp(targetFor(meta), this.#copyTimeoutMs);
     this.#applied = { lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership };
   }
 
@@ -155,7 +154,7 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
     this.#fileIds = null;
     await this.#file.close();
     if (this.#instanceId !== null) {
-      this.#marks.markClosed({ isVerified: !hasLostFiles });
+      this.#markers.markClosed({ isVerified: !hasLostFiles });
     }
     this.#instanceId = null;
   }
@@ -175,7 +174,7 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
     return this.#file.applied.lastApplied.index;
   }
 
-  get #patienceMs(): number {
+  get #copyTimeoutMs(): number {
     return resolveConfig(this.#options.config).storageTimeoutMs;
   }
 
@@ -184,16 +183,16 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
     const known = entries.filter(({ logId }) => logId.index <= index);
     if (known.some(({ logId }) => logId.term > term)) {
       throw new StorageError(
-        `the database has entries that this log has lost, as after \`recover-quorum\`: ${START_ANEW}`,
+        `the database has entries that this log has lost, as after \`recover-quorum\`: ${REBUILD_HINT}`,
       );
     }
     if (known.length === entries.length) {
-      return known.map(resultOfKnown);
+      return known.map(resultOfDuplicate);
     }
-    if (this.#marks.isAhead) {
-      this.#marks.markCaughtUp();
+    if (this.#markers.isAhead) {
+      this.#markers.markCaughtUp();
     }
-    return [...known.map(resultOfKnown), ...(await this.#file.apply(entries.slice(known.length)))];
+    return [...known.map(resultOfDuplicate), ...(await this.#file.apply(entries.slice(known.length)))];
   }
 
   /**
@@ -210,7 +209,7 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
       this.#stopping.signal.throwIfAborted();
       if (isCorrupt) {
         const what = `${this.#path} differs from the database of the other nodes, and there is no copy (${error})`;
-        throw new StorageError(`${what}: start this node again when another one runs, or ${START_ANEW}`);
+        throw new StorageError(`${what}: start this node again when another one runs, or ${REBUILD_HINT}`);
       }
       const what = 'another program had the database open while the node was down; it is used as it is';
       this.#logger.warn({}, `${what}, because it can't be compared with another one: ${error}`);
@@ -219,31 +218,31 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
     }
   }
 
-  async #repair(damage: Error, { lastApplied, membership: { membership } }: AppliedState): Promise<void> {
-    this.#logger.error({}, `node ${this.#options.id} replaces its database by a copy: ${damage.message}`);
+  async #repair(corruption: Error, { lastApplied, membership: { membership } }: AppliedState): Promise<void> {
+    this.#logger.error({}, `node ${this.#options.id} replaces its database by a copy: ${corruption.message}`);
     // If the origin of the group is the damaged one, all others are here, too: they must not copy its file.
     const needsMajority = (await this.#file.condition()) === 'disputed';
     if (!needsMajority) {
-      this.#marks.markSuspect('corrupt');
+      this.#markers.markSuspect('corrupt');
     }
-    await this.#reach({ atLeast: lastApplied.index, membership, needsMajority }, this.#patienceMs);
-    this.#marks.markInUse();
+    await this.#catchUp({ atLeast: lastApplied.index, membership, needsMajority }, this.#copyTimeoutMs);
+    this.#markers.markInUse();
   }
 
   /** @throws StorageError when attempts have failed for `patienceMs` */
-  async #reach(wanted: Wanted, patienceMs: number): Promise<void> {
+  async #catchUp(target: CopyTarget, timeoutMs: number): Promise<void> {
     const { signal } = this.#stopping;
-    const isBehind = (): boolean => this.#fileIndex < wanted.atLeast;
+    const isBehind = (): boolean => this.#fileIndex < target.atLeast;
     let failsSinceMs: number | null = null;
     for (let retryMs = RETRY_MIN_MS; isBehind(); retryMs = Math.min(2 * retryMs, RETRY_MAX_MS)) {
       try {
-        await this.#inTurn(async () => isBehind() && (await this.#fetch(wanted)));
+        await this.#serialized(async () => isBehind() && (await this.#fetch(target)));
       } catch (error) {
         signal.throwIfAborted();
         const what = `node ${this.#options.id} needs a copy of the database, and gets none (${error})`;
         failsSinceMs ??= nowMs();
-        if (nowMs() - failsSinceMs >= patienceMs) {
-          throw new StorageError(`${what}: start it again when the others run; if they say the same, ${START_ANEW}`);
+        if (nowMs() - failsSinceMs >= timeoutMs) {
+          throw new StorageError(`${what}: start it again when the others run; if they say the same, ${REBUILD_HINT}`);
         }
         this.#logger.warn({}, `${what}; it tries again`);
         await pause(retryMs, signal);
@@ -251,31 +250,31 @@ export class InPlaceState implements StateMachine<Uint8Array, Applied, undefined
     }
   }
 
-  async #fetch(wanted: Wanted): Promise<void> {
+  async #fetch(target: CopyTarget): Promise<void> {
     const [options, file, logger] = [this.#options, this.#file, this.#logger];
-    const asker = { nodeId: options.id, instanceId: this.#instanceId ?? '' };
+    const requester = { nodeId: options.id, instanceId: this.#instanceId ?? '' };
     const onBegin = (): void => {
-      this.#marks.markAhead();
+      this.#markers.markAhead();
       this.#fileIds = null;
     };
     try {
-      await new Fetcher({ options, file, logger, asker, onBegin, signal: this.#stopping.signal }).fetch(wanted);
+      await new Fetcher({ options, file, logger, requester, onBegin, signal: this.#stopping.signal }).fetch(target);
     } finally {
       this.#fileIds ??= await this.#readFileIds();
     }
   }
 
-  #inTurn<T>(change: () => Promise<T>): Promise<T> {
+  #serialized<T>(change: () => Promise<T>): Promise<T> {
     const result = this.#lastChange.then(change);
     this.#lastChange = result.catch(() => undefined);
     return result;
   }
 }
 
-function wantedFor({ lastLogId, membership: { membership } }: SnapshotMeta): Wanted {
+function targetFor({ lastLogId, membership: { membership } }: SnapshotMeta): CopyTarget {
   return { atLeast: lastLogId.index, membership, needsMajority: false };
 }
 
-function resultOfKnown({ kind }: Entry): Applied | undefined {
-  return kind === 'normal' ? 'known' : undefined;
+function resultOfDuplicate({ kind }: Entry): ApplyOutcome | undefined {
+  return kind === 'normal' ? 'duplicate' : undefined;
 }

@@ -1,9 +1,9 @@
 /** A transaction that goes on over several turns of the event loop, while all others of the cluster wait. */
 import type { CallOptions } from 'zlayer-consensus';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
+import { awaitWithTimeout } from '../replica/waiting-transaction.ts';
 import { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
-import { settleInTime } from '../state-machine/settle-in-time.ts';
 import { checkForeignKeys, Transaction } from './transaction.ts';
 import type { View } from './view.ts';
 
@@ -53,7 +53,7 @@ export class AsyncTransaction extends Transaction {
         checkForeignKeys(this, this.#before, 'the transaction');
       }
       this.#connection().release();
-      await settleInTime(() => this.#open.commit(), this.#options);
+      await awaitWithTimeout(() => this.#open.commit(), this.#options);
     } catch (error) {
       this.rollBack();
       throw error;

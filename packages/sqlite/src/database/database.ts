@@ -2,16 +2,22 @@
 import type { DatabaseSync } from 'node:sqlite';
 import type { CallOptions, LogIndex, ReadOptions } from 'zlayer-consensus';
 import { checkOptionNames, type OptionNames } from 'zlayer-consensus/internal';
-import { writeBackup } from '../install-file.ts';
+import { writeBackup } from '../file/database-file.ts';
 import { Connection, type StatementResult } from '../sql/connection.ts';
 import { copySql, type Sql } from '../sql/sql.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { DatabaseNode } from '../thread/database-node.ts';
 import type { TableChange, WatchOptions } from '../watch/table-changes.ts';
 import { AsyncTransaction, type AsyncTransactionOptions } from './async-transaction.ts';
-import { runOnce, runOnceAsync } from './run-once.ts';
-import { runStatement, type Statement } from './statement.ts';
-import { type Changes, runTransaction, type Transaction } from './transaction.ts';
+import {
+  type Changes,
+  runOnce,
+  runOnceAsync,
+  runStatement,
+  runTransaction,
+  type Statement,
+  type Transaction,
+} from './transaction.ts';
 import { type Row, View } from './view.ts';
 
 export interface TransactionOptions extends CallOptions {
@@ -93,9 +99,9 @@ export class Database extends View {
     checkOptionNames('a transaction', options, TRANSACTION_OPTIONS);
     const { signal, timeoutMs = this.#defaults.timeoutMs, id } = options;
     const { rememberedMax } = this.#defaults;
-    const runCounted =
+    const runDeduplicated =
       id === undefined ? run : (transaction: Transaction) => runOnce(transaction, run, { id, rememberedMax });
-    return await this.#state.transaction((writer) => runTransaction(Connection.of(writer), runCounted), {
+    return await this.#state.transaction((writer) => runTransaction(Connection.of(writer), runDeduplicated), {
       signal,
       timeoutMs,
     });
@@ -113,9 +119,9 @@ export class Database extends View {
     checkOptionNames('transactionAsync', options, ASYNC_OPTIONS);
     const { id, ...others } = options;
     const { rememberedMax } = this.#defaults;
-    const runCounted =
+    const runDeduplicated =
       id === undefined ? run : (transaction: Transaction) => runOnceAsync(transaction, run, { id, rememberedMax });
-    return await (await this.begin(others)).complete(runCounted);
+    return await (await this.begin(others)).complete(runDeduplicated);
   }
 
   /** The same in steps, as tools want it, without `id`. One that is not ended holds up all writes until its time is over. */
@@ -181,8 +187,8 @@ export class Database extends View {
   async #send<T>(method: Statement['method'], query: Sql, options: TransactionOptions = {}): Promise<T> {
     checkOptionNames('a write', options, TRANSACTION_OPTIONS);
     const { signal, timeoutMs = this.#defaults.timeoutMs, id } = options;
-    const remembering = id === undefined ? null : { id, rememberedMax: this.#defaults.rememberedMax };
-    const statement = { method, query: copySql(query), remembering };
+    const idempotency = id === undefined ? null : { id, rememberedMax: this.#defaults.rememberedMax };
+    const statement = { method, query: copySql(query), idempotency };
     // A cast: the caller knows what the method returns.
     const run = (writer: DatabaseSync): T => runStatement(Connection.of(writer), statement) as T;
     return await this.#state.transaction(run, { signal, timeoutMs, statement });

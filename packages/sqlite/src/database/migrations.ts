@@ -1,5 +1,6 @@
 /** Brings the schema of the cluster to what a program needs: each migration runs once, whichever node comes first. */
-
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
@@ -45,7 +46,7 @@ export async function migrate(
         return;
       }
       transaction.run(CREATE);
-      transaction.exec(leaveOutForeignKeys(text));
+      transaction.exec(stripForeignKeyPragmas(text));
       transaction.run(sql`INSERT INTO zlayer_migration VALUES (${name}, ${text})`);
       checkForeignKeys(transaction, state.view, `migration ${name}`);
     };
@@ -54,7 +55,7 @@ export async function migrate(
 }
 
 /** ORMs switch them off around what makes a table anew. That would do nothing within a transaction, and is not needed. */
-export function leaveOutForeignKeys(text: string): string {
+export function stripForeignKeyPragmas(text: string): string {
   if (text.match(WHILE_ON)?.some((part) => MAY_CASCADE.test(part))) {
     throw new TypeError(
       'PRAGMA foreign_keys = ON does not hold in a migration, so no DELETE, UPDATE or REPLACE after it would cascade: ' +
@@ -73,4 +74,21 @@ function hasRun(view: View, name: string, text: string): boolean {
     throw new TypeError(`migration ${name} was changed after it had run: undo that, and add another one`);
   }
   return found !== undefined;
+}
+
+/** Migrations as tools keep them: a file of SQL for each, or a directory with a `migration.sql`. */
+
+/**
+ * Reads `NAME.sql`, as Drizzle and most others write it, and `NAME/migration.sql`, as Prisma does; nothing else.
+ * @throws the file system's error when the directory is not there
+ */
+export function readMigrations(directory: string): Migrations {
+  const migrations = readdirSync(directory, { withFileTypes: true }).flatMap((entry) => {
+    const path = join(directory, entry.name);
+    if (entry.isDirectory()) {
+      return readdirSync(path).includes('migration.sql') ? [[entry.name, join(path, 'migration.sql')] as const] : [];
+    }
+    return entry.name.endsWith('.sql') ? [[entry.name.slice(0, -'.sql'.length), path] as const] : [];
+  });
+  return Object.fromEntries(migrations.map(([name, path]) => [name, readFileSync(path, 'utf8')]));
 }

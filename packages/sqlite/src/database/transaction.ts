@@ -1,5 +1,6 @@
 /** What the function of a transaction gets: reads that see its own writes, and writes. */
 import type { StatementResultingChanges } from 'node:sqlite';
+import { msgpackCodec } from 'zlayer-consensus';
 import type { AcquireOptions, Connection } from '../sql/connection.ts';
 import { type Sql, sql } from '../sql/sql.ts';
 import { View } from './view.ts';
@@ -69,4 +70,71 @@ export function callSynchronously<T>(run: (transaction: Transaction) => T, trans
   // The caller is told already.
   result.catch(() => undefined);
   throw new TypeError('the function of a transaction returned a promise: it must be synchronous');
+}
+
+/** A transaction of one statement. It is only text and values, so any node can run it. */
+
+export interface Statement {
+  /** Of `Transaction`. */
+  readonly method: 'run' | 'all' | 'execute';
+  readonly query: Sql;
+  /** Null if it has no id. */
+  readonly idempotency: Idempotency | null;
+}
+
+/** Within the transaction that `connection` is in. */
+export function runStatement(connection: Connection, { method, query, idempotency }: Statement): unknown {
+  const run = (transaction: Transaction): unknown => transaction[method](query);
+  const runDeduplicated =
+    idempotency === null ? run : (transaction: Transaction) => runOnce(transaction, run, idempotency);
+  return runTransaction(connection, runDeduplicated, { allowsSavepoints: false });
+}
+
+/**
+ * Does a transaction once, however often its caller repeats it. The id and the result are rows that are written with the
+ * change, so that every node knows them, and only if the change is there. The oldest are forgotten as new ones come.
+ */
+
+export interface Idempotency {
+  readonly id: string;
+  /** Ids that are remembered, of all nodes together. */
+  readonly rememberedMax: number;
+}
+
+const RESULTS = msgpackCodec<never, unknown>();
+const CREATE = sql`CREATE TABLE IF NOT EXISTS zlayer_done
+  (number INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, result BLOB NOT NULL)`;
+
+/** Returns what `run` returns, or what it returned when it was done under this id. */
+export function runOnce<T>(
+  transaction: Transaction,
+  run: (transaction: Transaction) => T,
+  idempotency: Idempotency,
+): T {
+  const done = recall<T>(transaction, idempotency);
+  return done === null ? remember(transaction, callSynchronously(run, transaction), idempotency) : done.result;
+}
+
+/** The same within a transaction that stays open. */
+export async function runOnceAsync<T>(
+  transaction: Transaction,
+  run: (transaction: Transaction) => Promise<T>,
+  idempotency: Idempotency,
+): Promise<T> {
+  const done = recall<T>(transaction, idempotency);
+  return done === null ? remember(transaction, await run(transaction), idempotency) : done.result;
+}
+
+function recall<T>(transaction: Transaction, { id }: Idempotency): { readonly result: T } | null {
+  transaction.run(CREATE);
+  const done = transaction.get<{ result: Uint8Array }>(sql`SELECT result FROM zlayer_done WHERE id = ${id}`);
+  // A cast: the caller uses an id for one purpose only.
+  return done === undefined ? null : { result: RESULTS.decodeResponse(done.result) as T };
+}
+
+function remember<T>(transaction: Transaction, result: T, { id, rememberedMax }: Idempotency): T {
+  const bytes = RESULTS.encodeResponse(result);
+  const { lastInsertRowid } = transaction.run(sql`INSERT INTO zlayer_done (id, result) VALUES (${id}, ${bytes})`);
+  transaction.run(sql`DELETE FROM zlayer_done WHERE number <= ${Number(lastInsertRowid) - rememberedMax}`);
+  return result;
 }

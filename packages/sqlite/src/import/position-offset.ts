@@ -11,7 +11,7 @@ import { recoveryIndex } from 'zlayer-consensus/internal';
 import { readPosition } from '../replica/position.ts';
 import { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
-import { decodeAppliedState } from '../state-machine/applied-state-bytes.ts';
+import { decodeAppliedState } from '../state-machine/entries.ts';
 
 const HAS_TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_offset'`;
 const READ = sql`SELECT value FROM zlayer_offset`;

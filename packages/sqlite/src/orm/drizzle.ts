@@ -17,7 +17,7 @@ import {
 } from 'drizzle-orm/sqlite-proxy';
 import { migrate as migrateWith } from 'drizzle-orm/sqlite-proxy/migrator';
 import type { Database } from '../database/database.ts';
-import { leaveOutForeignKeys } from '../database/migrations.ts';
+import { stripForeignKeyPragmas } from '../database/migrations.ts';
 import type { StatementResult } from '../sql/connection.ts';
 import { copySql, type SqlValue } from '../sql/sql.ts';
 import { type Executor, type OrmOptions, Session, type SessionTransaction } from './session.ts';
@@ -83,7 +83,7 @@ export async function migrate(database: Database, config: MigrationConfig): Prom
       );
       const run = async (texts: readonly string[]): Promise<void> => {
         for (const text of texts) {
-          transaction.exec(leaveOutForeignKeys(text));
+          transaction.exec(stripForeignKeyPragmas(text));
         }
       };
       await migrateWith(db, run, config);

@@ -11,9 +11,9 @@ import type { ReadConsistency } from 'zlayer-consensus';
 import { checkOptionNames, type OptionNames } from 'zlayer-consensus/internal';
 import type { AsyncTransaction } from '../database/async-transaction.ts';
 import type { Database } from '../database/database.ts';
-import { leaveOutForeignKeys } from '../database/migrations.ts';
+import { stripForeignKeyPragmas } from '../database/migrations.ts';
 import type { Transaction } from '../database/transaction.ts';
-import { isRefusedWrite, type StatementResult } from '../sql/connection.ts';
+import { isRejectedWrite, type StatementResult } from '../sql/connection.ts';
 import { copySql, type Sql, type SqlValue } from '../sql/sql.ts';
 
 export interface OrmOptions {
@@ -41,7 +41,7 @@ const WRITE = /^\s*(?:insert|update|delete|replace|create|alter|drop|analyze|rei
 
 const NOTHING: StatementResult = { columns: [], rows: [], changes: null };
 
-const CURE = "use a migration, or the database's transactionAsync with enforcesForeignKeys: false";
+const HINT = "use a migration, or the database's transactionAsync with enforcesForeignKeys: false";
 
 const ORM_OPTIONS: OptionNames<OrmOptions> = { consistency: true, limitMs: true };
 
@@ -64,13 +64,13 @@ export class Session implements Executor {
 
   async execute(text: string, values?: readonly unknown[], options?: ExecuteOptions): Promise<StatementResult> {
     return (
-      answerForeignKeys(text, this.#enforcesForeignKeys) ?? (await this.#run(copySql(toSql(text, values, options))))
+      foreignKeysResult(text, this.#enforcesForeignKeys) ?? (await this.#run(copySql(toSql(text, values, options))))
     );
   }
 
   /** Runs all statements of a text as one transaction. */
   async executeScript(text: string): Promise<void> {
-    const script = leaveOutForeignKeys(text);
+    const script = stripForeignKeyPragmas(text);
     const run = (transaction: Transaction): void => transaction.exec(script);
     await (script === text && this.#enforcesForeignKeys
       ? this.#database.transaction(run)
@@ -90,7 +90,7 @@ export class Session implements Executor {
     try {
       return await this.#database.read((view) => view.execute(query), consistency && { consistency });
     } catch (error) {
-      if (!isRefusedWrite(error)) {
+      if (!isRejectedWrite(error)) {
         throw error;
       }
     }
@@ -136,7 +136,7 @@ export class SessionTransaction implements Executor {
       throw new TypeError('a nested transaction is open: run the statement in it, or await it first');
     }
     return (
-      answerForeignKeys(text, this.#enforcesForeignKeys) ?? this.#transaction.execute(toSql(text, values, options))
+      foreignKeysResult(text, this.#enforcesForeignKeys) ?? this.#transaction.execute(toSql(text, values, options))
     );
   }
 
@@ -265,7 +265,7 @@ export class ExclusiveSession implements Executor {
       throw new TypeError("BEGIN holds for one connection, which is not the next query's: use the ORM's transactions");
     }
     if (hasUnusedSwitch) {
-      throw new TypeError(`PRAGMA foreign_keys holds for one connection, which is not the next query's: ${CURE}`);
+      throw new TypeError(`PRAGMA foreign_keys holds for one connection, which is not the next query's: ${HINT}`);
     }
   }
 
@@ -289,13 +289,13 @@ function toSql(text: string, values: readonly unknown[] = [], { readsBigInts = f
  * The result of PRAGMA foreign_keys where it can't change the setting; null for any other statement. SQLite would ignore
  * OFF, and a table that is then dropped and recreated would take the rows that refer to it along.
  */
-function answerForeignKeys(text: string, isEnforced: boolean): StatementResult | null {
+function foreignKeysResult(text: string, isEnforced: boolean): StatementResult | null {
   const [pragma, on, off] = FOREIGN_KEYS.exec(text) ?? [];
   if (pragma === undefined) {
     return null;
   }
   if (off !== undefined && isEnforced) {
-    throw new TypeError(`foreign keys can't be switched off within a transaction, nor for the next ones: ${CURE}`);
+    throw new TypeError(`foreign keys can't be switched off within a transaction, nor for the next ones: ${HINT}`);
   }
   const columns = [{ name: 'foreign_keys', type: null }];
   return (on ?? off) === undefined ? { ...NOTHING, columns, rows: [[isEnforced ? 1 : 0]] } : NOTHING;

@@ -3,11 +3,11 @@ import type { DatabaseSync } from 'node:sqlite';
 import { TimeoutError } from 'zlayer-consensus';
 import { ReplicaFileError } from '../errors.ts';
 import { after } from '../system/pause.ts';
-import type { Started } from './started.ts';
+import type { TransactionHandle } from './waiting-transaction.ts';
 
 /** What is to be done when it ends; each is called once at most. */
 export interface Ending {
-  readonly commit: (writer: DatabaseSync) => Started<void>;
+  readonly commit: (writer: DatabaseSync) => TransactionHandle<void>;
   readonly rollBack: () => void;
   readonly onEnd: () => void;
 }
@@ -18,7 +18,7 @@ export class OpenTransaction {
   readonly #writer: DatabaseSync;
   readonly #limitMs: number;
   readonly #ending: Ending;
-  readonly #forgetLimit: () => void;
+  readonly #cancelTimer: () => void;
   readonly #onLost: (reason: unknown) => void;
   #endedBy: { readonly reason: unknown } | null = null;
 
@@ -30,7 +30,7 @@ export class OpenTransaction {
     this.#writer = writer;
     this.#limitMs = limitMs;
     this.#ending = ending;
-    this.#forgetLimit = after(limitMs, () => this.loseByTime());
+    this.#cancelTimer = after(limitMs, () => this.timeOut());
   }
 
   /** Throws when the transaction has ended, saying why. */
@@ -42,7 +42,7 @@ export class OpenTransaction {
   }
 
   /** @throws SQLite's error, of a deferred constraint for instance; it is rolled back then */
-  commit(): Started<void> {
+  commit(): TransactionHandle<void> {
     if (this.#endedBy !== null) {
       throw this.#endedBy.reason;
     }
@@ -75,13 +75,13 @@ export class OpenTransaction {
     this.#rollBack();
   }
 
-  loseByTime(): void {
+  timeOut(): void {
     this.lose(new TimeoutError('the transaction', this.#limitMs));
   }
 
   #end(reason: unknown): void {
     this.#endedBy = { reason };
-    this.#forgetLimit();
+    this.#cancelTimer();
     this.#ending.onEnd();
   }
 

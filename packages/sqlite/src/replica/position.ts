@@ -8,29 +8,29 @@ import { sql } from '../sql/sql.ts';
 
 export interface Position {
   /** Names the newest group in the database; 32 zeros before the first. */
-  readonly groupId: string;
+  readonly batchId: string;
   /** The group that the database had before it. */
   readonly previousId: string;
   /** How far the origin had applied the log when it ran that group, as it was given; null before the first. */
   readonly appliedBefore: Uint8Array | null;
   /** How long other nodes let the origin of the group go on alone, ms; 0 for most groups. */
-  readonly turnMs: number;
+  readonly holdMs: number;
 }
 
 /** What a group that is about to be written says of itself. */
-export type NextPosition = Omit<Position, 'groupId'>;
+export type NextPosition = Omit<Position, 'batchId'>;
 
-export const NO_GROUP_ID: string = '0'.repeat(32);
+export const NO_BATCH_ID: string = '0'.repeat(32);
 
-const NO_POSITION: Position = { groupId: NO_GROUP_ID, previousId: NO_GROUP_ID, appliedBefore: null, turnMs: 0 };
+const NO_POSITION: Position = { batchId: NO_BATCH_ID, previousId: NO_BATCH_ID, appliedBefore: null, holdMs: 0 };
 
 const CREATE = `CREATE TABLE IF NOT EXISTS zlayer_position
-  (id INTEGER PRIMARY KEY, group_id TEXT NOT NULL, previous_id TEXT NOT NULL, applied_before BLOB NOT NULL,
-  turn_ms INTEGER NOT NULL)`;
-const MOVE = `REPLACE INTO zlayer_position VALUES (0, lower(hex(randomblob(16))), ?, ?, ?) RETURNING group_id`;
+  (id INTEGER PRIMARY KEY, batch_id TEXT NOT NULL, previous_id TEXT NOT NULL, applied_before BLOB NOT NULL,
+  hold_ms INTEGER NOT NULL)`;
+const MOVE = `REPLACE INTO zlayer_position VALUES (0, lower(hex(randomblob(16))), ?, ?, ?) RETURNING batch_id`;
 const HAS_TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_position'`;
-const READ = sql`SELECT group_id AS groupId, previous_id AS previousId, applied_before AS appliedBefore,
-  turn_ms AS turnMs FROM zlayer_position`;
+const READ = sql`SELECT batch_id AS batchId, previous_id AS previousId, applied_before AS appliedBefore,
+  hold_ms AS holdMs FROM zlayer_position`;
 
 export function readPosition(connection: Connection): Position {
   const row = connection.get(HAS_TABLE) === undefined ? undefined : connection.get(READ);
@@ -39,8 +39,8 @@ export function readPosition(connection: Connection): Position {
 }
 
 /** Gives the group that is being written an id, and returns it. */
-export function movePosition(writer: DatabaseSync, { previousId, appliedBefore, turnMs }: NextPosition): string {
+export function movePosition(writer: DatabaseSync, { previousId, appliedBefore, holdMs }: NextPosition): string {
   const connection = Connection.of(writer);
   connection.prepareOwn(CREATE).get();
-  return String(connection.prepareOwn(MOVE).get(previousId, appliedBefore, turnMs)?.['group_id']);
+  return String(connection.prepareOwn(MOVE).get(previousId, appliedBefore, holdMs)?.['batch_id']);
 }

@@ -12,18 +12,17 @@
  * ```
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { readUsedPages } from '../database-file.ts';
+import { encodeBatch } from '../batch/batch-codec.ts';
+import { isInlineBatch, readPart, splitBatch } from '../batch/large-batch.ts';
 import { ReplicaFileError } from '../errors.ts';
-import { encodeGroup } from '../group/group-bytes.ts';
-import { isWholeGroup, readPart, splitGroup } from '../group/stored-group.ts';
-import type { Group } from '../read-group.ts';
-import type { ReplicaFile } from '../replica-file.ts';
-import { ReusedBytes } from '../reused-bytes.ts';
+import { BufferArena } from '../file/buffer-arena.ts';
+import { readUsedPages } from '../file/database-file.ts';
+import type { Batch } from '../file/page-reader.ts';
+import type { ReplicaFile } from '../file/replica-file.ts';
+import type { PageCommit } from '../file/wal-format.ts';
 import { Connection, connectionWithin } from '../sql/connection.ts';
-import type { PageCommit } from '../wal/wal-format.ts';
-import { JoinedGroups } from './joined-groups.ts';
-import { movePosition, type NextPosition, NO_GROUP_ID, type Position, readPosition } from './position.ts';
-import { type Outcome, type Run, runTransactions } from './run-transactions.ts';
+import { ApplyBuffer } from './apply-buffer.ts';
+import { movePosition, type NextPosition, NO_BATCH_ID, type Position, readPosition } from './position.ts';
 
 const ID_BYTES = 16;
 
@@ -37,13 +36,13 @@ export interface ExecuteOptions {
   /** With `false` a table can be made anew to which others refer. Default `true`. */
   readonly enforcesForeignKeys?: boolean;
   /** How long other nodes are to write nothing after the group, ms. Default: 0. */
-  readonly turnMs?: number;
+  readonly holdMs?: number;
 }
 
 /** A group that has only its position yet. */
-export interface EmptyGroup {
+export interface EmptyBatch {
   readonly next: NextPosition;
-  readonly groupId: string;
+  readonly batchId: string;
   /** Pages that SQLite uses, of `pageCount` that the file has. */
   readonly usedPages: number;
   readonly pageCount: number;
@@ -51,12 +50,12 @@ export interface EmptyGroup {
   readonly connection: Connection;
 }
 
-/** Pages of a group, in which the position is that of `groupId`. */
+/** Pages of a group, in which the position is that of `batchId`. */
 export interface AddedPages extends PageCommit {
-  readonly groupId: string;
+  readonly batchId: string;
 }
 
-export type AddPages = (group: EmptyGroup) => AddedPages;
+export type AddPages = (batch: EmptyBatch) => AddedPages;
 
 /**
  * What an entry did here:
@@ -67,41 +66,41 @@ export type AddPages = (group: EmptyGroup) => AddedPages;
  * - `known`: it is the newest group that the file has;
  * - `ahead`: it is a part of a group that comes later.
  */
-export type Applied = 'kept' | 'applied' | 'undone' | 'refused' | 'known' | 'ahead';
+export type ApplyOutcome = 'confirmed' | 'applied' | 'undone' | 'rejected' | 'duplicate' | 'staged';
 
 export class Replica {
   readonly #file: ReplicaFile;
-  readonly #joined: JoinedGroups;
+  readonly #buffer: ApplyBuffer;
   /** Holds the pages of the pending group. */
-  readonly #memory = new ReusedBytes();
+  readonly #arena = new BufferArena();
   #position: Position;
   #changedPages: readonly number[] = [];
   #enforcesForeignKeys = true;
   #pendingId: string | null = null;
   #pendingPages: readonly number[] = [];
   /** Is the pending group not in the file at the moment? */
-  #isAside = false;
-  #isSure: boolean;
+  #isStashed = false;
+  #isVerified: boolean;
 
-  private constructor(file: ReplicaFile, position: Position, isSure: boolean) {
+  private constructor(file: ReplicaFile, position: Position, isVerified: boolean) {
     this.#file = file;
-    this.#joined = new JoinedGroups(file);
+    this.#buffer = new ApplyBuffer(file);
     this.#position = position;
-    this.#isSure = isSure;
+    this.#isVerified = isVerified;
   }
 
   /** For a file whose newest group is in the log, because it came from there. */
-  static open(file: ReplicaFile, isSure: boolean = true): Replica {
-    return new Replica(file, readPosition(file.connection), isSure);
+  static open(file: ReplicaFile, isVerified: boolean = true): Replica {
+    return new Replica(file, readPosition(file.connection), isVerified);
   }
 
   /**
    * For a file that a process left, in whatever way. Its newest group may not be in the log, unless it is `sureGroupId`: it
    * is undone if possible, and the log is to be applied again from `position` on.
    */
-  static recover(file: ReplicaFile, sureGroupId: string = NO_GROUP_ID): Replica {
-    const position = undoUnsure(file, sureGroupId);
-    return new Replica(file, position, position.groupId === sureGroupId);
+  static recover(file: ReplicaFile, verifiedBatchId: string = NO_BATCH_ID): Replica {
+    const position = undoUnverified(file, verifiedBatchId);
+    return new Replica(file, position, position.batchId === verifiedBatchId);
   }
 
   /** Of the newest group that counts. */
@@ -110,13 +109,13 @@ export class Replica {
   }
 
   /** Is the log known to hold the newest group? After a crash it is not, until that has been applied again. */
-  get isSure(): boolean {
-    return this.#isSure;
+  get isVerified(): boolean {
+    return this.#isVerified;
   }
 
   /** Are there groups that count, and that the file gets only with `flush`? */
   get isAheadOfFile(): boolean {
-    return !this.#joined.isEmpty;
+    return !this.#buffer.isEmpty;
   }
 
   /** The numbers of the pages that the newest entry changed, unless it was refused or known. */
@@ -132,7 +131,7 @@ export class Replica {
     const writer = this.begin(options);
     try {
       const outcomes = runTransactions(writer, runs);
-      return { outcomes, entry: this.commit(writer, appliedBefore, options.turnMs) };
+      return { outcomes, entry: this.commit(writer, appliedBefore, options.holdMs) };
     } catch (error) {
       this.rollBack();
       throw error;
@@ -147,26 +146,26 @@ export class Replica {
   }
 
   /** Makes what was written a pending group, and returns its entry. When it throws, the transaction is to be rolled back. */
-  commit(writer: DatabaseSync, appliedBefore: Uint8Array, turnMs: number = 0): Uint8Array {
+  commit(writer: DatabaseSync, appliedBefore: Uint8Array, holdMs: number = 0): Uint8Array {
     // Otherwise the position would be a commit of its own, of which the log never hears.
     connectionWithin(Connection.of(writer));
-    const id = movePosition(writer, { previousId: this.#position.groupId, appliedBefore, turnMs });
-    this.#memory.reuse();
-    const entry = this.#propose(id, this.#file.commit(this.#memory));
+    const id = movePosition(writer, { previousId: this.#position.batchId, appliedBefore, holdMs });
+    this.#arena.reset();
+    const entry = this.#propose(id, this.#file.commit(this.#arena));
     this.#enforceForeignKeys(true);
     return entry;
   }
 
   /** As `execute` without transactions, for a group that has pages which SQLite did not write. */
-  executeWithPages(addPages: AddPages, appliedBefore: Uint8Array, turnMs: number): Executed {
+  executeWithPages(addPages: AddPages, appliedBefore: Uint8Array, holdMs: number): Executed {
     this.flush();
-    const next = { previousId: this.#position.groupId, appliedBefore, turnMs };
-    const { result: groupId } = this.#file.write((writer) => movePosition(writer, next));
+    const next = { previousId: this.#position.batchId, appliedBefore, holdMs };
+    const { result: batchId } = this.#file.write((writer) => movePosition(writer, next));
     try {
       const usedPages = readUsedPages(this.#file.readPage(1).bytes);
       const { pageCount, connection } = this.#file;
-      const added = addPages({ next, groupId, usedPages, pageCount, connection });
-      return { outcomes: [null], entry: this.#propose(added.groupId, this.#file.extend(added)) };
+      const added = addPages({ next, batchId, usedPages, pageCount, connection });
+      return { outcomes: [null], entry: this.#propose(added.batchId, this.#file.extend(added)) };
     } catch (error) {
       this.#file.undo();
       throw error;
@@ -182,38 +181,38 @@ export class Replica {
   undo(): void {
     this.#file.undo();
     this.#pendingId = null;
-    this.#isAside = false;
+    this.#isStashed = false;
   }
 
   /**
    * Gives the file the state of the log, at once: a pending group is taken out, and comes back when the log has decided for
    * it.
    */
-  setAside(): void {
+  stash(): void {
     if (this.#pendingId === null) {
       return;
     }
     this.#file.undo();
-    this.#isAside = true;
+    this.#isStashed = true;
   }
 
   /** What to append to the log for the pending group if its entry is too large: the last one counts, after all others. */
   split(entry: Uint8Array): readonly Uint8Array[] {
-    this.setAside();
-    const { parts, place } = splitGroup(entry.subarray(2 * ID_BYTES), this.#file);
-    const partIds = Buffer.from(this.#position.groupId + NO_GROUP_ID, 'hex');
+    this.stash();
+    const { parts, reference } = splitBatch(entry.subarray(2 * ID_BYTES), this.#file);
+    const partIds = Buffer.from(this.#position.batchId + NO_BATCH_ID, 'hex');
     return [
       ...parts.map((part) => Buffer.concat([partIds, part])),
-      Buffer.concat([entry.subarray(0, 2 * ID_BYTES), place]),
+      Buffer.concat([entry.subarray(0, 2 * ID_BYTES), reference]),
     ];
   }
 
   /**
    * To be called with each entry, in the order of the log. Whoever names the `next` one applies that at once, and does not
-   * look at the file before: it may get both together. With `mayWait`, which is for a group whose `turnMs` is 0, the file
+   * look at the file before: it may get both together. With `mayWait`, which is for a group whose `holdMs` is 0, the file
    * may get another node's group only with `flush`.
    */
-  apply(entry: Uint8Array, next: Uint8Array | null = null, mayWait: boolean = false): Applied {
+  apply(entry: Uint8Array, next: Uint8Array | null = null, mayWait: boolean = false): ApplyOutcome {
     try {
       return this.#apply(entry, mayWait || (next !== null && follows(next, entry)));
     } catch (error) {
@@ -224,44 +223,44 @@ export class Replica {
 
   /** Gives the file all groups that count. */
   flush(): void {
-    this.#joined.append();
+    this.#buffer.append();
   }
 
-  #apply(entry: Uint8Array, mayWait: boolean): Applied {
+  #apply(entry: Uint8Array, mayWait: boolean): ApplyOutcome {
     const ids = Buffer.from(entry.subarray(0, 2 * ID_BYTES)).toString('hex');
     const [before, id] = [ids.slice(0, 2 * ID_BYTES), ids.slice(2 * ID_BYTES)];
-    if (id === this.#position.groupId) {
-      this.#isSure = true;
-      return 'known';
+    if (id === this.#position.batchId) {
+      this.#isVerified = true;
+      return 'duplicate';
     }
-    const part = readPart(entry.subarray(2 * ID_BYTES), this.#joined);
-    if (before !== this.#position.groupId) {
-      if (before === this.#position.previousId && isWholeGroup(entry.subarray(2 * ID_BYTES))) {
-        this.#assertSure();
+    const part = readPart(entry.subarray(2 * ID_BYTES), this.#buffer);
+    if (before !== this.#position.batchId) {
+      if (before === this.#position.previousId && isInlineBatch(entry.subarray(2 * ID_BYTES))) {
+        this.#assertVerified();
       }
-      return 'refused';
+      return 'rejected';
     }
     // Otherwise this node alone would take a group that it has put on top of one which no other node has.
-    this.#assertSure();
+    this.#assertVerified();
     if (part !== null) {
       this.rollBack();
-      this.setAside();
+      this.stash();
       this.flush();
       this.#file.append(part);
-      return 'ahead';
+      return 'staged';
     }
     const applied = this.#take(id, entry.subarray(2 * ID_BYTES));
-    if (applied === 'refused') {
+    if (applied === 'rejected') {
       if (id !== this.#pendingId) {
-        return 'refused';
+        return 'rejected';
       }
       this.undo();
       return 'undone';
     }
     this.#pendingId = null;
-    this.#isAside = false;
+    this.#isStashed = false;
     if (applied === 'applied' && mayWait) {
-      this.#position = { groupId: id, previousId: before, appliedBefore: null, turnMs: 0 };
+      this.#position = { batchId: id, previousId: before, appliedBefore: null, holdMs: 0 };
     } else {
       this.flush();
       this.#position = readPosition(this.#file.connection);
@@ -277,46 +276,46 @@ export class Replica {
     this.#enforcesForeignKeys = isEnforced;
   }
 
-  #propose(id: string, group: Group | null): Uint8Array {
-    if (group === null) {
+  #propose(id: string, batch: Batch | null): Uint8Array {
+    if (batch === null) {
       throw new TypeError('a group without its position');
     }
     this.#pendingId = id;
-    this.#pendingPages = numbersOf(group.written);
+    this.#pendingPages = numbersOf(batch.written);
     const firstBefore =
-      group.replaced.pages.find(({ number }) => number === 1) ??
-      this.#file.readPage(1, this.#memory.take(this.#file.pageBytes));
-    const changes = encodeGroup(group, readUsedPages(firstBefore.bytes), this.#memory);
-    return Buffer.concat([Buffer.from(this.#position.groupId + id, 'hex'), changes]);
+      batch.replaced.pages.find(({ number }) => number === 1) ??
+      this.#file.readPage(1, this.#arena.allocate(this.#file.pageBytes));
+    const changes = encodeBatch(batch, readUsedPages(firstBefore.bytes), this.#arena);
+    return Buffer.concat([Buffer.from(this.#position.batchId + id, 'hex'), changes]);
   }
 
-  #take(id: string, changes: Uint8Array): Applied {
+  #take(id: string, changes: Uint8Array): ApplyOutcome {
     const isOwn = id === this.#pendingId;
-    if (isOwn && !this.#isAside) {
-      this.#file.keep();
+    if (isOwn && !this.#isStashed) {
+      this.#file.confirm();
       this.#changedPages = this.#pendingPages;
-      return 'kept';
+      return 'confirmed';
     }
     this.rollBack();
-    this.setAside();
-    const commit = this.#joined.add(changes);
+    this.stash();
+    const commit = this.#buffer.add(changes);
     if (commit === null) {
-      return 'refused';
+      return 'rejected';
     }
     this.#changedPages = numbersOf(commit);
     if (isOwn) {
-      return 'kept';
+      return 'confirmed';
     }
     return this.#pendingId === null ? 'applied' : 'undone';
   }
 
   /** Another program may have made a checkpoint after this process died, with a group that never got into the log. */
-  #assertSure(): void {
-    if (this.#isSure) {
+  #assertVerified(): void {
+    if (this.#isVerified) {
       return;
     }
-    const { groupId } = this.#position;
-    throw new ReplicaFileError('DIVERGED', `the database has group ${groupId}, which the log does not: copy it anew`);
+    const { batchId } = this.#position;
+    throw new ReplicaFileError('DIVERGED', `the database has group ${batchId}, which the log does not: copy it anew`);
   }
 }
 
@@ -324,7 +323,7 @@ export class Replica {
 function follows(next: Uint8Array, entry: Uint8Array): boolean {
   const id = entry.subarray(ID_BYTES, 2 * ID_BYTES);
   const isAt = (start: number): boolean => Buffer.compare(next.subarray(start, start + ID_BYTES), id) === 0;
-  return isAt(0) && !isAt(ID_BYTES) && isWholeGroup(next.subarray(2 * ID_BYTES));
+  return isAt(0) && !isAt(ID_BYTES) && isInlineBatch(next.subarray(2 * ID_BYTES));
 }
 
 function numbersOf({ pages }: PageCommit): readonly number[] {
@@ -332,19 +331,46 @@ function numbersOf({ pages }: PageCommit): readonly number[] {
 }
 
 /** Undoes the newest group if it is still in the file's own log, and returns the position after that. */
-function undoUnsure(file: ReplicaFile, sureGroupId: string): Position {
+function undoUnverified(file: ReplicaFile, verifiedBatchId: string): Position {
   const newest = readPosition(file.connection);
-  const isSure = newest.groupId === NO_GROUP_ID || newest.groupId === sureGroupId;
-  const group = isSure ? null : file.resume();
-  if (group === null) {
+  const isVerified = newest.batchId === NO_BATCH_ID || newest.batchId === verifiedBatchId;
+  const batch = isVerified ? null : file.resume();
+  if (batch === null) {
     return newest;
   }
   file.undo();
   const previous = readPosition(file.connection);
-  if (previous.groupId === newest.previousId) {
+  if (previous.batchId === newest.previousId) {
     return previous;
   }
   // The newest commit was itself what undid a group that had lost: that remains so.
-  file.append(group.written);
+  file.append(batch.written);
   return newest;
+}
+
+/** Runs several transactions in one of SQLite's: each fails alone, and sees what those before it did. */
+
+export type Run = (writer: DatabaseSync) => void;
+
+/** What a transaction threw, or null. */
+export type Outcome = { readonly error: unknown } | null;
+
+/** Throws when SQLite has rolled back everything, as it does on a full disk. */
+export function runTransactions(writer: DatabaseSync, runs: readonly Run[]): readonly Outcome[] {
+  const connection = Connection.of(writer);
+  const [begin, release] = [connection.prepareOwn('SAVEPOINT zlayer'), connection.prepareOwn('RELEASE zlayer')];
+  return runs.map((run) => {
+    begin.get();
+    try {
+      run(writer);
+      release.get();
+      return null;
+    } catch (error) {
+      if (!writer.isTransaction) {
+        throw error;
+      }
+      writer.exec('ROLLBACK TO zlayer; RELEASE zlayer');
+      return { error };
+    }
+  });
 }

@@ -7,76 +7,98 @@
  * Statements need not wait for the turn of their node, see errands.ts.
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { IndeterminateError, TimeoutError } from 'zlayer-consensus';
+import { IndeterminateError, NoSpaceError, TimeoutError } from 'zlayer-consensus';
 import { freeBytes } from 'zlayer-consensus/internal';
+import { ENTRY_BYTES_MAX } from '../batch/large-batch.ts';
+import type { Statement } from '../database/transaction.ts';
 import { ReplicaFileError } from '../errors.ts';
-import { ENTRY_BYTES_MAX } from '../group/stored-group.ts';
 import { after, nowMs } from '../system/pause.ts';
-import { Errands, NO_ERRANDS } from './errands.ts';
-import { executeGroup } from './execute-group.ts';
-import { isFaultOfMachine } from './fault-of-machine.ts';
-import { COMMIT_MS, NeededTime } from './needed-time.ts';
+import { Delegation, NO_DELEGATED_WORK } from './delegation.ts';
+import { decodeEnvelope, type Envelope, encodeEnvelope } from './envelope.ts';
 import { OpenTransaction } from './open-transaction.ts';
-import type { EntryLog, StartOptions, TransactionQueueOptions } from './queue-options.ts';
-import type { AddPages, Applied, Executed, ExecuteOptions, Replica } from './replica.ts';
-import type { Outcome, Run } from './run-transactions.ts';
-import { decodeSent, encodeSent, type SentEntry } from './sent-entry.ts';
-import type { Started } from './started.ts';
-import { Turns } from './turns.ts';
-import { WaitingLine } from './waiting-line.ts';
+import type { AddPages, ApplyOutcome, Executed, ExecuteOptions, Outcome, Replica, Run } from './replica.ts';
 import {
   awaitTransaction,
   emptyTransaction,
   type Kind,
   nothing,
   ORDINARY,
+  type TransactionHandle,
   type WaitingTransaction,
+  WaitQueue,
+  type WaitQueueOptions,
 } from './waiting-transaction.ts';
+import { COMMIT_MS, HoldEstimator, WriteToken } from './write-token.ts';
 
-const OFFERED = 'the statement failed here, but another node may run it yet';
+/** What the queue of transactions is given. */
+
+/** The replicated log, as far as it is needed to write. */
+export interface EntryLog {
+  /** Appends an entry, at least once, unless the node stops. */
+  readonly append: (entry: Uint8Array) => void;
+  /** How far this node has applied the log, in the words of the log. */
+  readonly appliedState: () => Uint8Array;
+}
+
+export interface TransactionQueueOptions extends WaitQueueOptions {
+  /** How long this node waits for another one whose turn it is; with 0 it never does. Default: 100. */
+  readonly tokenTimeoutMs?: number;
+}
+
+export interface StartOptions {
+  /** Run alone, and without foreign keys? Default `false`. */
+  readonly isMigration?: boolean;
+  /** What the function does, if another node may do it instead. */
+  readonly statement?: Statement | null;
+}
+
+const STILL_OFFERED = 'the statement failed here, but another node may run it yet';
 
 export class TransactionQueue {
   /** Null while the file is replaced. */
   #replica: Replica | null;
   readonly #log: EntryLog;
-  readonly #line: WaitingLine;
-  readonly #needed: NeededTime;
-  readonly #turns: Turns;
-  readonly #errands: Errands;
+  readonly #waitQueue: WaitQueue;
+  readonly #holdEstimator: HoldEstimator;
+  readonly #token: WriteToken;
+  readonly #delegation: Delegation;
   /** An entry from which others learn whether this node wants to write: one of its own, or a group that has lost. */
-  #notice: Uint8Array | null = null;
-  #forgetPatience: (() => void) | null = null;
+  #announcement: Uint8Array | null = null;
+  #cancelTokenTimer: (() => void) | null = null;
   /** The group on which the log has not decided, with what its transactions will be told. */
-  #group: readonly WaitingTransaction[] = [];
+  #batch: readonly WaitingTransaction[] = [];
   #outcomes: readonly Outcome[] = [];
   #entry: Uint8Array | null = null;
   #open: OpenTransaction | null = null;
   /** Callers who were just answered come back at once, if they do. Null when they had the time to. */
-  #forgetComing: (() => void) | null = null;
-  #hasComeBack = false;
+  #cancelLinger: (() => void) | null = null;
+  #hasFollowUp = false;
   #isScheduled = false;
   #closedBy: Error | null = null;
 
   constructor(replica: Replica | null, log: EntryLog, options: TransactionQueueOptions = {}) {
     this.#replica = replica;
     this.#log = log;
-    this.#line = new WaitingLine(options);
-    const { patienceMs = 100 } = options;
-    this.#turns = new Turns(patienceMs);
-    this.#errands = new Errands(this.#turns.ownName);
-    this.#needed = new NeededTime(patienceMs);
+    this.#waitQueue = new WaitQueue(options);
+    const { tokenTimeoutMs = 100 } = options;
+    this.#token = new WriteToken(tokenTimeoutMs);
+    this.#delegation = new Delegation(this.#token.ownId);
+    this.#holdEstimator = new HoldEstimator(tokenTimeoutMs);
   }
 
   /**
    * `run` is called again when another node was faster: it must have no effects but on the database.
    * @throws BusyError when too many transactions wait
    */
-  start<T>(run: (writer: DatabaseSync) => T, { isMigration = false, statement = null }: StartOptions = {}): Started<T> {
+  start<T>(
+    run: (writer: DatabaseSync) => T,
+    { isMigration = false, statement = null }: StartOptions = {},
+  ): TransactionHandle<T> {
     let last: { readonly value: T } | null = null;
     const keepResult: Run = (writer) => {
       last = { value: run(writer) };
     };
-    const kind = { isMigration, statement, turnMs: 0, addPages: null };
+    const kind = { isMigration, statement, holdMs: 0, addPages: null };
     // A cast: it has run when it is done.
     return this.#add(keepResult, kind, () => (last as unknown as { readonly value: T }).value);
   }
@@ -86,13 +108,13 @@ export class TransactionQueue {
    * every node. If this one dies, they go on when the time is over.
    * @throws BusyError when too many transactions wait
    */
-  startOpen(limitMs: number, options: ExecuteOptions = {}): Started<OpenTransaction> {
-    return this.#add(nothing, { ...ORDINARY, turnMs: limitMs + COMMIT_MS }, () => this.#begin(limitMs, options));
+  startOpen(limitMs: number, options: ExecuteOptions = {}): TransactionHandle<OpenTransaction> {
+    return this.#add(nothing, { ...ORDINARY, holdMs: limitMs + COMMIT_MS }, () => this.#begin(limitMs, options));
   }
 
-  /** Resolves when the log has a group with these pages, after which other nodes write nothing for `turnMs`. */
-  startPages(addPages: AddPages, turnMs: number): Started<void> {
-    return this.#add(nothing, { ...ORDINARY, turnMs, addPages }, nothing);
+  /** Resolves when the log has a group with these pages, after which other nodes write nothing for `holdMs`. */
+  startPages(addPages: AddPages, holdMs: number): TransactionHandle<void> {
+    return this.#add(nothing, { ...ORDINARY, holdMs, addPages }, nothing);
   }
 
   get hasOpen(): boolean {
@@ -100,59 +122,60 @@ export class TransactionQueue {
   }
 
   /** To be called with each entry, in the order of the log. `next` and `mayWait`: as for `Replica.apply`. */
-  apply(entry: Uint8Array, next: Uint8Array | null = null, mayWait: boolean = false): Applied {
+  apply(entry: Uint8Array, next: Uint8Array | null = null, mayWait: boolean = false): ApplyOutcome {
     const replica = this.#replica;
     if (replica === null) {
       throw new TypeError('an entry is applied while the file is replaced');
     }
-    const sent = decodeSent(entry);
-    const { groupId } = replica.position;
+    const envelope = decodeEnvelope(entry);
+    const { batchId } = replica.position;
     // A caller who is answered by this group must be able to read it, whatever becomes of the file.
-    const waits = mayWait && sent.wantsTurn && sent.isBrief === true && this.#errands.offered.length === 0;
-    const hasGroup = sent.group.byteLength > 0;
-    const applied = hasGroup ? replica.apply(sent.group, next && decodeSent(next).group, waits) : 'refused';
-    if (!hasGroup) {
-      this.#errands.noteOffer(sent, groupId);
+    const waits =
+      mayWait && envelope.wantsToken && envelope.hasNoHold === true && this.#delegation.offered.length === 0;
+    const hasBatch = envelope.batch.byteLength > 0;
+    const applied = hasBatch ? replica.apply(envelope.batch, next && decodeEnvelope(next).batch, waits) : 'rejected';
+    if (!hasBatch) {
+      this.#delegation.onOffer(envelope, batchId);
     }
-    if (applied === 'refused') {
-      this.#turns.note(sent, hasGroup ? 'lost' : 'none');
-      this.#notice = sent.sender === this.#turns.ownName ? null : this.#notice;
+    if (applied === 'rejected') {
+      this.#token.observe(envelope, hasBatch ? 'lost' : 'none');
+      this.#announcement = envelope.sender === this.#token.ownId ? null : this.#announcement;
       this.#schedule();
     }
-    if (applied === 'refused' || applied === 'known' || applied === 'ahead') {
+    if (applied === 'rejected' || applied === 'duplicate' || applied === 'staged') {
       return applied;
     }
-    this.#turns.note(sent, 'counts', replica.position.turnMs);
-    if (replica.position.groupId !== groupId) {
-      this.#noteAnswers(sent, groupId);
+    this.#token.observe(envelope, 'accepted', replica.position.holdMs);
+    if (replica.position.batchId !== batchId) {
+      this.#settleDelegated(envelope, batchId);
     }
-    this.#endGroup(applied === 'kept');
+    this.#endBatch(applied === 'confirmed');
     this.#schedule();
     return applied;
   }
 
   /** The log will never take this entry: its transactions run again in smaller groups, and fail alone. */
-  refuse(entry: Uint8Array, error: unknown): void {
-    if (entry === this.#notice) {
-      this.#notice = null;
+  reject(entry: Uint8Array, error: unknown): void {
+    if (entry === this.#announcement) {
+      this.#announcement = null;
     }
     if (entry !== this.#entry) {
       return;
     }
-    const group = this.#group;
+    const batch = this.#batch;
     this.#replica?.undo();
-    this.#forgetGroup();
-    this.#fail(group, error);
+    this.#clearBatch();
+    this.#fail(batch, error);
   }
 
   /** A file that has failed is replaced when the next entry is applied, and nobody else may be writing. */
-  askForEntry(): void {
-    this.#tell(false);
+  requestEntry(): void {
+    this.#announce(false);
   }
 
   /** Whether this entry has yet to come from the log. */
   isPending(entry: Uint8Array): boolean {
-    return entry === this.#entry || entry === this.#notice;
+    return entry === this.#entry || entry === this.#announcement;
   }
 
   /**
@@ -160,16 +183,16 @@ export class TransactionQueue {
    * node's file may hold it. Other transactions wait until `attach`.
    */
   detach(): void {
-    this.#turns.forget();
-    this.#notice = null;
-    this.#forgetPatience?.();
-    this.#forgetComing?.();
-    this.#forgetComing = null;
+    this.#token.reset();
+    this.#announcement = null;
+    this.#cancelTokenTimer?.();
+    this.#cancelLinger?.();
+    this.#cancelLinger = null;
     const error = new IndeterminateError('the database was closed or replaced before the log had the transaction');
     this.#open?.lose(error);
-    this.#line.reject([...this.#group, ...this.#errands.offered], error);
-    this.#errands.forget();
-    this.#forgetGroup();
+    this.#waitQueue.reject([...this.#batch, ...this.#delegation.offered], error);
+    this.#delegation.reset();
+    this.#clearBatch();
     this.#replica = null;
   }
 
@@ -183,79 +206,79 @@ export class TransactionQueue {
     this.#open?.lose(error);
     this.detach();
     this.#closedBy = error;
-    this.#line.reject(this.#line.all, error);
+    this.#waitQueue.reject(this.#waitQueue.all, error);
   }
 
-  #add<T>(run: Run, kind: Kind, result: () => T): Started<T> {
+  #add<T>(run: Run, kind: Kind, result: () => T): TransactionHandle<T> {
     if (this.#closedBy !== null) {
       throw this.#closedBy;
     }
     const { started, waiting } = this.#make(run, kind, result);
-    this.#line.add(waiting);
-    this.#hasComeBack ||= this.#forgetComing !== null;
+    this.#waitQueue.add(waiting);
+    this.#hasFollowUp ||= this.#cancelLinger !== null;
     this.#schedule();
     return started;
   }
 
-  #make<T>(run: Run, kind: Kind, result: () => T): { started: Started<T>; waiting: WaitingTransaction } {
+  #make<T>(run: Run, kind: Kind, result: () => T): { started: TransactionHandle<T>; waiting: WaitingTransaction } {
     const { done, waiting } = awaitTransaction(run, kind, result);
-    const giveUp = (reason: unknown): void => {
-      this.#line.remove(waiting);
-      waiting.giveUp(reason, { isSent: this.#group.includes(waiting) || this.#errands.offered.includes(waiting) });
+    const abort = (reason: unknown): void => {
+      this.#waitQueue.remove(waiting);
+      waiting.abort(reason, { isSent: this.#batch.includes(waiting) || this.#delegation.offered.includes(waiting) });
     };
-    return { started: { done, giveUp }, waiting };
+    return { started: { done, abort }, waiting };
   }
 
   /** A caller that was answered has had its turn. */
-  #noteAnswers(sent: SentEntry, previousId: string): void {
-    for (const sender of this.#errands.noteGroup(sent, previousId)) {
-      this.#turns.note({ sender, wantsTurn: false }, 'none');
+  #settleDelegated(envelope: Envelope, previousId: string): void {
+    for (const sender of this.#delegation.onBatch(envelope, previousId)) {
+      this.#token.observe({ sender, wantsToken: false }, 'none');
     }
   }
 
   /** A group counts: that of this node, or another one, to which it has lost. */
-  #endGroup(isKept: boolean): void {
-    const [group, outcomes, own] = [this.#group, this.#outcomes, this.#entry];
-    this.#forgetGroup();
-    if (isKept) {
-      this.#line.noteKept();
-      if (group.length > 0) {
-        this.#needed.noteKept();
+  #endBatch(isConfirmed: boolean): void {
+    const [batch, outcomes, own] = [this.#batch, this.#outcomes, this.#entry];
+    this.#clearBatch();
+    if (isConfirmed) {
+      this.#waitQueue.onConfirmed();
+      if (batch.length > 0) {
+        this.#holdEstimator.onConfirmed();
       }
-      this.#expectCallers();
+      this.#linger();
       for (const [index, outcome] of outcomes.entries()) {
-        group[index]?.end(outcome);
+        batch[index]?.end(outcome);
       }
     } else {
-      this.#open?.loseByTime();
-      if (group.length > 0) {
-        this.#needed.noteLost();
+      this.#open?.timeOut();
+      if (batch.length > 0) {
+        this.#holdEstimator.onLost();
       }
-      this.#line.putBack(group);
+      this.#waitQueue.requeue(batch);
       // It will lose, and tells others by that who is to have the next turn.
-      this.#notice ??= own !== null && own.byteLength <= ENTRY_BYTES_MAX ? own : null;
+      this.#announcement ??= own !== null && own.byteLength <= ENTRY_BYTES_MAX ? own : null;
     }
   }
 
   /** If one of these transactions takes the others with it, it is found by running fewer at a time. */
-  #fail(group: readonly WaitingTransaction[], error: unknown): void {
-    const { offered } = this.#errands;
-    const [first] = group;
-    if (isFaultOfMachine(error) || (group.length <= 1 && !group.some((waiting) => offered.includes(waiting)))) {
-      this.#line.reject(offered, new IndeterminateError(OFFERED, { cause: error }));
-      this.#line.reject(group, error);
-    } else if (group.length === 1 && first !== undefined) {
+  #fail(batch: readonly WaitingTransaction[], error: unknown): void {
+    const { offered } = this.#delegation;
+    const [first] = batch;
+    if (isSystemFault(error) || (batch.length <= 1 && !batch.some((waiting) => offered.includes(waiting)))) {
+      this.#waitQueue.reject(offered, new IndeterminateError(STILL_OFFERED, { cause: error }));
+      this.#waitQueue.reject(batch, error);
+    } else if (batch.length === 1 && first !== undefined) {
       // It might succeed on another node after its caller was told that it failed: an empty group ends the offer first.
-      first.staysHome = true;
-      this.#line.putBackHalved([emptyTransaction(), first]);
+      first.isLocalOnly = true;
+      this.#waitQueue.requeueHalved([emptyTransaction(), first]);
     } else {
-      this.#line.putBackHalved(group);
+      this.#waitQueue.requeueHalved(batch);
     }
     this.#schedule();
   }
 
-  #forgetGroup(): void {
-    this.#group = [];
+  #clearBatch(): void {
+    this.#batch = [];
     this.#outcomes = [];
     this.#entry = null;
   }
@@ -275,86 +298,91 @@ export class TransactionQueue {
   }
 
   #runNext(replica: Replica): void {
-    this.#forgetPatience?.();
-    if (this.#line.all.length === 0) {
-      if (this.#turns.isOwn && this.#forgetComing === null) {
-        this.#tell(false);
+    this.#cancelTokenTimer?.();
+    if (this.#waitQueue.all.length === 0) {
+      if (this.#token.isHeld && this.#cancelLinger === null) {
+        this.#announce(false);
       }
       return;
     }
-    const restMs = this.#turns.restMs();
-    if (restMs === 0) {
-      this.#execute(replica, this.#line.takeGroup());
+    const waitMs = this.#token.waitMs();
+    if (waitMs === 0) {
+      this.#execute(replica, this.#waitQueue.takeBatch());
       return;
     }
     // The next one to write is as fast by itself.
-    const mayOffer = this.#turns.place > 1 && this.#notice === null;
-    const offer = mayOffer ? this.#errands.offer(this.#line.all, replica.position.groupId) : undefined;
-    if (offer !== undefined || !this.#turns.isKnown) {
-      this.#tell(true, offer);
+    const mayOffer = this.#token.queuePosition > 1 && this.#announcement === null;
+    const offer = mayOffer ? this.#delegation.offer(this.#waitQueue.all, replica.position.batchId) : undefined;
+    if (offer !== undefined || !this.#token.isQueued) {
+      this.#announce(true, offer);
     }
-    this.#forgetPatience = after(restMs, () => this.#schedule());
+    this.#cancelTokenTimer = after(waitMs, () => this.#schedule());
   }
 
   /** Lets others know whether this node wants to write. */
-  #tell(wantsTurn: boolean, errands?: Uint8Array): void {
-    if (this.#notice === null) {
-      this.#notice = encodeSent({ sender: this.#turns.ownName, wantsTurn, errands, group: new Uint8Array(0) });
-      this.#log.append(this.#notice);
+  #announce(wantsToken: boolean, delegation?: Uint8Array): void {
+    if (this.#announcement === null) {
+      this.#announcement = encodeEnvelope({
+        sender: this.#token.ownId,
+        wantsToken,
+        delegation,
+        batch: new Uint8Array(0),
+      });
+      this.#log.append(this.#announcement);
     }
   }
 
-  #expectCallers(): void {
-    this.#forgetComing?.();
-    this.#forgetComing = after(0, () => {
-      this.#forgetComing = null;
+  #linger(): void {
+    this.#cancelLinger?.();
+    this.#cancelLinger = after(0, () => {
+      this.#cancelLinger = null;
       this.#schedule();
     });
   }
 
   #execute(replica: Replica, own: readonly WaitingTransaction[]): void {
-    const isShared = !this.#turns.isGranted && !own.some(({ isAlone }) => isAlone);
-    const { transactions, answers } = isShared ? this.#errands.take() : NO_ERRANDS;
-    const group = [...own, ...transactions];
+    const isShared = !this.#token.isExtended && !own.some(({ isAlone }) => isAlone);
+    const { transactions, offerResults } = isShared ? this.#delegation.take() : NO_DELEGATED_WORK;
+    const batch = [...own, ...transactions];
     try {
-      const isAlone = this.#turns.isGranted || group.some(({ kind }) => kind.turnMs > 0);
-      if (this.#needed.turnMs > 0 && !isAlone) {
-        this.#askForTime(replica, group);
+      const isAlone = this.#token.isExtended || batch.some(({ kind }) => kind.holdMs > 0);
+      if (this.#holdEstimator.holdMs > 0 && !isAlone) {
+        this.#requestHold(replica, batch);
         return;
       }
       const startMs = nowMs();
-      const executed = executeGroup(replica, group, this.#log.appliedState());
-      this.#needed.noteRun(nowMs() - startMs);
-      if (this.#turns.isGranted || executed.entry.byteLength <= ENTRY_BYTES_MAX) {
-        this.#append(group, executed, answers());
+      const executed = executeBatch(replica, batch, this.#log.appliedState());
+      this.#holdEstimator.recordRun(nowMs() - startMs);
+      if (this.#token.isExtended || executed.entry.byteLength <= ENTRY_BYTES_MAX) {
+        this.#append(batch, executed, offerResults());
       } else {
         // It travels in parts, and others would always be faster.
         replica.undo();
-        this.#needed.noteLarge(executed.entry.byteLength);
-        this.#askForTime(replica, group);
+        this.#holdEstimator.recordLarge(executed.entry.byteLength);
+        this.#requestHold(replica, batch);
       }
     } catch (error) {
       // The whole group was rolled back: by a deferred constraint, for instance, which SQLite checks at the end.
-      this.#fail(group, error);
+      this.#fail(batch, error);
       if (error instanceof ReplicaFileError) {
-        this.askForEntry();
+        this.requestEntry();
       }
     }
   }
 
   /** Others are told first that this node needs more than they wait; then the group runs. */
-  #askForTime(replica: Replica, group: readonly WaitingTransaction[]): void {
-    this.#line.putBack(group);
-    this.#append([], replica.execute([], this.#log.appliedState(), { turnMs: this.#needed.turnMs }));
+  #requestHold(replica: Replica, batch: readonly WaitingTransaction[]): void {
+    this.#waitQueue.requeue(batch);
+    this.#append([], replica.execute([], this.#log.appliedState(), { holdMs: this.#holdEstimator.holdMs }));
   }
 
-  #append(group: readonly WaitingTransaction[], { outcomes, entry }: Executed, errands?: Uint8Array): void {
-    const wantsTurn = this.#hasComeBack || this.#line.all.length > 0;
-    this.#hasComeBack = false;
-    this.#group = group;
+  #append(batch: readonly WaitingTransaction[], { outcomes, entry }: Executed, delegation?: Uint8Array): void {
+    const wantsToken = this.#hasFollowUp || this.#waitQueue.all.length > 0;
+    this.#hasFollowUp = false;
+    this.#batch = batch;
     this.#outcomes = outcomes;
-    const isBrief = group[0]?.kind.turnMs === 0;
-    this.#entry = encodeSent({ sender: this.#turns.ownName, wantsTurn, isBrief, errands, group: entry });
+    const hasNoHold = batch[0]?.kind.holdMs === 0;
+    this.#entry = encodeEnvelope({ sender: this.#token.ownId, wantsToken, hasNoHold, delegation, batch: entry });
     freeBytes(entry);
     this.#log.append(this.#entry);
   }
@@ -369,7 +397,7 @@ export class TransactionQueue {
     const tooLate = (): never => {
       throw new TimeoutError('the transaction', limitMs);
     };
-    const commit = (writer: DatabaseSync): Started<void> => {
+    const commit = (writer: DatabaseSync): TransactionHandle<void> => {
       const entry = replica.commit(writer, this.#log.appliedState());
       const { started, waiting } = this.#make(tooLate, ORDINARY, nothing);
       this.#append([waiting], { outcomes: [null], entry });
@@ -386,4 +414,30 @@ export class TransactionQueue {
     });
     return this.#open;
   }
+}
+
+/** Runs what waits as one group, in the way that its kind needs. */
+
+/** `applied`: how far this node has applied the log. Of transactions that are run alone there may be one only. */
+export function executeBatch(replica: Replica, batch: readonly WaitingTransaction[], applied: Uint8Array): Executed {
+  const [first] = batch;
+  const { isMigration, holdMs, addPages } = first?.kind ?? ORDINARY;
+  if (addPages !== null) {
+    return replica.executeWithPages(addPages, applied, holdMs);
+  }
+  const runs = batch.map(({ run }) => run);
+  return replica.execute(runs, applied, { holdMs, enforcesForeignKeys: !isMigration });
+}
+
+/** Tells errors of the machine from those of a transaction. */
+
+/** Result codes of SQLite: out of memory, failed I/O, damaged file, full disk. */
+const CODES: ReadonlySet<number> = new Set([7, 10, 11, 13]);
+
+/** Would it happen to any transaction? */
+export function isSystemFault(error: unknown): boolean {
+  if (error instanceof ReplicaFileError || error instanceof NoSpaceError) {
+    return true;
+  }
+  return error instanceof Error && 'errcode' in error && CODES.has(Number(error.errcode) % 256);
 }

@@ -6,7 +6,7 @@
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { COUNTERS_TABLE } from './change-counters.ts';
-import { prepareFirst } from './prepare-first.ts';
+import { prepareFirst } from './prepare.ts';
 
 /** An action of a statement that a rule checks. Names are in lower case. */
 type Action =

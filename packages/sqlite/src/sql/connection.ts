@@ -4,12 +4,10 @@
  * Every statement of the plain API and of the ORM adapters runs here, so this is where callers are isolated from each
  * other: see `acquire`, check-statement.ts and change-counters.ts.
  */
-import type { DatabaseSync, StatementResultingChanges, StatementSync } from 'node:sqlite';
-import { allRows } from './all-rows.ts';
+import { DatabaseSync, type StatementResultingChanges, type StatementSync } from 'node:sqlite';
 import { ChangeCounters } from './change-counters.ts';
 import { type CheckedStatement, StatementChecker, skipGap } from './check-statement.ts';
-import { OpenRows } from './open-rows.ts';
-import { PreparedStatements } from './prepared-statements.ts';
+import { PreparedStatements } from './prepare.ts';
 import { checkSql, type Sql, type SqlValue } from './sql.ts';
 
 export interface Column {
@@ -195,20 +193,94 @@ function withStatement<T>(text: string, action: () => T): T {
       throw error;
     }
     if ('errcode' in error && Number(error.errcode) % 256 === SQLITE_READONLY) {
-      throw new WriteRefusedError(`a read can't write, use \`run\` or \`transaction\`: ${text}`, { cause: error });
+      throw new WriteRejectedError(`a read can't write, use \`run\` or \`transaction\`: ${text}`, { cause: error });
     }
     throw Object.assign(error, { sql: text });
   }
 }
 
 /** Was it a write on a connection that only reads? */
-export function isRefusedWrite(error: unknown): boolean {
-  return error instanceof WriteRefusedError;
+export function isRejectedWrite(error: unknown): boolean {
+  return error instanceof WriteRejectedError;
 }
 
-class WriteRefusedError extends TypeError {}
+class WriteRejectedError extends TypeError {}
 
 function numberIfSafe(value: number | bigint): number | bigint {
   const number = Number(value);
   return Number.isSafeInteger(number) ? number : value;
+}
+
+/**
+ * Rows that are being read one by one. As long as SQLite has not reached the last one, its connection stays at the state
+ * that it had, and with it all other reads: so whoever owns the connection ends them before it goes on.
+ */
+export class OpenRows {
+  readonly #open = new Set<Iterator<unknown>>();
+
+  /** The same rows, of which the next one throws a TypeError after `end`. */
+  follow(rows: Iterator<unknown>): Generator<unknown, undefined> {
+    this.#open.add(rows);
+    return this.#read(rows);
+  }
+
+  end(): void {
+    for (const rows of this.#open) {
+      rows.return?.();
+    }
+    this.#open.clear();
+  }
+
+  *#read(rows: Iterator<unknown>): Generator<unknown, undefined> {
+    try {
+      for (;;) {
+        if (!this.#open.has(rows)) {
+          throw new TypeError('the database went on while rows were iterated: do so without `await`, or use `all`');
+        }
+        const { done, value } = rows.next();
+        if (done === true) {
+          return;
+        }
+        yield value;
+      }
+    } finally {
+      if (this.#open.delete(rows)) {
+        rows.return?.();
+      }
+    }
+  }
+}
+
+/**
+ * All rows of a statement, also of one that was prepared before its table got other columns. `all` of Node.js 22 counts
+ * the columns before SQLite prepares it again, and then leaves out the last ones or throws; its `iterate` does not.
+ */
+
+const ALL_SEES_NEW_COLUMNS = seesNewColumn();
+
+export function allRows(statement: StatementSync, { text, values }: Sql): unknown[] {
+  // `iterate` is slower, and only a star can come to mean other columns.
+  if (ALL_SEES_NEW_COLUMNS || !text.includes('*')) {
+    return statement.all(...values);
+  }
+  const rows = statement.iterate(...values);
+  try {
+    return [...rows];
+  } finally {
+    // After an error the statement would stay open.
+    rows.return?.();
+  }
+}
+
+/** Tried, not looked up: each line of Node.js gets the fix with another version. */
+function seesNewColumn(): boolean {
+  const database = new DatabaseSync(':memory:');
+  try {
+    database.exec('CREATE TABLE item (old); INSERT INTO item VALUES (1)');
+    const statement = database.prepare('SELECT * FROM item');
+    database.exec('ALTER TABLE item ADD COLUMN added');
+    return statement.all().every((row) => 'added' in row);
+  } finally {
+    database.close();
+  }
 }

@@ -21,29 +21,33 @@ import {
   StorageError,
   type StoreIdentity,
 } from 'zlayer-consensus';
+import { ENTRY_BYTES_MAX } from '../batch/large-batch.ts';
 import { View } from '../database/view.ts';
-import { createDatabaseFile } from '../database-file.ts';
-import { isDamage, type ReplicaFileError } from '../errors.ts';
-import { ENTRY_BYTES_MAX } from '../group/stored-group.ts';
+import { isCorruption, type ReplicaFileError } from '../errors.ts';
+import { createDatabaseFile, installCopy, writeCopy } from '../file/database-file.ts';
+import { readChunks } from '../file/file-snapshot.ts';
+import { ReplicaFile } from '../file/replica-file.ts';
 import { indexOf, positionOf, readOffset } from '../import/position-offset.ts';
-import { installCopy, writeCopy } from '../install-file.ts';
-import { LIMIT_MAX_MS } from '../replica/needed-time.ts';
+import { decodeEnvelope, encodeEnvelope } from '../replica/envelope.ts';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
-import type { StartOptions } from '../replica/queue-options.ts';
-import { type AddPages, type Applied, type ExecuteOptions, Replica } from '../replica/replica.ts';
-import { decodeSent, encodeSent } from '../replica/sent-entry.ts';
+import { type AddPages, type ApplyOutcome, type ExecuteOptions, Replica } from '../replica/replica.ts';
+import type { StartOptions } from '../replica/transaction-queue.ts';
 import { TransactionQueue } from '../replica/transaction-queue.ts';
-import { ReplicaFile } from '../replica-file.ts';
+import { awaitWithTimeout, checkTime } from '../replica/waiting-transaction.ts';
+import { LIMIT_MAX_MS } from '../replica/write-token.ts';
 import type { Connection } from '../sql/connection.ts';
 import { pause } from '../system/pause.ts';
 import { type TableChange, TableChanges, type WatchOptions } from '../watch/table-changes.ts';
-import { decodeAppliedState, encodeAppliedState, NOTHING_APPLIED } from './applied-state-bytes.ts';
-import { CheckpointPlan } from './checkpoint-plan.ts';
-import { appliedAfter, checkGroup, SNAPSHOT_CODEC_ID } from './group-entries.ts';
-import { LateFlush } from './late-flush.ts';
-import { NodeNote } from './node-note.ts';
-import { readChunks } from './read-chunks.ts';
-import { checkTime, settleInTime } from './settle-in-time.ts';
+import { DeferredFlush } from './deferred-flush.ts';
+import {
+  appliedAfter,
+  checkBatch,
+  decodeAppliedState,
+  encodeAppliedState,
+  NOTHING_APPLIED,
+  SNAPSHOT_CODEC_ID,
+} from './entries.ts';
+import { NodeMetadata } from './node-metadata.ts';
 
 /** Parts of a large group that are on their way at the same time. */
 const PARTS_MAX = 8;
@@ -53,11 +57,11 @@ const RETRY_MS = 20;
 /** What the caller has to know at once, instead of waiting for another attempt. */
 const FINAL: ReadonlySet<ErrorCode> = new Set(['PAYLOAD_TOO_LARGE', 'NO_SPACE']);
 
-type GroupDecoder = Pick<Codec<Uint8Array, Applied>, 'decodeRequest'>;
+type BatchDecoder = Pick<Codec<Uint8Array, ApplyOutcome>, 'decodeRequest'>;
 
 /** The part of a `ConsensusNode` that transactions need. */
 export interface Proposer {
-  propose(entry: Uint8Array): Promise<Applied>;
+  propose(entry: Uint8Array): Promise<ApplyOutcome>;
 }
 
 /**
@@ -65,30 +69,30 @@ export interface Proposer {
  * - `unsure`: its newest group was not seen in the log since a crash, or another program has written into it;
  * - `disputed`: a group did not fit, so that either this file is wrong or that of the group's origin.
  */
-export type FileCondition = 'sound' | 'unsure' | 'disputed';
+export type FileCondition = 'valid' | 'unverified' | 'disputed';
 
-export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, View> {
+export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome, View> {
   readonly isDurable = true;
   /** Unlike `read` it promises no freshness. */
   readonly view: View = new View(() => this.connection);
   readonly #path: string;
   readonly #queue: TransactionQueue;
-  #codec: GroupDecoder | null = null;
+  #codec: BatchDecoder | null = null;
   #file: ReplicaFile | null = null;
   #replica: Replica | null = null;
-  #note: NodeNote | null = null;
+  #metadata: NodeMetadata | null = null;
   #nodeId: NodeId | null = null;
   #applied: AppliedState = NOTHING_APPLIED;
   #node: Proposer | null = null;
   /** Why the file has to be replaced; nothing is written until then. */
-  #damage: ReplicaFileError | null = null;
-  readonly #checkpoints = new CheckpointPlan();
-  readonly #flush: LateFlush = new LateFlush({
+  #corruption: ReplicaFileError | null = null;
+  readonly #checkpoints = new CheckpointPolicy();
+  readonly #flush: DeferredFlush = new DeferredFlush({
     flush: () => {
       this.#replica?.flush();
-      this.#checkpoints.noteAppend(this.#openFile().logFrames);
+      this.#checkpoints.recordAppend(this.#openFile().walFrames);
     },
-    onLoss: () => this.#queue.askForEntry(),
+    onFailure: () => this.#queue.requestEntry(),
   });
   /** Null unless somebody wants to know, or did a short while ago. */
   #changes: TableChanges | null = null;
@@ -125,10 +129,10 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
 
   get condition(): FileCondition {
     this.#flush.tryNow();
-    if (!this.#openFile().isUsable || this.#replica?.isSure !== true || this.#flush.hasLoss) {
-      return 'unsure';
+    if (!this.#openFile().isUsable || this.#replica?.isVerified !== true || this.#flush.hasFailed) {
+      return 'unverified';
     }
-    return this.#damage === null ? 'sound' : 'disputed';
+    return this.#corruption === null ? 'valid' : 'disputed';
   }
 
   /** As many of these pages as the file has, right or wrong: a copy need not bring those that are right. */
@@ -152,18 +156,18 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
    * @throws IndeterminateError: it may be done or not
    */
   transaction<T>(run: (writer: DatabaseSync) => T, options: CallOptions & StartOptions = {}): Promise<T> {
-    return settleInTime(() => this.#queue.start(run, options), options);
+    return awaitWithTimeout(() => this.#queue.start(run, options), options);
   }
 
   /** Resolves with a transaction that may stay open for `limitMs`, when all others of the cluster wait for it. */
   async openTransaction(limitMs: number, options: CallOptions & ExecuteOptions): Promise<OpenTransaction> {
     checkTime('limitMs', limitMs, LIMIT_MAX_MS);
-    return await settleInTime(() => this.#queue.startOpen(limitMs, options), options);
+    return await awaitWithTimeout(() => this.#queue.startOpen(limitMs, options), options);
   }
 
-  /** Resolves when the log has a group with these pages, after which other nodes write nothing for `turnMs`. */
-  addPages(addPages: AddPages, turnMs: number, options: CallOptions): Promise<void> {
-    return settleInTime(() => this.#queue.startPages(addPages, turnMs), options);
+  /** Resolves when the log has a group with these pages, after which other nodes write nothing for `holdMs`. */
+  addPages(addPages: AddPages, holdMs: number, options: CallOptions): Promise<void> {
+    return awaitWithTimeout(() => this.#queue.startPages(addPages, holdMs), options);
   }
 
   /** Tells which of these tables have changed, as soon as this node has applied it. */
@@ -183,17 +187,17 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     return query(this.view);
   }
 
-  async open(codec: GroupDecoder, identity: StoreIdentity): Promise<AppliedState> {
+  async open(codec: BatchDecoder, identity: StoreIdentity): Promise<AppliedState> {
     this.#codec = codec;
     this.#nodeId = identity.nodeId;
-    this.#note = existsSync(this.#path) ? NodeNote.open(this.#path, identity) : this.#create(identity);
-    const noted = this.#note.position;
+    this.#metadata = existsSync(this.#path) ? NodeMetadata.open(this.#path, identity) : this.#create(identity);
+    const saved = this.#metadata.position;
     this.#file = ReplicaFile.open(this.#path);
-    this.#replica = Replica.recover(this.#file, noted.groupId);
-    const { groupId, previousId, appliedBefore } = this.#replica.position;
+    this.#replica = Replica.recover(this.#file, saved.batchId);
+    const { batchId, previousId, appliedBefore } = this.#replica.position;
     // The log may be cut up to the note, and the origin of the next group may not have applied as much.
-    if (groupId === noted.groupId || previousId === noted.groupId) {
-      this.#applied = noted.applied;
+    if (batchId === saved.batchId || previousId === saved.batchId) {
+      this.#applied = saved.applied;
     } else if (appliedBefore !== null) {
       this.#applied = decodeAppliedState(appliedBefore);
     }
@@ -202,58 +206,58 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
   }
 
   validate(entry: unknown): void {
-    checkGroup(entry);
+    checkBatch(entry);
   }
 
   applied(): AppliedState {
     return this.#applied;
   }
 
-  apply(entries: readonly Entry[]): readonly (Applied | undefined)[] {
+  apply(entries: readonly Entry[]): readonly (ApplyOutcome | undefined)[] {
     const file = this.#openFile();
     try {
-      this.#flush.assertNoLoss();
+      this.#flush.assertNotFailed();
       file.assertUsable();
-      const groups = entries.map((entry) => this.#groupIn(entry));
+      const batches = entries.map((entry) => this.#batchIn(entry));
       const responses = entries.map((entry, at) => {
-        const [group = null, next = null] = groups.slice(at, at + 2);
-        const response = group === null ? 'refused' : this.#applyGroup(group, entry.logId.index, next);
+        const [batch = null, next = null] = batches.slice(at, at + 2);
+        const response = batch === null ? 'rejected' : this.#applyBatch(batch, entry.logId.index, next);
         this.#applied = appliedAfter(this.#applied, entry);
         return entry.kind === 'normal' ? response : undefined;
       });
-      this.#limitLog(file);
+      this.#limitWal(file);
       return responses;
     } catch (error) {
       this.#flush.tryNow();
-      if (isDamage(error)) {
-        this.#damage = error;
+      if (isCorruption(error)) {
+        this.#corruption = error;
         this.#queue.detach();
       }
       throw error;
     }
   }
 
-  #groupIn({ kind, payload }: Entry): Uint8Array | null {
+  #batchIn({ kind, payload }: Entry): Uint8Array | null {
     const request: unknown = kind === 'normal' ? this.#codec?.decodeRequest(payload) : null;
     return request instanceof Uint8Array ? request : null;
   }
 
-  #applyGroup(group: Uint8Array, index: number, next: Uint8Array | null): Applied {
+  #applyBatch(batch: Uint8Array, index: number, next: Uint8Array | null): ApplyOutcome {
     const file = this.#openFile();
-    const { logFrames } = file;
+    const { walFrames } = file;
     // For watchers the file is looked at after each group.
-    const applied = this.#changes === null ? this.#queue.apply(group, next, true) : this.#queue.apply(group);
+    const applied = this.#changes === null ? this.#queue.apply(batch, next, true) : this.#queue.apply(batch);
     if (this.#replica?.isAheadOfFile) {
       this.#flush.schedule();
     }
-    if (file.logFrames !== logFrames) {
-      this.#checkpoints.noteAppend(file.logFrames);
+    if (file.walFrames !== walFrames) {
+      this.#checkpoints.recordAppend(file.walFrames);
     }
-    if (this.#changes === null || applied === 'refused' || applied === 'known' || applied === 'ahead') {
+    if (this.#changes === null || applied === 'rejected' || applied === 'duplicate' || applied === 'staged') {
       return applied;
     }
     const pageNumbers = this.#replica?.changedPages ?? [];
-    this.#changes.note(file, { index, pageNumbers });
+    this.#changes.record(file, { index, pageNumbers });
     if (this.#changes.isAbandoned) {
       this.#changes = null;
     }
@@ -265,25 +269,25 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     this.#flush.now();
     this.#openFile().sync();
     if (this.#replica !== null) {
-      const { position, isSure } = this.#replica;
-      this.#note?.move({ groupId: isSure ? position.groupId : position.previousId, applied: this.#applied });
+      const { position, isVerified } = this.#replica;
+      this.#metadata?.save({ batchId: isVerified ? position.batchId : position.previousId, applied: this.#applied });
     }
   }
 
   /** Of what the log has decided, while everything goes on. */
   async snapshot(): Promise<StateSnapshot> {
     this.#flush.now();
-    const frozen = this.#openFile().freeze();
+    const fileSnapshot = this.#openFile().openSnapshot();
     const applied = this.#applied;
     const { promise: closed, resolve } = Promise.withResolvers<void>();
     this.#views.add(closed);
     return {
       applied,
       codecId: SNAPSHOT_CODEC_ID,
-      chunks: () => readChunks(frozen),
+      chunks: () => readChunks(fileSnapshot),
       close: async () => {
         this.#views.delete(closed);
-        frozen.thaw();
+        fileSnapshot.close();
         resolve();
       },
     };
@@ -302,7 +306,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     await Promise.all(this.#views);
     this.#install({ lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership });
     this.persist();
-    this.#changes?.noteAll(this.#openFile(), meta.lastLogId.index);
+    this.#changes?.recordAll(this.#openFile(), meta.lastLogId.index);
   }
 
   async close(): Promise<void> {
@@ -313,7 +317,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
     this.#queue.close(new StoppedError(this.#nodeId));
     this.#changes?.end(new FatalError(this.#nodeId, 'its log and `node.metrics()` have the cause'));
     try {
-      if (this.#file.isUsable && this.#damage === null && !this.#flush.hasLoss) {
+      if (this.#file.isUsable && this.#corruption === null && !this.#flush.hasFailed) {
         this.persist();
       }
     } finally {
@@ -324,41 +328,41 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
 
   /** In one turn, so that no read finds the database closed. */
   #install(applied: AppliedState): void {
-    let isSure = this.condition !== 'unsure';
+    let isVerified = this.condition !== 'unverified';
     this.#queue.detach();
     this.#file?.close();
     try {
       installCopy(this.#path);
       this.#applied = applied;
-      this.#damage = null;
-      this.#flush.forgetLoss();
-      isSure = true;
+      this.#corruption = null;
+      this.#flush.clearFailure();
+      isVerified = true;
     } finally {
       this.#file = ReplicaFile.open(this.#path);
-      this.#replica = Replica.open(this.#file, isSure);
-      if (this.#damage === null) {
+      this.#replica = Replica.open(this.#file, isVerified);
+      if (this.#corruption === null) {
         this.#queue.attach(this.#replica);
       }
     }
   }
 
   /** An empty database, beside which nothing of an older one may lie. */
-  #create(identity: StoreIdentity): NodeNote {
+  #create(identity: StoreIdentity): NodeMetadata {
     for (const end of ['-wal', '-shm']) {
       rmSync(`${this.#path}${end}`, { force: true });
     }
-    const note = NodeNote.create(this.#path, identity);
+    const metadata = NodeMetadata.create(this.#path, identity);
     createDatabaseFile(this.#path);
-    return note;
+    return metadata;
   }
 
-  #limitLog(file: ReplicaFile): void {
-    if (this.#checkpoints.isDue(file.logFrames) && !this.#queue.hasOpen) {
-      this.#replica?.setAside();
+  #limitWal(file: ReplicaFile): void {
+    if (this.#checkpoints.isDue(file.walFrames) && !this.#queue.hasOpen) {
+      this.#replica?.stash();
       file.checkpoint();
-      this.#checkpoints.noteCheckpoint(file.logFrames);
-    } else if (this.#checkpoints.takeSync(file.logFrames)) {
-      file.syncAhead();
+      this.#checkpoints.recordCheckpoint(file.walFrames);
+    } else if (this.#checkpoints.takeSync(file.walFrames)) {
+      file.syncInBackground();
     }
   }
 
@@ -381,11 +385,11 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
   }
 
   #split(entry: Uint8Array): readonly Uint8Array[] {
-    const sent = decodeSent(entry);
-    if (sent.group.byteLength <= ENTRY_BYTES_MAX) {
+    const envelope = decodeEnvelope(entry);
+    if (envelope.batch.byteLength <= ENTRY_BYTES_MAX) {
       return [entry];
     }
-    return (this.#replica?.split(sent.group) ?? []).map((group) => encodeSent({ ...sent, group }));
+    return (this.#replica?.split(envelope.batch) ?? []).map((batch) => encodeEnvelope({ ...envelope, batch }));
   }
 
   /**
@@ -393,7 +397,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
    * became of the first.
    */
   async #proposeFor(entry: Uint8Array, next: Uint8Array, isDone: () => boolean): Promise<void> {
-    let isPerhapsInLog = false;
+    let mayBeInLog = false;
     while (this.#queue.isPending(entry)) {
       try {
         await this.#node?.propose(next);
@@ -405,12 +409,50 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, Applied, Vie
           throw error;
         }
         if (error.retry === 'unsafe') {
-          isPerhapsInLog = true;
-        } else if (!isPerhapsInLog && FINAL.has(error.code)) {
-          this.#queue.refuse(entry, error);
+          mayBeInLog = true;
+        } else if (!mayBeInLog && FINAL.has(error.code)) {
+          this.#queue.reject(entry, error);
         }
       }
       await pause(RETRY_MS);
     }
+  }
+}
+
+/**
+ * When the file's log is copied into the database. That waits for the disk three times; but each group of another node
+ * makes SQLite read all of the log again. So it is done when this reading has cost about as much, or the log is long.
+ */
+const READ_FRAMES_MAX = 10_000;
+const LOG_FRAMES_MAX = 2000;
+/** If somebody reads an old state the log stays, and the next attempt waits for so many more. */
+const NEW_FRAMES_MIN = 250;
+/** The longest of those waits is for the log itself, which goes to the disk in the background in steps of this size. */
+const SYNC_FRAMES = 400;
+
+export class CheckpointPolicy {
+  #readFrames = 0;
+  #leftFrames = 0;
+  #syncedFrames = 0;
+
+  recordAppend(walFrames: number): void {
+    this.#readFrames += walFrames;
+  }
+
+  recordCheckpoint(walFrames: number): void {
+    this.#readFrames = 0;
+    this.#leftFrames = walFrames;
+    this.#syncedFrames = walFrames;
+  }
+
+  /** Is a step in the background due? It counts as taken then. */
+  takeSync(walFrames: number): boolean {
+    const isDue = walFrames - this.#syncedFrames >= SYNC_FRAMES;
+    this.#syncedFrames = isDue ? walFrames : this.#syncedFrames;
+    return isDue;
+  }
+
+  isDue(walFrames: number): boolean {
+    return walFrames - this.#leftFrames >= (this.#readFrames < READ_FRAMES_MAX ? LOG_FRAMES_MAX : NEW_FRAMES_MIN);
   }
 }

@@ -2,6 +2,6 @@
 import { randomBytes } from 'node:crypto';
 
 /** As many hexadecimal digits as two for each byte. */
-export function drawId(byteCount: number): string {
+export function randomId(byteCount: number): string {
   return randomBytes(byteCount).toString('hex');
 }

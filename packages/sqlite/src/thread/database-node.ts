@@ -12,10 +12,10 @@ import type {
 } from 'zlayer-consensus';
 import { checkOptionNames, type OptionNames } from 'zlayer-consensus/internal';
 import type { View } from '../database/view.ts';
-import type { Applied } from '../replica/replica.ts';
+import type { ApplyOutcome } from '../replica/replica.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
-import type { Call } from './calls.ts';
-import { fromSentError, type SentError } from './sent-error.ts';
+import type { Call } from './thread-rpc.ts';
+import { deserializeError, type SerializedError } from './thread-rpc.ts';
 
 const READ_OPTIONS: OptionNames<ReadOptions> = {
   signal: 'signal?',
@@ -32,7 +32,7 @@ export class DatabaseNode {
   readonly #call: Call;
   readonly #state: SqliteStateMachine;
   /** Shared by the reads of one turn. It was not asked for yet, so it covers all that was acknowledged before them. */
-  #nextRound: Promise<void> | null = null;
+  #nextReadIndex: Promise<void> | null = null;
   #closing: Promise<void> | null = null;
 
   /** Made by `openDatabase`. */
@@ -47,8 +47,8 @@ export class DatabaseNode {
     checkOptionNames('read', options, READ_OPTIONS);
     const isStale = options.consistency === 'stale' && options.maxAgeMs === undefined;
     if (Object.entries(options).every(([name, value]) => name === 'consistency' && value === 'linearizable')) {
-      this.#nextRound ??= this.#askForRound();
-      await this.#nextRound;
+      this.#nextReadIndex ??= this.#requestReadIndex();
+      await this.#nextReadIndex;
     } else if (!isStale) {
       await this.#change('waitUntilFresh', [], this.#withLogIndex(options));
     }
@@ -67,8 +67,8 @@ export class DatabaseNode {
   }
 
   async metrics(): Promise<RaftMetrics> {
-    const metrics = (await this.#call('metrics', [])) as { readonly stopped: SentError | null };
-    return { ...metrics, stopped: metrics.stopped && fromSentError(metrics.stopped) } as RaftMetrics;
+    const metrics = (await this.#call('metrics', [])) as { readonly stopped: SerializedError | null };
+    return { ...metrics, stopped: metrics.stopped && deserializeError(metrics.stopped) } as RaftMetrics;
   }
 
   addLearner(nodeId: NodeId, address: string, options?: AddLearnerOptions): Promise<void> {
@@ -102,9 +102,9 @@ export class DatabaseNode {
   }
 
   /** For the database: appends a group of transactions to the log. */
-  async propose(entry: Uint8Array): Promise<Applied> {
+  async propose(entry: Uint8Array): Promise<ApplyOutcome> {
     const sent = new Uint8Array(entry);
-    return (await this.#call('propose', [sent], { transfer: [sent.buffer] })) as Applied;
+    return (await this.#call('propose', [sent], { transfer: [sent.buffer] })) as ApplyOutcome;
   }
 
   /** For the database. */
@@ -120,9 +120,9 @@ export class DatabaseNode {
     return isPosition ? { ...options, consistency: { atLeast: this.#state.indexOf(atLeast) } } : options;
   }
 
-  async #askForRound(): Promise<void> {
+  async #requestReadIndex(): Promise<void> {
     await Promise.resolve();
-    this.#nextRound = null;
+    this.#nextReadIndex = null;
     await this.#change('waitUntilFresh', []);
   }
 

@@ -12,22 +12,22 @@ import {
   startNode,
 } from 'zlayer-consensus';
 import { freeBytes } from 'zlayer-consensus/internal';
-import { type Asker, Donor, type Question } from '../copy/donor.ts';
+import { type CopyRequest, Donor, type Requester } from '../copy/donor.ts';
 import { InPlaceState, type NodeOptions } from '../copy/in-place-state.ts';
-import type { Applied } from '../replica/replica.ts';
-import type { Handlers } from './calls.ts';
-import type { Onlooker } from './onlooker.ts';
+import type { ApplyOutcome } from '../replica/replica.ts';
+import type { ApplyThrottle } from './apply-throttle.ts';
 import type { RemoteFile } from './remote-file.ts';
-import { toSentError } from './sent-error.ts';
+import type { Handlers } from './thread-rpc.ts';
+import { serializeError } from './thread-rpc.ts';
 
 /** Starts the node over a file, and returns its calls. `onFatal` is called when it has stopped for good. */
 export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFatal?: () => void): Promise<Handlers> {
   const stateMachine = new InPlaceState(file, options);
   options.signal?.addEventListener('abort', stateMachine.stop);
   try {
-    const node = await startNode<undefined, Uint8Array, Applied>({ ...options, stateMachine });
+    const node = await startNode<undefined, Uint8Array, ApplyOutcome>({ ...options, stateMachine });
     const donor = new Donor(file, { nodeId: options.id, idleMs: resolveConfig(options.config).snapshotTimeoutMs });
-    node.answerCalls((question: Question & Asker) => donor.answer(question));
+    node.answerCalls((request: CopyRequest & Requester) => donor.handle(request));
     const onStop = (): void => {
       stateMachine.stop();
       donor.close();
@@ -40,23 +40,23 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
     } else {
       node.raft.shutdownSignal.addEventListener('abort', onStop);
     }
-    return nodeHandlers(node, stateMachine.onlooker);
+    return nodeHandlers(node, stateMachine.throttle);
   } finally {
     options.signal?.removeEventListener('abort', stateMachine.stop);
   }
 }
 
-function nodeHandlers(node: ConsensusNode<Uint8Array, Applied>, onlooker: Onlooker): Handlers {
+function nodeHandlers(node: ConsensusNode<Uint8Array, ApplyOutcome>, throttle: ApplyThrottle): Handlers {
   return {
     propose(_signal, entry: Uint8Array) {
-      const applied = onlooker.during(() => node.propose(entry));
+      const applied = throttle.during(() => node.propose(entry));
       // The node has encoded it by now.
       freeBytes(entry);
       return applied;
     },
     // A lease might be over before the state is read in the other thread.
     waitUntilFresh: (signal, { consistency = 'linearizable', ...options }: ReadOptions) =>
-      onlooker.during(() =>
+      throttle.during(() =>
         node.read(() => undefined, {
           ...options,
           signal,
@@ -66,7 +66,7 @@ function nodeHandlers(node: ConsensusNode<Uint8Array, Applied>, onlooker: Onlook
     health: () => node.health(),
     metrics: () => {
       const metrics = node.metrics();
-      return { ...metrics, stopped: metrics.stopped && toSentError(metrics.stopped) };
+      return { ...metrics, stopped: metrics.stopped && serializeError(metrics.stopped) };
     },
     addLearner: (signal, nodeId: NodeId, address: string, options: AddLearnerOptions) =>
       node.addLearner(nodeId, address, { ...options, signal }),

@@ -2,9 +2,9 @@
 import { parentPort } from 'node:worker_threads';
 import type { Logger } from 'zlayer-consensus';
 import type { NodeOptions } from '../copy/in-place-state.ts';
-import { Calls, type Handlers } from './calls.ts';
 import { startNodeOver } from './node-handlers.ts';
 import { RemoteFile } from './remote-file.ts';
+import { type Handlers, ThreadRpc } from './thread-rpc.ts';
 
 if (parentPort === null) {
   throw new TypeError('this module is the main one of a thread');
@@ -13,17 +13,22 @@ if (parentPort === null) {
 const handlers: { [name: string]: Handlers[string] } = {
   /** The other calls of the node are there when this is done. */
   async start(signal, options: NodeOptions, hasLogger: boolean): Promise<void> {
-    const onFatal = (): void => void calls.call('noteFatal', []);
+    const onFatal = (): void => void calls.call('onNodeFatal', []);
     Object.assign(handlers, await startNodeOver(file, { ...options, signal, ...(hasLogger && { logger }) }, onFatal));
   },
   nextChunk: () => file.nextChunk(),
 };
-const calls = new Calls(parentPort, handlers);
+const calls = new ThreadRpc(parentPort, handlers);
 const file = new RemoteFile(calls.call);
 
-const tell =
+const forward =
   (level: keyof Logger): Logger[keyof Logger] =>
   (fields, message) =>
     // As in the library, a logger that throws stops nothing.
     void calls.call('log', [level, JSON.parse(JSON.stringify(fields)), message]).catch(() => undefined);
-const logger: Logger = { debug: tell('debug'), info: tell('info'), warn: tell('warn'), error: tell('error') };
+const logger: Logger = {
+  debug: forward('debug'),
+  info: forward('info'),
+  warn: forward('warn'),
+  error: forward('error'),
+};

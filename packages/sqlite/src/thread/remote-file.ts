@@ -1,10 +1,10 @@
 /** The database file as the thread of the node sees it: the other end of `stateHandlers`. */
 import type { AppliedState, Codec, Entry, StateSnapshot, StoreIdentity } from 'zlayer-consensus';
-import type { Applied } from '../replica/replica.ts';
-import { NOTHING_APPLIED } from '../state-machine/applied-state-bytes.ts';
-import { appliedAfter } from '../state-machine/group-entries.ts';
-import type { FileCondition } from '../state-machine/sqlite-state-machine.ts';
-import type { Call } from './calls.ts';
+import { freeBytes } from 'zlayer-consensus/internal';
+import type { ApplyOutcome } from '../replica/replica.ts';
+import { appliedAfter, NOTHING_APPLIED, SNAPSHOT_CODEC_ID } from '../state-machine/entries.ts';
+import type { FileCondition, SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
+import type { Call, Handlers } from './thread-rpc.ts';
 
 /** A snapshot that is being read on the other side. */
 export interface SnapshotHead extends Pick<StateSnapshot, 'applied'> {
@@ -14,7 +14,7 @@ export interface SnapshotHead extends Pick<StateSnapshot, 'applied'> {
 export class RemoteFile {
   readonly #call: Call;
   #applied: AppliedState = NOTHING_APPLIED;
-  #codec: Codec<Uint8Array, Applied> | null = null;
+  #codec: Codec<Uint8Array, ApplyOutcome> | null = null;
   #restoring: AsyncIterator<Uint8Array> | null = null;
 
   constructor(call: Call) {
@@ -25,22 +25,22 @@ export class RemoteFile {
     return this.#applied;
   }
 
-  async open(codec: Codec<Uint8Array, Applied>, identity: StoreIdentity): Promise<void> {
+  async open(codec: Codec<Uint8Array, ApplyOutcome>, identity: StoreIdentity): Promise<void> {
     this.#codec = codec;
     // Casts, here and below: these are the results of `stateHandlers`.
     this.#applied = (await this.#call('open', [identity])) as AppliedState;
   }
 
-  async apply(entries: readonly Entry[]): Promise<readonly (Applied | undefined)[]> {
-    const sent = entries.map((entry) => ({ ...entry, payload: this.#groupIn(entry) }));
+  async apply(entries: readonly Entry[]): Promise<readonly (ApplyOutcome | undefined)[]> {
+    const sent = entries.map((entry) => ({ ...entry, payload: this.#batchIn(entry) }));
     const transfer = sent.map(({ payload }) => payload.buffer);
-    const results = (await this.#call('apply', [sent], { transfer })) as readonly (Applied | undefined)[];
+    const results = (await this.#call('apply', [sent], { transfer })) as readonly (ApplyOutcome | undefined)[];
     this.#applied = entries.reduce(appliedAfter, this.#applied);
     return results;
   }
 
   /** What is decoded has memory of its own, which the other thread can be given. */
-  #groupIn({ kind, payload }: Entry): Uint8Array<ArrayBuffer> {
+  #batchIn({ kind, payload }: Entry): Uint8Array<ArrayBuffer> {
     const request: unknown = kind === 'normal' ? this.#codec?.decodeRequest(payload) : null;
     // A cast: the codec shares no memory.
     return request instanceof Uint8Array ? (request as Uint8Array<ArrayBuffer>) : new Uint8Array(0);
@@ -92,4 +92,60 @@ export class RemoteFile {
   async close(): Promise<void> {
     await this.#call('close', []);
   }
+}
+
+/** In the thread of the application: what `RemoteFile` asks of the database. */
+
+interface OpenSnapshot {
+  readonly snapshot: StateSnapshot;
+  readonly chunks: AsyncIterator<Uint8Array>;
+}
+
+/** `RemoteFile` has decoded the payloads. */
+const DECODED = { decodeRequest: (batch: Uint8Array): Uint8Array => batch };
+
+/** `call` leads to the thread of the node. */
+export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
+  const snapshots = new Map<number, OpenSnapshot>();
+  let lastId = 0;
+  const readRestored = async function* (): AsyncGenerator<Uint8Array, void> {
+    for (;;) {
+      // A cast: this is the result of `nextChunk`.
+      const chunk = (await call('nextChunk', [])) as Uint8Array | null;
+      if (chunk === null) {
+        return;
+      }
+      yield chunk;
+    }
+  };
+  return {
+    open: (_signal, identity: StoreIdentity) => state.open(DECODED, identity),
+    apply(_signal, entries: readonly Entry[]) {
+      const results = state.apply(entries);
+      for (const { payload } of entries) {
+        freeBytes(payload);
+      }
+      return results;
+    },
+    persist: () => state.persist(),
+    condition: () => state.condition,
+    readPages: (_signal, first: number, count: number) => state.readPages(first, count),
+    async snapshot(): Promise<SnapshotHead> {
+      const snapshot = await state.snapshot();
+      lastId += 1;
+      snapshots.set(lastId, { snapshot, chunks: snapshot.chunks()[Symbol.asyncIterator]() });
+      return { id: lastId, applied: snapshot.applied };
+    },
+    async readSnapshot(_signal, id: number): Promise<Uint8Array | null> {
+      const next = await snapshots.get(id)?.chunks.next();
+      return next === undefined || next.done === true ? null : next.value;
+    },
+    async closeSnapshot(_signal, id: number): Promise<void> {
+      await snapshots.get(id)?.snapshot.close();
+      snapshots.delete(id);
+    },
+    restore: (_signal, { lastApplied, ...rest }: AppliedState) =>
+      state.restore({ ...rest, id: '', lastLogId: lastApplied }, SNAPSHOT_CODEC_ID, readRestored()),
+    close: () => state.close(),
+  };
 }

@@ -4,11 +4,10 @@ import { Worker } from 'node:worker_threads';
 import { consoleLogger, FatalError, type Logger, StoppedError, stopOnSignals } from 'zlayer-consensus';
 import type { NodeOptions } from '../copy/in-place-state.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
-import { type Call, Calls, type Handlers } from './calls.ts';
 import { DatabaseNode } from './database-node.ts';
 import { startNodeOver } from './node-handlers.ts';
-import { RemoteFile } from './remote-file.ts';
-import { stateHandlers } from './state-handlers.ts';
+import { RemoteFile, stateHandlers } from './remote-file.ts';
+import { type Call, type Handlers, ThreadRpc } from './thread-rpc.ts';
 
 export async function startDatabaseNode(
   { stopOnSignals: stopsOnSignals = false, ...options }: NodeOptions,
@@ -18,13 +17,13 @@ export async function startDatabaseNode(
   const call = await (hasFunctions ? startHere : startInThread)(options, state);
   const node: DatabaseNode = new DatabaseNode(async (name, ...rest) => {
     if (name === 'shutdown') {
-      forgetSignals?.();
+      removeSignalHandlers?.();
       state.endWatches();
     }
     return await call(name, ...rest);
   }, state);
   // Signals come to the main thread only.
-  const forgetSignals = stopsOnSignals ? stopOnSignals(() => node.shutdown()) : null;
+  const removeSignalHandlers = stopsOnSignals ? stopOnSignals(() => node.shutdown()) : null;
   return node;
 }
 
@@ -59,11 +58,11 @@ async function startInThread({ logger, signal, ...options }: NodeOptions, state:
   };
   const logError = (what: string, error: unknown): void =>
     (logger ?? consoleLogger).error({ nodeId: options.id }, `node ${options.id} stopped, and ${what}: ${error}`);
-  const calls: Calls = new Calls(worker, {
+  const calls: ThreadRpc = new ThreadRpc(worker, {
     ...stateHandlers(state, (...args) => calls.call(...args)),
     log: (_signal, level: keyof Logger, fields: object, message: string) => logger?.[level](fields, message),
-    noteFatal: () => {
-      noteFailure();
+    onNodeFatal: () => {
+      setFailureExitCode();
       // It resolves when the stores are closed. The thread stays, to tell why the node has stopped.
       calls.call('shutdown', []).then(release, release);
     },
@@ -81,7 +80,7 @@ async function startInThread({ logger, signal, ...options }: NodeOptions, state:
     throw error;
   }
   worker.on('error', (error) => {
-    noteFailure();
+    setFailureExitCode();
     logError('its thread failed', error);
   });
   return async (name, args, settings) => {
@@ -100,6 +99,6 @@ async function startInThread({ logger, signal, ...options }: NodeOptions, state:
 }
 
 /** As `startNode` does, but in a thread that sets the exit code of the thread only. */
-function noteFailure(): void {
+function setFailureExitCode(): void {
   process.exitCode ??= 1;
 }

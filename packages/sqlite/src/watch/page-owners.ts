@@ -7,7 +7,7 @@
  *   1  the page that refers to it, 0 for a root and a free page : u32
  * ```
  */
-import type { Page } from '../wal/wal-format.ts';
+import type { Page } from '../file/wal-format.ts';
 
 export interface Pages {
   readonly pageBytes: number;

@@ -3,11 +3,11 @@
  * is told once of many changes, and nothing piles up.
  */
 import type { LogIndex } from 'zlayer-consensus';
+import { whenAborted } from 'zlayer-consensus/internal';
 import { positionOf, readOffset } from '../import/position-offset.ts';
 import type { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
 import { findRoots, type Pages } from './page-owners.ts';
-import { type Sleeper, Sleepers } from './sleepers.ts';
 
 export interface TableChange {
   /** Of those that are watched. */
@@ -23,7 +23,7 @@ export interface WatchOptions {
 }
 
 /** A group that was applied. */
-export interface AppliedGroup {
+export interface AppliedBatch {
   readonly index: LogIndex;
   readonly pageNumbers: readonly number[];
 }
@@ -32,7 +32,7 @@ export interface WatchedFile extends Pages {
   readonly connection: Connection;
 }
 
-interface Watcher extends Sleeper {
+interface Watcher extends IdleWatcher {
   hasLeft: boolean;
 }
 
@@ -52,7 +52,7 @@ export class TableChanges {
   #offset = 0;
   #tableOfRoot: ReadonlyMap<unknown, string> = new Map();
   readonly #changedAt = new Map<string, LogIndex>();
-  readonly #sleepers = new Sleepers();
+  readonly #idleWatchers = new IdleWatchers();
   /** Also those that are not waiting: they are not held, since their callers may drop them. */
   #watcherCount = 0;
   #lastLeftAt: LogIndex;
@@ -72,9 +72,9 @@ export class TableChanges {
   }
 
   /** To be called with each group, when `file` has it. */
-  note(file: WatchedFile, { index, pageNumbers }: AppliedGroup): void {
+  record(file: WatchedFile, { index, pageNumbers }: AppliedBatch): void {
     if (readSchemaVersion(file) !== this.#schemaVersion) {
-      this.noteAll(file, index);
+      this.recordAll(file, index);
       return;
     }
     const position = positionOf(index, this.#offset);
@@ -82,20 +82,20 @@ export class TableChanges {
       const table = this.#tableOfRoot.get(root);
       if (table !== undefined) {
         this.#changedAt.set(table, position);
-        this.#sleepers.wakeFor(table);
+        this.#idleWatchers.wakeFor(table);
       }
     }
     this.#position = position;
   }
 
   /** To be called when the file was replaced. A new schema also counts as a change of all tables. */
-  noteAll(file: WatchedFile, index: LogIndex): void {
+  recordAll(file: WatchedFile, index: LogIndex): void {
     this.#readSchema(file);
     const position = positionOf(index, this.#offset);
     this.#allChangedAt = position;
     this.#changedAt.clear();
     this.#position = position;
-    this.#sleepers.wakeAll();
+    this.#idleWatchers.wakeAll();
   }
 
   /** Ends with the node, and throws the reason of the signal. Throws a TypeError at once for what is no table. */
@@ -107,26 +107,28 @@ export class TableChanges {
     }
     const watcher = { tables: [...tables], signal, hasLeft: false };
     this.#watcherCount += 1;
-    return tellingOfEnd(this.#follow(watcher, from), () => this.#leave(watcher));
+    return withEndCallback(this.#follow(watcher, from), () => this.#leave(watcher));
   }
 
   /** Ends all watches, which throw `failure` if there is one. Only the first call counts. */
   end(failure: Error | null): void {
     this.#ended ??= { failure };
-    this.#sleepers.wakeAll();
+    this.#idleWatchers.wakeAll();
   }
 
   async *#follow(watcher: Watcher, from: LogIndex): AsyncGenerator<TableChange, void> {
     const { tables, signal } = watcher;
     try {
-      for (let told = from; this.#ended === null && !watcher.hasLeft; ) {
+      for (let reported = from; this.#ended === null && !watcher.hasLeft; ) {
         signal?.throwIfAborted();
-        const changed = tables.filter((table) => Math.max(this.#allChangedAt, this.#changedAt.get(table) ?? 0) > told);
-        told = Math.max(told, this.#position);
+        const changed = tables.filter(
+          (table) => Math.max(this.#allChangedAt, this.#changedAt.get(table) ?? 0) > reported,
+        );
+        reported = Math.max(reported, this.#position);
         if (changed.length > 0) {
-          yield { tables: changed, position: told };
+          yield { tables: changed, position: reported };
         } else {
-          await this.#sleepers.sleep(watcher);
+          await this.#idleWatchers.wait(watcher);
         }
       }
       if (this.#ended?.failure && !watcher.hasLeft) {
@@ -144,7 +146,7 @@ export class TableChanges {
     watcher.hasLeft = true;
     this.#watcherCount -= 1;
     this.#lastLeftAt = this.#position;
-    this.#sleepers.wake(watcher);
+    this.#idleWatchers.wake(watcher);
   }
 
   #readSchema(file: WatchedFile): void {
@@ -157,7 +159,7 @@ export class TableChanges {
 }
 
 /** A generator itself hears of `return` and `throw` only at its next `yield`, and not at all before the first `next`. */
-function tellingOfEnd<T>(generator: AsyncGenerator<T, void>, onEnd: () => void): AsyncGenerator<T, void> {
+function withEndCallback<T>(generator: AsyncGenerator<T, void>, onEnd: () => void): AsyncGenerator<T, void> {
   for (const name of ['return', 'throw'] as const) {
     const end = generator[name].bind(generator);
     generator[name] = (value: undefined) => {
@@ -171,4 +173,54 @@ function tellingOfEnd<T>(generator: AsyncGenerator<T, void>, onEnd: () => void):
 function readSchemaVersion(file: Pages): number {
   const { buffer, byteOffset } = file.readPage(1).bytes;
   return new DataView(buffer, byteOffset).getUint32(SCHEMA_VERSION_AT);
+}
+
+/** Watchers that wait for a change, by their tables: a write costs nothing for those that it does not concern. */
+
+export interface IdleWatcher {
+  readonly tables: readonly string[];
+  readonly signal: AbortSignal | undefined;
+}
+
+export class IdleWatchers {
+  readonly #wakers = new Map<IdleWatcher, () => void>();
+  readonly #ofTable = new Map<string, Set<IdleWatcher>>();
+
+  /** Resolves when it is woken, or its signal aborts. */
+  wait(watcher: IdleWatcher): Promise<void> {
+    const { tables, signal } = watcher;
+    for (const table of tables) {
+      this.#ofTable.set(table, (this.#ofTable.get(table) ?? new Set()).add(watcher));
+    }
+    const stopListening = signal && whenAborted(signal, () => this.wake(watcher));
+    return new Promise((resolve) => {
+      this.#wakers.set(watcher, () => {
+        stopListening?.();
+        resolve();
+      });
+    });
+  }
+
+  /** Does nothing for one that is awake. */
+  wake(watcher: IdleWatcher): void {
+    this.#wakers.get(watcher)?.();
+    this.#wakers.delete(watcher);
+    for (const table of watcher.tables) {
+      this.#ofTable.get(table)?.delete(watcher);
+    }
+  }
+
+  wakeFor(table: string): void {
+    for (const watcher of this.#ofTable.get(table) ?? []) {
+      this.wake(watcher);
+    }
+  }
+
+  wakeAll(): void {
+    for (const watcher of this.#wakers.keys()) {
+      this.wake(watcher);
+    }
+    // Tables may be gone.
+    this.#ofTable.clear();
+  }
 }

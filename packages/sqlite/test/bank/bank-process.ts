@@ -12,7 +12,7 @@ import { openDatabase } from '../../src/open-database.ts';
 import { sql } from '../../src/sql/sql.ts';
 
 /** A transfer that was answered, or a read. */
-export interface Told {
+export interface Completion {
   /** Begins with `callAt`; null for a read. */
   readonly id: string | null;
   /** How many transfers there were then. */
@@ -55,7 +55,7 @@ const database = await openDatabase({
 });
 
 /** Fails if it is there already. */
-const note = (id: string): Sql => sql`INSERT INTO transfer VALUES (${id})`;
+const insertTransfer = (id: string): Sql => sql`INSERT INTO transfer VALUES (${id})`;
 
 function transfer(transaction: Transaction, id: string): number {
   const [from, to, amount] = [random(ACCOUNTS), random(ACCOUNTS), random(20)];
@@ -64,7 +64,7 @@ function transfer(transaction: Transaction, id: string): number {
     transaction.run(sql`UPDATE account SET balance = balance - ${amount} WHERE id = ${from}`);
     transaction.run(sql`UPDATE account SET balance = balance + ${amount} WHERE id = ${to}`);
   }
-  return Number(transaction.run(note(id)).lastInsertRowid);
+  return Number(transaction.run(insertTransfer(id)).lastInsertRowid);
 }
 
 /** Too much for one entry of the log. */
@@ -101,7 +101,7 @@ async function transferSomehow(id: string): Promise<number | null> {
     return await attempt(database.transactionAsync((open) => transferSlowly(open, id), { limitMs: LIMIT_MS }));
   }
   if (kind <= 12) {
-    return await attempt(database.run(note(id)).then(({ lastInsertRowid }) => Number(lastInsertRowid)));
+    return await attempt(database.run(insertTransfer(id)).then(({ lastInsertRowid }) => Number(lastInsertRowid)));
   }
   const action = kind <= 14 ? transferWithStatement : transfer;
   let number: number | null = null;
@@ -119,7 +119,7 @@ async function work(worker: number): Promise<void> {
     const id = random(4) === 1 ? null : `${callAt}-${run}-${worker}`;
     const number = await (id === null ? attempt(database.read(count)) : transferSomehow(id));
     if (number !== null) {
-      process.send?.({ id, number, callAt, returnAt: now() } satisfies Told);
+      process.send?.({ id, number, callAt, returnAt: now() } satisfies Completion);
     }
   }
 }
@@ -135,9 +135,9 @@ function random(max: number): number {
 
 await Promise.all(Array.from({ length: WORKERS }, (_, worker) => work(worker)));
 // Each step waits for all nodes: to settle what was given up, to apply all there is, to close.
-const patient = { timeoutMs: 120_000 };
+const longTimeout = { timeoutMs: 120_000 };
 await orders.next();
-for (const step of [() => attempt(database.transaction(count, patient)), () => database.read(count, patient)]) {
+for (const step of [() => attempt(database.transaction(count, longTimeout)), () => database.read(count, longTimeout)]) {
   await step();
   process.send?.('idle');
   await orders.next();

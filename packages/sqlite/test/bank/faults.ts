@@ -3,8 +3,8 @@ import { execFile } from 'node:child_process';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { promisify } from 'node:util';
 import type { Random } from '../../../../test/support/random.ts';
-import { PAGE_BYTES } from '../../src/database-file.ts';
-import { decodeFrameHead, FRAME_HEADER_BYTES, frameOffset } from '../../src/wal/wal-format.ts';
+import { PAGE_BYTES } from '../../src/file/database-file.ts';
+import { decodeFrameHead, FRAME_HEADER_BYTES, frameOffset } from '../../src/file/wal-format.ts';
 import { tearTail } from '../model/crash.ts';
 
 /** As a power cut: the log ends, or goes on with other bytes, anywhere behind what may have been synced. */
@@ -13,18 +13,18 @@ export function tearLog(random: Random, path: string): boolean {
     return false;
   }
   const [file, wal] = [readFileSync(path), readFileSync(`${path}-wal`)];
-  const { groupId } = JSON.parse(readFileSync(`${path}-node`, 'utf8'));
+  const { batchId } = JSON.parse(readFileSync(`${path}-node`, 'utf8'));
   let syncedBytes = 0;
-  let [isNoted, isCopied] = [true, false];
+  let [isSaved, isCopied] = [true, false];
   for (let frame = 1; frameOffset(frame + 1, PAGE_BYTES) <= wal.byteLength; frame += 1) {
     const [at, end] = [frameOffset(frame, PAGE_BYTES), frameOffset(frame + 1, PAGE_BYTES)];
     const { pageNumber, pageCount } = decodeFrameHead(wal, at);
     const page = wal.subarray(at + FRAME_HEADER_BYTES, end);
     // A snapshot syncs the log while the position names its group, and a checkpoint before it copies a page.
-    isNoted = page.includes('lastApplied') ? page.includes(groupId) : isNoted;
+    isSaved = page.includes('lastApplied') ? page.includes(batchId) : isSaved;
     isCopied ||= page.equals(file.subarray((pageNumber - 1) * PAGE_BYTES, pageNumber * PAGE_BYTES));
     if (pageCount > 0) {
-      syncedBytes = isNoted || isCopied ? end : syncedBytes;
+      syncedBytes = isSaved || isCopied ? end : syncedBytes;
       isCopied = false;
     }
   }
@@ -36,7 +36,7 @@ export function tearLog(random: Random, path: string): boolean {
 }
 
 /** The `sqlite3` program reads the sum, and tries to make money. Resolves with what came of it. */
-export async function meddle(path: string): Promise<string> {
+export async function attemptForeignWrite(path: string): Promise<string> {
   const commands = [
     '.timeout 10000',
     'SELECT sum(balance) FROM account',

@@ -6,11 +6,15 @@ import { runBank } from './run-bank.ts';
 const { values } = parseArgs({
   options: {
     kills: { type: 'string', default: '100' },
-    meddle: { type: 'boolean', default: false },
+    attemptForeignWrite: { type: 'boolean', default: false },
     node: { type: 'string', multiple: true },
   },
 });
 const seed = Date.now() % 2 ** 31;
 console.log(
-  await runBank(new Random(seed), { kills: Number(values.kills), programs: values.node, meddles: values.meddle }),
+  await runBank(new Random(seed), {
+    kills: Number(values.kills),
+    programs: values.node,
+    meddles: values.attemptForeignWrite,
+  }),
 );

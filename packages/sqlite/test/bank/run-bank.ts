@@ -9,9 +9,9 @@ import { DatabaseSync } from 'node:sqlite';
 import { checkLinearizability, counterModel } from 'zlayer-consensus-testing';
 import type { Random } from '../../../../test/support/random.ts';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
-import { findDifferences, surveyFile } from '../../src/offline/survey-file.ts';
-import type { Told } from './bank-process.ts';
-import { meddle, tearLog } from './faults.ts';
+import { findDifferences, inspectFile } from '../../src/offline/inspect-file.ts';
+import type { Completion } from './bank-process.ts';
+import { attemptForeignWrite, tearLog } from './faults.ts';
 
 const IDS = [1, 2, 3] as const;
 /** Between a kill and a start, and the other way round. */
@@ -19,7 +19,7 @@ const TRANSFERS_BETWEEN = 10;
 
 export interface BankReport {
   /** Transfers that were told as done. */
-  readonly told: number;
+  readonly acknowledged: number;
   readonly kills: number;
   /** How often what else happened. */
   readonly tally: ReadonlyMap<string, number>;
@@ -58,7 +58,7 @@ export async function runBank(
       if (victims.length === 1) {
         await bank.transfer(TRANSFERS_BETWEEN);
         if (meddles) {
-          bank.count(await meddle(bank.pathOf(random.pick<number>(IDS))));
+          bank.count(await attemptForeignWrite(bank.pathOf(random.pick<number>(IDS))));
         }
       }
       for (const id of victims) {
@@ -68,7 +68,7 @@ export async function runBank(
     await bank.transfer(TRANSFERS_BETWEEN);
     await bank.stop();
     bank.check();
-    return { told: bank.told.size, kills, tally: bank.tally };
+    return { acknowledged: bank.acknowledged.size, kills, tally: bank.tally };
   } finally {
     await Promise.all(IDS.map((id) => bank.end(id, 'SIGKILL')));
     rmSync(directory, { recursive: true });
@@ -76,9 +76,9 @@ export async function runBank(
 }
 
 class Bank {
-  readonly told = new Set<string>();
+  readonly acknowledged = new Set<string>();
   readonly tally = new Map<string, number>();
-  readonly #history: Told[] = [];
+  readonly #history: Completion[] = [];
   readonly #programs: readonly string[];
   readonly #starting = new Set<number>();
   readonly #directory: string;
@@ -87,7 +87,7 @@ class Bank {
   #starts = 0;
   #idle = 0;
   #failure: Error | null = null;
-  #onNews: () => void = () => undefined;
+  #onEvent: () => void = () => undefined;
 
   constructor(directory: string, peers: readonly string[], programs: readonly string[]) {
     this.#programs = programs;
@@ -103,7 +103,7 @@ class Bank {
     });
     this.#starting.add(id);
     this.#nodes.set(id, node);
-    node.on('message', (message: Told | 'idle' | 'copied') => {
+    node.on('message', (message: Completion | 'idle' | 'copied') => {
       if (message === 'idle') {
         this.#idle += 1;
       } else if (message === 'copied') {
@@ -112,16 +112,16 @@ class Bank {
         this.#starting.delete(id);
         this.#history.push(message);
         if (message.id !== null) {
-          this.told.add(message.id);
+          this.acknowledged.add(message.id);
         }
       }
-      this.#onNews();
+      this.#onEvent();
     });
     node.on('exit', (code) => {
       if (code !== null && code !== 0) {
         this.#failure = new Error(`node ${id} ended by itself: see above`);
       }
-      this.#onNews();
+      this.#onEvent();
     });
   }
 
@@ -135,14 +135,14 @@ class Bank {
 
   async whenAllServe(): Promise<void> {
     while (this.#starting.size > 0) {
-      await this.#news();
+      await this.#nextEvent();
     }
   }
 
   /** Resolves after so many more transfers. */
   async transfer(count: number): Promise<void> {
-    for (const enough = this.told.size + count; this.told.size < enough; ) {
-      await this.#news();
+    for (const enough = this.acknowledged.size + count; this.acknowledged.size < enough; ) {
+      await this.#nextEvent();
     }
   }
 
@@ -162,7 +162,7 @@ class Bank {
         node.send(order);
       }
       while (this.#idle < IDS.length) {
-        await this.#news();
+        await this.#nextEvent();
       }
     }
     const ends = nodes.map((node) => once(node, 'exit'));
@@ -172,9 +172,9 @@ class Bank {
     assert.deepEqual((await Promise.all(ends)).flat(), [0, null, 0, null, 0, null]);
   }
 
-  async #news(): Promise<void> {
+  async #nextEvent(): Promise<void> {
     await new Promise<void>((resolve) => {
-      this.#onNews = resolve;
+      this.#onEvent = resolve;
     });
     if (this.#failure !== null) {
       throw this.#failure;
@@ -183,9 +183,9 @@ class Bank {
 
   /** All files are the same, no money came or went, and all that was told is there, in an order that fits all answers. */
   check(): void {
-    const first = surveyFile(this.pathOf(1));
-    for (const survey of IDS.map((id) => surveyFile(this.pathOf(id)))) {
-      assert.deepEqual([survey.faults, findDifferences(first, survey)], [[], []]);
+    const first = inspectFile(this.pathOf(1));
+    for (const inspection of IDS.map((id) => inspectFile(this.pathOf(id)))) {
+      assert.deepEqual([inspection.problems, findDifferences(first, inspection)], [[], []]);
     }
     const database = new DatabaseSync(first.path);
     assert.equal(database.prepare('SELECT sum(balance) AS sum FROM account').get()?.['sum'], 1000);
@@ -198,15 +198,15 @@ class Bank {
       this.#history.filter(({ id, number }) => id !== null && ids[number - 1] !== id),
       [],
     );
-    const unanswered = ids
+    const unacknowledged = ids
       .map((id, index) => ({
         id,
         number: index + 1,
         callAt: Number.parseInt(id, 10),
         returnAt: Number.MAX_SAFE_INTEGER,
       }))
-      .filter(({ id }) => !this.told.has(id));
-    const operations = [...this.#history, ...unanswered].map(({ id, number, ...times }, index) => {
+      .filter(({ id }) => !this.acknowledged.has(id));
+    const operations = [...this.#history, ...unacknowledged].map(({ id, number, ...times }, index) => {
       const input = id === null ? ({ type: 'get' } as const) : ({ type: 'add', amount: 1 } as const);
       return { type: 'ok', process: `${index}`, input, output: number, ...times } as const;
     });

@@ -22,25 +22,25 @@ const nodes = peers.map((address, index) => {
   const options = { id: index + 1, address, peers, directory: join(root, `${index + 1}`) };
   return fork(new URL('node-process.ts', import.meta.url), [JSON.stringify(options)]);
 });
-const places = { leader: nodes.slice(0, 1), follower: nodes.slice(1, 2), all: nodes };
+const targets = { leader: nodes.slice(0, 1), follower: nodes.slice(1, 2), all: nodes };
 
 /** The rate of each node. They share `inFlight`. */
 function measure(callers: readonly ChildProcess[], load: Load): Promise<number[]> {
-  const ask = async (node: ChildProcess): Promise<number> => {
+  const measureNode = async (node: ChildProcess): Promise<number> => {
     node.send({ ...load, inFlight: Math.ceil(load.inFlight / callers.length) });
     return Math.round((await once(node, 'message'))[0]);
   };
-  return Promise.all(callers.map(ask));
+  return Promise.all(callers.map(measureNode));
 }
 
 try {
   await Promise.all(nodes.map((node) => once(node, 'message')));
   for (const kind of ['write', 'read'] as const) {
     for (const inFlight of [1, 16, 64, 256]) {
-      for (const [place, callers] of Object.entries(places).filter(([name]) => values.callers.includes(name))) {
+      for (const [target, callers] of Object.entries(targets).filter(([name]) => values.callers.includes(name))) {
         await measure(callers, { kind, inFlight, durationMs: WARM_UP_MS });
         const rates = await measure(callers, { kind, inFlight, durationMs: 1000 * Number(values.seconds) });
-        console.log(`${kind} on ${place}, ${inFlight} in flight: ${rates.join(' + ')} /s`);
+        console.log(`${kind} on ${target}, ${inFlight} in flight: ${rates.join(' + ')} /s`);
       }
     }
   }

@@ -4,16 +4,16 @@ import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { backupStorage } from 'zlayer-consensus/offline';
-import { FileMarks } from '../../src/copy/file-marks.ts';
+import { FileMarkers } from '../../src/copy/file-markers.ts';
 import type { Database } from '../../src/database/database.ts';
+import { ReplicaFile } from '../../src/file/replica-file.ts';
 import type { DatabaseOptions } from '../../src/open-database.ts';
 import { Replica } from '../../src/replica/replica.ts';
-import { ReplicaFile } from '../../src/replica-file.ts';
 import { sql } from '../../src/sql/sql.ts';
 import { CONFIG, IN_THIS_THREAD, newCluster, SILENT } from '../support/databases.ts';
 import { OtherProcess } from '../support/other-process.ts';
 
-const CUT_SOON = { ...CONFIG, snapshotLogsSinceLast: 10, maxInSnapshotLogToKeep: 0 };
+const COMPACT_EARLY = { ...CONFIG, snapshotLogsSinceLast: 10, maxInSnapshotLogToKeep: 0 };
 const MIGRATIONS = {
   '001': `CREATE TABLE counter (name, count); INSERT INTO counter VALUES ('the ' || 'counter', 2);
     CREATE TABLE ballast AS SELECT zeroblob(2500000)`,
@@ -30,7 +30,7 @@ async function startThree(t: TestContext, options: Partial<DatabaseOptions> = IN
   return { open, first, second, third, path: join(open.directoryOf(3), 'db') };
 }
 
-async function writeUntilCut(...databases: readonly Database[]): Promise<void> {
+async function writeUntilCompacted(...databases: readonly Database[]): Promise<void> {
   const index = Math.max(...databases.map(({ position }) => position)) + 10;
   for (const database of databases) {
     while ((await database.node.metrics()).purged.index <= index) {
@@ -40,7 +40,7 @@ async function writeUntilCut(...databases: readonly Database[]): Promise<void> {
 }
 
 /** As a bad disk would, which leaves no trace in the time of the file. */
-function rot(path: string): void {
+function corruptPage(path: string): void {
   const bytes = readFileSync(path);
   bytes.write('THE', bytes.indexOf('the counter'));
   writeFileSync(path, bytes);
@@ -48,19 +48,19 @@ function rot(path: string): void {
 }
 
 function hideTraces(path: string): void {
-  const marks = new FileMarks(path);
+  const marks = new FileMarkers(path);
   marks.markInUse();
   marks.markClosed();
 }
 
 describe('the database file', () => {
   test('is its own snapshot, of which a node that was away gets the pages that differ', async (t) => {
-    const { open, first, second, third, path } = await startThree(t, { config: CUT_SOON });
+    const { open, first, second, third, path } = await startThree(t, { config: COMPACT_EARLY });
     await third.close();
-    await writeUntilCut(first, second);
-    const told: { readonly pages?: number; readonly sentPages?: number }[] = [];
-    const back = await open(3, { logger: { ...SILENT, info: (fields) => told.push(fields) } });
-    const { pages = 0, sentPages = 0 } = told.find((fields) => 'sentPages' in fields) ?? {};
+    await writeUntilCompacted(first, second);
+    const logged: { readonly pages?: number; readonly sentPages?: number }[] = [];
+    const back = await open(3, { logger: { ...SILENT, info: (fields) => logged.push(fields) } });
+    const { pages = 0, sentPages = 0 } = logged.find((fields) => 'sentPages' in fields) ?? {};
     assert.ok(pages > 600 && sentPages > 0 && sentPages < 5, `${sentPages} of ${pages}`);
     await back.run(COUNT);
     assert.deepEqual(await counterOf(back), await counterOf(first));
@@ -73,8 +73,8 @@ describe('the database file', () => {
   });
 
   test('is fetched again if it was removed, or written into while the node was down', async (t) => {
-    const { open, first, third, path } = await startThree(t, { ...IN_THIS_THREAD, config: CUT_SOON });
-    await writeUntilCut(third);
+    const { open, first, third, path } = await startThree(t, { ...IN_THIS_THREAD, config: COMPACT_EARLY });
+    await writeUntilCompacted(third);
     await third.close();
     rmSync(path);
     const back = await open(3);
@@ -96,8 +96,8 @@ describe('the database file', () => {
     readFileSync(`${path}-shm`);
     assert.equal((await other.run('DELETE FROM counter')).error, null);
     await other.end();
-    const failsForNow = (error: { readonly code: string }): void => assert.equal(error.code, 'FOREIGN_WRITE');
-    await third.run(COUNT).catch(failsForNow);
+    const assertForeignWrite = (error: { readonly code: string }): void => assert.equal(error.code, 'FOREIGN_WRITE');
+    await third.run(COUNT).catch(assertForeignWrite);
     await isReplaced;
     await third.run(COUNT);
     assert.deepEqual(await counterOf(third), await counterOf(first));
@@ -142,7 +142,7 @@ describe('the database file', () => {
   test('is replaced when a page is not what a majority has, and the node goes on', async (t) => {
     const { open, first, third, path } = await startThree(t);
     await third.close();
-    rot(path);
+    corruptPage(path);
     const back = await open(3);
     assert.notDeepEqual(await counterOf(back), await counterOf(first));
     await first.run(COUNT);
@@ -152,14 +152,14 @@ describe('the database file', () => {
 
   test('of a damaged node that has written is not copied by the others', async (t) => {
     const events = new EventEmitter();
-    const warn = (_fields: object, message: string): unknown => /no majority/.test(message) && events.emit('refused');
+    const warn = (_fields: object, message: string): unknown => /no majority/.test(message) && events.emit('rejected');
     const { open, first, third, path } = await startThree(t, { ...IN_THIS_THREAD, logger: { ...SILENT, warn } });
     await third.close();
-    rot(path);
-    const isRefused = once(events, 'refused');
+    corruptPage(path);
+    const isRejected = once(events, 'rejected');
     const back = await open(3);
     await back.run(COUNT);
-    await isRefused;
+    await isRejected;
     assert.equal(first.get(sql`SELECT name FROM counter`)?.['name'], 'the counter');
     // So that a restart does not skip the entry.
     assert.ok(first.position < back.position);
@@ -173,7 +173,7 @@ describe('the database file', () => {
     await first.backup(path);
     hideTraces(path);
     await assert.rejects(open(3), { code: 'CORRUPTION' });
-    new FileMarks(path).markAhead();
+    new FileMarkers(path).markAhead();
     const back = await open(3);
     await back.run(COUNT);
     assert.deepEqual(await counterOf(back), await counterOf(first));
@@ -185,7 +185,7 @@ describe('the database file', () => {
     const file = ReplicaFile.open(path);
     const replica = Replica.open(file);
     replica.execute([(writer) => writer.exec('DELETE FROM counter')], replica.position.appliedBefore ?? Buffer.of());
-    file.keep();
+    file.confirm();
     file.close();
     hideTraces(path);
     assert.deepEqual(await counterOf(await open(3)), await counterOf(first));

@@ -10,13 +10,13 @@ import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { type Entry, msgpackCodec } from 'zlayer-consensus';
 import { Random } from '../../../../test/support/random.ts';
-import { PAGE_BYTES } from '../../src/database-file.ts';
-import type { Applied } from '../../src/replica/replica.ts';
+import { PAGE_BYTES } from '../../src/file/database-file.ts';
+import { FRAME_HEADER_BYTES } from '../../src/file/wal-format.ts';
+import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
-import { FRAME_HEADER_BYTES } from '../../src/wal/wal-format.ts';
 import { type Copied, crash, readSalt } from '../model/crash.ts';
 
-const CODEC = msgpackCodec<Uint8Array, Applied>();
+const CODEC = msgpackCodec<Uint8Array, ApplyOutcome>();
 const POINTS_PER_SEED = 200;
 
 interface Node {
@@ -50,10 +50,10 @@ export async function runCrashPoints(firstSeed: number, points: number): Promise
 async function start(path: string, log: Entry[]): Promise<Node> {
   const machine = new SqliteStateMachine(path);
   machine.connect({
-    async propose(group) {
+    async propose(batch) {
       const logId = { term: 1, index: log.length + 1 };
-      log.push({ logId, kind: 'normal', timeMs: 0, payload: CODEC.encodeRequest(group), membership: null });
-      return 'known';
+      log.push({ logId, kind: 'normal', timeMs: 0, payload: CODEC.encodeRequest(batch), membership: null });
+      return 'duplicate';
     },
   });
   await machine.open(CODEC, { nodeId: 1, clusterName: 'a', instanceId: 'a', clusterId: 'a' });
@@ -100,7 +100,7 @@ async function checkCrash(
   for (const each of [restarted, witness]) {
     each.machine.apply(arrived.slice(indexOf(each)));
   }
-  assert.equal(restarted.machine.condition, 'sound');
+  assert.equal(restarted.machine.condition, 'valid');
   await restarted.machine.close();
   assert.ok(readFileSync(to).equals(witness.machine.readPages(1, Number.POSITIVE_INFINITY)), 'the files differ');
 }

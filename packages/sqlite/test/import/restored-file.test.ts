@@ -4,14 +4,14 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, type TestContext, test } from 'node:test';
 import type { Database } from '../../src/database/database.ts';
-import { restoreFile } from '../../src/offline/copy-file.ts';
+import { restoreFile } from '../../src/offline/backup-restore.ts';
 import { sql } from '../../src/sql/sql.ts';
 import { IN_THIS_THREAD, newCluster, type OpenNode } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';
 
 const CREATE = 'CREATE TABLE IF NOT EXISTS item (text)';
 const OPTIONS = { ...IN_THIS_THREAD, migrations: { '001': CREATE } };
-const REFUSED = { code: 'IDENTITY', message: /did not begin with .*db-restored.*every node/ };
+const REJECTED = { code: 'IDENTITY', message: /did not begin with .*db-restored.*every node/ };
 
 function fileWith(t: TestContext, text: string): string {
   const path = newPath(t);
@@ -48,7 +48,7 @@ describe('a node that was restored', () => {
     if (restored.status === 'fulfilled') {
       assert.deepEqual(await textsOf(restored.value), ['a']);
     } else {
-      await assert.rejects(first, REFUSED);
+      await assert.rejects(first, REJECTED);
     }
     assert.equal(existsSync(restoredOf(open, 1)), restored.status === 'rejected');
   });
@@ -56,8 +56,8 @@ describe('a node that was restored', () => {
   test('is refused by a cluster that has begun without it, until its file is taken away', async (t) => {
     const open = await newCluster(t, 3, OPTIONS);
     await formWithoutThird(t, open, fileWith(t, 'a'));
-    await assert.rejects(open(3), REFUSED);
-    await assert.rejects(open(3), REFUSED);
+    await assert.rejects(open(3), REJECTED);
+    await assert.rejects(open(3), REJECTED);
     rmSync(restoredOf(open, 3));
     assert.deepEqual(await textsOf(await open(3)), []);
   });
@@ -84,11 +84,11 @@ describe('a node that was restored', () => {
     const file = fileWith(t, 'a');
     await Promise.all([1, 2, 3].map((id) => restoreFile(file, open.directoryOf(id))));
     const first = await formWithoutThird(t, open, fileWith(t, 'b'));
-    await assert.rejects(open(3), REFUSED);
+    await assert.rejects(open(3), REJECTED);
     const backup = newPath(t);
     await first.backup(backup);
     await putRestored(t, backup, restoredOf(open, 3));
-    await assert.rejects(open(3), REFUSED);
+    await assert.rejects(open(3), REJECTED);
   });
 });
 

@@ -15,7 +15,7 @@ import { type Database, openDatabase, type SqlValue, type View } from '../../src
 import { Connection } from '../../src/sql/connection.ts';
 import { IN_THIS_THREAD, SILENT } from '../support/databases.ts';
 
-const PATIENT = { timeoutMs: 600_000 };
+const LONG_TIMEOUT = { timeoutMs: 600_000 };
 const tally = { files: 0, sameFiles: 0, statements: 0, queries: 0, asPlainSqlite: 0, wrong: 0 };
 
 function* recordsOf(path: string): Generator<readonly string[]> {
@@ -37,7 +37,7 @@ function print(value: SqlValue, type: string | undefined): string {
   return type === 'R' ? Number(value).toFixed(3) : `${value}`.replace(/[^ -~]/g, '@') || '(empty)';
 }
 
-function answer(view: Pick<View, 'execute'>, head: string, text: string): readonly string[] {
+function runQuery(view: Pick<View, 'execute'>, head: string, text: string): readonly string[] {
   const [, types = '', order] = head.split(' ');
   try {
     const { rows } = view.execute({ text, values: [], readsBigInts: true });
@@ -51,16 +51,16 @@ function answer(view: Pick<View, 'execute'>, head: string, text: string): readon
 
 function checkQuery(follower: Database, plain: Connection, [head = '', ...lines]: readonly string[]): void {
   const [text = '', expected = ''] = lines.join('\n').split(/\n----\n?/);
-  const values = answer(follower, head, text);
+  const values = runQuery(follower, head, text);
   const printed = values.join('\n');
   tally.queries += 1;
   if (expected === printed || expected === `${values.length} values hashing to ${hash('md5', `${printed}\n`)}`) {
     return;
   }
-  noteDifference(isDeepStrictEqual(values, answer(plain, head, text)), text);
+  recordDifference(isDeepStrictEqual(values, runQuery(plain, head, text)), text);
 }
 
-function noteDifference(isAsPlainSqlite: boolean, text: string): void {
+function recordDifference(isAsPlainSqlite: boolean, text: string): void {
   tally[isAsPlainSqlite ? 'asPlainSqlite' : 'wrong'] += 1;
   if (!isAsPlainSqlite) {
     console.log(`WRONG: ${text}`);
@@ -82,14 +82,14 @@ async function runFile(path: string, leader: Database, follower: Database): Prom
     }
     if (head.startsWith('statement')) {
       const text = lines.join('\n');
-      const outcome = await outcomeOf(() => leader.transaction((transaction) => transaction.exec(text), PATIENT));
+      const outcome = await outcomeOf(() => leader.transaction((transaction) => transaction.exec(text), LONG_TIMEOUT));
       const plainOutcome = await outcomeOf(() => plain.database.exec(text));
       tally.statements += 1;
       if (outcome !== head.trim()) {
-        noteDifference(outcome === plainOutcome, text);
+        recordDifference(outcome === plainOutcome, text);
       }
     } else if (head.startsWith('query')) {
-      await (follower.position < leader.position ? follower.read(() => undefined, PATIENT) : setImmediate());
+      await (follower.position < leader.position ? follower.read(() => undefined, LONG_TIMEOUT) : setImmediate());
       checkQuery(follower, plain, [head, ...lines]);
     }
   }
@@ -111,7 +111,7 @@ for (const path of process.argv.slice(2)) {
   const databases = await Promise.all([open(1), open(2), open(3)]);
   await databases[0].node.transferLeadership(1);
   await runFile(path, databases[0], databases[1]);
-  await Promise.all(databases.map((database) => database.read(() => undefined, PATIENT)));
+  await Promise.all(databases.map((database) => database.read(() => undefined, LONG_TIMEOUT)));
   await Promise.all(databases.map((database) => database.close()));
   tally.files += 1;
   tally.sameFiles += Number(

@@ -4,16 +4,16 @@ import {
   type Connection,
   LocalConnection,
   type Row,
-  type ThreadAnswer,
   type ThreadData,
   type ThreadRequest,
+  type ThreadResponse,
 } from './connections.ts';
 
 // What ConnectionThread passes.
-const { port, answered } = workerData as ThreadData;
+const { port, responded } = workerData as ThreadData;
 const connections = new Map<number, Connection>();
 
-function answer({ connection, path, call, sql }: ThreadRequest): Row {
+function respond({ connection, path, call, sql }: ThreadRequest): Row {
   const open = connections.get(connection) ?? new LocalConnection(path);
   connections.set(connection, open);
   if (call === 'get') {
@@ -29,13 +29,13 @@ function answer({ connection, path, call, sql }: ThreadRequest): Row {
 }
 
 port.on('message', (request: ThreadRequest) => {
-  let reply: ThreadAnswer;
+  let reply: ThreadResponse;
   try {
-    reply = { row: answer(request), error: null };
+    reply = { row: respond(request), error: null };
   } catch (error) {
     reply = { row: {}, error: String(error) };
   }
   port.postMessage(reply);
-  Atomics.store(answered, 0, 1);
-  Atomics.notify(answered, 0);
+  Atomics.store(responded, 0, 1);
+  Atomics.notify(responded, 0);
 });

@@ -40,7 +40,7 @@ export interface ThreadRequest {
   readonly sql: string;
 }
 
-export interface ThreadAnswer {
+export interface ThreadResponse {
   readonly row: Row;
   readonly error: string | null;
 }
@@ -48,13 +48,13 @@ export interface ThreadAnswer {
 export interface ThreadData {
   readonly port: MessagePort;
   /** Not 0 as soon as an answer is there. */
-  readonly answered: Int32Array;
+  readonly responded: Int32Array;
 }
 
 /** A thread with connections of its own. The caller stands still until it has answered. */
 export class ConnectionThread {
   readonly #port: MessagePort;
-  readonly #answered = new Int32Array(new SharedArrayBuffer(4));
+  readonly #responded = new Int32Array(new SharedArrayBuffer(4));
   readonly #worker: Worker;
   #connections = 0;
 
@@ -62,7 +62,7 @@ export class ConnectionThread {
     const { port1, port2 } = new MessageChannel();
     this.#port = port1;
     this.#port.unref();
-    const workerData: ThreadData = { port: port2, answered: this.#answered };
+    const workerData: ThreadData = { port: port2, responded: this.#responded };
     const url = new URL('connection-thread.ts', import.meta.url);
     this.#worker = new Worker(url, { workerData, transferList: [port2], trackUnmanagedFds: false });
   }
@@ -70,11 +70,11 @@ export class ConnectionThread {
   open(path: string): Connection {
     this.#connections += 1;
     const connection = this.#connections;
-    const ask = (call: ThreadRequest['call'], sql: string): Row => this.#ask({ connection, path, call, sql });
+    const send = (call: ThreadRequest['call'], sql: string): Row => this.#send({ connection, path, call, sql });
     return {
-      exec: (sql) => void ask('exec', sql),
-      get: (sql) => ask('get', sql),
-      close: () => void ask('close', ''),
+      exec: (sql) => void send('exec', sql),
+      get: (sql) => send('get', sql),
+      close: () => void send('close', ''),
     };
   }
 
@@ -82,16 +82,16 @@ export class ConnectionThread {
     await this.#worker.terminate();
   }
 
-  #ask(request: ThreadRequest): Row {
-    Atomics.store(this.#answered, 0, 0);
+  #send(request: ThreadRequest): Row {
+    Atomics.store(this.#responded, 0, 0);
     this.#port.postMessage(request);
     // The thread may still be about to wake whoever waited for its last answer.
-    while (Atomics.load(this.#answered, 0) === 0) {
-      if (Atomics.wait(this.#answered, 0, 0, 60_000) === 'timed-out') {
+    while (Atomics.load(this.#responded, 0) === 0) {
+      if (Atomics.wait(this.#responded, 0, 0, 60_000) === 'timed-out') {
         throw new Error('the thread does not answer');
       }
     }
-    const { row, error }: ThreadAnswer = receiveMessageOnPort(this.#port)?.message ?? { row: {}, error: 'nothing' };
+    const { row, error }: ThreadResponse = receiveMessageOnPort(this.#port)?.message ?? { row: {}, error: 'nothing' };
     if (error !== null) {
       throw new Error(`in the thread: ${error}`);
     }

@@ -1,7 +1,7 @@
 /** What a crash leaves of a database: copies of its file and log, without the index, as a disk may have them. */
 import { copyFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import type { Random } from '../../../../test/support/random.ts';
-import { decodeFrameHead, FRAME_HEADER_BYTES, frameOffset, WAL_HEADER_BYTES } from '../../src/wal/wal-format.ts';
+import { decodeFrameHead, FRAME_HEADER_BYTES, frameOffset, WAL_HEADER_BYTES } from '../../src/file/wal-format.ts';
 
 /** Up to where the log was copied into the file by checkpoints, each of which syncs what it copies. */
 export interface Copied {
@@ -43,8 +43,8 @@ export function crash(random: Random, options: Crash): void {
   if (!isPowerCut || wal.byteLength === 0) {
     return;
   }
-  const isSameLog = wal.toString('hex', 16, 24) === copied.salt;
-  const syncedBytes = isSameLog && copied.frames > 0 ? frameOffset(copied.frames + 1, pageBytes) : 0;
+  const isSameWal = wal.toString('hex', 16, 24) === copied.salt;
+  const syncedBytes = isSameWal && copied.frames > 0 ? frameOffset(copied.frames + 1, pageBytes) : 0;
   tearCopiedPages(random, to, wal.subarray(0, tearsPages ? syncedBytes : 0), pageBytes);
   const cut = syncedBytes + random.below(frameOffset(frameCount + 1, pageBytes) - syncedBytes + 1);
   writeFileSync(`${to}-wal`, tearTail(random, wal, cut));

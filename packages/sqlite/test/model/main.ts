@@ -1,6 +1,6 @@
 /** The model test from the command line: `npm run model -w zlayer-sqlite -- --seed 1 --steps 1000000`. */
 import { parseArgs } from 'node:util';
-import { runWorlds } from './run-worlds.ts';
+import { runModels } from './run-models.ts';
 
 const { values } = parseArgs({
   options: { seed: { type: 'string', default: '1' }, steps: { type: 'string', default: '1000000' } },
@@ -10,15 +10,15 @@ if (!Number.isSafeInteger(seed) || !Number.isSafeInteger(steps)) {
   throw new RangeError('--seed and --steps are numbers');
 }
 
-let saidMs = 0;
-const tally = await runWorlds({
+let reportedMs = 0;
+const tally = await runModels({
   seed,
   steps,
-  onWorld: (done) => {
-    if (performance.now() - saidMs < 5000) {
+  onModel: (done) => {
+    if (performance.now() - reportedMs < 5000) {
       return;
     }
-    saidMs = performance.now();
+    reportedMs = performance.now();
     console.error(`${done} of ${steps} steps`);
   },
 });

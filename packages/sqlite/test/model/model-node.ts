@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import type { StatementSync } from 'node:sqlite';
 import type { Random } from '../../../../test/support/random.ts';
-import { installCopy, writeCopy } from '../../src/install-file.ts';
-import { ReplicaFile } from '../../src/replica-file.ts';
+import { installCopy, writeCopy } from '../../src/file/database-file.ts';
+import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { type Connection, LocalConnection } from './connections.ts';
 import { FINGERPRINT_SQL } from './contents.ts';
 import { type Copied, crash, readSalt } from './crash.ts';
@@ -18,15 +18,15 @@ export class ModelNode {
   readonly #pageBytes: number;
   #path: string;
   #file: ReplicaFile;
-  #look: StatementSync;
-  #lookBriefly: StatementSync;
+  #readState: StatementSync;
+  #readNonce: StatementSync;
   #copied: Copied = { salt: '', frames: 0 };
   #durableVersion = 0;
 
   constructor(path: string, pageBytes: number) {
     this.#path = path;
     this.#pageBytes = pageBytes;
-    [this.#file, this.#look, this.#lookBriefly] = open(path);
+    [this.#file, this.#readState, this.#readNonce] = open(path);
   }
 
   get path(): string {
@@ -38,13 +38,13 @@ export class ModelNode {
   }
 
   /** Which group was the last one for the application on this node. */
-  lookBriefly(): unknown {
-    return this.#lookBriefly.get()?.['nonce'];
+  readNonce(): unknown {
+    return this.#readNonce.get()?.['nonce'];
   }
 
   /** All that the application on this node sees. */
-  look(): Seen {
-    return readSeen(this.#look.get());
+  readState(): Seen {
+    return readSeen(this.#readState.get());
   }
 
   /** What no power cut can take from it. */
@@ -63,9 +63,9 @@ export class ModelNode {
     const frames = Number(connection.get('PRAGMA wal_checkpoint(PASSIVE)')['checkpointed']);
     connection.close();
     const salt = readSalt(this.#path);
-    const isSameLog = salt === this.#copied.salt;
-    this.#copied = { salt, frames: Math.max(frames, isSameLog ? this.#copied.frames : 0) };
-    if (frames >= this.#file.logFrames) {
+    const isSameWal = salt === this.#copied.salt;
+    this.#copied = { salt, frames: Math.max(frames, isSameWal ? this.#copied.frames : 0) };
+    if (frames >= this.#file.walFrames) {
       this.#durableVersion = version;
     }
   }
@@ -73,7 +73,7 @@ export class ModelNode {
   /** Ends as a process should, and starts again. Others may have the file open all the time. */
   restart(): void {
     this.#file.close();
-    [this.#file, this.#look, this.#lookBriefly] = open(this.#path);
+    [this.#file, this.#readState, this.#readNonce] = open(this.#path);
   }
 
   /** Ends, and starts again with a copy of another node's file, which holds `version`. */
@@ -82,20 +82,20 @@ export class ModelNode {
     this.#durableVersion = version;
     await writeCopy(this.#path, copy);
     installCopy(this.#path);
-    [this.#file, this.#look, this.#lookBriefly] = open(this.#path);
+    [this.#file, this.#readState, this.#readNonce] = open(this.#path);
   }
 
   /** Ends without a warning. What is left goes on under another name: SQLite has the files open in this process. */
   crash(random: Random, isPowerCut: boolean): void {
     const [from, to] = [this.#path, `${this.#path}+`];
-    const frameCount = this.#file.logFrames;
+    const frameCount = this.#file.walFrames;
     crash(random, { from, to, pageBytes: this.#pageBytes, frameCount, copied: this.#copied, isPowerCut });
     this.#file.close();
     for (const suffix of ['', '-wal', '-shm']) {
       rmSync(`${from}${suffix}`, { force: true });
     }
     this.#path = to;
-    [this.#file, this.#look, this.#lookBriefly] = open(to);
+    [this.#file, this.#readState, this.#readNonce] = open(to);
   }
 }
 

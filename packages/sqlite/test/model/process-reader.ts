@@ -23,9 +23,9 @@ export class ProcessReader {
 
   /** Resolves once the process has closed what it read before; rejects if it has found a mistake. */
   async read(path: string | null): Promise<void> {
-    const answer = once(this.#process, 'message');
+    const response = once(this.#process, 'message');
     this.#process.send({ path });
-    const [reads] = await Promise.race([answer, this.#end]);
+    const [reads] = await Promise.race([response, this.#end]);
     this.#reads = Number(reads);
   }
 

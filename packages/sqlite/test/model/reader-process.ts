@@ -14,13 +14,13 @@ let reading: Promise<void> = Promise.resolve();
 
 async function read(path: string): Promise<void> {
   const database = new DatabaseSync(path, { timeout: 10_000 });
-  const look = database.prepare(FINGERPRINT_SQL);
+  const query = database.prepare(FINGERPRINT_SQL);
   while (wanted === path) {
     database.exec('BEGIN');
-    const seen = look.get();
+    const seen = query.get();
     assert.equal(seen?.['fingerprint'], seen?.['expected']);
     await setTimeout(1 + (reads % 8));
-    assert.deepEqual(look.get(), seen);
+    assert.deepEqual(query.get(), seen);
     database.exec('COMMIT');
     reads += 1;
     // A reader that begins while the index is being rebuilt holds the node up; that should happen, but not at every

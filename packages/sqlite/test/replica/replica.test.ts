@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, type TestContext, test } from 'node:test';
+import { ReplicaFile } from '../../src/file/replica-file.ts';
+import type { Run } from '../../src/replica/replica.ts';
 import { Replica } from '../../src/replica/replica.ts';
-import type { Run } from '../../src/replica/run-transactions.ts';
-import { ReplicaFile } from '../../src/replica-file.ts';
 import { newPath, openReplica, readTexts } from '../support/replica.ts';
 
 const NOTHING = new Uint8Array(0);
@@ -17,7 +17,7 @@ const insert =
 function leaveFile(t: TestContext): { readonly path: string; readonly kept: Uint8Array; readonly first: Uint8Array } {
   const { file, path } = openReplica(t);
   const replica = Replica.open(file);
-  const kept = replica.execute([insert('kept')], NOTHING).entry;
+  const kept = replica.execute([insert('confirmed')], NOTHING).entry;
   replica.apply(kept);
   const [left, other] = [newPath(t), newPath(t)];
   for (const suffix of ['', '-wal']) {
@@ -77,9 +77,9 @@ describe('groups that follow each other', () => {
     const replica = Replica.recover(restarted);
     assert.deepEqual(
       entries.slice(-2).map((entry) => replica.apply(entry)),
-      ['refused', 'known'],
+      ['rejected', 'duplicate'],
     );
-    assert.deepEqual([readTexts(restarted), replica.isSure], [TEXTS, true]);
+    assert.deepEqual([readTexts(restarted), replica.isVerified], [TEXTS, true]);
     restarted.close();
     file.close();
   });
@@ -90,7 +90,7 @@ describe('groups that follow each other', () => {
     const writer = Replica.open(origin);
     const large = writer.split(writer.execute([insert('large')], NOTHING).entry);
     for (const entry of [...entries, ...large]) {
-      if (replica.apply(entry, null, true) === 'ahead') {
+      if (replica.apply(entry, null, true) === 'staged') {
         assert.deepEqual(readTexts(file), TEXTS);
       }
     }
@@ -114,21 +114,21 @@ describe('a node that was killed while the log had not decided', () => {
     const { path, kept, first } = leaveFile(t);
     const file = ReplicaFile.open(path);
     const replica = Replica.recover(file);
-    assert.deepEqual(readTexts(file), ['kept']);
+    assert.deepEqual(readTexts(file), ['confirmed']);
     assert.deepEqual(
       [kept, first, first].map((entry) => replica.apply(entry)),
-      ['known', 'applied', 'known'],
+      ['duplicate', 'applied', 'duplicate'],
     );
-    assert.deepEqual(readTexts(file), ['kept', 'first']);
+    assert.deepEqual(readTexts(file), ['confirmed', 'first']);
     file.close();
   });
 
   test('takes back a group with pages that SQLite did not write', (t) => {
     const { file, path } = openReplica(t);
     const replica = Replica.open(file);
-    replica.apply(replica.execute([insert('kept')], NOTHING).entry);
+    replica.apply(replica.execute([insert('confirmed')], NOTHING).entry);
     const pages = [{ number: 60, bytes: new Uint8Array(file.pageBytes).fill(1) }];
-    replica.executeWithPages(({ groupId }) => ({ groupId, pages, pageCount: 70 }), NOTHING, 0);
+    replica.executeWithPages(({ batchId }) => ({ batchId, pages, pageCount: 70 }), NOTHING, 0);
     assert.equal(file.pageCount, 70);
     const left = newPath(t);
     for (const suffix of ['', '-wal']) {
@@ -136,9 +136,9 @@ describe('a node that was killed while the log had not decided', () => {
     }
     file.close();
     const restarted = ReplicaFile.open(left);
-    assert.equal(Replica.recover(restarted).position.groupId, replica.position.groupId);
+    assert.equal(Replica.recover(restarted).position.batchId, replica.position.batchId);
     assert.ok(restarted.pageCount < 60);
-    assert.deepEqual(readTexts(restarted), ['kept']);
+    assert.deepEqual(readTexts(restarted), ['confirmed']);
     restarted.close();
   });
 
@@ -149,7 +149,7 @@ describe('a node that was killed while the log had not decided', () => {
     other.close();
     const file = ReplicaFile.open(path);
     const replica = Replica.recover(file);
-    assert.equal(replica.apply(kept), 'refused');
+    assert.equal(replica.apply(kept), 'rejected');
     assert.throws(() => replica.apply(first), { code: 'DIVERGED', message: /copy it anew/ });
     file.close();
   });
@@ -160,7 +160,7 @@ describe('a node that was killed while the log had not decided', () => {
     const file = ReplicaFile.open(path);
     const replica = Replica.recover(file);
     // A large group whose parts were overwritten has lost on all nodes, and proves nothing.
-    assert.equal(replica.apply(replica.split(first).at(-1) ?? NOTHING), 'refused');
+    assert.equal(replica.apply(replica.split(first).at(-1) ?? NOTHING), 'rejected');
     const { entry } = replica.execute([insert('acknowledged, and on no other node')], NOTHING);
     assert.throws(() => replica.apply(entry), { code: 'DIVERGED' });
     file.close();

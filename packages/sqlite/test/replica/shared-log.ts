@@ -2,14 +2,14 @@
 import { DatabaseSync } from 'node:sqlite';
 import type { TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { runStatement } from '../../src/database/statement.ts';
-import { createDatabaseFile } from '../../src/database-file.ts';
+import { runStatement } from '../../src/database/transaction.ts';
+import { createDatabaseFile } from '../../src/file/database-file.ts';
+import { ReplicaFile } from '../../src/file/replica-file.ts';
+import { decodeEnvelope, encodeEnvelope } from '../../src/replica/envelope.ts';
 import type { OpenTransaction } from '../../src/replica/open-transaction.ts';
-import { type Applied, Replica } from '../../src/replica/replica.ts';
-import { decodeSent, encodeSent } from '../../src/replica/sent-entry.ts';
-import type { Started } from '../../src/replica/started.ts';
+import { type ApplyOutcome, Replica } from '../../src/replica/replica.ts';
 import { TransactionQueue } from '../../src/replica/transaction-queue.ts';
-import { ReplicaFile } from '../../src/replica-file.ts';
+import type { TransactionHandle } from '../../src/replica/waiting-transaction.ts';
 import { Connection } from '../../src/sql/connection.ts';
 import type { Sql } from '../../src/sql/sql.ts';
 import { newPath } from '../support/replica.ts';
@@ -17,17 +17,17 @@ import { newPath } from '../support/replica.ts';
 export class SharedLogNode {
   readonly path: string;
   readonly #log: Uint8Array[];
-  readonly #patienceMs: number;
+  readonly #tokenTimeoutMs: number;
   /** Do entries travel in parts, as those that are too large? */
   hasParts = false;
   #applied = 0;
   #file: ReplicaFile;
   #queue: TransactionQueue;
 
-  constructor(t: TestContext, log: Uint8Array[], patienceMs: number) {
+  constructor(t: TestContext, log: Uint8Array[], tokenTimeoutMs: number) {
     this.path = newPath(t);
     this.#log = log;
-    this.#patienceMs = patienceMs;
+    this.#tokenTimeoutMs = tokenTimeoutMs;
     createDatabaseFile(this.path);
     [this.#file, this.#queue] = this.#open();
   }
@@ -40,24 +40,24 @@ export class SharedLogNode {
     return this.start(run).done;
   }
 
-  start<T>(run: (writer: DatabaseSync) => T): Started<T> {
+  start<T>(run: (writer: DatabaseSync) => T): TransactionHandle<T> {
     return this.#queue.start(run);
   }
 
   /** A statement, which another node may run. */
-  send(query: Sql): Started<unknown> {
-    const statement = { method: 'all', query, remembering: null } as const;
+  send(query: Sql): TransactionHandle<unknown> {
+    const statement = { method: 'all', query, idempotency: null } as const;
     return this.#queue.start((writer) => runStatement(Connection.of(writer), statement), { statement });
   }
 
-  startOpen(limitMs: number): Started<OpenTransaction> {
+  startOpen(limitMs: number): TransactionHandle<OpenTransaction> {
     return this.#queue.startOpen(limitMs);
   }
 
   /** To be closed then. */
-  takeTurnAndDie(turnMs: number): void {
-    const { entry: group } = Replica.open(this.#file).execute([], new Uint8Array(4), { turnMs });
-    this.#log.push(encodeSent({ sender: '0'.repeat(16), wantsTurn: false, group }));
+  takeTokenAndCrash(holdMs: number): void {
+    const { entry: batch } = Replica.open(this.#file).execute([], new Uint8Array(4), { holdMs });
+    this.#log.push(encodeEnvelope({ sender: '0'.repeat(16), wantsToken: false, batch }));
   }
 
   /** Entries that are in the log and not applied here. */
@@ -76,7 +76,7 @@ export class SharedLogNode {
   }
 
   /** Applies the next entry, if there is one. With `mayWait` the file need not get it at once. */
-  applyNext(mayWait: boolean = false): Applied | null {
+  applyNext(mayWait: boolean = false): ApplyOutcome | null {
     const entry = this.#log[this.#applied];
     if (entry === undefined) {
       return null;
@@ -101,12 +101,12 @@ export class SharedLogNode {
     this.#applied = Buffer.from(replica.position.appliedBefore ?? [0, 0, 0, 0]).readUInt32LE();
     const appliedState = (): Uint8Array => Buffer.from(Uint32Array.of(this.#applied).buffer);
     const append = (entry: Uint8Array): void => {
-      const sent = decodeSent(entry);
-      const groups = this.hasParts && sent.group.byteLength > 0 ? replica.split(sent.group) : [sent.group];
-      this.#log.push(...groups.map((group) => encodeSent({ ...sent, group })));
+      const sent = decodeEnvelope(entry);
+      const batches = this.hasParts && sent.batch.byteLength > 0 ? replica.split(sent.batch) : [sent.batch];
+      this.#log.push(...batches.map((batch) => encodeEnvelope({ ...sent, batch })));
     };
     const log = { append, appliedState };
-    return [file, new TransactionQueue(replica, log, { patienceMs: this.#patienceMs })];
+    return [file, new TransactionQueue(replica, log, { tokenTimeoutMs: this.#tokenTimeoutMs })];
   }
 }
 
@@ -116,11 +116,11 @@ const CREATE = 'CREATE TABLE account (id INTEGER PRIMARY KEY, balance INTEGER)';
 export async function openNodes(
   t: TestContext,
   count: number,
-  patienceMs: number = 0,
+  tokenTimeoutMs: number = 0,
 ): Promise<readonly [SharedLogNode, ...SharedLogNode[]]> {
   const log: Uint8Array[] = [];
-  const first = new SharedLogNode(t, log, patienceMs);
-  const nodes = [first, ...Array.from({ length: count - 1 }, () => new SharedLogNode(t, log, patienceMs))] as const;
+  const first = new SharedLogNode(t, log, tokenTimeoutMs);
+  const nodes = [first, ...Array.from({ length: count - 1 }, () => new SharedLogNode(t, log, tokenTimeoutMs))] as const;
   const created = first.run((writer) => writer.exec(CREATE));
   await applyAll(nodes);
   await created;
@@ -138,12 +138,12 @@ export async function applyAll(nodes: readonly SharedLogNode[]): Promise<void> {
 
 /** For what needs time besides: a node waits a moment before it gives its turn away. */
 export async function applyUntil<T>(nodes: readonly SharedLogNode[], result: Promise<T>): Promise<T> {
-  let isOver = false;
+  let isSettled = false;
   const end = (): void => {
-    isOver = true;
+    isSettled = true;
   };
   result.then(end, end);
-  while (!isOver) {
+  while (!isSettled) {
     await applyAll(nodes);
   }
   return await result;

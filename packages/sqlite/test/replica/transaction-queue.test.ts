@@ -24,16 +24,16 @@ function readBalance(node: SharedLogNode): unknown {
 describe('transactions of several nodes', () => {
   test('started together are one entry, in which each fails alone', async (t) => {
     const [node] = await openNodes(t, 1);
-    const refuse = (writer: DatabaseSync): never => {
+    const fail = (writer: DatabaseSync): never => {
       deposit(writer, 1, 1000);
-      throw new Error('refused');
+      throw new Error('rejected');
     };
-    const runs = [node.run((writer) => deposit(writer, 1, 5)), node.run(refuse)];
+    const runs = [node.run((writer) => deposit(writer, 1, 5)), node.run(fail)];
     runs.push(node.run((writer) => deposit(writer, 1, 7)));
     await setImmediate();
     assert.equal(node.behind, 1);
     assert.equal(readBalance(node), undefined);
-    assert.equal(node.applyNext(), 'kept');
+    assert.equal(node.applyNext(), 'confirmed');
     const results = await Promise.allSettled(runs);
     assert.deepEqual(
       results.map((result) => (result.status === 'fulfilled' ? result.value : String(result.reason))),
@@ -51,9 +51,9 @@ describe('transactions of several nodes', () => {
     assert.deepEqual(
       nodes.map((node) => [node.applyNext(), node.applyNext()]),
       [
-        ['kept', 'refused'],
-        ['undone', 'refused'],
-        ['applied', 'refused'],
+        ['confirmed', 'rejected'],
+        ['undone', 'rejected'],
+        ['applied', 'rejected'],
       ],
     );
     await applyAll(nodes);
@@ -73,11 +73,11 @@ describe('transactions of several nodes', () => {
     await setImmediate();
     const results = [leader.run((writer) => deposit(writer, 1, 1)), follower.run((writer) => deposit(writer, 1, 10))];
     await setImmediate();
-    assert.deepEqual([leader.applyNext(), leader.applyNext()], ['kept', 'refused']);
+    assert.deepEqual([leader.applyNext(), leader.applyNext()], ['confirmed', 'rejected']);
     results.push(leader.run((writer) => deposit(writer, 1, 100)));
     await setImmediate();
     // An entry that only asks for the next turn.
-    assert.deepEqual([leader.behind, leader.applyNext(), leader.behind], [1, 'refused', 0]);
+    assert.deepEqual([leader.behind, leader.applyNext(), leader.behind], [1, 'rejected', 0]);
     await applyAll([leader, follower]);
     assert.deepEqual(await Promise.all(results), [1, 11, 111]);
     for (const { file } of [leader, follower]) {
@@ -89,13 +89,13 @@ describe('transactions of several nodes', () => {
     test(`are all counted once, on whichever node they run and whoever restarts meanwhile (${seed})`, async (t) => {
       const random = new Random(seed);
       const nodes = await openNodes(t, 3);
-      let [answered, started] = [0, 0];
+      let [acknowledged, started] = [0, 0];
       for (let step = 0; step < 600; step += 1) {
         const node = random.pick(nodes);
         node.hasParts = random.once(3);
         if (random.once(3)) {
           started += 1;
-          void node.run((writer) => deposit(writer, 1, 1)).then(() => (answered += 1));
+          void node.run((writer) => deposit(writer, 1, 1)).then(() => (acknowledged += 1));
         } else if (random.once(40)) {
           node.restart();
         } else {
@@ -105,8 +105,11 @@ describe('transactions of several nodes', () => {
       }
       await applyAll(nodes);
       const balances = nodes.map(readBalance);
-      assert.ok(Number(balances[0]) >= answered && Number(balances[0]) <= started, `${balances} of ${answered}`);
-      assert.ok(answered > 20, `${answered}`);
+      assert.ok(
+        Number(balances[0]) >= acknowledged && Number(balances[0]) <= started,
+        `${balances} of ${acknowledged}`,
+      );
+      assert.ok(acknowledged > 20, `${acknowledged}`);
       for (const { file } of nodes) {
         file.close();
       }
@@ -123,9 +126,9 @@ describe('transactions of several nodes', () => {
     const reason = new Error('took too long');
     const transactions = [1, 10, 100].map((amount) => node.start((writer) => deposit(writer, 1, amount)));
     const results = Promise.allSettled(transactions.map(({ done }) => done));
-    transactions[0]?.giveUp(reason);
+    transactions[0]?.abort(reason);
     await setImmediate();
-    transactions[1]?.giveUp(reason);
+    transactions[1]?.abort(reason);
     // The group of the other node comes first in the log.
     const faster = other.run((writer) => deposit(writer, 1, 1000));
     await setImmediate();
@@ -168,7 +171,7 @@ describe('transactions of several nodes', () => {
     // Nobody waits for a caller who left while the log decided on their turn.
     const third = holder.startOpen(60_000);
     await setImmediate();
-    third.giveUp(new Error('gone'));
+    third.abort(new Error('gone'));
     await assert.rejects(third.done, { message: 'gone' });
     const last = other.run((writer) => deposit(writer, 1, 10));
     assert.equal(await applyUntil([holder, other], last), 31);
@@ -180,7 +183,7 @@ describe('transactions of several nodes', () => {
   test('of others go on when one that is open has died', async (t) => {
     const [dead, other] = await openNodes(t, 2);
     assert.ok(other !== undefined);
-    dead.takeTurnAndDie(20);
+    dead.takeTokenAndCrash(20);
     other.applyNext();
     assert.equal(
       await applyUntil(
@@ -202,10 +205,10 @@ describe('transactions of several nodes', () => {
     const others = [fast.run((writer) => deposit(writer, 1, 1))];
     await setImmediate();
     fast.swapNewest();
-    assert.deepEqual([slow.applyNext(), slow.applyNext()], ['undone', 'refused']);
+    assert.deepEqual([slow.applyNext(), slow.applyNext()], ['undone', 'rejected']);
     await setImmediate();
     // This entry has no transaction yet: it only tells the other node to wait.
-    assert.deepEqual([fast.applyNext(), fast.applyNext(), fast.applyNext()], ['kept', 'refused', 'applied']);
+    assert.deepEqual([fast.applyNext(), fast.applyNext(), fast.applyNext()], ['confirmed', 'rejected', 'applied']);
     others.push(fast.run((writer) => deposit(writer, 1, 1)));
     assert.equal(await applyUntil([fast, slow], result), 1001);
     await applyUntil([fast, slow], Promise.all(others));

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, type TestContext, test } from 'node:test';
 import { Connection } from '../../src/sql/connection.ts';
-import { BEGINNING_LENGTH_MIN } from '../../src/sql/prepare-first.ts';
+import { PREFIX_LENGTH_MIN } from '../../src/sql/prepare.ts';
 
 const INSERT = "INSERT INTO item VALUES ('a');\n";
 
@@ -15,7 +15,7 @@ function open(t: TestContext): Connection {
 
 /** The statement with spaces after its first word, so that each of its signs is once where a script is cut first. */
 function shifted(statement: string): readonly string[] {
-  return Array.from(statement, (_, at) => statement.replace(' ', ' '.repeat(BEGINNING_LENGTH_MIN + 1 - at)));
+  return Array.from(statement, (_, at) => statement.replace(' ', ' '.repeat(PREFIX_LENGTH_MIN + 1 - at)));
 }
 
 describe('a script', () => {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, type TestContext, test } from 'node:test';
 import { Connection } from '../../src/sql/connection.ts';
-import { PREPARED_LENGTH_MAX, PREPARED_MAX, SHORT_LENGTH_MAX } from '../../src/sql/prepared-statements.ts';
+import { PREPARED_LENGTH_MAX, PREPARED_MAX, SHORT_LENGTH_MAX } from '../../src/sql/prepare.ts';
 
 /** Returns what runs statement `number` with a text of `length`, and tells whether it had to be prepared. */
 function open(t: TestContext): (number: number, length: number) => boolean {

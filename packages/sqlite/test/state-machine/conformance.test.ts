@@ -4,12 +4,12 @@ import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { msgpackCodec } from 'zlayer-consensus';
 import { runSuite, stateMachineSuite } from 'zlayer-consensus-testing';
-import type { Applied } from '../../src/replica/replica.ts';
+import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { NumberMachine } from './number-machine.ts';
 
 describe('SqliteStateMachine', () => {
   runSuite(
-    stateMachineSuite<number, Applied>({
+    stateMachineSuite<number, ApplyOutcome>({
       persistent: true,
       codec: msgpackCodec(),
       makeRequest: (number) => number,

@@ -14,30 +14,30 @@ import {
   type StoreIdentity,
 } from 'zlayer-consensus';
 import { readPosition } from '../../src/replica/position.ts';
-import type { Applied } from '../../src/replica/replica.ts';
+import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { sql } from '../../src/sql/sql.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 
-const GROUP_CODEC = msgpackCodec<Uint8Array, Applied>();
+const BATCH_CODEC = msgpackCodec<Uint8Array, ApplyOutcome>();
 const HAS_TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name = 'number'`;
 
 /** By the group before it and the number. */
-const groups = new Map<string, Uint8Array>();
+const batches = new Map<string, Uint8Array>();
 
-export class NumberMachine implements StateMachine<number, Applied> {
+export class NumberMachine implements StateMachine<number, ApplyOutcome> {
   readonly isDurable = true;
   readonly #machine: SqliteStateMachine;
-  #codec: Codec<number, Applied> | null = null;
-  #onGroup: (group: Uint8Array) => void = () => undefined;
+  #codec: Codec<number, ApplyOutcome> | null = null;
+  #onBatch: (batch: Uint8Array) => void = () => undefined;
   #lastApply: Promise<unknown> = Promise.resolve();
   #isClosed = false;
 
   constructor(path: string) {
     this.#machine = new SqliteStateMachine(path);
     this.#machine.connect({
-      propose: async (group) => {
-        this.#onGroup(group);
-        return 'known';
+      propose: async (batch) => {
+        this.#onBatch(batch);
+        return 'duplicate';
       },
     });
   }
@@ -51,9 +51,9 @@ export class NumberMachine implements StateMachine<number, Applied> {
     return connection.get(HAS_TABLE) === undefined ? [] : connection.all(sql`SELECT * FROM number`);
   }
 
-  open(codec: Codec<number, Applied>, identity: StoreIdentity): Promise<AppliedState> {
+  open(codec: Codec<number, ApplyOutcome>, identity: StoreIdentity): Promise<AppliedState> {
     this.#codec = codec;
-    return this.#machine.open(GROUP_CODEC, identity);
+    return this.#machine.open(BATCH_CODEC, identity);
   }
 
   applied(): AppliedState {
@@ -61,7 +61,7 @@ export class NumberMachine implements StateMachine<number, Applied> {
   }
 
   /** One after the other, in the order of the calls. */
-  apply(entries: readonly Entry[]): Promise<readonly (Applied | undefined)[]> {
+  apply(entries: readonly Entry[]): Promise<readonly (ApplyOutcome | undefined)[]> {
     const results = this.#lastApply.then(() => this.#apply(entries));
     this.#lastApply = results.catch(() => undefined);
     return results;
@@ -80,31 +80,31 @@ export class NumberMachine implements StateMachine<number, Applied> {
     return this.#machine.close();
   }
 
-  async #apply(entries: readonly Entry[]): Promise<readonly (Applied | undefined)[]> {
+  async #apply(entries: readonly Entry[]): Promise<readonly (ApplyOutcome | undefined)[]> {
     // There is no state any more for which a group could be made.
     if (this.#isClosed) {
       return this.#machine.apply(entries);
     }
-    const results: (Applied | undefined)[] = [];
+    const results: (ApplyOutcome | undefined)[] = [];
     for (const entry of entries) {
-      const [result] = this.#machine.apply([entry.kind === 'normal' ? await this.#withGroup(entry) : entry]);
+      const [result] = this.#machine.apply([entry.kind === 'normal' ? await this.#withBatch(entry) : entry]);
       // The machine that ran the transaction is told so.
-      results.push(result === 'kept' ? 'applied' : result);
+      results.push(result === 'confirmed' ? 'applied' : result);
     }
     return results;
   }
 
-  async #withGroup(entry: Entry): Promise<Entry> {
+  async #withBatch(entry: Entry): Promise<Entry> {
     const number = this.#codec?.decodeRequest(entry.payload) ?? 0;
-    const key = `${readPosition(this.#machine.connection).groupId} ${number}`;
-    const group = groups.get(key) ?? (await this.#run(number));
-    groups.set(key, group);
-    return { ...entry, payload: GROUP_CODEC.encodeRequest(group) };
+    const key = `${readPosition(this.#machine.connection).batchId} ${number}`;
+    const batch = batches.get(key) ?? (await this.#run(number));
+    batches.set(key, batch);
+    return { ...entry, payload: BATCH_CODEC.encodeRequest(batch) };
   }
 
   #run(number: number): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
-      this.#onGroup = resolve;
+      this.#onBatch = resolve;
       const done = this.#machine.transaction((writer) => {
         writer.exec('CREATE TABLE IF NOT EXISTS number (number INTEGER)');
         writer.prepare('INSERT INTO number VALUES (?)').run(number);

@@ -2,13 +2,13 @@ import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, type TestContext, test } from 'node:test';
 import { IndeterminateError, msgpackCodec, NoSpaceError } from 'zlayer-consensus';
-import { installCopy, writeCopy } from '../../src/install-file.ts';
-import type { Applied } from '../../src/replica/replica.ts';
+import { installCopy, writeCopy } from '../../src/file/database-file.ts';
+import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { sql } from '../../src/sql/sql.ts';
 import { type Proposer, SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 import { newPath } from '../support/replica.ts';
 
-const CODEC = msgpackCodec<Uint8Array, Applied>();
+const CODEC = msgpackCodec<Uint8Array, ApplyOutcome>();
 const FULL = new NoSpaceError([1, 2], 1000);
 
 async function openWith(t: TestContext, propose: Proposer['propose']): Promise<SqliteStateMachine> {
@@ -23,9 +23,9 @@ const create = (writer: DatabaseSync): void => writer.exec('CREATE TABLE IF NOT 
 describe('a group on which the log has not decided', () => {
   test('holds up no snapshot, and is not in it', async (t) => {
     const { promise: proposed, resolve: propose } = Promise.withResolvers<Uint8Array>();
-    const machine = await openWith(t, async (group) => {
-      propose(group);
-      return 'known';
+    const machine = await openWith(t, async (batch) => {
+      propose(batch);
+      return 'duplicate';
     });
     const created = machine.transaction(create);
     const payload = CODEC.encodeRequest(await proposed);
@@ -54,14 +54,14 @@ describe('a group that the log does not take', () => {
 
   test('is proposed until it is decided when an earlier attempt may have been successful', async (t) => {
     const errors = [new IndeterminateError('the leader is gone'), FULL];
-    const machine = await openWith(t, async (group) => {
+    const machine = await openWith(t, async (batch) => {
       const error = errors.shift();
       if (error !== undefined) {
         throw error;
       }
-      const payload = CODEC.encodeRequest(group);
+      const payload = CODEC.encodeRequest(batch);
       machine.apply([{ logId: { term: 1, index: 1 }, kind: 'normal', timeMs: 1, payload, membership: null }]);
-      return 'kept';
+      return 'confirmed';
     });
     await machine.transaction(create);
     assert.deepEqual(errors, []);

@@ -6,14 +6,14 @@ import type { DatabaseSync } from 'node:sqlite';
 import { describe, type TestContext, test } from 'node:test';
 import { type ConsensusConfig, type ConsensusNode, ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
-import type { Applied } from '../../src/replica/replica.ts';
+import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 
 /** Long enough for a busy machine: a node that lost its leadership could not say whether a member was added. */
 const CONFIG = { electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 2000, heartbeatIntervalMs: 100 };
 
 interface Member {
-  readonly node: ConsensusNode<Uint8Array, Applied>;
+  readonly node: ConsensusNode<Uint8Array, ApplyOutcome>;
   readonly state: SqliteStateMachine;
 }
 
@@ -22,7 +22,7 @@ class Cluster {
   readonly #directory = mkdtempSync(join(tmpdir(), 'zlayer-sqlite-'));
   readonly #hub = new MemHub();
   readonly #config: Partial<ConsensusConfig>;
-  readonly #nodes: ConsensusNode<Uint8Array, Applied>[] = [];
+  readonly #nodes: ConsensusNode<Uint8Array, ApplyOutcome>[] = [];
 
   constructor(t: TestContext, config: Partial<ConsensusConfig> = {}) {
     this.#config = { ...CONFIG, ...config };
@@ -39,7 +39,7 @@ class Cluster {
   async start(id: number): Promise<Member> {
     const storage = await openDurableStorage({ directory: join(this.#directory, `${id}`) });
     const state = new SqliteStateMachine(this.path(id));
-    const builder = new ConsensusNodeBuilder<Uint8Array, Applied>(id, `node-${id}`).withConfig(this.#config);
+    const builder = new ConsensusNodeBuilder<Uint8Array, ApplyOutcome>(id, `node-${id}`).withConfig(this.#config);
     const node = await builder.buildWith(storage, state, this.#hub.network(`node-${id}`));
     state.connect(node);
     this.#nodes.push(node);
@@ -132,7 +132,7 @@ describe('a SQLite database on three nodes', () => {
     for (const request of [null, 'INSERT', { sql: 'INSERT' }] as unknown as Uint8Array[]) {
       await assert.rejects(node.propose(request), { code: 'INVALID_REQUEST' });
     }
-    assert.equal(await node.propose(new Uint8Array(100).fill(1)), 'refused');
+    assert.equal(await node.propose(new Uint8Array(100).fill(1)), 'rejected');
     await state.transaction((writer) => writer.exec(CREATE));
   });
 

@@ -1,6 +1,6 @@
 /** Appends rows 1, 2, 3 ... after those that are there, tells of each, and goes on until it is killed. */
 import { setImmediate } from 'node:timers/promises';
-import { ReplicaFile } from '../../src/replica-file.ts';
+import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { change, readTexts } from './replica.ts';
 
 const file = ReplicaFile.open(process.argv[2] ?? '');

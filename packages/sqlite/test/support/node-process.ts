@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { DatabaseSync } from 'node:sqlite';
 import { ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
-import type { Applied } from '../../src/replica/replica.ts';
+import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 
 process.on('disconnect', () => process.exit());
@@ -12,7 +12,7 @@ const storage = await openDurableStorage({ directory });
 const state = new SqliteStateMachine(join(directory, 'db'));
 const quick = { electionTimeoutMinMs: 100, electionTimeoutMaxMs: 200, heartbeatIntervalMs: 30 };
 const config = { ...quick, snapshotLogsSinceLast: 20, maxInSnapshotLogToKeep: 0 };
-const builder = new ConsensusNodeBuilder<Uint8Array, Applied>(1, 'node-1').withConfig(config);
+const builder = new ConsensusNodeBuilder<Uint8Array, ApplyOutcome>(1, 'node-1').withConfig(config);
 const node = await builder.buildWith(storage, state, new MemHub().network('node-1'));
 state.connect(node);
 await node.bootstrapIfNeeded({ peers: [node.address] });

@@ -3,7 +3,7 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import type { TestContext } from 'node:test';
 
-export interface SqlAnswer {
+export interface SqlResponse {
   /** Of the first row, as an array. */
   readonly values: readonly unknown[];
   readonly error: string | null;
@@ -28,9 +28,9 @@ export class OtherProcess {
   }
 
   /** Runs one statement; resolves also when SQLite refuses it. */
-  async run(sql: string): Promise<SqlAnswer> {
-    const answer = once(this.#process, 'message');
+  async run(sql: string): Promise<SqlResponse> {
+    const response = once(this.#process, 'message');
     this.#process.send({ sql });
-    return (await answer)[0];
+    return (await response)[0];
   }
 }

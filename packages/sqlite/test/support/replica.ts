@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { createDatabaseFile } from '../../src/database-file.ts';
-import type { Group } from '../../src/read-group.ts';
-import { ReplicaFile, type ReplicaFileOptions } from '../../src/replica-file.ts';
+import { createDatabaseFile } from '../../src/file/database-file.ts';
+import type { Batch } from '../../src/file/page-reader.ts';
+import { ReplicaFile, type ReplicaFileOptions } from '../../src/file/replica-file.ts';
 
 /** The path of a file that does not exist yet, in a directory of its own. */
 export function newPath(t: TestContext): string {
@@ -20,17 +20,17 @@ export function openReplica(t: TestContext, options: ReplicaFileOptions = {}): {
   createDatabaseFile(path);
   const file = ReplicaFile.open(path, options);
   change(file, 'CREATE TABLE item (id INTEGER PRIMARY KEY, text)');
-  file.keep();
+  file.confirm();
   return { file, path };
 }
 
 /** Runs statements as a group, which is pending then. */
-export function change(file: ReplicaFile, sql: string): Group {
-  const { group } = file.write((writer) => writer.exec(sql));
-  if (group === null) {
+export function change(file: ReplicaFile, sql: string): Batch {
+  const { batch } = file.write((writer) => writer.exec(sql));
+  if (batch === null) {
     throw new Error(`changed nothing: ${sql}`);
   }
-  return group;
+  return batch;
 }
 
 /** The texts of the table, as the application sees them. */

@@ -1,10 +1,10 @@
 /** The other side of `OtherProcess`. */
 import { DatabaseSync } from 'node:sqlite';
-import type { SqlAnswer } from './other-process.ts';
+import type { SqlResponse } from './other-process.ts';
 
 const database = new DatabaseSync(process.argv[2] ?? '');
 
-function run(sql: string): SqlAnswer {
+function run(sql: string): SqlResponse {
   try {
     return { values: Object.values(database.prepare(sql).get() ?? {}), error: null };
   } catch (error) {

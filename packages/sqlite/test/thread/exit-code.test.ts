@@ -11,7 +11,7 @@ import { newPath } from '../support/replica.ts';
 async function run(
   t: TestContext,
   what: 'node' | 'thread' | 'logger' | 'nothing',
-  then: 'close' | 'ask' | 'look' | 'nothing',
+  then: 'close' | 'read' | 'metrics' | 'nothing',
 ) {
   const peers = await freeAddresses(1);
   const options = JSON.stringify({ id: 1, address: peers[0], peers, directory: dirname(newPath(t)) });
@@ -32,11 +32,11 @@ describe('a process whose node has a thread of its own', () => {
   });
 
   test('is not kept alive by a node that stopped for good, which still says so', async (t) => {
-    assert.deepEqual(await run(t, 'node', 'ask'), [1, 'FATAL\n']);
+    assert.deepEqual(await run(t, 'node', 'read'), [1, 'FATAL\n']);
   });
 
   test('finds in the metrics why the node has stopped', async (t) => {
-    assert.deepEqual(await run(t, 'node', 'look'), [1, 'FATAL\n']);
+    assert.deepEqual(await run(t, 'node', 'metrics'), [1, 'FATAL\n']);
   });
 
   test('goes on although its logger throws', async (t) => {

@@ -21,8 +21,8 @@ if (what === 'node') {
 await database.run(sql`CREATE TABLE item (text)`).catch(() => undefined);
 if (then === 'close') {
   await database.close();
-} else if (then === 'ask') {
+} else if (then === 'read') {
   process.once('beforeExit', () => database.read(() => undefined).catch(({ code }) => console.log(code)));
-} else if (then === 'look') {
+} else if (then === 'metrics') {
   console.log((await database.node.metrics()).stopped?.code);
 }

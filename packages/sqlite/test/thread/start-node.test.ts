@@ -6,10 +6,10 @@ import { dirname } from 'node:path';
 import { describe, test } from 'node:test';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { InPlaceState } from '../../src/copy/in-place-state.ts';
-import { ReplicaFile } from '../../src/replica-file.ts';
+import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { sql } from '../../src/sql/sql.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
-import { Onlooker } from '../../src/thread/onlooker.ts';
+import { ApplyThrottle } from '../../src/thread/apply-throttle.ts';
 import { CONFIG, IN_THIS_THREAD, newCluster, openAlone } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';
 
@@ -27,10 +27,10 @@ describe('the node of a database', () => {
       leader.kill();
       await end;
     });
-    const tell = async (milliseconds: number): Promise<unknown> => {
-      const answer = once(leader, 'message');
+    const blockFor = async (milliseconds: number): Promise<unknown> => {
+      const response = once(leader, 'message');
       leader.send(milliseconds);
-      return (await answer)[0];
+      return (await response)[0];
     };
     const isOpen = once(leader, 'message');
     const others = await Promise.all([2, 3].map((id) => open(id, { address: peers[id - 1] ?? '', peers })));
@@ -40,10 +40,10 @@ describe('the node of a database', () => {
         await node.transferLeadership(1);
       }
     }
-    const before = await tell(0);
+    const before = await blockFor(0);
     assert.equal(Object(before).state, 'leader');
     writeFileSync(`${directory}/stay-blocked`, '');
-    const after = tell(3 * CONFIG.electionTimeoutMaxMs);
+    const after = blockFor(3 * CONFIG.electionTimeoutMaxMs);
     for (const [index, other] of others.entries()) {
       await other.run(sql`CREATE TABLE IF NOT EXISTS item (text)`);
       await other.run(INSERT);
@@ -75,7 +75,7 @@ describe('the node of a database', () => {
     const database = await openAlone(t, IN_THIS_THREAD);
     const apply = t.mock.method(SqliteStateMachine.prototype, 'apply');
     const validate = t.mock.method(InPlaceState.prototype, 'validate');
-    const syncAhead = t.mock.method(ReplicaFile.prototype, 'syncAhead');
+    const syncInBackground = t.mock.method(ReplicaFile.prototype, 'syncInBackground');
     await database.run(sql`INSERT INTO item (text) VALUES (hex(randomblob(1000000)))`);
     assert.deepEqual(database.get(sql`SELECT length(text) AS size FROM item`)?.['size'], 2_000_000);
     const payloads = apply.mock.calls.flatMap((call) => call.arguments[0].map(({ payload }) => payload));
@@ -84,19 +84,22 @@ describe('the node of a database', () => {
       const sizes = copies.map((bytes) => Object(bytes).byteLength);
       assert.ok(sizes.includes(0) && Math.max(...sizes) < 8192, `${sizes}`);
     }
-    assert.ok(syncAhead.mock.callCount() > 0);
+    assert.ok(syncInBackground.mock.callCount() > 0);
   });
 
   test('may rest after the groups of others, and hears of each caller who has to wait for it', async (t) => {
     const open = await newCluster(t, 2, IN_THIS_THREAD);
     const [first, second] = await Promise.all([open(1), open(2)]);
-    const [rest, during] = [t.mock.method(Onlooker.prototype, 'rest'), t.mock.method(Onlooker.prototype, 'during')];
+    const [delay, during] = [
+      t.mock.method(ApplyThrottle.prototype, 'delay'),
+      t.mock.method(ApplyThrottle.prototype, 'during'),
+    ];
     await first.run(sql`CREATE TABLE other (text)`);
     const writer = during.mock.calls[0]?.this;
     await second.read(() => undefined);
     const reader = during.mock.calls.findLast((call) => call.this !== writer)?.this;
-    assert.ok(writer instanceof Onlooker && reader instanceof Onlooker);
-    assert.ok(rest.mock.calls.some((call) => call.this === reader));
+    assert.ok(writer instanceof ApplyThrottle && reader instanceof ApplyThrottle);
+    assert.ok(delay.mock.calls.some((call) => call.this === reader));
   });
 
   test('runs in the thread of the application when it needs functions of it', async (t) => {

@@ -14,7 +14,7 @@ import {
   type Page,
   WAL_HEADER_BYTES,
   type WalFrameHead,
-} from '../../src/wal/wal-format.ts';
+} from '../../src/file/wal-format.ts';
 
 const PAGE_BYTES = 4096;
 

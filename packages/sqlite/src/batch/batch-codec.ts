@@ -1,0 +1,332 @@
+/**
+ * A group as one entry of the replicated log: what changed in each page, and the checksum of each page that results.
+ *
+ * ```text
+ *   0  format version: 1 : u8
+ *      bytes of a page
+ *      pages that SQLite used before the group
+ *      pages of the database after it
+ *      changed pages
+ *   each changed page, in ascending order:
+ *      its number, less that of the page before it in this list
+ *      CRC-32 of the page as it results : u32
+ *      changes
+ *      each change:
+ *         where it begins, less where the one before it ended
+ *         its bytes
+ *         the bytes
+ * ```
+ *
+ * Where no type is given it is a whole number in groups of 7 bits, the lowest first, each but the last with the top bit
+ * set. A page that SQLite did not use before is changed from zeros.
+ */
+import { crc32 } from 'node:zlib';
+import { ReplicaFileError } from '../errors.ts';
+import { BufferArena } from '../file/buffer-arena.ts';
+import { readUsedPages } from '../file/database-file.ts';
+import type { Batch } from '../file/page-reader.ts';
+import type { Page, PageCommit } from '../file/wal-format.ts';
+
+const FORMAT_VERSION = 1;
+const PAGE_BYTES_MAX = 65_536;
+/** The most that SQLite has, by https://sqlite.org/limits.html. */
+const PAGES_MAX = 4_294_967_294;
+
+/** The database to which a group is applied. */
+export interface PageSource {
+  readonly pageBytes: number;
+  readonly pageCount: number;
+  /** The newest version of a page that the database has, copied into `into` if that is given. */
+  readonly readPage: (pageNumber: number, into?: Uint8Array) => Page;
+}
+
+/** `usedPages`: of the database before it. Behind them may be others that SQLite does not know of. */
+export function encodeBatch(
+  { written, replaced }: Batch,
+  usedPages: number = replaced.pageCount,
+  arena: BufferArena = new BufferArena(),
+): Uint8Array {
+  const known = replaced.pages.filter(({ number }) => number <= usedPages);
+  const before = new Map(known.map(({ number, bytes }) => [number, bytes]));
+  const pages = written.pages.toSorted((left, right) => left.number - right.number);
+  const pageBytes = pages[0]?.bytes.byteLength ?? 0;
+  const nothing = arena.allocate(pageBytes).fill(0);
+  const writer = new VarintWriter(arena.allocate(pages.length * pageBytes));
+  for (const value of [FORMAT_VERSION, pageBytes, usedPages, written.pageCount, pages.length]) {
+    writer.number(value);
+  }
+  let previous = 0;
+  for (const { number, bytes } of pages) {
+    writer.number(number - previous);
+    writer.u32(crc32(bytes));
+    writeChanges(writer, findChanges(before.get(number) ?? nothing, bytes));
+    previous = number;
+  }
+  return writer.finish();
+}
+
+/**
+ * The pages that a group leaves in a database that is as the origin's was before it. Throws `MALFORMED` when the bytes
+ * are no group, and `DIVERGED` when the database is another one.
+ */
+export function decodeBatch(
+  bytes: Uint8Array,
+  database: PageSource,
+  arena: BufferArena = new BufferArena(),
+): PageCommit {
+  try {
+    return readBatch(new VarintReader(bytes), database, arena);
+  } catch (error) {
+    if (!(error instanceof RangeError)) {
+      throw error;
+    }
+    throw new ReplicaFileError('MALFORMED', `an entry of the log is no group: ${error.message}`, error);
+  }
+}
+
+function readBatch(reader: VarintReader, database: PageSource, arena: BufferArena): PageCommit {
+  const version = reader.number(PAGES_MAX);
+  if (version !== FORMAT_VERSION) {
+    throw new RangeError(`format version ${version} is not known`);
+  }
+  const [pageBytes, countBefore] = [reader.number(PAGE_BYTES_MAX), reader.number(PAGES_MAX)];
+  const usedPages = readUsedPages(database.readPage(1, arena.allocate(database.pageBytes)).bytes);
+  if (pageBytes !== database.pageBytes || countBefore !== usedPages) {
+    const [here, there] = [`${usedPages} pages of ${database.pageBytes}`, `${countBefore} of ${pageBytes}`];
+    throw new ReplicaFileError('DIVERGED', `the database has ${here} bytes, the group was made for ${there}`);
+  }
+  const pageCount = reader.number(PAGES_MAX);
+  const pages: Page[] = [];
+  for (let left = reader.number(pageCount), previous = 0; left > 0; left -= 1) {
+    const number = previous + reader.number(pageCount - previous);
+    if (number === previous) {
+      throw new RangeError(`page ${number} is in it twice`);
+    }
+    const into = arena.allocate(pageBytes);
+    const before = number > usedPages ? into.fill(0) : database.readPage(number, into).bytes;
+    pages.push(readPage(reader, number, before));
+    previous = number;
+  }
+  reader.finish();
+  if (pages.length === 0) {
+    throw new RangeError('it changes no page');
+  }
+  return { pages, pageCount };
+}
+
+function readPage(reader: VarintReader, number: number, before: Uint8Array): Page {
+  const crc = reader.u32();
+  const changes = readChanges(reader, before.byteLength);
+  const bytes = applyChanges(before, changes);
+  if (crc32(bytes) !== crc) {
+    throw new ReplicaFileError(
+      'DIVERGED',
+      `page ${number} is not what it is on the other nodes: a fresh copy is needed`,
+    );
+  }
+  return { number, bytes };
+}
+
+function writeChanges(writer: VarintWriter, changes: readonly PageChange[]): void {
+  writer.number(changes.length);
+  let end = 0;
+  for (const { start, bytes } of changes) {
+    writer.number(start - end);
+    writer.number(bytes.byteLength);
+    writer.bytes(bytes);
+    end = start + bytes.byteLength;
+  }
+}
+
+function readChanges(reader: VarintReader, pageBytes: number): readonly PageChange[] {
+  const changes: PageChange[] = [];
+  for (let left = reader.number(pageBytes), end = 0; left > 0; left -= 1) {
+    const start = end + reader.number(pageBytes - end);
+    const bytes = reader.bytes(reader.number(pageBytes - start));
+    changes.push({ start, bytes });
+    end = start + bytes.byteLength;
+  }
+  return changes;
+}
+
+/** What changed in a page, as the ranges in which two versions of it differ. */
+
+/** Bytes that are put in place from `start` on. */
+export interface PageChange {
+  readonly start: number;
+  readonly bytes: Uint8Array;
+}
+
+/** So many equal words between two changes are cheaper to take along than a range of its own. */
+const GAP_WORDS_MAX = 1;
+const WORD_BYTES = 4;
+
+/** What makes `after` out of `before`, both of one size, a multiple of 4 bytes. The bytes are views of `after`. */
+export function findChanges(before: Uint8Array, after: Uint8Array): readonly PageChange[] {
+  const [left, right] = [wordsOf(before), wordsOf(after)];
+  const changes: PageChange[] = [];
+  for (let word = nextChanged(left, right, 0); word < right.length; ) {
+    const end = endOfChange(left, right, word);
+    changes.push(trim(before, after, word * WORD_BYTES, end * WORD_BYTES));
+    word = nextChanged(left, right, end);
+  }
+  return changes;
+}
+
+/** Most of a page is as it was: four words are compared at a time. */
+function nextChanged(left: Int32Array, right: Int32Array, from: number): number {
+  const differs = (at: number): number => (left[at] ?? 0) ^ (right[at] ?? 0);
+  const { length } = right;
+  let word = from;
+  while (word + 4 <= length && (differs(word) | differs(word + 1) | differs(word + 2) | differs(word + 3)) === 0) {
+    word += 4;
+  }
+  while (word < length && differs(word) === 0) {
+    word += 1;
+  }
+  return word;
+}
+
+function endOfChange(left: Int32Array, right: Int32Array, first: number): number {
+  let last = first;
+  for (let next = first + 1; next < right.length && next - last <= GAP_WORDS_MAX + 1; next += 1) {
+    if (left[next] !== right[next]) {
+      last = next;
+    }
+  }
+  return last + 1;
+}
+
+/** Changes the page and returns it; throws when a change reaches beyond its end. */
+export function applyChanges(page: Uint8Array, changes: readonly PageChange[]): Uint8Array {
+  for (const { start, bytes } of changes) {
+    page.set(bytes, start);
+  }
+  return page;
+}
+
+/** Leaves out equal bytes at both ends of a range that differs somewhere. */
+function trim(before: Uint8Array, after: Uint8Array, from: number, to: number): PageChange {
+  let [start, end] = [from, to];
+  while (before[start] === after[start]) {
+    start += 1;
+  }
+  while (before[end - 1] === after[end - 1]) {
+    end -= 1;
+  }
+  return { start, bytes: after.subarray(start, end) };
+}
+
+function wordsOf(bytes: Uint8Array): Int32Array {
+  const aligned = bytes.byteOffset % WORD_BYTES === 0 ? bytes : bytes.slice();
+  return new Int32Array(aligned.buffer, aligned.byteOffset, aligned.byteLength / WORD_BYTES);
+}
+
+/** Small numbers in few bytes: groups of 7 bits, the lowest first, each but the last with the top bit set (LEB128). */
+
+export class VarintWriter {
+  #bytes: Uint8Array;
+  #length = 0;
+
+  /** `room`: is written into as long as it is enough. */
+  constructor(buffer: Uint8Array) {
+    this.#bytes = buffer;
+  }
+
+  /** A whole number from 0 to 2^32 - 1. */
+  number(value: number): void {
+    this.#reserve(5);
+    let rest = value;
+    for (; rest >= 0x80; rest = Math.floor(rest / 0x80)) {
+      this.#put((rest % 0x80) + 0x80);
+    }
+    this.#put(rest);
+  }
+
+  u32(value: number): void {
+    this.#reserve(4);
+    for (let shift = 0; shift < 32; shift += 8) {
+      this.#put(value >>> shift);
+    }
+  }
+
+  bytes(bytes: Uint8Array): void {
+    this.#reserve(bytes.byteLength);
+    this.#bytes.set(bytes, this.#length);
+    this.#length += bytes.byteLength;
+  }
+
+  /** What was written, as a view. */
+  finish(): Uint8Array {
+    return this.#bytes.subarray(0, this.#length);
+  }
+
+  #put(byte: number): void {
+    this.#bytes[this.#length] = byte;
+    this.#length += 1;
+  }
+
+  #reserve(byteCount: number): void {
+    if (this.#length + byteCount <= this.#bytes.byteLength) {
+      return;
+    }
+    const larger = new Uint8Array(Math.max(2 * this.#bytes.byteLength, this.#length + byteCount));
+    larger.set(this.#bytes);
+    this.#bytes = larger;
+  }
+}
+
+/** Reads what `CompactWriter` wrote. Throws a RangeError where that can't have been. */
+export class VarintReader {
+  readonly #bytes: Uint8Array;
+  #offset = 0;
+
+  constructor(bytes: Uint8Array) {
+    this.#bytes = bytes;
+  }
+
+  /** Throws when it is more than `max`. */
+  number(max: number): number {
+    const at = this.#offset;
+    let [value, factor, byte] = [0, 1, 0x80];
+    for (; byte >= 0x80; factor *= 0x80) {
+      byte = this.#byte();
+      value += (byte % 0x80) * factor;
+      if (value > max || factor > 2 ** 28) {
+        throw new RangeError(`the number at byte ${at} is more than ${max}`);
+      }
+    }
+    return value;
+  }
+
+  u32(): number {
+    return (this.#byte() | (this.#byte() << 8) | (this.#byte() << 16) | (this.#byte() << 24)) >>> 0;
+  }
+
+  /** A view of the next bytes. */
+  bytes(byteCount: number): Uint8Array {
+    return this.#bytes.subarray(this.#pass(byteCount), this.#offset);
+  }
+
+  /** Throws unless all was read. */
+  finish(): void {
+    const rest = this.#bytes.byteLength - this.#offset;
+    if (rest > 0) {
+      throw new RangeError(`${rest} bytes are left over`);
+    }
+  }
+
+  #byte(): number {
+    return this.#bytes[this.#pass(1)] ?? 0;
+  }
+
+  /** Goes on behind the next bytes, and returns where they begin. */
+  #pass(byteCount: number): number {
+    const start = this.#offset;
+    if (start + byteCount > this.#bytes.byteLength) {
+      throw new RangeError(`ends at byte ${this.#bytes.byteLength}, before ${start + byteCount}`);
+    }
+    this.#offset += byteCount;
+    return start;
+  }
+}

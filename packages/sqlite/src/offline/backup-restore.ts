@@ -1,0 +1,70 @@
+/** Copies databases out of the directories of nodes, and into them. To be called from another process. */
+import { createHash } from 'node:crypto';
+import { createReadStream, existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { lockDirectory } from 'zlayer-consensus/internal';
+import { syncDirectoryOf, writeBackup } from '../file/database-file.ts';
+import { markRestored, RESTORED_NAME, UNFINISHED_NAME } from '../import/restored-file.ts';
+import { FileView } from './inspect-file.ts';
+
+const CHUNK_PAGES = 256;
+
+/** Copies a node's file as it is at one moment, all or nothing. The node goes on, and makes no checkpoints meanwhile. */
+export async function backupFile(source: string, path: string): Promise<void> {
+  if (existsSync(path)) {
+    throw new TypeError(`${path} exists already: remove it, or name another file`);
+  }
+  const file = new FileView(source);
+  try {
+    await writeBackup(path, readChunks(file));
+  } finally {
+    file.close();
+  }
+}
+
+/**
+ * Puts a copy of any database where `openDatabase` finds it, all or nothing. The directory must be empty but for what an
+ * unfinished call left, or not there yet.
+ * @throws StorageError if a node or another restore has locked the directory
+ */
+export async function restoreFile(source: string, directory: string): Promise<void> {
+  const lock = await lockDirectory(directory);
+  try {
+    await restoreLocked(source, directory);
+  } finally {
+    await lock.release();
+  }
+}
+
+async function restoreLocked(source: string, directory: string): Promise<void> {
+  // It may be a mount point.
+  const names = readdirSync(directory).filter((name) => name !== 'lost+found' && !name.startsWith('lock.'));
+  if (names.some((name) => !name.startsWith(UNFINISHED_NAME))) {
+    throw new TypeError(`${directory} is not empty: a node has its data there`);
+  }
+  const copy = join(directory, UNFINISHED_NAME);
+  const database = new DatabaseSync(source, { readOnly: true });
+  try {
+    for (const name of names) {
+      rmSync(join(directory, name));
+    }
+    database.prepare('VACUUM INTO ?').run(copy);
+  } finally {
+    database.close();
+  }
+  const hash = createHash('sha256');
+  for (const path of [source, `${source}-wal`].filter(existsSync)) {
+    await createReadStream(path).forEach((chunk) => void hash.update(chunk));
+  }
+  markRestored(copy, hash.digest('hex'));
+  renameSync(copy, join(directory, RESTORED_NAME));
+  syncDirectoryOf(copy);
+}
+
+async function* readChunks(file: FileView): AsyncIterable<Uint8Array> {
+  for (let first = 1; first <= file.pageCount; first += CHUNK_PAGES) {
+    const length = Math.min(CHUNK_PAGES, file.pageCount - first + 1);
+    yield Buffer.concat(Array.from({ length }, (_, index) => file.readPage(first + index).bytes));
+  }
+}

@@ -1,0 +1,63 @@
+import assert from 'node:assert/strict';
+import { copyFileSync } from 'node:fs';
+import { describe, type TestContext, test } from 'node:test';
+import { decodeBatch, encodeBatch } from '../../src/batch/batch-codec.ts';
+import { ReplicaFileError } from '../../src/errors.ts';
+import { ReplicaFile } from '../../src/file/replica-file.ts';
+import { change, newPath, openReplica, readTexts } from '../support/replica.ts';
+
+const COUNT = 'WITH RECURSIVE count (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM count WHERE n < 1000)';
+
+/** Two files that are the same, with a thousand rows. */
+function openTwo(t: TestContext): readonly [ReplicaFile, ReplicaFile] {
+  const [{ file, path }, copy] = [openReplica(t), newPath(t)];
+  change(file, `${COUNT} INSERT INTO item (text) SELECT 'row ' || n FROM count`);
+  file.confirm();
+  file.close();
+  copyFileSync(path, copy);
+  return [ReplicaFile.open(path), ReplicaFile.open(copy)];
+}
+
+describe('the bytes of a group', () => {
+  test('give another node the same rows, and say only what changed', (t) => {
+    const [origin, other] = openTwo(t);
+    const bytes = encodeBatch(change(origin, "UPDATE item SET text = 'ROW 500' WHERE id = 500"));
+    assert.ok(bytes.byteLength < 40, `${bytes.byteLength} bytes`);
+    origin.confirm();
+    other.append(decodeBatch(bytes, other));
+    assert.deepEqual(readTexts(other), readTexts(origin));
+    for (const file of [origin, other]) {
+      file.close();
+    }
+  });
+
+  test('are refused by a database that is not as the origin was', (t) => {
+    const [origin, other] = openTwo(t);
+    change(other, "UPDATE item SET text = 'row xxx' WHERE id = 501");
+    other.confirm();
+    const bytes = encodeBatch(change(origin, "UPDATE item SET text = 'ROW 500' WHERE id = 500"));
+    assert.throws(() => decodeBatch(bytes, other), { code: 'DIVERGED', message: /page \d+ is not what it is/ });
+    change(other, `${COUNT} INSERT INTO item (text) SELECT n FROM count`);
+    other.confirm();
+    assert.throws(() => decodeBatch(bytes, other), { code: 'DIVERGED', message: /was made for/ });
+    for (const file of [origin, other]) {
+      file.close();
+    }
+  });
+
+  test('are refused with a reason when they are damaged, wherever that is', (t) => {
+    const [origin, other] = openTwo(t);
+    const bytes = encodeBatch(change(origin, "UPDATE item SET text = 'ROW 500' WHERE id = 500"));
+    for (let length = 0; length < bytes.byteLength; length += 1) {
+      assert.throws(() => decodeBatch(bytes.subarray(0, length), other), { code: 'MALFORMED' });
+    }
+    assert.throws(() => decodeBatch(Buffer.concat([bytes, bytes]), other), { code: 'MALFORMED' });
+    for (let at = 0; at < bytes.byteLength; at += 1) {
+      const corrupt = bytes.map((byte, index) => (index === at ? byte ^ 0xff : byte));
+      assert.throws(() => decodeBatch(corrupt, other), ReplicaFileError);
+    }
+    for (const file of [origin, other]) {
+      file.close();
+    }
+  });
+});

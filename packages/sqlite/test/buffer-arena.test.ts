@@ -1,0 +1,24 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { BufferArena } from '../src/file/buffer-arena.ts';
+
+test('bytes that were taken are apart from one another, and are given out again only after `reuse`', () => {
+  const arena = new BufferArena();
+  const rounds = [1, 2, 3].map((round) => {
+    arena.reset();
+    const taken = [arena.allocate(8).fill(round), arena.allocate(8).fill(0)] as const;
+    assert.deepEqual(taken[0], new Uint8Array(8).fill(round));
+    return taken[0];
+  });
+  assert.deepEqual(
+    rounds.map(([first]) => first),
+    [1, 3, 3],
+  );
+});
+
+test('the memory of a large group is not kept', () => {
+  const arena = new BufferArena();
+  arena.allocate(64 * 1024 * 1024);
+  arena.reset();
+  assert.equal(arena.allocate(8).buffer.byteLength, 8 * 1024 * 1024);
+});

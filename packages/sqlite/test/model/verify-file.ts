@@ -1,0 +1,18 @@
+/** What SQLite says about a file: this Node.js's, and that of the `sqlite3` program if there is one. */
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import type { DatabaseSync } from 'node:sqlite';
+import { FINGERPRINT_SQL } from './contents.ts';
+
+const hasProgram = spawnSync('sqlite3', ['--version']).status === 0;
+
+/** Throws unless the file is sound and holds what is expected. */
+export function verifyFile(database: DatabaseSync, path: string, fingerprint: string): void {
+  assert.deepEqual({ ...database.prepare('PRAGMA integrity_check').get() }, { integrity_check: 'ok' });
+  if (!hasProgram) {
+    return;
+  }
+  const sql = `PRAGMA integrity_check; SELECT fingerprint FROM (${FINGERPRINT_SQL})`;
+  const { stdout, stderr } = spawnSync('sqlite3', ['-cmd', '.timeout 10000', path, sql], { encoding: 'utf8' });
+  assert.equal(`${stdout}${stderr}`, `ok\n${fingerprint}\n`);
+}

@@ -1,0 +1,83 @@
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import type { Database } from '../../src/database/database.ts';
+import { createDatabaseFile } from '../../src/file/database-file.ts';
+import { ReplicaFile } from '../../src/file/replica-file.ts';
+import type { Run } from '../../src/replica/replica.ts';
+import { Replica } from '../../src/replica/replica.ts';
+import { sql } from '../../src/sql/sql.ts';
+import { IN_THIS_THREAD, newCluster } from '../support/databases.ts';
+import { newPath, readTexts } from '../support/replica.ts';
+
+const NOTHING = new Uint8Array(0);
+const create: Run = (writer) => writer.exec('CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT)');
+/** Some 1.5 MB: two parts. */
+const FILL = `WITH RECURSIVE number (value) AS (SELECT 1 UNION ALL SELECT value + 1 FROM number WHERE value < 500)
+  INSERT INTO item (text) SELECT hex(randomblob(1500)) FROM number`;
+const fill: Run = (writer) => writer.exec(FILL);
+
+describe('a group that is too large for one entry', () => {
+  test('goes to all nodes, whoever else writes meanwhile', async (t) => {
+    const open = await newCluster(t, 3, IN_THIS_THREAD);
+    const migrations = { '001': 'CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT)' };
+    const databases = await Promise.all([1, 2, 3].map((id) => open(id, { migrations })));
+    const options = { timeoutMs: 60_000 };
+    const writeLarge = async (database: Database): Promise<void> => {
+      await database.run({ ...sql`SELECT 1`, text: FILL }, options);
+    };
+    const writeSmall = async (database: Database): Promise<void> => {
+      for (let count = 0; count < 10; count += 1) {
+        await database.run(sql`INSERT INTO item (text) VALUES ('a')`, options);
+      }
+    };
+    await Promise.all(databases.flatMap((database) => [writeLarge(database), writeSmall(database)]));
+    // An index is one, too.
+    await databases[1]?.run(sql`CREATE INDEX by_text ON item (text)`, options);
+    for (const database of databases) {
+      const count = sql`SELECT count(*) AS count, count(DISTINCT text) AS texts FROM item`;
+      const found = await database.read((view) => ({ ...view.get(count) }), options);
+      assert.deepEqual(found, { count: 1530, texts: 1501 });
+      assert.deepEqual({ ...database.get(sql`PRAGMA integrity_check`) }, { integrity_check: 'ok' });
+    }
+  });
+
+  test('may be a migration, or an asynchronous transaction', async (t) => {
+    const open = await newCluster(t, 2, IN_THIS_THREAD);
+    const migrations = { '001': `CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT); ${FILL}` };
+    const databases = await Promise.all([1, 2].map((id) => open(id, { migrations })));
+    await databases[1]?.transactionAsync(async (transaction) => transaction.exec(FILL), { timeoutMs: 60_000 });
+    for (const database of databases) {
+      const count = await database.read((view) => view.get(sql`SELECT count(*) AS count FROM item`)?.['count']);
+      assert.equal(count, 1000);
+    }
+  });
+
+  test('is left out by all nodes, and runs again, if a part of it is not there', (t) => {
+    const replicas = [newPath(t), newPath(t)].map((path) => {
+      createDatabaseFile(path);
+      const file = ReplicaFile.open(path);
+      return { file, replica: Replica.open(file) };
+    });
+    const [origin, other] = replicas;
+    assert.ok(origin && other);
+    const applyAll = (entries: readonly Uint8Array[]): unknown[] =>
+      entries.flatMap((entry) => replicas.map(({ replica }) => replica.apply(entry)));
+    assert.deepEqual(applyAll([origin.replica.execute([create], NOTHING).entry]), ['confirmed', 'applied']);
+    const [, ...incomplete] = origin.replica.split(origin.replica.execute([fill], NOTHING).entry);
+    assert.deepEqual(applyAll(incomplete).slice(-4), ['staged', 'staged', 'undone', 'rejected']);
+    const complete = origin.replica.split(origin.replica.execute([fill], NOTHING).entry);
+    assert.deepEqual(applyAll(complete).slice(-4), ['staged', 'staged', 'confirmed', 'applied']);
+    // It was made before a part came, which made the database larger, and takes the place of that.
+    const small = other.replica.execute([(writer) => writer.exec("INSERT INTO item VALUES (0, '')")], NOTHING).entry;
+    const [part] = origin.replica.split(origin.replica.execute([fill], NOTHING).entry);
+    assert.deepEqual(applyAll([part ?? NOTHING, small]), ['staged', 'staged', 'undone', 'confirmed']);
+    const again = other.replica.execute([(writer) => writer.exec('DELETE FROM item WHERE id = 1')], NOTHING).entry;
+    assert.deepEqual(applyAll([again]), ['applied', 'confirmed']);
+    assert.equal(readTexts(other.file).length, 500);
+    assert.deepEqual(readTexts(other.file), readTexts(origin.file));
+    assert.equal(other.file.pageCount, origin.file.pageCount);
+    for (const { file } of replicas) {
+      file.close();
+    }
+  });
+});

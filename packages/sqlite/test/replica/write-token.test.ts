@@ -1,0 +1,78 @@
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { decodeEnvelope, encodeEnvelope } from '../../src/replica/envelope.ts';
+import { type BatchOutcome, WriteToken } from '../../src/replica/write-token.ts';
+
+/** The views that two nodes have of the same log. */
+class Two {
+  readonly nodes: readonly [WriteToken, WriteToken] = [new WriteToken(60_000), new WriteToken(60_000)];
+
+  observe(node: 0 | 1, wantsToken: boolean, outcome: BatchOutcome, extendedMs: number = 0): void {
+    for (const token of this.nodes) {
+      token.observe({ sender: this.nodes[node].ownId, wantsToken }, outcome, extendedMs);
+    }
+  }
+
+  /** Which of them may write. */
+  get mayWrite(): readonly boolean[] {
+    return this.nodes.map((token) => token.waitMs() === 0);
+  }
+}
+
+describe('turns', () => {
+  test('go from one node to the next while both write, and are nobody’s when none does', () => {
+    const two = new Two();
+    assert.deepEqual(two.mayWrite, [true, true]);
+    two.observe(0, true, 'accepted');
+    two.observe(1, false, 'lost');
+    // This group was on its way before its node heard that it is not alone.
+    two.observe(0, true, 'accepted');
+    assert.deepEqual(two.mayWrite, [false, true]);
+    two.observe(1, true, 'accepted');
+    assert.deepEqual(two.mayWrite, [true, false]);
+    two.observe(0, false, 'accepted');
+    assert.deepEqual(two.mayWrite, [false, true]);
+    two.observe(1, false, 'none');
+    assert.deepEqual(two.mayWrite, [true, true]);
+  });
+
+  test('last as long as a node has asked for, and end with its next group', () => {
+    const two = new Two();
+    two.observe(0, true, 'none');
+    two.observe(1, true, 'accepted', 1_000_000);
+    assert.deepEqual([two.mayWrite, two.nodes[1].isExtended], [[false, true], true]);
+    // It had asked for its turn before.
+    two.observe(1, true, 'none');
+    assert.ok(two.nodes[0].waitMs() > 60_000);
+    two.observe(1, false, 'accepted');
+    assert.deepEqual([two.mayWrite, two.nodes[1].isExtended], [[true, false], false]);
+  });
+
+  test('last no longer than a transaction may, whatever a node asks for', () => {
+    const two = new Two();
+    two.observe(1, true, 'accepted', 2 ** 40);
+    assert.ok(two.nodes[0].waitMs() <= 3_600_500);
+    // A cast: the column of the file holds anything.
+    two.observe(1, false, 'accepted', '1e9' as unknown as number);
+    assert.deepEqual(two.mayWrite, [true, true]);
+  });
+
+  test('pass by one that has died, also if others write all the time', () => {
+    const token = new WriteToken(5);
+    token.observe({ sender: 'dead', wantsToken: true }, 'none');
+    token.observe({ sender: token.ownId, wantsToken: true }, 'none');
+    let count = 0;
+    for (; !token.isHeld && count < 1_000_000; count += 1) {
+      token.observe({ sender: 'other', wantsToken: true }, 'accepted');
+      token.waitMs();
+    }
+    assert.ok(token.isHeld);
+  });
+
+  test('are told in an entry, of which too few bytes say nothing', () => {
+    const sent = { sender: '0123456789abcdef', wantsToken: true, hasNoHold: true, batch: Buffer.from('group') };
+    assert.deepEqual(decodeEnvelope(encodeEnvelope(sent)), sent);
+    const nothing = { sender: '000000', wantsToken: false, hasNoHold: false, batch: new Uint8Array(0) };
+    assert.deepEqual(decodeEnvelope(new Uint8Array(3)), nothing);
+  });
+});

@@ -1,0 +1,177 @@
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { DatabaseSync } from 'node:sqlite';
+import { describe, type TestContext, test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { type Entry, msgpackCodec } from 'zlayer-consensus';
+import { installCopy, writeCopy } from '../../src/file/database-file.ts';
+import type { ApplyOutcome } from '../../src/replica/replica.ts';
+import { sql } from '../../src/sql/sql.ts';
+import { FLUSH_DELAY_MS } from '../../src/state-machine/deferred-flush.ts';
+import { SNAPSHOT_CODEC_ID } from '../../src/state-machine/entries.ts';
+import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
+import { UNWATCHED_ENTRIES_MAX } from '../../src/watch/table-changes.ts';
+import { OtherProcess } from '../support/other-process.ts';
+import { newPath } from '../support/replica.ts';
+
+const CODEC = msgpackCodec<Uint8Array, ApplyOutcome>();
+const COUNT = sql`SELECT count(*) AS count FROM item`;
+const INSERT = "INSERT INTO item VALUES (printf('%3000c', 'a'))";
+
+const countOn = (machine: SqliteStateMachine): unknown => machine.view.get(COUNT)?.['count'];
+
+/** As a connection of another program finds it. */
+function countIn(path: string): unknown {
+  const database = new DatabaseSync(path);
+  const count = database.prepare(COUNT.text).get()?.['count'];
+  database.close();
+  return count;
+}
+
+/** Two nodes on one log, whose time stands still. The file of the other one has no row, though it has applied three. */
+async function openGathering(t: TestContext) {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const log: Entry[] = [];
+  const open = async (path: string, nodeId: number): Promise<SqliteStateMachine> => {
+    const machine = new SqliteStateMachine(path);
+    machine.connect({
+      async propose(batch) {
+        const logId = { term: 1, index: log.length + 1 };
+        log.push({ logId, kind: 'normal', timeMs: 1, payload: CODEC.encodeRequest(batch), membership: null });
+        return await new Promise(() => undefined);
+      },
+    });
+    await machine.open(CODEC, { nodeId, clusterName: 'a', instanceId: 'a', clusterId: 'a' });
+    return machine;
+  };
+  const path = newPath(t);
+  const [origin, other] = [await open(newPath(t), 1), await open(path, 2)];
+  const applyAll = async (): Promise<void> => {
+    await setImmediate();
+    for (const machine of [origin, other]) {
+      machine.apply(log.slice(machine.applied().lastApplied.index));
+    }
+  };
+  const write = async (text: string): Promise<void> => {
+    await Promise.all([origin.transaction((writer) => writer.exec(text)), applyAll()]);
+  };
+  for (const text of ['CREATE TABLE item (text)', INSERT, INSERT, INSERT]) {
+    await write(text);
+  }
+  assert.equal(countIn(path), 0);
+  return { origin, other, path, log, write, applyAll };
+}
+
+describe('groups of a node that goes on writing', () => {
+  test('are in the file for other programs after a moment', async (t) => {
+    const { path } = await openGathering(t);
+    t.mock.timers.tick(FLUSH_DELAY_MS);
+    assert.equal(countIn(path), 3);
+  });
+
+  test('are read at once in the process of the node', async (t) => {
+    const { other, write } = await openGathering(t);
+    assert.equal(countOn(other), 3);
+    await write(INSERT);
+    assert.equal(
+      other.read(() => countOn(other)),
+      4,
+    );
+  });
+
+  test('are in the file before the log may be cut, and when it is closed', async (t) => {
+    const { other, path, write } = await openGathering(t);
+    other.persist();
+    assert.equal(countIn(path), 3);
+    await write(INSERT);
+    await other.close();
+    assert.equal(countIn(path), 4);
+  });
+
+  test('are in a snapshot', async (t) => {
+    const { other } = await openGathering(t);
+    const copy = newPath(t);
+    await writeCopy(copy, (await other.snapshot()).chunks());
+    installCopy(copy);
+    assert.equal(countIn(copy), 3);
+  });
+
+  test('are gathered again when nobody has watched for long, and a later watch misses nothing', async (t) => {
+    const { other, path, log, write } = await openGathering(t);
+    const writeMuchLater = async (): Promise<void> => {
+      for (let count = 0; count < UNWATCHED_ENTRIES_MAX; count += 1) {
+        const logId = { term: 1, index: log.length + 1 };
+        log.push({ logId, kind: 'blank', timeMs: 1, payload: new Uint8Array(), membership: null });
+      }
+      await write(INSERT);
+      await write(INSERT);
+    };
+    await write('CREATE TABLE quiet (text)');
+    const from = log.length;
+    const changedTables = async (): Promise<unknown> => {
+      for await (const { tables } of other.watch(['item', 'quiet'], { from })) {
+        return tables;
+      }
+      return null;
+    };
+    const slow = other.watch(['item'], {});
+    await assert.rejects(other.watch(['item'], { signal: AbortSignal.abort() }).next());
+    await writeMuchLater();
+    assert.equal(countIn(path), 5);
+    await slow.return();
+    await write(INSERT);
+    assert.deepEqual(await changedTables(), ['item']);
+    await writeMuchLater();
+    assert.equal(countIn(path), 7);
+    assert.deepEqual(await changedTables(), ['item', 'quiet']);
+  });
+
+  test('do not hide that one of them asks for time', async (t) => {
+    const { origin, other, applyAll } = await openGathering(t);
+    await Promise.all([origin.openTransaction(60_000, {}), applyAll()]);
+    let now = performance.now();
+    t.mock.method(performance, 'now', () => now);
+    const run = t.mock.fn();
+    void other.transaction(run);
+    await applyAll();
+    now += 30_000;
+    t.mock.timers.tick(30_000);
+    await applyAll();
+    assert.equal(run.mock.callCount(), 0);
+  });
+
+  test('are seen by a transaction of the node itself', async (t) => {
+    const { other, applyAll } = await openGathering(t);
+    const counted = other.transaction((writer) => writer.prepare(COUNT.text).get()?.['count']);
+    await applyAll();
+    // The first node has had its turn.
+    t.mock.timers.tick(1);
+    await applyAll();
+    await applyAll();
+    assert.equal(await counted, 3);
+  });
+
+  test('that the file cannot take are noticed by all who count on them, until a copy has come', async (t) => {
+    const { origin, other, path, log, applyAll } = await openGathering(t);
+    const foreign = new OtherProcess(t, path);
+    await foreign.run(COUNT.text);
+    // This costs the process its locks.
+    readFileSync(`${path}-shm`);
+    assert.equal((await foreign.run('CREATE TABLE foreign_item (text)')).error, null);
+    await foreign.end();
+    const entryCount = log.length;
+    assert.equal(countOn(other), 0);
+    assert.equal(log.length, entryCount + 1, 'an entry is asked for, with which the repair begins');
+    assert.equal(other.condition, 'unverified');
+    assert.throws(() => other.read(() => undefined), { code: 'FOREIGN_WRITE' });
+    assert.throws(() => other.persist(), { code: 'FOREIGN_WRITE' });
+    await assert.rejects(other.snapshot(), { code: 'FOREIGN_WRITE' });
+    await assert.rejects(applyAll(), { code: 'FOREIGN_WRITE' });
+    const { applied, chunks } = await origin.snapshot();
+    await other.restore({ ...applied, id: '', lastLogId: applied.lastApplied }, SNAPSHOT_CODEC_ID, chunks());
+    assert.equal(
+      other.read(() => countOn(other)),
+      3,
+    );
+  });
+});

@@ -1,0 +1,55 @@
+import assert from 'node:assert/strict';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { describe, test } from 'node:test';
+import { type Entry, msgpackCodec, type StoreIdentity } from 'zlayer-consensus';
+import type { ApplyOutcome } from '../../src/replica/replica.ts';
+import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
+import { newPath } from '../support/replica.ts';
+
+const IDENTITY: StoreIdentity = { nodeId: 1, clusterName: 'shop', instanceId: 'a', clusterId: 'b' };
+const BLANK: Entry = {
+  logId: { term: 1, index: 7 },
+  kind: 'blank',
+  timeMs: 5,
+  payload: new Uint8Array(0),
+  membership: null,
+};
+
+async function open(path: string, identity: StoreIdentity = IDENTITY): Promise<SqliteStateMachine> {
+  const machine = new SqliteStateMachine(path);
+  await machine.open(msgpackCodec<Uint8Array, ApplyOutcome>(), identity);
+  return machine;
+}
+
+describe('what a node notes beside its database', () => {
+  test('is how far it had applied the log when it stopped', async (t) => {
+    const path = newPath(t);
+    const machine = await open(path);
+    machine.apply([BLANK]);
+    await machine.close();
+    const restarted = await open(path);
+    assert.deepEqual(restarted.applied().lastApplied, BLANK.logId);
+    await restarted.close();
+  });
+
+  test('keeps the database from being used beside another log', async (t) => {
+    const path = newPath(t);
+    await (await open(path)).close();
+    const other = { ...IDENTITY, instanceId: 'restored' };
+    await assert.rejects(open(path, other), { code: 'IDENTITY' });
+    await (await open(path)).close();
+    // As the message says: it is made anew, and filled by the other nodes.
+    rmSync(path);
+    await (await open(path, other)).close();
+    rmSync(`${path}-node`);
+    await assert.rejects(open(path, other), { code: 'IDENTITY', message: /was kept for no node/ });
+  });
+
+  test('keeps an older version from using what a newer one has made', async (t) => {
+    const path = newPath(t);
+    await (await open(path)).close();
+    const metadata = JSON.parse(readFileSync(`${path}-node`, 'utf8'));
+    writeFileSync(`${path}-node`, JSON.stringify({ ...metadata, format: 2 }));
+    await assert.rejects(open(path), { code: 'STORAGE', message: /install a newer one/ });
+  });
+});
