@@ -38,8 +38,9 @@ describe('the documents', () => {
     });
   }
 
-  test('are all linked from the README', () => {
-    const links = findLinks(readRepositoryFile('README.md'));
+  test('are all linked from the README or the index of docs/', () => {
+    const inIndex = findLinks(readRepositoryFile('docs/README.md')).map((link) => `docs/${link}`);
+    const links = [...findLinks(readRepositoryFile('README.md')), ...inIndex];
     const paths = readDocuments().map(({ path }) => path);
     assert.deepEqual(
       paths.filter((path) => path !== 'README.md' && !links.includes(path)),

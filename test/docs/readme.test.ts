@@ -10,8 +10,8 @@ const readme = readRepositoryFile('README.md');
 const program = findCodeBlocks(readme).find(({ language }) => language === 'ts')?.code ?? '';
 
 describe('the program of the README', () => {
-  test('starts within the first ten lines, and is short', () => {
-    assert.ok(readme.split('\n').indexOf('```ts') < 10);
+  test('is on the first screen, and is short', () => {
+    assert.ok(readme.split('\n').indexOf('```ts') < 25);
     assert.ok(program.trimEnd().split('\n').length <= 15);
   });
 
@@ -33,8 +33,9 @@ describe('the README', () => {
     );
   });
 
-  test('lists every entry point of the package', () => {
-    const listed = [...readme.matchAll(/^\| `(zlayer-consensus[\w/-]*)` \|/gm)].map(([, name]) => name);
+  test('has a reference page that lists every entry point', () => {
+    const page = readRepositoryFile('docs/reference/entry-points.md');
+    const listed = [...page.matchAll(/^\| `(zlayer-consensus[\w/-]*)` \|/gm)].map(([, name]) => name);
     assert.deepEqual(listed.toSorted(), ENTRY_POINTS.map(({ name }) => name).toSorted());
   });
 

@@ -78,7 +78,7 @@ describe('docs/reference/configuration.md', () => {
 
   test('lists every option of startNode, in order, and no other', async () => {
     const [, table = ''] =
-      /## What startNode takes(.+?)\n## /s.exec(readRepositoryFile('docs/reference/configuration.md')) ?? [];
+      /## Options of startNode(.+?)\n## /s.exec(readRepositoryFile('docs/reference/configuration.md')) ?? [];
     const listed = [...table.matchAll(/^\| `(\w+)` \|/gm)].map(([, name]) => name);
     const wrong = { noSuchOption: 1, stateMachine: {} } as unknown as Parameters<typeof startNode>[0];
     // An option that does not exist is refused with a list of those that do.

@@ -25,7 +25,7 @@ describe('docs/guide/state-machines.md', () => {
 
   test('has an apply that answers a repeated request as the first time, for a day', async (t) => {
     const { initialState, apply } = await moduleWith(t, 'REMEMBERED_MS');
-    const cluster = await startTestCluster<{ answers: Map<string, object> }, object, number>({
+    const cluster = await startTestCluster<{ responses: Map<string, object> }, object, number>({
       initialState,
       apply,
       config: { snapshotLogsSinceLast: 2 },
@@ -39,8 +39,8 @@ describe('docs/guide/state-machines.md', () => {
     await cluster.restart(nodeId);
     await cluster.advance(25 * 60 * 60_000);
     assert.equal(await order('c'), 3);
-    const { answers } = await cluster.agreedState();
-    assert.deepEqual([...answers.keys()], ['c']);
+    const { responses } = await cluster.agreedState();
+    assert.deepEqual([...responses.keys()], ['c']);
   });
 
   test('has a new apply that leaves old requests as they were, where another constant would not', async (t) => {

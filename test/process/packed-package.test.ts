@@ -17,7 +17,7 @@ import { NPM_ELSEWHERE } from '../support/npm-elsewhere.ts';
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const TSC = join(ROOT, 'node_modules/typescript/bin/tsc');
 const LIBRARY = 'zlayer-consensus';
-const PROGRAM = 'visits.ts';
+const PROGRAM = 'visits.mts';
 const IDS = [1, 2, 3];
 const DEADLINE_MS = 180_000;
 
@@ -67,7 +67,7 @@ describe('the packed package', { timeout: DEADLINE_MS }, () => {
 
   test('has documents whose links lead somewhere', () => {
     const installed = join(folder, 'node_modules', LIBRARY);
-    const broken = globSync(['*.md', 'docs/*.md'], { cwd: installed }).flatMap((path) => {
+    const broken = globSync(['*.md', 'docs/**/*.md'], { cwd: installed }).flatMap((path) => {
       const links = findLinks(readFileSync(join(installed, path), 'utf8')).filter((link) => !/^(#|https?:)/.test(link));
       const targets = links.map((link) => join(dirname(path), link.replace(/#.*/, '')));
       return targets.filter((target) => !existsSync(join(installed, target))).map((target) => `${path} -> ${target}`);
