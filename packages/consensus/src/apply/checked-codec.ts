@@ -2,7 +2,8 @@
  * The application's codec, as a node uses it: whatever it throws says what was not done.
  *
  * What can't be read is never appended: every node that applies it would stop, now and after each restart. So the
- * leader decodes first, and applies that value: decoding twice would take a tenth of the time of a small write.
+ * leader decodes first, and applies that value: decoding twice costs 1.2 times the CPU per write
+ * (three nodes in one process, 256 writes of 256 B in flight).
  */
 
 import { ConsensusError, PayloadTooLargeError, SerializationError } from '../base/errors.ts';

@@ -154,7 +154,7 @@ export class Group {
    */
   step(time: StepTime, execute: (effect: HostEffect) => void): void {
     this.reads.onTurn();
-    const inputs = this.#mailbox.take(this.proposals, this.calls.requestCount, time);
+    const inputs = this.#mailbox.take(this.proposals, time);
     if (this.#mailbox.hasMail) {
       this.#onMail();
     }

@@ -3,13 +3,6 @@ import type { Input, StepTime } from '../core/input.ts';
 import type { Proposal, Proposals } from './proposals.ts';
 
 /**
- * So many requests go in two halves, if they are most of those that wait. Callers that are answered together ask again
- * together, and then leader, peers and disks would each wait for the others. For fewer, the second write costs more.
- */
-const CROWD_MIN = 192;
-const CROWD_SHARE = 0.75;
-
-/**
  * A turn takes requests up to this size, and at least one. Each byte is copied and checksummed for the disk and for every
  * peer, while heartbeats wait.
  */
@@ -52,10 +45,9 @@ export class Mailbox {
     return this.#mail.length > 0;
   }
 
-  /** Everything so far, unless it is a crowd or too large. `proposals` says what the core gets of requests. */
-  take(proposals: Pick<Proposals, 'submit'>, waitingRequests: number, { nowMs }: StepTime): Input[] {
+  /** Everything so far, unless it is too large. `proposals` says what the core gets of requests. */
+  take(proposals: Pick<Proposals, 'submit'>, { nowMs }: StepTime): Input[] {
     const mail = this.#mail;
-    const crowd = Math.max(CROWD_MIN, CROWD_SHARE * waitingRequests);
     this.#mail = [];
     this.#newest = null;
     if (mail.every(isInput)) {
@@ -66,7 +58,7 @@ export class Mailbox {
     let mayPass = true;
     for (const item of mail) {
       if (!isInput(item)) {
-        const countMax = this.hasMail ? 0 : item.length >= crowd ? item.length >> 1 : item.length;
+        const countMax = this.hasMail ? 0 : item.length;
         let count = 0;
         for (; count < countMax && bytes < TURN_BYTES; count += 1) {
           bytes += item[count]?.payload.byteLength ?? 0;

@@ -21,9 +21,6 @@ export class Turns {
   readonly #parts: TurnsParts;
   #isScheduled = false;
   #isStopped = false;
-  /** For a millisecond it is the same. */
-  #wallMs = 0;
-  #wallUntilMs = Number.NEGATIVE_INFINITY;
   readonly #turn = (): void => this.#take();
 
   constructor(parts: TurnsParts) {
@@ -49,13 +46,7 @@ export class Turns {
     }
     const { group, clock, execute, onTurn, onFailure } = this.#parts;
     try {
-      const nowMs = clock.nowMs();
-      // Short turns follow each other so fast that reading two clocks for each would be felt.
-      if (nowMs >= this.#wallUntilMs) {
-        this.#wallMs = clock.wallMs();
-        this.#wallUntilMs = nowMs + 1;
-      }
-      group.step({ nowMs, wallMs: this.#wallMs }, execute);
+      group.step({ nowMs: clock.nowMs(), wallMs: clock.wallMs() }, execute);
       if (this.#isStopped) {
         return;
       }

@@ -3,19 +3,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { drive, FakeCluster } from '../support/fake-node.ts';
 
-test('a crowd goes to the log in two halves, and a later call overtakes neither', async (t) => {
-  const cluster = await new FakeCluster().form();
-  const { time, leader } = cluster;
-  const append = t.mock.method(leader.logStore, 'append');
-  const writes = Array.from({ length: 256 }, () => leader.propose('x'));
-  await drive(time, Promise.all([...writes, leader.runtime.group.changes.transfer(2, { timeoutMs: 1000 })]));
-  assert.deepEqual(
-    append.mock.calls.slice(0, 2).map(({ arguments: [entries] }) => entries.length),
-    [128, 128],
-  );
-  await cluster.close();
-});
-
 test('what is applied and sent leaves the cache long before that is full', async () => {
   const cluster = await new FakeCluster().form();
   for (let round = 0; round < 20; round += 1) {
