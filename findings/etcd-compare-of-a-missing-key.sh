@@ -2,7 +2,8 @@
 # Guessed:  in a transaction of etcd, `value("key") != "mine"` is true when there is no such key.
 # Real:     every comparison with the value of a missing key is false, `!=` as well as `=`.
 # Versions: etcd 3.4.16 (conda-forge, by the micromamba that is on the PATH).
-# Matters:  "take it unless it is mine already" never takes what nobody has. `version("key") = "0"` asks for a missing key.
+# Matters:  "acquire the key unless it is already mine" never acquires a missing key. Test for a missing key with
+#           `version("key") = "0"`.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'kill "${etcd:-}" 2>/dev/null; wait; rm -rf "$folder"' EXIT

@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
-# Guessed:  a transaction of etcd is linearizable unless it asks for less, so a member without a quorum can't answer it.
-# Real:     one that only compares is answered from the member's own state. With a `get` in it, it needs the quorum.
+# Guessed:  an etcd transaction is linearizable by default, so a member without a quorum cannot serve it.
+# Real:     a transaction with only comparisons is served from the member's local state. With a `get` in it, it needs
+#           the quorum.
 # Versions: etcd 3.4.16 (conda-forge, by the micromamba that is on the PATH); docs/ETCD.md shows it of 3.6 and 3.7.
-# Matters:  "is the lock still mine?" as a bare comparison says yes on a member that is cut off, whatever the others did.
+# Matters:  a bare comparison that checks lock ownership succeeds on a partitioned member, even after the lock has
+#           changed hands.
 set -euo pipefail
 folder=$(mktemp -d)
 members=()

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Guessed:  etcd refuses every transaction that puts a key and deletes it, as it can't say which of both counts.
-# Real:     a delete of the key, and of a range with the key in it, are refused. A delete of all keys from one on, or of all
-#           keys there are, is accepted beside the put, and the last of both wins.
+# Guessed:  etcd rejects every transaction that both puts and deletes a key.
+# Real:     it rejects a delete of that key, or of a bounded range that contains it. It accepts a delete of an
+#           open-ended range, or of all keys, and the later operation wins.
 # Versions: etcd 3.4.16 (conda-forge, by the micromamba that is on the PATH).
-# Matters:  "clear everything, then put the new set" works, and the same with a prefix instead of everything does not.
+# Matters:  "delete everything, then put the new keys" works, but the same with a prefix fails.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'kill "${etcd:-}" 2>/dev/null; wait; rm -rf "$folder"' EXIT

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Guessed:  a buffer that is dropped at once, as one read of a socket is, dies young, and a cheap collection frees it.
-# Real:     so it is in Node.js 22. From 24 on, such buffers set off collections of the whole heap instead, 9 to 13 for
-#           each GiB here, although not one of them has lived to see the next.
+# Real:     that holds in Node.js 22. From 24 on, such buffers trigger full collections instead, 9 to 13 per GiB here,
+#           although none of them survives a collection.
 # Versions: Node.js 22.24.0, 24.21.0 and 26.15.1.
-# Matters:  a process that passes a log on, from sockets to a disk, makes few objects and many buffers. Each full
-#           collection looks at all of its state, and is in the tail of its latencies.
+# Matters:  a process that copies a log from sockets to a disk allocates few objects and many buffers. Each full
+#           collection traverses its whole state, and raises its tail latency.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT

@@ -3,8 +3,8 @@
 # Real:     the import also loads the whole client behind `fetch`, because an ES module gets the value of every export at
 #           once, and some exports of `node:http` (such as `WebSocket`) are getters that load it.
 # Versions: Node.js 22.23.3, 24.21.0 and 26.10.0.
-# Matters:  some 70 more modules before a server can begin, or a command line can answer: three times the start of a bare
-#           process. `process.getBuiltinModule('node:http')` does without, in ES modules too.
+# Matters:  about 70 more modules load before a server or command can start: three times the startup time of a bare
+#           process. `process.getBuiltinModule('node:http')` avoids that, in ES modules too.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT

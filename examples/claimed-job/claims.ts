@@ -1,9 +1,9 @@
-/** Jobs that never run twice: whoever wants to run one claims it first, and all nodes agree on whose claim came first. */
+/** Runs a job at most once: a node claims the job first, and all nodes agree on which claim came first. */
 import { randomUUID } from 'node:crypto';
 import { type ConsensusNode, IndeterminateError } from 'zlayer-consensus';
 
 export interface Claim {
-  /** Of one attempt, not of a node: one that was restarted does not know how far it came. */
+  /** Identifies one attempt rather than a node, because a restarted node does not know how far its attempt got. */
   readonly attempt: string;
   readonly nodeId: number;
   readonly claimedMs: number;
@@ -18,16 +18,16 @@ export type ClaimRequest =
 
 export type JobNode = ConsensusNode<ClaimRequest, Claim | undefined, Claims>;
 
-/** Claims are forgotten after so long: a job's name must not come again later. */
-const KEPT_MS = 30 * 24 * 60 * 60 * 1000;
+/** Claims expire after this time, so a job's name must not be reused later. */
+const RETENTION_MS = 30 * 24 * 60 * 60 * 1000;
 
-/** Returns whose the job is, if it is anybody's. A request that is repeated changes nothing. */
+/** Returns the job's current claim, if any. Every request is idempotent. */
 export function applyClaim(claims: Claims, request: ClaimRequest, context: { timeMs: number }): Claim | undefined {
   const { job, attempt } = request;
   const held = claims.get(job);
   if (request.type === 'claim' && held === undefined) {
     for (const [old, { claimedMs }] of claims) {
-      if (context.timeMs - claimedMs <= KEPT_MS) break;
+      if (context.timeMs - claimedMs <= RETENTION_MS) break;
       claims.delete(old);
     }
     claims.set(job, { attempt, nodeId: request.nodeId, claimedMs: context.timeMs, isDone: false });
@@ -38,25 +38,25 @@ export function applyClaim(claims: Claims, request: ClaimRequest, context: { tim
   return claims.get(job);
 }
 
-/** Runs the job, unless it is claimed already. If `work` fails, the claim stays: nobody knows what was done. */
+/** Runs the job unless it is already claimed. If `work` fails, the claim remains, because its progress is unknown. */
 export async function runOnce(node: JobNode, job: string, work: () => Promise<void>): Promise<boolean> {
   const attempt = randomUUID();
-  const claim = await proposeSurely(node, { type: 'claim', job, attempt, nodeId: node.nodeId });
+  const claim = await proposeWithRetry(node, { type: 'claim', job, attempt, nodeId: node.nodeId });
   if (claim?.attempt !== attempt) return false;
   await work();
-  await proposeSurely(node, { type: 'finish', job, attempt });
+  await proposeWithRetry(node, { type: 'finish', job, attempt });
   return true;
 }
 
-/** Lets a job run again, for a person who has seen that the attempt is over and what it has done. */
+/** Allows a job to run again. Call it after confirming that the attempt has ended, and checking what it did. */
 export async function release(node: JobNode, job: string, { attempt }: Claim): Promise<void> {
-  await proposeSurely(node, { type: 'release', job, attempt });
+  await proposeWithRetry(node, { type: 'release', job, attempt });
 }
 
-/** An answer that was lost on the way is asked for again. */
-function proposeSurely(node: JobNode, request: ClaimRequest): Promise<Claim | undefined> {
+/** Retries while the outcome is unknown, which is safe because claims are idempotent. */
+function proposeWithRetry(node: JobNode, request: ClaimRequest): Promise<Claim | undefined> {
   return node.propose(request).catch((error: unknown) => {
-    if (error instanceof IndeterminateError) return proposeSurely(node, request);
+    if (error instanceof IndeterminateError) return proposeWithRetry(node, request);
     throw error;
   });
 }

@@ -1,4 +1,4 @@
-/** Every minute a report is sent by one of three machines: `node examples/claimed-job/main.ts 1`, and with 2 and 3. */
+/** One of three nodes sends a report every minute. Run `node examples/claimed-job/main.ts ID` with 1, 2 and 3. */
 import { setInterval, setTimeout } from 'node:timers/promises';
 import { startNode } from 'zlayer-consensus';
 import { applyClaim, type Claims, runOnce } from './claims.ts';
@@ -19,7 +19,7 @@ const node = await startNode({
 for await (const _ of setInterval(1000)) {
   const job = `report of ${new Date().toISOString().slice(0, 16)}`;
   try {
-    // A look at this node's memory saves most claims that would come too late.
+    // A local read avoids proposing most of the claims that would lose.
     const isClaimed = await node.read((claims) => claims.has(job), { consistency: 'stale' });
     if (!isClaimed) await runOnce(node, job, () => send(job));
   } catch (error) {

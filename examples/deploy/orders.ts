@@ -1,9 +1,9 @@
-/** One node of a service, as Kubernetes, Docker Compose and systemd start it: docs/operations/deployment.md has the files for each. */
+/** One node of a service, for Kubernetes, Docker Compose and systemd. See docs/operations/deployment.md. */
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { startNode, stopOnSignals } from 'zlayer-consensus';
 
-/** NAME ends with a number from 0 on, as that of a pod: `orders-0` is node 1. */
+/** NAME ends with a zero-based number, like the name of a pod: `orders-0` is node 1. */
 const {
   NAME = '',
   ADDRESS = '',
@@ -25,13 +25,13 @@ const node = await startNode({
   initialState: () => new Map<string, number>(),
   apply: (orders, item: string) => orders.set(item, (orders.get(item) ?? 0) + 1).get(item),
 });
-// systemd waits for this word with `Type=notify`.
+// With `Type=notify`, systemd waits for this notification.
 if (process.env['NOTIFY_SOCKET'] !== undefined) {
   execFileSync('systemd-notify', ['--ready'], { stdio: 'inherit' });
 }
 
 stopOnSignals(async () => {
-  // When the whole service is stopped, the others can't do without this node, and need not.
+  // When all nodes are stopped together, the drain cannot succeed. The node then stops after the timeout.
   await node.drain({ timeoutMs: 20_000 }).catch((error: unknown) => console.error(`not drained: ${error}`));
   await node.shutdown();
 });

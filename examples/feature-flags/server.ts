@@ -1,6 +1,5 @@
 /**
- * Feature flags on three machines: changed on any of them, and pushed at once to the browsers that are connected to
- * any.
+ * Feature flags on three nodes. A change on any node is pushed to the browsers that are connected to all of them.
  *
  *   node examples/feature-flags/server.ts 1     and the same with 2 and 3
  */
@@ -34,26 +33,26 @@ const node = await startNode({
   },
 });
 
-/** All that apply does for the browsers: what is slow, or may fail, must not happen within it. */
+/** Schedules a push. Work that is slow or may fail must not run inside `apply`. */
 function pushSoon(): void {
   if (isPushDue || browsers.size === 0) return;
   isPushDue = true;
   setImmediate(push);
 }
 
-/** Browsers get all flags each time, so that it does not matter what they have missed. */
+/** Sends all flags each time, so that a missed update does no harm. */
 async function push(): Promise<void> {
   isPushDue = false;
   const event = await currentFlags().catch(() => null);
   for (const browser of browsers) {
-    // A browser that does not read any more is cut off, and all are when this node stops: browsers connect anew by
-    // themselves.
+    // Disconnect a browser that has stopped reading, and all browsers when this node stops. They reconnect
+    // automatically.
     if (event === null || browser.writableLength > 1_000_000) browser.destroy();
     else browser.write(event);
   }
 }
 
-/** From this node's memory, without asking the others. */
+/** Reads this node's state without contacting other nodes. */
 async function currentFlags(): Promise<string> {
   const flags = await node.read((state) => Object.fromEntries(state), { consistency: 'stale' });
   return `data: ${JSON.stringify(flags)}\n\n`;
@@ -81,7 +80,7 @@ app.put<{ Params: { name: string }; Body: boolean }>(
 const page = await readFile(new URL('page.html', import.meta.url));
 app.get('/', (_request, reply) => reply.type('text/html').send(page));
 
-// Keeps proxies from closing quiet connections, and tells what came with a snapshot, which no apply saw.
+// Keeps proxies from closing idle connections, and sends changes that arrived in a snapshot rather than by `apply`.
 setInterval(push, 15_000).unref();
 
 await app.listen({ port: Number(PORT), host: '127.0.0.1' });

@@ -1,10 +1,10 @@
 /**
  * Three nodes of the key-value example as processes on loopback.
  *
- *   npm run demo                for a person: commands to copy, leadership as it changes, Ctrl-C to stop
- *   npm run demo -- --smoke     without one: exit code 0 when every acknowledged write is found everywhere
- *   npm run demo -- --data DIR  keeps the data there, and goes on with what is there
- *   npm run demo -- --memory    keeps everything in memory: killed nodes don't come back
+ *   npm run demo                interactive: prints commands to copy and leader changes; Ctrl-C stops it
+ *   npm run demo -- --smoke     unattended: exits with 0 if every acknowledged write is found on every node
+ *   npm run demo -- --data DIR  stores the data in DIR, and continues with existing data
+ *   npm run demo -- --memory    keeps everything in memory; killed nodes are not restarted
  */
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -13,7 +13,7 @@ import { parseArgs } from 'node:util';
 import { DemoCluster } from './demo/cluster.ts';
 import { memorySmoke } from './demo/memory-smoke.ts';
 import { smoke } from './demo/smoke.ts';
-import { introduce, revive, watch } from './demo/watch.ts';
+import { printInstructions, restartExited, watch } from './demo/watch.ts';
 
 const { values } = parseArgs({
   options: {
@@ -22,7 +22,7 @@ const { values } = parseArgs({
     data: { type: 'string' },
   },
 });
-const say = (line: string): void => {
+const print = (line: string): void => {
   process.stdout.write(`${line}\n`);
 };
 
@@ -33,14 +33,14 @@ process.once('SIGINT', () => interrupted.abort());
 process.once('SIGTERM', () => interrupted.abort());
 
 try {
-  say(`starting three nodes, ${directory === null ? 'all in memory' : `data in ${directory}`} ...`);
+  print(`starting three nodes, ${directory === null ? 'all in memory' : `data in ${directory}`} ...`);
   await cluster.form();
   if (values.smoke) await runSmoke();
   else {
-    await introduce(cluster, directory, say);
-    const reviving = directory === null ? null : revive(cluster, say, interrupted.signal);
-    await Promise.all([watch(cluster, say, interrupted.signal), reviving]);
-    say('stopping ...');
+    await printInstructions(cluster, directory, print);
+    const restarting = directory === null ? null : restartExited(cluster, print, interrupted.signal);
+    await Promise.all([watch(cluster, print, interrupted.signal), restarting]);
+    print('stopping ...');
   }
 } catch (error) {
   process.stderr.write(`the demo failed: ${String(error)}\n`);
@@ -48,7 +48,7 @@ try {
 } finally {
   await cluster.stop();
 }
-// What went wrong can be looked at; the data of a person is that person's.
+// Keep the data after a failure, for inspection, and never delete a directory that the user named.
 if (values.smoke && values.data === undefined && directory !== null && process.exitCode === undefined) {
   await rm(directory, { recursive: true });
 }
@@ -61,9 +61,9 @@ async function makeDirectory(wanted: string | undefined): Promise<string> {
 
 async function runSmoke(): Promise<void> {
   const startedMs = performance.now();
-  const differences = await (values.memory ? memorySmoke : smoke)(cluster, say);
-  for (const difference of differences) say(`DIFFERS  ${difference}`);
+  const differences = await (values.memory ? memorySmoke : smoke)(cluster, print);
+  for (const difference of differences) print(`DIFFERS  ${difference}`);
   const seconds = ((performance.now() - startedMs) / 1000).toFixed(1);
-  say(differences.length === 0 ? `ok: every acknowledged write is on every node (${seconds} s)` : 'failed');
+  print(differences.length === 0 ? `ok: every acknowledged write is on every node (${seconds} s)` : 'failed');
   if (differences.length > 0) process.exitCode = 1;
 }

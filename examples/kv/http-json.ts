@@ -1,16 +1,16 @@
-/** JSON over HTTP: reading bodies, writing answers, and turning errors into status codes. */
+/** JSON over HTTP: reads bodies, writes responses, and maps errors to status codes. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ConsensusError } from 'zlayer-consensus';
 
 const MAX_BODY_BYTES = 1024 * 1024;
 
-/** What the service answers: a status and a JSON body. */
-export interface Answer {
+/** A status code and a JSON body. */
+export interface Reply {
   readonly status: number;
   readonly body: unknown;
 }
 
-/** The request itself is wrong; the message goes to the client. */
+/** The request is invalid. The message is sent to the client. */
 export class BadRequest extends Error {}
 
 export async function readJson(request: IncomingMessage): Promise<unknown> {
@@ -28,12 +28,12 @@ export async function readJson(request: IncomingMessage): Promise<unknown> {
   }
 }
 
-export function send(response: ServerResponse, { status, body }: Answer): void {
+export function send(response: ServerResponse, { status, body }: Reply): void {
   response.writeHead(status, { 'content-type': 'application/json' });
   response.end(`${JSON.stringify(body)}\n`);
 }
 
-/** Which status says what: 503 = try again, 504 = the outcome is unknown, 4xx = don't repeat it unchanged. */
+/** 503: safe to retry. 504: the outcome is unknown. 4xx: do not retry the same request. */
 const STATUS: Readonly<Record<string, number>> = {
   NOT_LEADER: 503,
   BUSY: 503,
@@ -52,10 +52,10 @@ const STATUS: Readonly<Record<string, number>> = {
   PEER_REFUSED: 409,
 };
 
-/** What a wrong path, query or body ends in. */
+/** The errors that an invalid path, query or body causes. */
 const ILL_FORMED = [BadRequest, TypeError, RangeError, URIError];
 
-export function errorAnswer(error: unknown): Answer {
+export function errorReply(error: unknown): Reply {
   if (ILL_FORMED.some((type) => error instanceof type)) {
     return { status: 400, body: { code: 'BAD_REQUEST', message: String(error) } };
   }

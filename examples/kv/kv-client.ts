@@ -1,6 +1,6 @@
-/** A client of the example service: one node's HTTP address, and what may be asked of it. */
+/** An HTTP client for one node of the example service. */
 
-/** The answer was not 2xx. */
+/** The response status was not 2xx. */
 export class KvError extends Error {
   readonly status: number;
   readonly code: string;
@@ -11,7 +11,7 @@ export class KvError extends Error {
     this.code = body.code ?? '';
   }
 
-  /** Worth asking again, perhaps another node: nobody leads just now, or the outcome is unknown. */
+  /** True if a retry may succeed, perhaps on another node: there is no leader, or the outcome is unknown. */
   get isTransient(): boolean {
     return this.status >= 500;
   }
@@ -64,8 +64,8 @@ export class KvClient {
   async #call(method: string, path: string, body?: unknown): Promise<unknown> {
     const init = body === undefined ? { method } : { method, body: JSON.stringify(body) };
     const response = await fetch(`${this.url}${path}`, { ...init, signal: AbortSignal.timeout(15_000) });
-    const answer: unknown = await response.json();
-    if (!response.ok) throw new KvError(response.status, answer as object);
-    return answer;
+    const result: unknown = await response.json();
+    if (!response.ok) throw new KvError(response.status, result as object);
+    return result;
   }
 }

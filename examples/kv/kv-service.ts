@@ -1,7 +1,7 @@
-/** The key-value service as JSON over HTTP. Any node answers: writes and reads find the leader by themselves. */
+/** The key-value service as JSON over HTTP. Any node accepts reads and writes, and forwards them to the leader. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { ConsensusNode, ReadConsistency } from 'zlayer-consensus';
-import { type Answer, BadRequest, errorAnswer, readJson, send } from './http-json.ts';
+import { type Reply, BadRequest, errorReply, readJson, send } from './http-json.ts';
 import type { KvRequest, KvResponse, KvState, KvStateMachine } from './kv-state.ts';
 
 type KvNode = ConsensusNode<KvRequest, KvResponse>;
@@ -9,8 +9,8 @@ type KvNode = ConsensusNode<KvRequest, KvResponse>;
 const CONSISTENCIES = ['linearizable', 'lease', 'leader', 'stale'] as const;
 const LIST_LIMIT = 20_000;
 
-/** What is shown at `/`. */
-const URLS = `A key-value store on several nodes. Any of them takes these calls, unless it says otherwise.
+/** The help text that is served at `/`. */
+const URLS = `A key-value store on several nodes. Any of them accepts these calls, unless noted otherwise.
 
 GET    /kv/KEY                    ?consistency=linearizable, lease, leader or stale
 PUT    /kv/KEY                    body: the value, as JSON
@@ -20,7 +20,7 @@ GET    /kv                        all keys; ?prefix=P for those that begin with 
 GET    /status                    role, leader and members
 POST   /members                   on the leader; body: { "id": 4, "address": "127.0.0.1:7004" }
 DELETE /members/ID                on the leader
-POST   /transfer                  on the leader; body: { "to": 2 }, or {} for whoever is furthest
+POST   /transfer                  on the leader; body: { "to": 2 }, or {} for the most up-to-date voter
 `;
 
 export class KvService {
@@ -32,7 +32,7 @@ export class KvService {
     this.#stateMachine = stateMachine;
   }
 
-  /** Answers every request, also those that fail. */
+  /** Sends a response for every request, including errors. */
   async handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
     if (request.url === '/') {
       response.writeHead(200, { 'content-type': 'text/plain' }).end(URLS);
@@ -41,11 +41,11 @@ export class KvService {
     try {
       send(response, await this.#route(request));
     } catch (error) {
-      send(response, errorAnswer(error));
+      send(response, errorReply(error));
     }
   }
 
-  async #route(request: IncomingMessage): Promise<Answer> {
+  async #route(request: IncomingMessage): Promise<Reply> {
     const url = new URL(request.url ?? '/', 'http://localhost');
     const [root, argument, action] = url.pathname.split('/').slice(1).map(decodeURIComponent);
     const method = request.method ?? 'GET';
@@ -62,7 +62,7 @@ export class KvService {
     };
   }
 
-  async #get(key: string, query: URLSearchParams): Promise<Answer> {
+  async #get(key: string, query: URLSearchParams): Promise<Reply> {
     const consistency = toConsistency(query.get('consistency'));
     if (key === '') {
       const list = await this.#node.read(() => listEntries(this.#stateMachine.state, query.get('prefix') ?? ''), {
@@ -75,13 +75,13 @@ export class KvService {
     return { status: 200, body: { key, ...entry } };
   }
 
-  async #write(request: KvRequest): Promise<Answer> {
+  async #write(request: KvRequest): Promise<Reply> {
     const { isDone, entry } = await this.#node.propose(request);
     const status = isDone ? 200 : request.type === 'delete' ? 404 : 409;
     return { status, body: { isDone, key: request.key, ...entry } };
   }
 
-  async #changeMembers(method: string, argument: string | undefined, request: IncomingMessage): Promise<Answer> {
+  async #changeMembers(method: string, argument: string | undefined, request: IncomingMessage): Promise<Reply> {
     if (method === 'POST') {
       const { id, address } = toMember(await readJson(request));
       await this.#node.addVoter(id, address);
@@ -90,7 +90,7 @@ export class KvService {
     return { status: 200, body: this.#status() };
   }
 
-  async #transfer(request: IncomingMessage): Promise<Answer> {
+  async #transfer(request: IncomingMessage): Promise<Reply> {
     const body = await readJson(request);
     await this.#node.transferLeadership(isRecord(body) && typeof body['to'] === 'number' ? body['to'] : undefined);
     return { status: 200, body: this.#status() };

@@ -1,4 +1,4 @@
-/** The replicated state of the example: what can be asked of it, and what it answers. */
+/** The replicated state of the example, with its requests and responses. */
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 
 /** A value and how often it was written. */
@@ -20,7 +20,7 @@ export type KvRequest =
     };
 
 export interface KvResponse {
-  /** Did the request change anything? */
+  /** True if the request changed the state. */
   readonly isDone: boolean;
   /** The entry after the request; `null` when there is none. */
   readonly entry: KvEntry | null;
@@ -47,7 +47,7 @@ export function kvStateMachine(): KvStateMachine {
   return new MemStateMachine<KvState, KvRequest, KvResponse>({
     initialState: () => new Map(),
     apply: applyRequest,
-    // Entries are replaced, never changed: writes go on while a snapshot is built.
+    // Entries are replaced and never changed in place, so writes can continue while a snapshot is built.
     mutableLevels: 1,
   });
 }

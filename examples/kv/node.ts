@@ -1,10 +1,11 @@
 /**
- * One node of the example as a process of its own:
+ * Runs one node of the example as a process:
  *
  *   node examples/kv/node.ts --id 1 --port 7001 --data ./node-1 --peers 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
  *
- * The nodes with the addresses of --peers form a cluster; one without it waits until it is added.
- * Keeps log and snapshots in the directory of --data; without it, everything in memory, and forgets it when it ends. Serves peers and clients on one port. When it was forked it tells its parent where it listens, and stops with it.
+ * The nodes in --peers form a cluster; a node without that option waits until it is added. The log and snapshots are
+ * stored in --data, or in memory without it. One port serves both peers and clients. A forked node reports its address
+ * to its parent, and stops when the parent exits.
  */
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -35,8 +36,8 @@ const { promise: listening, resolve, reject } = Promise.withResolvers<void>();
 server.once('error', reject);
 server.listen(Number(values.port), '127.0.0.1', resolve);
 await listening.catch((error: NodeJS.ErrnoException) => {
-  const cure = error.code === 'EADDRINUSE' ? 'stop what listens there, or choose another --port' : 'see --port';
-  process.stderr.write(`can't listen on 127.0.0.1:${values.port} (${String(error.code)}): ${cure}\n`);
+  const hint = error.code === 'EADDRINUSE' ? 'the port is in use; choose another --port' : 'check --port';
+  process.stderr.write(`cannot listen on 127.0.0.1:${values.port} (${String(error.code)}): ${hint}\n`);
   process.exit(1);
 });
 const { port } = server.address() as AddressInfo;

@@ -14,8 +14,8 @@ tests:
         exp_alerts:
           - exp_labels: { cluster: orders, severity: critical }
             exp_annotations:
-              summary: No node of orders leads, so writes wait or fail.
-              action: Start the voters that don't run. A majority of them must reach each other.
+              summary: Cluster orders has no leader, so writes wait or fail.
+              action: Start the voters that are down. A majority of them must reach each other.
   - name: a cluster of three that lost one voter, and one of five that did
     interval: 1m
     input_series:
@@ -27,8 +27,8 @@ tests:
         exp_alerts:
           - exp_labels: { cluster: three, severity: critical }
             exp_annotations:
-              summary: The next voter of three that fails stops its writes.
-              action: Repair or replace the voters that don't answer. With one or two voters this is always so.
+              summary: One more voter failure stops writes in three.
+              action: Repair or replace the unreachable voters. With one or two voters this alert always fires.
   - name: reasons that a person must see to, and one that passes by itself
     interval: 1m
     input_series:
@@ -41,15 +41,15 @@ tests:
         exp_alerts:
           - exp_labels: { cluster: orders, node: 2, code: NO_SPACE, severity: warning }
             exp_annotations:
-              summary: Node 2 of orders says NO_SPACE.
+              summary: Node 2 of orders reports NO_SPACE.
               action: Its log and /readyz have the whole message, with what to do.
       - eval_time: 6m
         alertname: ConsensusNodeNotReady
         exp_alerts:
           - exp_labels: { cluster: orders, node: 3, severity: warning }
             exp_annotations:
-              summary: Node 3 of orders has served nobody for 5 minutes.
-              action: Ask it why, with /readyz.
+              summary: Node 3 of orders has not been ready for 5 minutes.
+              action: Check /readyz for the reason.
   - name: a peer that stays behind
     interval: 1m
     input_series:
@@ -62,7 +62,7 @@ tests:
           - exp_labels: { cluster: orders, node: 1, peer: 3, severity: warning }
             exp_annotations:
               summary: Node 3 of orders lacks 20000 entries.
-              action: Look whether it runs, and at its disk and its network.
+              action: Check that it is running, and check its disk and network.
   - name: a leader that changes every few minutes
     interval: 1m
     input_series:
@@ -91,7 +91,7 @@ tests:
           - exp_labels: { cluster: orders, node: 1, severity: warning }
             exp_annotations:
               summary: One write in a hundred takes the disk of node 1 of orders over 0.1 s.
-              action: Find what else uses the disk, or take a faster one.
+              action: Find what else uses the disk, or use a faster one.
   - name: requests that are refused all the time
     interval: 1m
     input_series:

@@ -7,36 +7,36 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: No node of {{ $labels.cluster }} leads, so writes wait or fail.
-          action: Start the voters that don't run. A majority of them must reach each other.
+          summary: Cluster {{ $labels.cluster }} has no leader, so writes wait or fail.
+          action: Start the voters that are down. A majority of them must reach each other.
       - alert: ConsensusQuorumAtRisk
         expr: min by (cluster) (zlayer_consensus_voters_spare) < 1
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: The next voter of {{ $labels.cluster }} that fails stops its writes.
-          action: Repair or replace the voters that don't answer. With one or two voters this is always so.
+          summary: One more voter failure stops writes in {{ $labels.cluster }}.
+          action: Repair or replace the unreachable voters. With one or two voters this alert always fires.
       - alert: ConsensusNodeNeedsHelp
         expr: zlayer_consensus_health_reason{code!~"NO_LEADER|NO_CLUSTER|NOT_MEMBER|STOPPED|CATCHING_UP"} == 1
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: Node {{ $labels.node }} of {{ $labels.cluster }} says {{ $labels.code }}.
+          summary: Node {{ $labels.node }} of {{ $labels.cluster }} reports {{ $labels.code }}.
           action: Its log and /readyz have the whole message, with what to do.
       - alert: ConsensusNodeNotReady
         expr: zlayer_consensus_ready == 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: Node {{ $labels.node }} of {{ $labels.cluster }} has served nobody for 5 minutes.
-          action: Ask it why, with /readyz.
+          summary: Node {{ $labels.node }} of {{ $labels.cluster }} has not been ready for 5 minutes.
+          action: Check /readyz for the reason.
       - alert: ConsensusPeerBehind
         expr: zlayer_consensus_peer_lag > 10000
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: Node {{ $labels.peer }} of {{ $labels.cluster }} lacks {{ $value }} entries.
-          action: Look whether it runs, and at its disk and its network.
+          action: Check that it is running, and check its disk and network.
       - alert: ConsensusLeaderUnstable
         expr: max by (cluster) (increase(zlayer_consensus_leader_changes_total[1h])) > 5
         labels: { severity: warning }
@@ -50,7 +50,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: One write in a hundred takes the disk of node {{ $labels.node }} of {{ $labels.cluster }} over 0.1 s.
-          action: Find what else uses the disk, or take a faster one.
+          action: Find what else uses the disk, or use a faster one.
       - alert: ConsensusRequestsFail
         expr: sum by (cluster, code) (rate(zlayer_consensus_requests_failed_total[5m])) > 1
         for: 5m

@@ -1,6 +1,6 @@
 /**
- * A state machine written from scratch. It knows which coupons were redeemed, in one bit for each: 100 million of them
- * take 12.5 MB, of which a snapshot is made in some milliseconds.
+ * A state machine written from scratch. It stores one bit per coupon, set when the coupon is redeemed. 100 million
+ * coupons take 12.5 MB, and a snapshot takes a few milliseconds.
  */
 import { createHash } from 'node:crypto';
 import {
@@ -22,7 +22,7 @@ const CHUNK_BYTES = 256 * 1024;
 
 /** A request is the number of a coupon, from 0. Queries get the machine itself. */
 export class Coupons implements StateMachine<number, Redemption, Coupons> {
-  /** After a restart the library hands over the newest snapshot, and applies the log after it. */
+  /** After a restart the library restores the newest snapshot, and applies the log after it. */
   readonly isDurable = false;
   readonly count: number;
   #bits: Uint8Array;
@@ -51,7 +51,7 @@ export class Coupons implements StateMachine<number, Redemption, Coupons> {
     const codec = this.#opened();
     return entries.map(({ logId, timeMs, kind, payload, membership }) => {
       const coupon = kind === 'normal' ? codec.decodeRequest(payload) : undefined;
-      // How far it is belongs to the state, and so do the members of the cluster.
+      // The applied position and the membership are part of the state.
       const members = membership === null ? this.#applied.membership : { logId, membership };
       this.#applied = { lastApplied: logId, lastTimeMs: timeMs, membership: members };
       return coupon === undefined ? undefined : this.#redeem(coupon);
@@ -64,7 +64,7 @@ export class Coupons implements StateMachine<number, Redemption, Coupons> {
 
   async snapshot(): Promise<StateSnapshot> {
     this.#opened();
-    // A copy: the next coupons are redeemed while it is written.
+    // Copy the bits, because `apply` continues while the snapshot is written.
     const bits = this.#bits.slice();
     return {
       applied: this.#applied,
@@ -77,13 +77,13 @@ export class Coupons implements StateMachine<number, Redemption, Coupons> {
     };
   }
 
-  /** The old state stays until all of the new one is there. */
+  /** Replaces the state only after the whole snapshot has arrived. */
   async restore(meta: SnapshotMeta, format: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const parts: Uint8Array[] = [];
     for await (const chunk of chunks) parts.push(chunk);
     const bytes = Buffer.concat(parts);
     if (format !== FORMAT || bytes.length !== this.#bits.length) {
-      throw new SnapshotError(`this is no state of ${this.count} coupons: ${bytes.length} bytes of ${format}`);
+      throw new SnapshotError(`expected a snapshot of ${this.count} coupons, got ${bytes.length} bytes of ${format}`);
     }
     this.#bits = bytes;
     this.#applied = { lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership };

@@ -1,8 +1,8 @@
-/** How writes look in the file: one line for all that goes to the disk together. */
+/** The file format: one line for each batch of writes. */
 import { crc32 } from 'node:zlib';
 import type { Entry, HardState, LogId, LogIndex, StoreIdentity } from 'zlayer-consensus';
 
-/** One write; only one of the fields is there. */
+/** One write. Exactly one field is set. */
 export interface LogWrite {
   readonly identity?: StoreIdentity;
   readonly hardState?: HardState;
@@ -25,19 +25,19 @@ export function encodeLine(number: number, writes: readonly LogWrite[]): string 
 
 const CLOSED_BYTES = encodeLine(0, []).length;
 
-/** Does the file end as a store leaves it that was closed? Then nothing in it is torn. */
+/** True if the file ends with the line that `close` writes. Such a file cannot have a torn write. */
 export function wasClosed(file: Uint8Array): boolean {
   return decodeLine(file.subarray(-CLOSED_BYTES))?.writes.length === 0;
 }
 
-/** `null` when the line is torn or damaged. */
+/** Returns `null` if the line is torn or corrupt. */
 export function decodeLine(bytes: Uint8Array): LogLine | null {
   const [checksum = '', rest = '', end] = /^(.{8}) (.*)(\n)$/.exec(Buffer.from(bytes).toString())?.slice(1) ?? [];
   if (end === undefined || checksumOf(rest) !== checksum) return null;
   return { number: Number(rest.slice(0, 12)), writes: JSON.parse(rest.slice(13), fromJson) };
 }
 
-/** Where the lines of a file start and end. */
+/** Yields the start and end offset of each line. */
 export function* linesOf(file: Uint8Array): Generator<{ readonly start: number; readonly end: number }, void> {
   for (let start = 0; start < file.byteLength; ) {
     const newline = file.indexOf(0x0a, start);
@@ -51,7 +51,7 @@ function checksumOf(text: string): string {
   return crc32(text).toString(16).padStart(8, '0');
 }
 
-/** The payload of an entry and the nodes of a membership are no JSON. */
+/** Encodes payloads and the `Map` of a membership, which JSON cannot represent. */
 function toJson(_: string, value: unknown): unknown {
   if (value instanceof Uint8Array) return { base64: Buffer.from(value).toString('base64') };
   return value instanceof Map ? { pairs: [...value] } : value;

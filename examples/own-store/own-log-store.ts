@@ -1,4 +1,4 @@
-/** A log store in one file of text: short enough to read, and it keeps the whole contract. */
+/** A log store in one text file. It is short enough to read, and fulfils the whole contract. */
 import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { tryLock } from 'fs-native-extensions';
@@ -21,7 +21,7 @@ import { decodeLine, encodeLine, type LogWrite, linesOf, wasClosed } from './log
 
 const NOTHING: LogId = { term: 0, index: 0 };
 
-/** A write that waits for the disk. */
+/** A write that is not durable yet. */
 interface Waiting {
   readonly write: LogWrite;
   readonly resolve: () => void;
@@ -41,7 +41,7 @@ export class OwnLogStore implements LogStore {
   #lastPurged = NOTHING;
   #entries: Entry[] = [];
   #waiting: Waiting[] = [];
-  /** Ends when nothing waits any more; `null` when nothing does. */
+  /** Resolves when all pending writes are done; `null` if there are none. */
   #writing: Promise<void> | null = null;
   #failure: StorageError | null = null;
   #closing: Promise<void> | null = null;
@@ -77,7 +77,7 @@ export class OwnLogStore implements LogStore {
         await this.#replaceLastLine(start);
         break;
       }
-      if (line?.number !== this.#nextLine) throw this.#damage();
+      if (line?.number !== this.#nextLine) throw this.#corruptionError();
       this.#nextLine += 1;
       for (const write of line.writes) this.#change(write);
     }
@@ -99,8 +99,8 @@ export class OwnLogStore implements LogStore {
     this.#nextLine += 1;
   }
 
-  #damage(): CorruptionError {
-    const lost = `line ${this.#nextLine} is damaged or missing, and entry ${this.#last.index + 1} with it`;
+  #corruptionError(): CorruptionError {
+    const lost = `line ${this.#nextLine} is corrupt or missing, and entry ${this.#last.index + 1} with it`;
     return new CorruptionError(`${this.#path}: ${lost}; restore the file, or remove this node and add it as new`);
   }
 
@@ -172,7 +172,7 @@ export class OwnLogStore implements LogStore {
     return entries.every(({ logId }, position) => logId.index === index + 1 + position);
   }
 
-  /** What a write changes in memory. */
+  /** Applies a write to the in-memory copy of the log. */
   #change({ identity, hardState, committed, append, truncateFrom, purgeTo }: LogWrite): void {
     this.#identity = identity ?? this.#identity;
     this.#hardState = hardState ?? this.#hardState;
@@ -185,7 +185,7 @@ export class OwnLogStore implements LogStore {
     }
   }
 
-  /** All that waits goes to the disk as one line, while the next ones gather. */
+  /** Group commit: writes all pending writes as one line, while the next batch accumulates. */
   async #writeAll(file: FileHandle | null): Promise<void> {
     while (this.#waiting.length > 0) {
       const batch = this.#waiting;

@@ -1,4 +1,4 @@
-/** A directory for the suite, and what can happen to it there. */
+/** The suite's fixture: a directory, and the faults that can be injected into it. */
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -27,7 +27,7 @@ export class OwnStorePlace implements LogStorePlace {
     rmSync(this.#root, { recursive: true });
   }
 
-  /** Goes on with a copy: nothing that the old store still does reaches it. */
+  /** Continues with a copy of the directory, so that later writes of the old store cannot reach it. */
   crash(seed: number): void {
     const before = this.#directory;
     this.#crashes += 1;
@@ -59,7 +59,7 @@ export class OwnStorePlace implements LogStorePlace {
     return join(this.#directory, 'log.v1');
   }
 
-  /** What a power cut leaves of a line that was being written. */
+  /** Appends a partial line, as a power cut during a write would. */
   #tear(seed: number): void {
     const file = readFileSync(this.#file);
     const { start, end } = [...linesOf(file)].at(-1) ?? { start: 0, end: 0 };

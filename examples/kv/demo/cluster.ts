@@ -1,4 +1,4 @@
-/** The demo's nodes: real processes on loopback, started, killed and asked. */
+/** Starts, kills and queries the demo's nodes, which are real processes on loopback. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { readFile, writeFile } from 'node:fs/promises';
@@ -13,7 +13,7 @@ const PORTS_FILE = 'ports.json';
 const POLL_MS = 50;
 
 /** The nodes that form the cluster. */
-const FOUNDERS: readonly number[] = [1, 2, 3];
+const INITIAL_IDS: readonly number[] = [1, 2, 3];
 
 export interface DemoNode {
   readonly id: number;
@@ -24,39 +24,39 @@ export interface DemoNode {
 }
 
 export interface DemoClusterOptions {
-  /** Where the nodes keep their data, each in a directory of its own; `null`: in memory. */
+  /** The parent of the nodes' data directories, or `null` to keep the data in memory. */
   readonly directory: string | null;
 }
 
 export class DemoCluster {
   readonly #directory: string | null;
   readonly #nodes = new Map<number, DemoNode>();
-  /** Where each node listened when it was first started: its address belongs to the cluster. */
+  /** The port of each node. A restarted node must reuse it, because the membership records its address. */
   readonly #ports = new Map<number, number>();
 
   constructor({ directory }: DemoClusterOptions) {
     this.#directory = directory;
   }
 
-  /** The nodes whose process runs, by id. */
+  /** The running nodes, sorted by id. */
   get nodes(): readonly DemoNode[] {
     return [...this.#nodes.values()].sort((a, b) => a.id - b.id);
   }
 
-  /** Starts three nodes, which form a cluster, unless their data says that they are one. */
+  /** Starts three nodes. They form a cluster unless their data already belongs to one. */
   async form(): Promise<void> {
     const known = await this.#readPorts();
-    for (const [id, port] of known.length > 0 ? known : await freePorts(FOUNDERS)) this.#ports.set(id, port);
+    for (const [id, port] of known.length > 0 ? known : await freePorts(INITIAL_IDS)) this.#ports.set(id, port);
     await this.#writePorts();
-    await Promise.all(FOUNDERS.map((id) => this.start(id)));
+    await Promise.all(INITIAL_IDS.map((id) => this.start(id)));
     await this.leader();
   }
 
-  /** Starts a node and waits until it serves; one that ran before comes back with its address and its data. */
+  /** Starts a node and waits until it listens. A restarted node keeps its address and its data. */
   async start(id: number): Promise<DemoNode> {
     const where = ['--port', String(this.#ports.get(id) ?? 0)];
-    const peers = FOUNDERS.map((founder) => `127.0.0.1:${this.#ports.get(founder)}`);
-    if (FOUNDERS.includes(id)) where.push('--peers', peers.join());
+    const peers = INITIAL_IDS.map((peer) => `127.0.0.1:${this.#ports.get(peer)}`);
+    if (INITIAL_IDS.includes(id)) where.push('--peers', peers.join());
     if (this.#directory !== null) where.push('--data', join(this.#directory, `node-${id}`));
     const child = fork(NODE_FILE, ['--id', String(id), ...where], {
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
@@ -64,7 +64,7 @@ export class DemoCluster {
     child.once('exit', () => this.#nodes.delete(id));
     const started = once(child, 'message') as Promise<[{ readonly address: string }]>;
     const failed = once(child, 'exit').then(([code]) => {
-      throw new Error(`node ${id} ended with code ${String(code)} before it served`);
+      throw new Error(`node ${id} exited with code ${String(code)} during startup`);
     });
     const [{ address }] = await Promise.race([started, failed]);
     const node = { id, pid: child.pid ?? 0, address, client: new KvClient(address), process: child };
@@ -73,7 +73,7 @@ export class DemoCluster {
     return node;
   }
 
-  /** kill -9: no goodbye, no flush. */
+  /** Sends SIGKILL, so the node neither shuts down nor flushes. */
   async kill(id: number): Promise<void> {
     const node = this.#nodes.get(id);
     if (node === undefined) return;
@@ -105,13 +105,13 @@ export class DemoCluster {
     await writeFile(join(this.#directory, PORTS_FILE), JSON.stringify([...this.#ports]));
   }
 
-  /** What each running node says of itself; nodes that don't answer are left out. */
+  /** Returns the status of every node that responds. */
   async statuses(): Promise<readonly NodeStatus[]> {
-    const answers = await Promise.allSettled(this.nodes.map(({ client }) => client.status()));
-    return answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));
+    const results = await Promise.allSettled(this.nodes.map(({ client }) => client.status()));
+    return results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
   }
 
-  /** The node that leads; waits until there is one. */
+  /** Waits until there is a leader, and returns it. */
   async leader(timeoutMs = 10_000): Promise<DemoNode> {
     const deadlineMs = performance.now() + timeoutMs;
     while (performance.now() < deadlineMs) {
@@ -121,11 +121,11 @@ export class DemoCluster {
       if (node !== undefined) return node;
       await delay(POLL_MS);
     }
-    throw new Error(`no node led within ${timeoutMs} ms`);
+    throw new Error(`no leader was elected within ${timeoutMs} ms`);
   }
 }
 
-/** Each node must know the addresses of all before it starts. */
+/** Finds free ports in advance, because each node needs all addresses when it starts. */
 async function freePorts(ids: readonly number[]): Promise<readonly [number, number][]> {
   const servers = ids.map(() => createServer().listen(0, '127.0.0.1'));
   await Promise.all(servers.map((server) => once(server, 'listening')));
@@ -137,7 +137,7 @@ async function freePorts(ids: readonly number[]): Promise<readonly [number, numb
   return ports;
 }
 
-/** Repeats what failed only for want of a leader, on one node after the other. */
+/** Retries a call after transient errors, on each node in turn. */
 export async function retrying<T>(nodes: () => readonly DemoNode[], call: (node: DemoNode) => Promise<T>): Promise<T> {
   const deadlineMs = performance.now() + 20_000;
   for (let attempt = 0; ; attempt += 1) {

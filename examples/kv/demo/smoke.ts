@@ -1,30 +1,30 @@
-/** The demo without a person: writes, while one node after the other and then all at once are killed and come back. */
+/** The unattended demo: writes while each node in turn, and then all at once, are killed and restarted. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { DemoCluster } from './cluster.ts';
 import { differencesOn, writeKeys } from './writes.ts';
 
 const KEYS = 10_000;
-/** After so many acknowledged writes the next node is killed. */
+/** The numbers of acknowledged writes at which the next node is killed. */
 const KILL_AT = [1000, 3500, 6000];
-/** So many are acknowledged while it is away. */
-const AWAY_FOR = 1000;
-/** Then all are killed, in the middle of the rest. */
+/** The number of writes that are acknowledged while a node is down. */
+const WRITES_WHILE_DOWN = 1000;
+/** The number of acknowledged writes at which all nodes are killed. */
 const KILL_ALL_AT = 9000;
 const POLL_MS = 5;
 
-/** Runs it; the result lists what differed from what was acknowledged, nothing when all is well. */
-export async function smoke(cluster: DemoCluster, say: (line: string) => void): Promise<readonly string[]> {
+/** Returns the differences between the acknowledged writes and the nodes' states; empty on success. */
+export async function smoke(cluster: DemoCluster, print: (line: string) => void): Promise<readonly string[]> {
   const written = new Map<string, string>();
   const { id: first } = await cluster.leader();
   const others = cluster.nodes.map(({ id }) => id).filter((id) => id !== first);
 
-  say(`writing ${KEYS} keys, 16 at a time, through all nodes in turn`);
+  print(`writing ${KEYS} keys, 16 at a time, through all nodes in turn`);
   const writing = writeKeys({ count: KEYS, prefix: 'key', nodes: () => cluster.nodes, written });
-  const killing = killInTurn(cluster, [first, ...others], written, say);
+  const killing = killInTurn(cluster, [first, ...others], written, print);
   const [gapMs] = await Promise.all([writing, killing]);
-  say(`the longest pause between two acknowledged writes was ${Math.round(gapMs)} ms`);
+  print(`the longest pause between two acknowledged writes was ${Math.round(gapMs)} ms`);
 
-  say(`reading all ${written.size} keys from every node, linearizably`);
+  print(`reading all ${written.size} keys from every node, linearizably`);
   const differences = await Promise.all(cluster.nodes.map((node) => differencesOn(node, written)));
   return differences.flat();
 }
@@ -33,22 +33,22 @@ async function killInTurn(
   cluster: DemoCluster,
   ids: readonly number[],
   written: ReadonlyMap<string, string>,
-  say: (line: string) => void,
+  print: (line: string) => void,
 ): Promise<void> {
   for (const [turn, count] of KILL_AT.entries()) {
     const id = ids[turn % ids.length] ?? 1;
     await untilWritten(written, count);
     await cluster.kill(id);
-    say(`kill -9 node ${id} after ${written.size} acknowledged writes`);
-    await untilWritten(written, count + AWAY_FOR);
+    print(`kill -9 node ${id} after ${written.size} acknowledged writes`);
+    await untilWritten(written, count + WRITES_WHILE_DOWN);
     const { pid } = await cluster.start(id);
-    say(`node ${id} is back with its data, pid ${pid}, after ${written.size}`);
+    print(`node ${id} is back with its data, pid ${pid}, after ${written.size}`);
   }
   await untilWritten(written, KILL_ALL_AT);
   await Promise.all(ids.map((id) => cluster.kill(id)));
-  say(`kill -9 all three nodes at once after ${written.size}`);
+  print(`kill -9 all three nodes at once after ${written.size}`);
   await Promise.all(ids.map((id) => cluster.start(id)));
-  say('all three are back with their data');
+  print('all three are back with their data');
 }
 
 async function untilWritten(written: ReadonlyMap<string, string>, count: number): Promise<void> {

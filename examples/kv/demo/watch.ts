@@ -1,61 +1,61 @@
-/** The demo for a person: says where everything is, and follows the leadership. */
+/** The interactive demo: prints the nodes' addresses and reports leader changes. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { NodeStatus } from '../kv-client.ts';
 import type { DemoCluster } from './cluster.ts';
 
 const POLL_MS = 250;
 
-/** How long a killed node stays away. */
-const ABSENCE_MS = 3000;
+/** The delay before a killed node is restarted. */
+const RESTART_DELAY_MS = 3000;
 
 /** Prints the nodes and commands to copy. */
-export async function introduce(
+export async function printInstructions(
   cluster: DemoCluster,
   directory: string | null,
-  say: (line: string) => void,
+  print: (line: string) => void,
 ): Promise<void> {
   const leader = await cluster.leader();
   const [follower = leader, other = leader] = cluster.nodes.filter(({ id }) => id !== leader.id);
-  say('');
+  print('');
   for (const { id, client, pid } of cluster.nodes) {
-    say(`  node ${id}  ${client.url}  pid ${pid}  ${id === leader.id ? 'leader' : 'follower'}`);
+    print(`  node ${id}  ${client.url}  pid ${pid}  ${id === leader.id ? 'leader' : 'follower'}`);
   }
-  say('\nTry, in another terminal:\n');
+  print('\nTry, in another terminal:\n');
   const commands = [
     [`curl -X PUT ${follower.client.url}/kv/hello -d '"world"'`, 'write through a follower'],
     [`curl ${other.client.url}/kv/hello`, 'read it elsewhere, linearizably'],
-    [`curl ${other.client.url}`, 'what else there is'],
+    [`curl ${other.client.url}`, 'list all endpoints'],
     [`kill -9 ${leader.pid}`, 'kill the leader'],
   ] as const;
-  for (const [command, what] of commands) say(`  ${command.padEnd(60)}# ${what}`);
+  for (const [command, what] of commands) print(`  ${command.padEnd(60)}# ${what}`);
   if (directory === null) {
-    say('\nThe nodes keep everything in memory: one that was killed does not come back under its old id.');
-    say('Replace it: DELETE /members/ID and POST /members on the leader. Ctrl-C stops everything.\n');
+    print('\nThe nodes keep everything in memory: one that was killed does not come back under its old id.');
+    print('Replace it: DELETE /members/ID and POST /members on the leader. Ctrl-C stops everything.\n');
   } else {
-    say(`\nA node that was killed comes back after ${ABSENCE_MS / 1000} seconds, with its data, and catches up.`);
-    say(`The data is in ${directory}. Ctrl-C stops everything; to go on with the same data later:\n`);
-    say(`  npm run demo -- --data ${directory}\n`);
+    print(`\nA node that was killed comes back after ${RESTART_DELAY_MS / 1000} seconds, with its data, and catches up.`);
+    print(`The data is in ${directory}. Ctrl-C stops everything; to continue with the same data later:\n`);
+    print(`  npm run demo -- --data ${directory}\n`);
   }
 }
 
-/** Starts nodes again that ended, a while later, until the signal. */
-export async function revive(cluster: DemoCluster, say: (line: string) => void, signal: AbortSignal): Promise<void> {
+/** Restarts nodes that have exited, after a delay, until the signal aborts. */
+export async function restartExited(cluster: DemoCluster, print: (line: string) => void, signal: AbortSignal): Promise<void> {
   const ids = cluster.nodes.map(({ id }) => id);
   while (!signal.aborted) {
     const missing = ids.find((id) => cluster.nodes.every((node) => node.id !== id));
-    await delay(missing === undefined ? POLL_MS : ABSENCE_MS, undefined, { signal }).catch(() => undefined);
+    await delay(missing === undefined ? POLL_MS : RESTART_DELAY_MS, undefined, { signal }).catch(() => undefined);
     if (missing === undefined || signal.aborted) continue;
     const { pid } = await cluster.start(missing);
-    say(`${clockTime()}  node ${missing} is back with its data, pid ${pid}`);
+    print(`${clockTime()}  node ${missing} is back with its data, pid ${pid}`);
   }
 }
 
-/** Says who leads whenever that changes, until the signal. */
-export async function watch(cluster: DemoCluster, say: (line: string) => void, signal: AbortSignal): Promise<void> {
+/** Prints the leader whenever it changes, until the signal aborts. */
+export async function watch(cluster: DemoCluster, print: (line: string) => void, signal: AbortSignal): Promise<void> {
   let shown = '';
   while (!signal.aborted) {
     const line = describe(await cluster.statuses());
-    if (line !== shown && !signal.aborted) say(`${clockTime()}  ${line}`);
+    if (line !== shown && !signal.aborted) print(`${clockTime()}  ${line}`);
     shown = line;
     await delay(POLL_MS, undefined, { signal }).catch(() => undefined);
   }

@@ -1,4 +1,4 @@
-/** Writes that are repeated until they are acknowledged, and what became of them. */
+/** Writes keys with retries, and verifies them afterwards. */
 import { type DemoNode, retrying } from './cluster.ts';
 
 const WRITERS = 16;
@@ -7,11 +7,11 @@ export interface Writes {
   readonly count: number;
   readonly prefix: string;
   readonly nodes: () => readonly DemoNode[];
-  /** Takes every key when it is acknowledged. */
+  /** Receives each key and value once the write is acknowledged. */
   readonly written: Map<string, string>;
 }
 
-/** Every key is written until it is acknowledged. Returns the longest time without an acknowledgement. */
+/** Retries each write until it is acknowledged. Returns the longest gap between acknowledgements, in ms. */
 export async function writeKeys({ count, prefix, nodes, written }: Writes): Promise<number> {
   let next = 0;
   let lastMs = performance.now();
@@ -32,7 +32,7 @@ export async function writeKeys({ count, prefix, nodes, written }: Writes): Prom
   return gapMs;
 }
 
-/** What a node has that was not acknowledged, and lacks that was. Read linearizably. */
+/** Compares a node's state, read linearizably, with the acknowledged writes. */
 export async function differencesOn(node: DemoNode, written: ReadonlyMap<string, string>): Promise<string[]> {
   const entries = await retrying(
     () => [node],

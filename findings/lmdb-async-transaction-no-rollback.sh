@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# Guessed:  in the npm package lmdb, a callback of `transaction` that throws leaves nothing of what it wrote, as with
-#           `transactionSync` of the same package.
+# Guessed:  in the npm package lmdb, `transaction` rolls back when its callback throws, as `transactionSync` does.
 # Real:     `transaction` rejects with the error, and what was written before the throw is committed. Only
 #           `transactionSync` and `childTransaction` undo it.
 # Versions: lmdb 3.5.6, Node.js 24.21.0.

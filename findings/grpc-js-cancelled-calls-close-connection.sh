@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Guessed:  a call that its client gives up, as at a deadline, ends alone: other calls on the connection go on.
-# Real:     about a thousand of them within a second end the whole connection, and with it all streams on it. The server
-#           can't be told otherwise: @grpc/grpc-js hands none of the limits of Node.js on.
+# Guessed:  cancelling a call, as at a deadline, does not affect other calls on the connection.
+# Real:     about a thousand cancellations within a second close the whole connection, with all its streams. This cannot
+#           be configured: @grpc/grpc-js does not expose Node.js's limits.
 # Versions: node 24.21.0, @grpc/grpc-js 1.14.7.
-# Matters:  one slow moment of a server, with many calls under way, ends the watches and keep-alives of its clients too.
+# Matters:  a brief slowdown of a server with many calls in flight also ends the watches and keep-alives of its clients.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Guessed:  the npm package etcd3 reaches a server again as soon as it is back.
-# Real:     after one call that failed since the server could not be reached, every call is refused without being sent,
-#           for five seconds, though the server answers others (`BrokenCircuitError`).
+# Real:     after one call fails because the server is unreachable, the client rejects every call for five seconds
+#           without sending it (`BrokenCircuitError`), although the server is up.
 # Versions: etcd3 1.1.2, etcd 3.4.16 (conda-forge, by the micromamba that is on the PATH), Node.js 24.21.0.
-# Matters:  a restart of half a second is an outage of five for whoever asked once in between. A server that such clients
-#           use should hold a request over an election, and not answer that it is unavailable.
+# Matters:  a restart of half a second becomes an outage of five seconds for a client that called meanwhile. A server
+#           for such clients should hold requests during an election instead of reporting that it is unavailable.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'kill "${etcd:-}" 2>/dev/null; wait; rm -rf "$folder"' EXIT

@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
-# Guessed:  `open({ path })` of the npm package lmdb makes the same thing of every path: a folder with its files in it.
+# Guessed:  `open({ path })` of the npm package lmdb always creates a directory.
 # Real:     a path whose last part has a dot becomes a file, with a second one, `-lock`, beside it; others become a folder.
 # Versions: lmdb 3.5.6, Node.js 24.21.0.
-# Matters:  node folders are named after hosts and versions (`data/db-1.example.org`): a backup that copies the folder, a
-#           volume mounted on it, or a second file kept in it works for one name and not for the next. `noSubdir: false`
-#           says what is meant.
+# Matters:  data directories are named after hosts and versions (`data/db-1.example.org`), so a backup or a volume mount
+#           works for one name and fails for the next. `noSubdir: false` forces a directory.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT

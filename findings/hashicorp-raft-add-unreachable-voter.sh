@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Guessed:  `AddVoter` of hashicorp/raft succeeds once the new configuration holds: its majority has stored the change
 #           (Raft thesis, section 4.1: a server uses the newest configuration in its log).
-# Real:     the change is committed by the majority of the old configuration. Adding an address where nobody listens to a
-#           cluster of one succeeds at once; the next write fails, the leader steps down, and the cluster has no quorum.
+# Real:     the change is committed by the majority of the old configuration. Adding an unreachable address to a cluster
+#           of one succeeds at once; the next write fails, the leader steps down, and the cluster has no quorum.
 # Versions: github.com/hashicorp/raft v1.7.3, with the go command that is on the PATH.
-# Matters:  success says nothing about the new voter. An operator's tool must ask the node itself before it adds it.
+# Matters:  success says nothing about the new voter. An operator's tool must contact the node before it adds it.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'chmod -R u+w "$folder"; rm -rf "$folder"' EXIT

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Guessed:  `lock(name).do(work)` of the npm package etcd3 rejects, or tells `work`, when the lease behind the lock ended
-#           while `work` ran.
-# Real:     nobody is told. Another client gets the lock meanwhile, and `do` resolves with what `work` returned.
+# Guessed:  `lock(name).do(work)` of the npm package etcd3 rejects, or notifies `work`, if the lease expires while
+#           `work` runs.
+# Real:     it reports nothing. Another client acquires the lock meanwhile, and `do` resolves with the result of `work`.
 # Versions: etcd3 1.1.2, etcd 3.4.16 (conda-forge, by the micromamba that is on the PATH), Node.js 24.21.0.
-# Matters:  a process that stood still for longer than the TTL goes on as holder, beside the next one. What it writes needs
-#           a fencing token that the place it writes to checks.
+# Matters:  a process that pauses for longer than the TTL continues as a second holder. Its writes need a fencing token
+#           that their destination checks.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'kill "${etcd:-}" 2>/dev/null; wait; rm -rf "$folder"' EXIT
