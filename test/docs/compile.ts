@@ -1,10 +1,10 @@
-/** The compiler, for examples that are in no file of their own. */
+/** Type-checks examples that exist only in documents. */
 import { fileURLToPath } from 'node:url';
 import ts from 'typescript';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 
-/** Compiles files by path as a user's project would, with the options of this one. One line for each error. */
+/** Compiles the given sources, keyed by path, with this project's options. Returns one line per error. */
 export function problemsOf(files: ReadonlyMap<string, string>, own: ts.CompilerOptions = {}): readonly string[] {
   const { config } = ts.readConfigFile(`${root}tsconfig.json`, ts.sys.readFile);
   const parsed = ts.parseJsonConfigFileContent({ ...config, include: [], files: [] }, ts.sys, root);

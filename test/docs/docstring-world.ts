@@ -1,4 +1,4 @@
-/** What the examples in docstrings take for granted: the reader has it, or it is none of the library's. */
+/** Declarations that the examples in docstrings assume, such as a running `node`. */
 export const WORLD = `
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';

@@ -11,14 +11,14 @@ import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 const root = fileURLToPath(new URL('../../', import.meta.url));
 
 describe('the API reference', () => {
-  test('has every entry point, under the name that is imported', () => {
+  test('has every entry point under its import name', () => {
     assert.deepEqual(reference.entryPoints.toSorted(), ENTRY_POINTS.map(({ path }) => path).toSorted());
     for (const { name, path } of ENTRY_POINTS) {
       assert.ok(readRepositoryFile(path).includes(` * @module ${name}\n`), path);
     }
   });
 
-  test('has only examples that compile, with the public entry points', () => {
+  test('has only examples that compile against the public entry points', () => {
     const examples = new Map(
       globSync('packages/{consensus,lmdb,testing}/src/**/*.ts', { cwd: root }).flatMap(examplesIn),
     );
@@ -27,7 +27,7 @@ describe('the API reference', () => {
   });
 });
 
-/** Each as a module of its own, in which every public name that it uses is imported. */
+/** Returns each example as a module that imports the public names that it uses. */
 function examplesIn(path: string): readonly (readonly [string, string])[] {
   const docstrings = readRepositoryFile(path).match(/^ *\/\*\*$[\s\S]*?\*\/$/gm) ?? [];
   const texts = docstrings.map((docstring) => docstring.replaceAll(/^ *(\/\*\*|\*\/|\* ?)/gm, ''));

@@ -1,4 +1,4 @@
-/** What applications can import: the names, and the source file of each, as the manifests of the packages say. */
+/** The modules that applications can import, with their source files, read from the package manifests. */
 import consensus from '../../packages/consensus/package.json' with { type: 'json' };
 import lmdb from '../../packages/lmdb/package.json' with { type: 'json' };
 import testing from '../../packages/testing/package.json' with { type: 'json' };
@@ -10,7 +10,7 @@ export interface EntryPoint {
   readonly path: string;
 }
 
-/** Those of the library, its disk and its tests, but not what these share with each other. */
+/** The entry points of the library, the LMDB package and the testing package, except `internal`. */
 export const ENTRY_POINTS: readonly EntryPoint[] = [
   ...entryPointsOf('consensus', consensus),
   ...entryPointsOf('lmdb', lmdb),

@@ -6,7 +6,7 @@ import { findCodeBlocks, readDocuments, readRepositoryFile } from './markdown.ts
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 
-/** Every block of TypeScript in the documents, as a file that does not exist on the disk. */
+/** Every TypeScript block in the documents, keyed by a virtual file path. */
 const examples = new Map(
   readDocuments().flatMap(({ path, text }) =>
     findCodeBlocks(text)
@@ -29,11 +29,11 @@ describe('the examples in the documents', () => {
     assert.deepEqual(Object.keys(options), ['module', 'types']);
     const programs = new Map([...examples].filter(([name]) => name.includes('README')));
     assert.deepEqual(problemsOf(programs, { types: options.types }), []);
-    // The type checker takes no names of packages from what happens to be installed.
+    // The compiler does not pick up installed `@types` packages by itself.
     assert.match(problemsOf(programs, { types: [] }).join('\n'), /@types\/node/);
   });
 
-  test('are found to be wrong when they are', () => {
+  test('are reported if they do not compile', () => {
     const wrong = new Map([
       [`${root}wrong.ts`, "import { noSuchExport } from 'zlayer-consensus/raft';\nnoSuchExport();\n"],
     ]);

@@ -8,7 +8,7 @@ import { findSections, readRepositoryFile } from './markdown.ts';
 
 const sections = findSections(readRepositoryFile('docs/reference/limits.md'), 2);
 
-/** By the names that settings have here: a new one that limits something is found without being told. */
+/** Matches the names of settings that are limits, so that a new limit fails this test until it is documented. */
 const LIMIT = /^(max|min)[A-Z]|TimeoutMs$|CacheBytes$/;
 
 describe('docs/reference/limits.md', () => {
@@ -29,7 +29,7 @@ describe('docs/reference/limits.md', () => {
     });
   }
 
-  test('gives the fixed ones as they are in the code', () => {
+  test('gives the values of the fixed limits as they are in the code', () => {
     const root = fileURLToPath(new URL('../../', import.meta.url));
     const code = globSync('packages/{consensus,lmdb}/src/**/*.ts', { cwd: root }).map(readRepositoryFile).join('\n');
     const rows = rowsOf('Fixed');
@@ -44,7 +44,7 @@ describe('docs/reference/limits.md', () => {
     }
   });
 
-  test('names the unit that a name ends with, and says what happens', () => {
+  test('gives the unit and the effect of each limit', () => {
     for (const [name = '', , unit = '', effect = ''] of sections.flatMap(({ heading }) => rowsOf(heading))) {
       const suffix = /(Ms|Bytes)$/.exec(name)?.[1]?.toLowerCase();
       assert.ok(suffix === undefined ? unit !== 'ms' : unit === suffix, name);
@@ -59,7 +59,7 @@ function rowsOf(heading: string): readonly (readonly string[])[] {
   return [...text.matchAll(/^\| `(\w+)` \| (\d+) \| ([^|]*?) ?\| (.+) \|$/gm)].map((row) => row.slice(1));
 }
 
-/** Of a product such as `64 * 1024`, or a power such as `2 ** 48`. */
+/** Evaluates a product such as `64 * 1024`, or a power such as `2 ** 48`. */
 function productOf(product: string): number {
   const [base = '', exponent] = product.replaceAll('_', '').split(' ** ');
   const factors = base.split(' * ').map(Number);

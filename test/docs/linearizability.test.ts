@@ -14,7 +14,7 @@ const blocks = findCodeBlocks(page);
 const run = promisify(execFile);
 
 describe('docs/guide/linearizability.md', () => {
-  test('has programs that print what it says', async () => {
+  test('shows the actual output of its programs', async () => {
     const programs = blocks.filter(({ language }) => language === 'ts');
     assert.equal(programs.length, 2);
     for (const program of programs) {
@@ -23,7 +23,7 @@ describe('docs/guide/linearizability.md', () => {
       const { stdout, stderr } = await run(
         process.execPath,
         ['--conditions=zlayer-source', '--input-type=module-typescript', '--eval', program.code],
-        // Inside of the repository, so that it finds the package under its own name.
+        // Run inside the repository, where the package name resolves.
         { cwd: ROOT, timeout: DEADLINE_MS },
       );
       assert.deepEqual({ stdout, stderr }, { stdout: output.code, stderr: '' });

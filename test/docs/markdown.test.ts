@@ -11,7 +11,7 @@ const PATH_PATTERN = /`((?:src|test|docs|examples|scripts|bench)\/[\w./-]*)`/g;
 
 describe('the documents', () => {
   for (const { path, text } of readDocuments()) {
-    test(`${path} has links that lead somewhere`, () => {
+    test(`${path} has no broken links`, () => {
       const broken = findLinks(text).filter((link) => !leadsSomewhere(path, link));
       assert.deepEqual(broken, []);
     });
@@ -22,14 +22,14 @@ describe('the documents', () => {
       assert.deepEqual(missing, []);
     });
 
-    // The row of a table can't be broken.
+    // Table rows cannot be wrapped.
     test(`${path} has lines of at most ${LINE_WIDTH} characters and no trailing blanks`, () => {
       const lines = text.split('\n');
       const bad = lines.filter((line) => (line.length > LINE_WIDTH && !line.startsWith('|')) || /\s$/.test(line));
       assert.deepEqual(bad, []);
     });
 
-    test(`${path} has code blocks of a language`, () => {
+    test(`${path} names the language of every code block`, () => {
       const blocks = findCodeBlocks(text);
       assert.deepEqual(
         blocks.filter(({ language }) => language === ''),
@@ -49,7 +49,7 @@ describe('the documents', () => {
   });
 });
 
-describe('the reader of documents', () => {
+describe('the Markdown reader', () => {
   const text =
     '# Title\n\nA [link](a.md#b) and `[code](no.md)`.\n\n## One `two`\n\n```ts\n# no [heading](no.md)\n```\n';
 
@@ -57,7 +57,7 @@ describe('the reader of documents', () => {
     assert.deepEqual(findLinks(text), ['a.md#b']);
   });
 
-  test('finds headings, their anchors and what stands under them', () => {
+  test('finds headings, their anchors and their text', () => {
     assert.deepEqual([...findAnchors(text)], ['title', 'one-two']);
     assert.deepEqual(findSections('# A\n## B\nb\n### C\nc\n## D\n', 2), [
       { heading: 'B', text: 'b\n' },
@@ -69,7 +69,7 @@ describe('the reader of documents', () => {
     assert.deepEqual(findCodeBlocks(text), [{ language: 'ts', code: '# no [heading](no.md)\n', line: 7 }]);
   });
 
-  test('refuses a code block without an end', () => {
+  test('rejects an unclosed code block', () => {
     assert.throws(() => findCodeBlocks('```ts\n'), /line 1 has no end/);
   });
 });

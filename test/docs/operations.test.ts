@@ -8,7 +8,7 @@ import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 
-/** Tells itself to stop while it has a request, which it answers with a write when it lets nobody in any more. */
+/** Sends itself SIGTERM during a request, and completes the request with a write after the server has closed. */
 const SERVICE = `
 import { createServer } from 'node:http';
 import { setImmediate } from 'node:timers/promises';
@@ -28,7 +28,7 @@ server.listen(0, '127.0.0.1', () => console.log(server.address().port));
 `;
 
 describe('docs/operations/running.md', () => {
-  test('has a way to stop that answers what clients wait for', async () => {
+  test('shows a graceful shutdown that completes requests in flight', async () => {
     const blocks = findCodeBlocks(readRepositoryFile('docs/operations/running.md'));
     const drain = blocks.find(({ code }) => code.includes('drainOnSignals'))?.code ?? '';
     const [address] = await freeAddresses(1);

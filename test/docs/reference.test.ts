@@ -18,7 +18,7 @@ describe('docs/reference/errors.md', () => {
   });
 
   for (const { heading, text } of sections) {
-    test(`says of ${heading} what it means, whether it was applied and what to do`, () => {
+    test(`gives the meaning, outcome and remedy of ${heading}`, () => {
       const retry = /^- Retry: `(\w+)`(?:, [^.]+)?\. Class/m.exec(text)?.[1];
       assert.equal(retry, new Map<string, string>(Object.entries(ERROR_CODES)).get(heading));
       assert.deepEqual(
@@ -81,7 +81,7 @@ describe('docs/reference/configuration.md', () => {
       /## Options of startNode(.+?)\n## /s.exec(readRepositoryFile('docs/reference/configuration.md')) ?? [];
     const listed = [...table.matchAll(/^\| `(\w+)` \|/gm)].map(([, name]) => name);
     const wrong = { noSuchOption: 1, stateMachine: {} } as unknown as Parameters<typeof startNode>[0];
-    // An option that does not exist is refused with a list of those that do.
+    // The error for an unknown option lists the known ones.
     await assert.rejects(startNode(wrong), ({ message }: Error) => {
       assert.deepEqual([...listed, 'stateMachine'], message.split('there are ')[1]?.split(', '));
       return true;
@@ -127,7 +127,7 @@ describe('docs/guide/custom-adapters.md', () => {
   });
 });
 
-/** What stands in backticks. */
+/** Returns the words in backticks. */
 function wordsIn(cell: string): readonly string[] {
   return [...cell.matchAll(/`(\w+)`/g)].flatMap(([, word]) => word ?? []);
 }
@@ -141,7 +141,7 @@ describe('docs/internals/glossary.md', () => {
     assert.equal(new Set(terms).size, terms.length);
   });
 
-  test('defines the words that the code is written in', () => {
+  test('defines the terms that the code uses', () => {
     const needed = [
       'term',
       'index',

@@ -15,7 +15,7 @@ const blocks = findCodeBlocks(readRepositoryFile('docs/guide/state-machines.md')
 const codeIn = (wanted: string) => blocks.flatMap(({ language, code }) => (language === wanted ? code : []));
 
 describe('docs/guide/state-machines.md', () => {
-  test('says what its first program prints', async () => {
+  test('shows the actual output of its first program', async () => {
     const [address = ''] = await freeAddresses(1);
     const program = codeIn('ts')[0]?.replaceAll('127.0.0.1:9000', address) ?? '';
     const options = ['--conditions=zlayer-source', '--input-type=module-typescript', '--eval', program];
@@ -23,7 +23,7 @@ describe('docs/guide/state-machines.md', () => {
     assert.deepEqual([printed], codeIn('text'));
   });
 
-  test('has an apply that answers a repeated request as the first time, for a day', async (t) => {
+  test('shows an apply that returns the original result to a retried request for a day', async (t) => {
     const { initialState, apply } = await moduleWith(t, 'REMEMBERED_MS');
     const cluster = await startTestCluster<{ responses: Map<string, object> }, object, number>({
       initialState,
@@ -43,7 +43,7 @@ describe('docs/guide/state-machines.md', () => {
     assert.deepEqual([...responses.keys()], ['c']);
   });
 
-  test('has a new apply that leaves old requests as they were, where another constant would not', async (t) => {
+  test('shows an upgraded apply that handles old requests as before, unlike a changed constant', async (t) => {
     const release2 = await moduleWith(t, 'Since release 2');
     const holdFor = (holdMs: number) => (rooms: Map<string, object>, request: object, context: { timeMs: number }) =>
       release2.apply(rooms, { ...request, forMs: holdMs }, context);
@@ -72,7 +72,7 @@ describe('docs/guide/state-machines.md', () => {
     }
   });
 
-  test('has a check that finds a release that differs', async (t) => {
+  test('shows a check that detects an incompatible release', async (t) => {
     const { assertSameResults } = await moduleWith(t, 'assertSameResults');
     const { apply } = await moduleWith(t, 'Since release 2');
     const holdFor = (forMs: number) => ({
@@ -89,7 +89,7 @@ describe('docs/guide/state-machines.md', () => {
   });
 });
 
-/** The block of code with this text, as a module. */
+/** Imports the code block that contains the given text. */
 async function moduleWith(t: TestContext, text: string) {
   const directory = await mkdtemp(join(tmpdir(), 'zlayer-docs-'));
   t.after(() => rm(directory, { recursive: true }));

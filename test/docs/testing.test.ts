@@ -13,12 +13,12 @@ const page = readRepositoryFile('docs/guide/testing.md');
 const run = promisify(execFile);
 
 describe('docs/guide/testing.md', () => {
-  test('has a test of a cluster that passes', async () => {
+  test('shows a cluster test that passes', async () => {
     const code = findCodeBlocks(page).find((block) => block.code.includes('startTestCluster'))?.code ?? '';
     const { stdout } = await run(
       process.execPath,
       ['--conditions=zlayer-source', '--input-type=module-typescript', '--eval', code],
-      // Inside of the repository, so that it finds the package under its own name.
+      // Run inside the repository, where the package name resolves.
       { cwd: ROOT, timeout: DEADLINE_MS, env: { ...process.env, NODE_TEST_CONTEXT: undefined } },
     );
     assert.match(stdout, /^[^\w]*pass 1$/m);

@@ -15,10 +15,10 @@ const start = (): Promise<TestCluster<Claims, ClaimRequest, Claim | undefined>> 
   startTestCluster({ initialState: (): Claims => new Map(), apply: applyClaim });
 
 describe('a job that is claimed before it runs', () => {
-  test('runs on one of the nodes that want to run it at once', async () => {
+  test('runs on exactly one of the nodes that claim it concurrently', async () => {
     const cluster = await start();
     const runs: number[] = [];
-    // Two attempts of each node: a node does not count as its own.
+    // Each node makes two attempts, which must exclude each other too.
     const attempts = [...cluster.ids, ...cluster.ids].map((id) =>
       runOnce(cluster.node(id), 'report', async () => {
         runs.push(id);
@@ -30,7 +30,7 @@ describe('a job that is claimed before it runs', () => {
     assert.equal((await cluster.agreedState()).get('report')?.isDone, true);
   });
 
-  test('does not run again when its node dies in the middle, unless a person says so', async () => {
+  test('does not run again after its node crashes, until it is released', async () => {
     const cluster = await start();
     const first = await cluster.leader();
     const { promise: hasBegun, resolve: begin } = Promise.withResolvers<void>();
@@ -43,7 +43,7 @@ describe('a job that is claimed before it runs', () => {
     const second = await cluster.leader();
     const refuse = () => assert.fail('it ran twice');
     assert.equal(await cluster.run(runOnce(second, 'report', refuse)), false);
-    // Nor on the node that began it: it does not know how far it came.
+    // Not on the restarted node either, which does not know how far it got.
     assert.equal(await cluster.run(runOnce(await cluster.restart(first.nodeId), 'report', refuse)), false);
 
     const claim = (await cluster.agreedState()).get('report');
@@ -51,14 +51,14 @@ describe('a job that is claimed before it runs', () => {
     assert.equal(claim.nodeId, first.nodeId);
     await cluster.run(release(second, 'report', claim));
     assert.equal(await cluster.run(runOnce(second, 'report', async () => undefined)), true);
-    // What is done can't be released, whoever asks late.
+    // A finished job cannot be released.
     const done = (await cluster.agreedState()).get('report');
     assert.ok(done !== undefined);
     await cluster.run(release(second, 'report', done));
     assert.equal(await cluster.run(runOnce(second, 'report', refuse)), false);
   });
 
-  test('runs once when the answer to a claim is lost', async () => {
+  test('runs once when the response to a claim is lost', async () => {
     const cluster = await start();
     const old = await cluster.leader();
     let runs = 0;
@@ -75,7 +75,7 @@ describe('a job that is claimed before it runs', () => {
     assert.equal(runs, 1);
   });
 
-  test('is forgotten after a month', async () => {
+  test('expires after a month', async () => {
     const claims: Claims = new Map();
     const claim = (job: string, timeMs: number) =>
       applyClaim(claims, { type: 'claim', job, attempt: job, nodeId: 1 }, { timeMs });

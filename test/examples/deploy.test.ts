@@ -1,4 +1,4 @@
-/** The program of the deployments, as systemd starts and stops it. */
+/** Starts and stops the deployment example as systemd does. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -11,10 +11,10 @@ import { freeAddresses } from '../../tools/shared/free-addresses.ts';
 
 const PROGRAM = new URL('../../examples/deploy/orders.ts', import.meta.url).pathname;
 
-test('the program takes its identity from its environment, says when it is ready, and ends when it is told to', async (t) => {
+test('the program reads its identity from the environment, reports readiness, and exits on SIGTERM', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'zlayer-deploy-'));
   await writeFile(join(directory, 'token'), 'secret\n');
-  // In the place of the real one, which needs a service manager.
+  // Replaces systemd-notify, which needs a service manager.
   await writeFile(join(directory, 'systemd-notify'), '#!/bin/sh\necho "$@"\n');
   await chmod(join(directory, 'systemd-notify'), 0o755);
   const [address = '', operations = ''] = await freeAddresses(2);

@@ -4,7 +4,7 @@ import { Readable } from 'node:stream';
 import { test } from 'node:test';
 import { type ExampleNode, startExample } from '../support/example-nodes.ts';
 
-/** What a browser gets from a node, each time that it gets something. */
+/** Yields the flags of each event that a browser receives from a node. */
 async function* flagsSeen({ url }: ExampleNode): AsyncGenerator<unknown, void> {
   const { body } = await fetch(`${url}/events`);
   assert.ok(body !== null);

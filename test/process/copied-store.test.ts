@@ -1,4 +1,4 @@
-/** A directory is copied beside the original, and both are started: over sockets, with stores on the disk. */
+/** Starts nodes on a data directory and on a copy of it, with real sockets and disks. */
 import assert from 'node:assert/strict';
 import { cp, mkdtemp, rm } from 'node:fs/promises';
 import { createServer } from 'node:http';
@@ -14,7 +14,7 @@ import { listen } from '../../packages/consensus/test/network/http/http-world.ts
 
 type CounterNode = ConsensusNode<'add', number>;
 
-/** Without `port`, wherever there is room. */
+/** Listens on a free port unless `port` is given. */
 async function start(t: TestContext, id: number, directory: string, port = 0): Promise<CounterNode> {
   const storage = await openDurableStorage({ directory });
   const counter = new MemStateMachine<{ count: number }, 'add', number>({
@@ -39,7 +39,7 @@ async function start(t: TestContext, id: number, directory: string, port = 0): P
   return node;
 }
 
-/** Resolves with what the node says of the other one. */
+/** Resolves with the node's health message about the other process. */
 async function knowsOfCopy(node: CounterNode): Promise<string> {
   const events = node.events();
   for (;;) {
@@ -51,7 +51,7 @@ async function knowsOfCopy(node: CounterNode): Promise<string> {
   }
 }
 
-test('both processes that run with copies of one store find out, and the copy neither leads nor campaigns', async (t) => {
+test('two processes with copies of one store detect each other, and the copy neither leads nor campaigns', async (t) => {
   const place = await mkdtemp(join(tmpdir(), 'zlayer-copied-'));
   t.after(() => rm(place, { recursive: true, force: true }));
   const directory = (name: string): string => join(place, name);

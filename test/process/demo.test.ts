@@ -53,7 +53,7 @@ async function interrupt(demo: ChildProcess): Promise<void> {
   assert.equal(code, 0);
 }
 
-test('the smoke demo loses no acknowledged write when nodes are killed in turn, then all at once, and come back', {
+test('the smoke demo loses no acknowledged write when nodes are killed and restarted, in turn and all at once', {
   timeout: 120_000,
 }, async () => {
   const { code, lines } = await runToTheEnd(['--smoke']);
@@ -76,7 +76,7 @@ test('the smoke demo in memory loses no acknowledged write when the leader is ki
   assert.match(lines.at(-1) ?? '', /^ok: every acknowledged write is on every node/);
 });
 
-test('the demo names its nodes and three commands; an interrupt ends its processes, and its data starts them again', {
+test('the demo prints its nodes and commands, stops its processes on SIGINT, and restarts from its data', {
   timeout: 60_000,
 }, async () => {
   const data = await mkdtemp(join(tmpdir(), 'zlayer-demo-test-'));
@@ -104,7 +104,7 @@ test('the demo names its nodes and three commands; an interrupt ends its process
   await rm(data, { recursive: true });
 });
 
-test('a node of the demo that is killed comes back with its data', { timeout: 60_000 }, async () => {
+test('the demo restarts a killed node with its data', { timeout: 60_000 }, async () => {
   const demo = startDemo([]);
   const lines = await readLines(demo, (line) => line.includes('leads in term'));
   const [directory = ''] = /(?<=data in )\S+/.exec(lines[0] ?? '') ?? [];

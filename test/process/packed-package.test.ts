@@ -1,4 +1,4 @@
-/** What npm packs, installed as README says into a strict project that has nothing else. */
+/** Installs the packed tarballs into an empty, strict project, following the README. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -43,7 +43,7 @@ describe('the packed package', { timeout: DEADLINE_MS }, () => {
   });
   after(() => rmSync(folder, { recursive: true, force: true }));
 
-  test("compiles, with README's program, as strictly as a compiler can", () => {
+  test("compiles with the README's program under the strictest options", () => {
     const strict = ['--strict', '--exactOptionalPropertyTypes', '--noUncheckedIndexedAccess', '--erasableSyntaxOnly'];
     const asReadmeSays = ['--module', 'nodenext', '--types', 'node', '--target', 'esnext'];
     const entryPoints = Object.keys(library.exports).filter((path) => path !== './package.json');
@@ -52,7 +52,7 @@ describe('the packed package', { timeout: DEADLINE_MS }, () => {
     run(process.execPath, [TSC, '--noEmit', ...asReadmeSays, ...strict, PROGRAM, 'entry-points.ts']);
   });
 
-  test('runs it: three nodes go on counting when all are killed and started again', async () => {
+  test("runs the README's program, which keeps counting after all three nodes are killed and restarted", async () => {
     for (const visits of [IDS, IDS.map((id) => id + IDS.length)]) {
       const nodes = await Promise.all(IDS.map((id) => firstLineThenWait(folder, [PROGRAM, `${id}`])));
       for (const { kill } of nodes) {
@@ -65,7 +65,7 @@ describe('the packed package', { timeout: DEADLINE_MS }, () => {
     }
   });
 
-  test('has documents whose links lead somewhere', () => {
+  test('has no broken links in its documents', () => {
     const installed = join(folder, 'node_modules', LIBRARY);
     const broken = globSync(['*.md', 'docs/**/*.md'], { cwd: installed }).flatMap((path) => {
       const links = findLinks(readFileSync(join(installed, path), 'utf8')).filter((link) => !/^(#|https?:)/.test(link));
@@ -80,7 +80,7 @@ describe('the packed package', { timeout: DEADLINE_MS }, () => {
     assert.match(run(process.execPath, [join('node_modules/.bin', LIBRARY), '--help']), /inspect/);
   });
 
-  test('takes zlayer-sqlite beside it, whose Express application keeps its rows when it is killed', async () => {
+  test('works with zlayer-sqlite, whose Express example keeps its rows after kill -9', async () => {
     const sqliteReadme = readRepositoryFile('packages/sqlite/README.md');
     run('npm', ['pack', '--silent', '--pack-destination', folder, '-w', 'zlayer-sqlite'], ROOT);
     const [, tarballs = ''] = /npm install (PATH.*)/.exec(sqliteReadme) ?? [];

@@ -65,7 +65,7 @@ test('no write is lost or applied twice during a rolling upgrade', async (t) => 
   for (const id of IDS) {
     counts = await stateOf(tell(id, 'read'));
   }
-  // The last one was asked when nobody wrote any more.
+  // The last state was read after all writers had stopped.
   assert.deepEqual(
     written.filter((key) => counts.get(key) !== 1),
     [],

@@ -1,4 +1,4 @@
-/** The leader's node has stopped, but its process lives on and its server answers: over sockets. */
+/** The leader's node has stopped, but its process and its HTTP server are still running. */
 import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import { type TestContext, test } from 'node:test';
@@ -33,7 +33,7 @@ async function lossOfPeer(node: ConsensusNode<'add', number>): Promise<void> {
   }
 }
 
-test('calls through the others wait for the next leader', async (t) => {
+test('calls through the other nodes wait for the next leader', async (t) => {
   const [first, second, third] = [await start(t, 1), await start(t, 2), await start(t, 3)];
   await first.bootstrap();
   for (const node of [second, third]) {

@@ -1,4 +1,4 @@
-/** Runs the program of an example as its three nodes, as a reader would in three terminals. */
+/** Runs an example as three processes, as a reader would in three terminals. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -14,15 +14,15 @@ const IDS = [1, 2, 3];
 
 export interface ExampleNode {
   readonly id: number;
-  /** Where the program serves, if it does. */
+  /** The URL of the example's own HTTP server, if it has one. */
   readonly url: string;
-  /** What it prints, line by line. */
+  /** The lines of its standard output. */
   readonly lines: AsyncIterator<string>;
-  /** As `kill -9`. */
+  /** Sends SIGKILL. */
   kill(): Promise<void>;
 }
 
-/** `file` from the root of the repository. All that is left of the nodes goes with the test. */
+/** `file` is relative to the repository root. The processes and their data are removed after the test. */
 export async function startExample(t: TestContext, file: string): Promise<readonly ExampleNode[]> {
   const directory = await mkdtemp(join(tmpdir(), 'zlayer-example-'));
   const addresses = await freeAddresses(2 * IDS.length);

@@ -1,9 +1,9 @@
-/** Running npm in a project of its own, from tests that npm may have started itself. */
+/** The environment for running npm in another project, from tests that npm itself may have started. */
 
-/** Where packages come from, and how they are reached, is the same everywhere. */
+/** The npm settings that are kept, because they determine how the registry is reached. */
 const KEPT = /^npm_config_(registry|userconfig|globalconfig|cafile|cache|.*proxy)$/i;
 
-/** Without what npm tells the scripts of this repository, such as its prefix and its `.npmrc`. */
+/** Omits the variables that npm sets for this repository's scripts, such as its prefix and its `.npmrc`. */
 export const NPM_ELSEWHERE: NodeJS.ProcessEnv = Object.fromEntries(
   Object.entries(process.env).filter(([name]) => !/^npm_/i.test(name) || KEPT.test(name)),
 );

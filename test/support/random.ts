@@ -1,4 +1,4 @@
-/** Numbers that follow from a seed alone (mulberry32). */
+/** A seeded pseudo-random number generator (mulberry32). */
 export class Random {
   #state: number;
 
@@ -14,7 +14,7 @@ export class Random {
     return ((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32;
   }
 
-  /** A whole number from 0 to `limit - 1`. */
+  /** Returns an integer from 0 to `limit - 1`. */
   below(limit: number): number {
     return Math.floor(this.next() * limit);
   }
@@ -23,7 +23,7 @@ export class Random {
     return choices[this.below(choices.length)] ?? choices[0];
   }
 
-  /** True once in `count` times. */
+  /** Returns true with probability 1 / `count`. */
   once(count: number): boolean {
     return this.below(count) === 0;
   }
@@ -33,7 +33,7 @@ export class Random {
   }
 }
 
-/** The same numbers, for those that take a function. */
+/** The same generator as a function. */
 export function seededRandom(seed: number): () => number {
   const random = new Random(seed);
   return () => random.next();

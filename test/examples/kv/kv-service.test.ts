@@ -40,7 +40,7 @@ describe('the key-value service over HTTP', () => {
     return { status: response.status, answer: await response.json() };
   }
 
-  test('what was written is read back, with its version', async () => {
+  test('returns a written value with its version', async () => {
     assert.equal((await call('PUT', '/kv/a', '"one"')).status, 200);
     for (const consistency of ['linearizable', 'leader', 'stale']) {
       const { status, answer } = await call('GET', `/kv/a?consistency=${consistency}`);
@@ -48,7 +48,7 @@ describe('the key-value service over HTTP', () => {
     }
   });
 
-  test('a compare-and-set with the wrong version is refused with 409 and the current entry', async () => {
+  test('rejects a compare-and-set with the wrong version with 409 and the current entry', async () => {
     await call('PUT', '/kv/cas', '1');
     const refused = await call('POST', '/kv/cas/cas', '{"expectedVersion":7,"value":2}');
     assert.deepEqual(refused, { status: 409, answer: { isDone: false, key: 'cas', value: 1, version: 1 } });
@@ -73,7 +73,7 @@ describe('the key-value service over HTTP', () => {
     ]);
   });
 
-  test('bad input is 400 or 404 and says what is wrong', async () => {
+  test('responds to invalid input with 400 or 404 and the reason', async () => {
     for (const [method, path, body] of [
       ['PUT', '/kv/a', 'not json'],
       ['PUT', '/kv/%E0%A4%A', '1'],
@@ -99,7 +99,7 @@ describe('the key-value service over HTTP', () => {
     }
   });
 
-  test('the status tells role, leader and members', async () => {
+  test('reports role, leader and members in its status', async () => {
     const { answer } = await call('GET', '/status');
     const { id, role, leader, voters, learners } = answer as Record<string, unknown>;
     assert.deepEqual(
