@@ -1,7 +1,7 @@
 /** The key-value service as JSON over HTTP. Any node accepts reads and writes, and forwards them to the leader. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { ConsensusNode, ReadConsistency } from 'zlayer-consensus';
-import { type Reply, BadRequest, errorReply, readJson, send } from './http-json.ts';
+import { BadRequest, errorReply, type Reply, readJson, send } from './http-json.ts';
 import type { KvRequest, KvResponse, KvState, KvStateMachine } from './kv-state.ts';
 
 type KvNode = ConsensusNode<KvRequest, KvResponse>;

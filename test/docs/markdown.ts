@@ -1,102 +1,77 @@
-/** Reads the documentation: files, headings, code blocks, links. */
-import { readdirSync, readFileSync } from 'node:fs';
+/** Reads the documentation: files, headings, code blocks and links. */
+import { globSync, readFileSync } from 'node:fs';
+import { fileURLToPath } from 'node:url';
+import MarkdownIt from 'markdown-it';
 
 export interface Document {
-  /** From the root of the repository. */
+  /** Relative to the repository root. */
   readonly path: string;
   readonly text: string;
 }
 
 export interface CodeBlock {
-  /** What follows the opening fence: `ts`, `sh`, ... */
+  /** The word after the opening fence, such as `ts`. */
   readonly language: string;
   readonly code: string;
-  /** Of the opening fence, from 1. */
+  /** The one-based line number of the opening fence. */
   readonly line: number;
 }
 
 export interface Section {
   readonly heading: string;
-  /** Up to the next heading, whatever its level. */
+  /** The text up to the next heading of any level. */
   readonly text: string;
 }
 
 const root = new URL('../../', import.meta.url);
+const markdown = new MarkdownIt();
 
 export function readRepositoryFile(path: string): string {
   return readFileSync(new URL(path, root), 'utf8');
 }
 
-/** All documents that users read. */
+/** Returns the documents in the repository root and in `docs/`. */
 export function readDocuments(): readonly Document[] {
-  const docs = readdirSync(new URL('docs/', root), { recursive: true, encoding: 'utf8' }).filter((name) =>
-    name.endsWith('.md'),
-  );
-  const paths = ['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', ...docs.map((name) => `docs/${name}`)];
-  return paths.map((path) => ({ path, text: readRepositoryFile(path) }));
+  const paths = globSync(['*.md', 'docs/**/*.md'], { cwd: fileURLToPath(root) });
+  return paths.toSorted().map((path) => ({ path, text: readRepositoryFile(path) }));
 }
 
-/** Throws when a fence is not closed. */
+/** Throws if a fence is not closed. */
 export function findCodeBlocks(text: string): readonly CodeBlock[] {
-  const blocks: CodeBlock[] = [];
-  let open: { readonly language: string; readonly line: number; readonly code: string[] } | null = null;
-  for (const [offset, line] of text.split('\n').entries()) {
-    if (!line.startsWith('```')) {
-      open?.code.push(line);
-    } else if (open === null) {
-      open = { language: line.slice(3).trim(), line: offset + 1, code: [] };
-    } else {
-      blocks.push({ language: open.language, code: `${open.code.join('\n')}\n`, line: open.line });
-      open = null;
+  const fences = markdown.parse(text, {}).filter(({ type }) => type === 'fence');
+  return fences.map(({ info, content, map, markup }) => {
+    const [start = 0, end = 0] = map ?? [];
+    if (end - start < 2 || text.split('\n')[end - 1]?.trim() !== markup) {
+      throw new Error(`the code block at line ${start + 1} has no end`);
     }
-  }
-  if (open !== null) {
-    throw new Error(`the code block at line ${open.line} has no end`);
-  }
-  return blocks;
-}
-
-/** The text with code blocks and inline code blanked out, line by line. */
-function withoutCode(text: string): string {
-  let isCode = false;
-  const lines = text.split('\n').map((line) => {
-    if (line.startsWith('```')) {
-      isCode = !isCode;
-      return '';
-    }
-    return isCode ? '' : line.replaceAll(/`[^`]*`/g, '');
+    return { language: info.trim(), code: content, line: start + 1 };
   });
-  return lines.join('\n');
 }
 
-/** Headings of the given level (2: `##`), each with what stands under it. */
+/** Returns the sections whose heading has the given level; 2 means `##`. */
 export function findSections(text: string, level: number): readonly Section[] {
-  const mark = `${'#'.repeat(level)} `;
-  const parts = text.split(/^(?=#{1,6} )/m);
-  return parts
-    .filter((part) => part.startsWith(mark))
-    .map((part) => {
-      const end = part.indexOf('\n');
-      return { heading: part.slice(mark.length, end).trim(), text: part.slice(end + 1) };
-    });
+  const lines = text.split(/(?<=\n)/);
+  return findHeadings(text).flatMap(({ tag, heading, line }, position, all) =>
+    tag === `h${level}` ? { heading, text: lines.slice(line + 1, all[position + 1]?.line).join('') } : [],
+  );
 }
 
-/** What `[text](target)` points to. */
+/** Returns the targets of all links and images. */
 export function findLinks(text: string): readonly string[] {
-  return [...withoutCode(text).matchAll(/\]\(([^)\s]+)\)/g)].flatMap(([, target]) => target ?? []);
+  const inline = markdown.parse(text, {}).flatMap(({ children }) => children ?? []);
+  return inline.flatMap((token) => token.attrGet('href') ?? token.attrGet('src') ?? []).map(String);
 }
 
-/** The anchors of a document's headings, as the usual renderers make them. */
+/** Returns the anchors of all headings, as GitHub derives them. */
 export function findAnchors(text: string): ReadonlySet<string> {
-  const headings = withFencesBlanked(text).matchAll(/^#{1,6} (.+)$/gm);
-  return new Set([...headings].map(([, heading]) => anchorOf(heading ?? '')));
+  const words = findHeadings(text).map(({ heading }) => heading.replaceAll(/[^\p{Letter}\p{Number}\- _]/gu, ''));
+  return new Set(words.map((heading) => heading.trim().toLowerCase().replaceAll(' ', '-')));
 }
 
-function withFencesBlanked(text: string): string {
-  return text.replaceAll(/^```[\s\S]*?^```$/gm, '');
-}
-
-function anchorOf(heading: string): string {
-  const kept = heading.toLowerCase().replaceAll(/[^\p{Letter}\p{Number}\- _]/gu, '');
-  return kept.trim().replaceAll(' ', '-');
+function findHeadings(text: string): readonly { tag: string; heading: string; line: number }[] {
+  return markdown
+    .parse(text, {})
+    .flatMap(({ type, tag, map }, position, tokens) =>
+      type === 'heading_open' ? { tag, heading: tokens[position + 1]?.content ?? '', line: map?.[0] ?? 0 } : [],
+    );
 }

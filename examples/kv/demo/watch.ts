@@ -32,14 +32,20 @@ export async function printInstructions(
     print('\nThe nodes keep everything in memory: one that was killed does not come back under its old id.');
     print('Replace it: DELETE /members/ID and POST /members on the leader. Ctrl-C stops everything.\n');
   } else {
-    print(`\nA node that was killed comes back after ${RESTART_DELAY_MS / 1000} seconds, with its data, and catches up.`);
+    print(
+      `\nA node that was killed comes back after ${RESTART_DELAY_MS / 1000} seconds, with its data, and catches up.`,
+    );
     print(`The data is in ${directory}. Ctrl-C stops everything; to continue with the same data later:\n`);
     print(`  npm run demo -- --data ${directory}\n`);
   }
 }
 
 /** Restarts nodes that have exited, after a delay, until the signal aborts. */
-export async function restartExited(cluster: DemoCluster, print: (line: string) => void, signal: AbortSignal): Promise<void> {
+export async function restartExited(
+  cluster: DemoCluster,
+  print: (line: string) => void,
+  signal: AbortSignal,
+): Promise<void> {
   const ids = cluster.nodes.map(({ id }) => id);
   while (!signal.aborted) {
     const missing = ids.find((id) => cluster.nodes.every((node) => node.id !== id));
