@@ -6,8 +6,8 @@ import { ConfigError, type JsonValue, type Logger } from 'zlayer-consensus';
 import { type Coordination, coordinate, diskStateMachine, OPERATIONS_MAX } from 'zlayer-coordination';
 import { httpPages } from './http/http-pages.ts';
 import { checkPeerUrl } from './member/check-peer-url.ts';
-import { inEtcdWords } from './member/etcd-words.ts';
 import { Member } from './member/member.ts';
+import { formatForOperator } from './member/operator-messages.ts';
 import { compactByCount, compactPeriodically } from './member/periodic-compaction.ts';
 import { startMemberNode } from './member/start-member-node.ts';
 import type { EtcdOptions } from './options.ts';
@@ -102,7 +102,7 @@ async function publish({ node }: Member, metadata: JsonValue | undefined): Promi
 }
 
 function loggerOf(options: EtcdOptions): Logger {
-  const write = (_fields: object, message: string): void => say(inEtcdWords(message, options));
+  const write = (fields: object, message: string): void => say(formatForOperator(message, fields, options));
   return { debug: () => undefined, info: write, warn: write, error: write };
 }
 

@@ -124,7 +124,7 @@ describe('three members with certificates', () => {
     assert.equal(hash, other);
 
     const name = NAMES[leaderIndex] ?? '';
-    const advice = new RegExp(`node ${name} .* data was lost.*etcdctl member remove`);
+    const advice = new RegExp(`node ${name}\\b.*hint: run etcdctl member remove`);
     await assert.rejects(start(name, `--data-dir=${join(root, 'empty')}`), advice);
   });
 });

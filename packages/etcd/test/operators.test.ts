@@ -101,13 +101,13 @@ test('a removal that would cost the quorum is refused with the ids and the means
   while ((leader.keys.node.metrics().replication?.get(goneId)?.contactAgeMs ?? 0) <= 2000) {
     await leader.keys.put('key', '');
   }
-  // A follower has only the words of the leader's error.
+  // A follower receives the error from the leader, over the network.
   for (const { client } of [leader, follower]) {
     const answer: { code?: number; details?: string } = await client.ask('Cluster.MemberRemove', {
       ID: follower.keys.node.nodeId,
     });
     assert.equal(answer.code, status.FAILED_PRECONDITION);
-    assert.match(answer.details ?? '', new RegExp(`First remove or repair ${goneId.toString(16)}$`));
+    assert.match(answer.details ?? '', new RegExp(`first remove or repair ${goneId.toString(16)}$`));
     assert.doesNotMatch(answer.details ?? '', /\d{13}|force/);
   }
 });

@@ -369,8 +369,12 @@ export class CorruptionError extends ConsensusError {
 
 /** The store belongs to another node or cluster, or is empty where it must not be. */
 export class IdentityError extends ConsensusError {
-  constructor(message: string) {
+  /** `'data-lost'`: the cluster knows this node with another store. `'cluster-name'`: `clusterName` differs. */
+  readonly reason: 'data-lost' | 'cluster-name' | null;
+
+  constructor(message: string, reason: IdentityError['reason'] = null) {
     super('IDENTITY', message);
+    this.reason = reason;
   }
 }
 

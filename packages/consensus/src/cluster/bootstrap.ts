@@ -86,6 +86,7 @@ export function lostStoreError(runtime: Runtime, earlier: EarlierStore): Identit
     `node ${nodeId} is a member of cluster ${earlier.clusterId} with store ${earlier.instanceId}, but runs with the new store ` +
       `${runtime.host.identity.local.instanceId}: its data was lost or exchanged. Give it its own data back, or replace it: on the ` +
       `leader of that cluster call removeMember(${nodeId}), then addVoter(${nodeId}, '${address}')`,
+    'data-lost',
   );
 }
 

@@ -58,7 +58,10 @@ export async function joinCluster(
       const why = await letGo(runtime, door, error, formerSelfSilentMs);
       if (why !== said) {
         said = why;
-        logger.info({ nodeId }, `node ${nodeId} asks the cluster to take it, and waits: ${why}`);
+        logger.info(
+          { nodeId, code: ConsensusError.is(error) ? error.code : null },
+          `node ${nodeId} asks the cluster to take it, and waits: ${why}`,
+        );
       }
     }
     await news(runtime, { signal, ms: config.electionTimeoutMaxMs, hasNews: () => false });

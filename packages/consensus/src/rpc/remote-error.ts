@@ -10,6 +10,7 @@ import {
   InvalidRequestError,
   type LeaderNode,
   LeaseExpiredError,
+  MembershipError,
   NoSpaceError,
   NotLeaderError,
   PayloadTooLargeError,
@@ -63,6 +64,7 @@ const DETAIL_FIELDS: { readonly [code in ErrorCode]?: readonly string[] } = {
   COMPACTED: ['oldestIndex'],
   UNREACHABLE: ['addr'],
   PEER_REFUSED: ['reason'],
+  MEMBERSHIP: ['refusal'],
 };
 
 /** Anything that was thrown, ready to be sent. */
@@ -142,9 +144,19 @@ function rebuild(failure: RemoteFailure, { nodeId, isChange = false }: RemoteCon
       return isChange ? new UnreachableError(textOf(details['addr']), message) : null;
     case 'PEER_REFUSED':
       return new PeerRefusedError(refusalOf(details['reason']), message);
+    case 'MEMBERSHIP':
+      return membershipErrorOf(message, details['refusal']);
     default:
       return rebuildPlain(failure);
   }
+}
+
+/** Restores the details of `no-majority`, which name the voters that the operator has to repair or remove. */
+function membershipErrorOf(message: string, details: JsonValue | undefined): MembershipError {
+  const { code, voters, answering } = fieldsOf(details);
+  return code === 'no-majority'
+    ? new MembershipError(message, { code, voters: nodeIdsOf(voters), answering: nodeIdsOf(answering) })
+    : new MembershipError(message);
 }
 
 /** Errors that are nothing but code and message. */
@@ -166,7 +178,6 @@ function rebuildPlain({ code, message }: RemoteFailure): ConsensusError | null {
       return new SnapshotError(message);
     case 'CONFIG':
     case 'NO_CLUSTER':
-    case 'MEMBERSHIP':
     case 'CHANGE_IN_PROGRESS':
     case 'ALREADY_INITIALIZED':
     case 'IDENTITY':

@@ -14,6 +14,7 @@ export function checkOwner(identity: StoreIdentity, { nodeId, clusterName }: Log
   if (identity.clusterName !== clusterName) {
     throw new IdentityError(
       `${place} is that of node ${nodeId} in cluster '${identity.clusterName}', not in '${clusterName}': correct 'clusterName' or the place`,
+      'cluster-name',
     );
   }
 }

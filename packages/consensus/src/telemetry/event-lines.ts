@@ -56,6 +56,7 @@ const LINES: {
     // Once there are members, their line takes the place of one that had to wait.
     subject: 'membership',
     message: `the cluster can't form yet: ${reasons.join('; ')}`,
+    fields: { waitingFor: reasons },
   }),
   'snapshot-built': () => null,
   'snapshot-installed': ({ from }) => ({

@@ -2,8 +2,8 @@
 
 import { once } from 'node:events';
 import { stopOnSignals } from 'zlayer-consensus';
-import { inEtcdWords } from '../member/etcd-words.ts';
 import { isRemoved } from '../member/is-removed.ts';
+import { formatForOperator } from '../member/operator-messages.ts';
 import type { EtcdOptions } from '../options.ts';
 import { resolveOptions } from '../resolve-options.ts';
 import { startEtcd } from '../start-etcd.ts';
@@ -66,7 +66,7 @@ export async function runCli(
     }
   } catch (error) {
     const message = withFlags(error instanceof Error ? error.message : String(error));
-    process.stderr.write(`zlayer-etcd: ${inEtcdWords(message, options)}\n`);
+    process.stderr.write(`zlayer-etcd: ${formatForOperator(message, { error }, options)}\n`);
     process.exitCode = 1;
   }
 }

@@ -2,7 +2,7 @@
 
 import { ConsensusError } from 'zlayer-consensus';
 import { CoordinationError, type CoordinationErrorCode } from 'zlayer-coordination';
-import { inEtcdctlWords } from '../member/etcd-words.ts';
+import { formatMembershipError } from '../member/operator-messages.ts';
 import { status } from './status-codes.ts';
 
 /** Ends a call. */
@@ -63,7 +63,7 @@ export function statusOf(error: unknown): StatusError {
     case 'PAYLOAD_TOO_LARGE':
       return new StatusError(status.INVALID_ARGUMENT, 'etcdserver: request is too large');
     case 'MEMBERSHIP':
-      return new StatusError(status.FAILED_PRECONDITION, inEtcdctlWords(error.message));
+      return new StatusError(status.FAILED_PRECONDITION, formatMembershipError(error));
     case 'TRANSFER':
       // Not UNAVAILABLE: Go's client would ask again and again, and writes wait during each attempt.
       return new StatusError(status.UNKNOWN, `${TIMED_OUT}, leader transfer took too long`);
