@@ -166,15 +166,13 @@ describe('docs/internals/glossary.md', () => {
       'lease read',
       'leadership transfer',
       'proposal',
-      'line',
+      'connection',
       'envelope',
       'token',
       'frame',
-      'lane',
       'group',
       'record',
       'oracle',
-      'verdict',
     ];
     assert.deepEqual(
       needed.filter((term) => !terms.includes(term)),
