@@ -8,8 +8,8 @@ import { type TestContext, test } from 'node:test';
 import { HttpNetwork, raftService } from '../../packages/consensus/src/network/http/index.ts';
 import type { ConsensusNode } from '../../packages/consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../packages/consensus/src/node/consensus-node-builder.ts';
+import { openDurableStorage } from '../../packages/consensus/src/storage/data-directory.ts';
 import { MemStateMachine } from '../../packages/consensus/src/storage/memory/index.ts';
-import { openDurableStorage } from '../../packages/consensus/src/storage/open-durable-storage.ts';
 import { listen } from '../../packages/consensus/test/network/http/http-world.ts';
 
 type CounterNode = ConsensusNode<'add', number>;

@@ -16,7 +16,7 @@ export interface SimSettings {
   /** Does the state machine keep its state on the disk, or is it rebuilt from snapshot and log? */
   readonly isStateDurable: boolean;
   /** Does a durable state have `syncInPlace`? Never drawn: such nodes don't find the fault `wrong-state`. */
-  readonly isSnapshotOnDemand: boolean;
+  readonly snapshotOnDemand: boolean;
   readonly latencyMaxMs: number;
   readonly syncMaxMs: number;
   /** How long it takes at most to notice that a connection is broken. */
@@ -70,7 +70,7 @@ export function drawSettings(random: SeededRandom, nodes: number | null): SimSet
     isGrownOneByOne: random.chance(0.3),
     config: { clusterName: 'simulation', ...config, ...drawLimits(random, electionTimeoutMinMs) },
     isStateDurable: random.chance(0.3),
-    isSnapshotOnDemand: false,
+    snapshotOnDemand: false,
     latencyMaxMs: random.pick([1, heartbeatIntervalMs / 10, heartbeatIntervalMs / 4]),
     syncMaxMs: random.pick([0.5, 2, heartbeatIntervalMs / 4, heartbeatIntervalMs]),
     detectionMaxMs: random.pick([heartbeatIntervalMs, electionTimeoutMinMs, 4 * electionTimeoutMinMs]),

@@ -28,13 +28,18 @@ export { entryFailure } from './ports/failed-request.ts';
 export { envelopeTo, MESSAGE_OVERHEAD_BYTES } from './ports/network.ts';
 export { followsApplied } from './ports/state-machine.ts';
 export { toRemoteFailure } from './rpc/remote-error.ts';
-export { DAMAGE_CURE } from './storage/storage-failure.ts';
-export { checkKeptFor, storeName } from './storage/store-identity.ts';
+export { CORRUPTION_HINT } from './storage/file-io.ts';
+export { checkStoreOwner, storeName } from './storage/store-identity.ts';
 export { decodeHighWaterMark, HIGH_WATER_NAME } from './storage/wal/high-water-mark.ts';
-export { BATCH_HEAD_BYTES, batchesFrom, putEndMarker } from './storage/wal/log-batch.ts';
+export {
+  BATCH_HEADER_BYTES,
+  batchesFrom,
+  putEndMarker,
+  readSegmentHeader,
+  SEGMENT_HEADER_BYTES,
+} from './storage/wal/log-format.ts';
 /** For the benchmarks, which run from source: no package needs its declarations. @internal */
 export { LogView } from './storage/wal/log-view.ts';
-export { readSegmentHeader, SEGMENT_HEADER_BYTES } from './storage/wal/segment-header.ts';
 export type { DirectoryLock } from './system/directory-lock.ts';
 export { LOCK_OPTIONS, lockDirectory } from './system/directory-lock.ts';
 export { freeBytes } from './system/free-bytes.ts';

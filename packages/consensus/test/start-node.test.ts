@@ -76,7 +76,7 @@ describe('startNode', () => {
     const [address = ''] = await freeAddresses(1);
     const start = () => {
       const apply = (): never => assert.fail('a bug');
-      const stateMachine = new MemStateMachine({ initialState: () => ({}), apply, isThrowFatal: true });
+      const stateMachine = new MemStateMachine({ initialState: () => ({}), apply, fatalApplyErrors: true });
       return startNode({ id: 1, address, peers: [address], logger: silent, stateMachine });
     };
     await (await start()).shutdown();

@@ -3,13 +3,14 @@
  *
  * @module zlayer-consensus-lmdb
  */
-export { LmdbStateMachine } from './state/lmdb-state-machine.ts';
-export type { LmdbStateMachineOptions } from './state/lmdb-state-options.ts';
-export type { KeyRange, StateKey } from './state/state-key.ts';
+
+export type { LmdbStateMachineOptions } from './lmdb-state-machine.ts';
+export { LmdbStateMachine } from './lmdb-state-machine.ts';
+export type { KeyRange, StateKey } from './state-key.ts';
 export type {
   RangeOptions,
   StateReadTable,
   StateReadTransaction,
   StateTable,
   StateTransaction,
-} from './state/state-transaction.ts';
+} from './state-transaction.ts';

@@ -6,14 +6,14 @@
  */
 import type { AppliedState } from 'zlayer-consensus';
 import { checkDataFile } from './file-check.ts';
-import { readKeptFor } from './state/state-directory.ts';
-import { StateEnvironment } from './state/state-environment.ts';
-import { ALL_ROWS } from './state/state-key.ts';
+import { readOwner } from './state-directory.ts';
+import { StateEnvironment } from './state-environment.ts';
+import { ALL_ROWS } from './state-key.ts';
 
 /** A state as it was when it was opened. */
 export interface StateReader {
   /** Names the log store beside it; empty when nobody said whose the state is. */
-  readonly keptFor: string;
+  readonly owner: string;
   readonly applied: AppliedState;
   /** The size of each row. */
   rowBytes(): Generator<number, void>;
@@ -25,14 +25,14 @@ export interface StateReader {
  * @throws CorruptionError, StorageError
  */
 export async function openStateReader(path: string, { isInUse }: { readonly isInUse: boolean }): Promise<StateReader> {
-  const keptFor = await readKeptFor(path);
+  const owner = await readOwner(path);
   if (!isInUse) {
     await checkDataFile(path, { pages: 'all' });
   }
   const environment = await StateEnvironment.open(path);
   const view = environment.pin();
   return {
-    keptFor,
+    owner,
     applied: environment.applied(),
     *rowBytes() {
       for (const [key, value] of environment.rows(ALL_ROWS, view)) {

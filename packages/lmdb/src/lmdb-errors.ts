@@ -1,17 +1,17 @@
-/** What LMDB and the system below it say, as errors that name the cause and the cure. */
+/** What LMDB and the system below it say, as errors that name the cause and the hint. */
 import { ConsensusError, CorruptionError, StorageError } from 'zlayer-consensus';
-import { DAMAGE_CURE } from 'zlayer-consensus/internal';
+import { CORRUPTION_HINT, systemFileSystem } from 'zlayer-consensus/internal';
 
 /** LMDB's own codes; those of the system are positive. */
 const LMDB_CORRUPTED = new Map<unknown, string>([
   [-30797, 'a page is missing (MDB_PAGE_NOTFOUND)'],
-  [-30796, 'a page is damaged (MDB_CORRUPTED)'],
+  [-30796, 'a page is corrupt (MDB_CORRUPTED)'],
   [-30793, 'the file is no LMDB database (MDB_INVALID)'],
   [-30794, 'the file is of another LMDB format (MDB_VERSION_MISMATCH)'],
 ]);
 
 /** By the number that LMDB passes on, and by the name that Node.js uses. */
-const CURES = new Map<unknown, string>([
+const HINTS = new Map<unknown, string>([
   [1, 'give the process the right to write there (EPERM)'],
   [5, 'the disk failed, or a limit cut a write short (EIO): replace the disk, or raise the limit on the size of files'],
   [12, 'there is not enough memory or address space (ENOMEM)'],
@@ -32,18 +32,18 @@ const CURES = new Map<unknown, string>([
   ['ENOTDIR', 'there is a file where the directory should be (ENOTDIR)'],
 ]);
 
-/** An error of LMDB or of the system, at `place`, while the store was about to do `action`. */
-export function lmdbError(action: string, place: string, error: unknown): ConsensusError {
+/** An error of LMDB or of the system, at `path`, while the store was about to do `action`. */
+export function lmdbError(action: string, path: string, error: unknown): ConsensusError {
   if (ConsensusError.is(error)) {
     return error;
   }
   const { code } = error as { readonly code?: unknown };
-  const damage = LMDB_CORRUPTED.get(code);
-  if (damage !== undefined) {
-    return new CorruptionError(`${place}: ${damage}; ${DAMAGE_CURE}`, error);
+  const corruption = LMDB_CORRUPTED.get(code);
+  if (corruption !== undefined) {
+    return new CorruptionError(`${path}: ${corruption}; ${CORRUPTION_HINT}`, error);
   }
-  const cure = CURES.get(code);
-  return new StorageError(`${place}: can't ${action}${cure === undefined ? '' : `: ${cure}`}`, error);
+  const hint = HINTS.get(code);
+  return new StorageError(`${path}: can't ${action}${hint === undefined ? '' : `: ${hint}`}`, error);
 }
 
 /** A commit that failed tells why in a promise of its own. */
@@ -56,4 +56,33 @@ export async function causeOfFailedCommit(error: unknown): Promise<unknown> {
     () => error,
     (cause: unknown) => cause,
   );
+}
+
+/** Less than this is a full disk. */
+const FREE_BYTES_MIN = 1024 * 1024;
+
+const EIO = 5;
+
+/**
+ * To be called before LMDB opens anything: a process dies by a signal when there is no room for the first pages of the
+ * lock file, which is mapped with holes (SIGBUS), or of the database, whose clean-up then goes wrong (SIGSEGV).
+ * @throws an error with code `ENOSPC`
+ */
+export async function checkFreeSpace(directory: string): Promise<void> {
+  if (await isFull(directory)) {
+    throw Object.assign(new Error(`ENOSPC: less than ${FREE_BYTES_MIN} bytes are free`), { code: 'ENOSPC' });
+  }
+}
+
+/** What really went wrong with a write: LMDB says that the disk failed (EIO) when it took only a part of the bytes. */
+export async function causeOfFailedWrite(directory: string, error: unknown): Promise<unknown> {
+  const { code } = error as { readonly code?: unknown };
+  if (code !== EIO || !(await isFull(directory))) {
+    return error;
+  }
+  return Object.assign(new Error('ENOSPC: a part of the bytes was written', { cause: error }), { code: 'ENOSPC' });
+}
+
+async function isFull(directory: string): Promise<boolean> {
+  return (await systemFileSystem.freeBytes(directory)) < FREE_BYTES_MIN;
 }

@@ -6,7 +6,7 @@ import type { MemHub } from '../../../packages/consensus/src/network/memory/inde
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
 import type { FileSystem } from '../../../packages/consensus/src/ports/file-system.ts';
-import { openDurableStorage } from '../../../packages/consensus/src/storage/open-durable-storage.ts';
+import { openDurableStorage } from '../../../packages/consensus/src/storage/data-directory.ts';
 import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshots/file-snapshot-store.ts';
 import { systemFileSystem } from '../../../packages/consensus/src/system/system-file-system.ts';
 import type { Reporter } from '../support/reporter.ts';

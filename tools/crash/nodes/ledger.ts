@@ -2,7 +2,7 @@
 import { crc32 } from 'node:zlib';
 import type { StateMachine } from '../../../packages/consensus/src/ports/state-machine.ts';
 import { MemStateMachine } from '../../../packages/consensus/src/storage/memory/index.ts';
-import { LmdbStateMachine } from '../../../packages/lmdb/src/state/lmdb-state-machine.ts';
+import { LmdbStateMachine } from '../../../packages/lmdb/src/lmdb-state-machine.ts';
 import { sampleBytes } from '../../../packages/testing/src/conformance/expect.ts';
 
 export interface LedgerRequest {
@@ -59,10 +59,10 @@ function memoryLedger(): Ledger {
   return { stateMachine, rows: () => stateMachine.state };
 }
 
-function diskLedger(directory: string, isSnapshotOnDemand: boolean): Ledger {
+function diskLedger(directory: string, snapshotOnDemand: boolean): Ledger {
   const stateMachine = new LmdbStateMachine<LedgerRequest, LedgerResponse>({
     directory,
-    isSnapshotOnDemand,
+    snapshotOnDemand,
     apply(transaction, request, { logId }) {
       const rows = transaction.table<number, LedgerRow>('rows');
       rows.put(request.id, nextRow(rows.get(request.id), request, logId.index));

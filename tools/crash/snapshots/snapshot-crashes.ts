@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
 import type { SnapshotStore } from '../../../packages/consensus/src/ports/snapshot-store.ts';
-import { openDurableStorage } from '../../../packages/consensus/src/storage/open-durable-storage.ts';
+import { openDurableStorage } from '../../../packages/consensus/src/storage/data-directory.ts';
 import { LOG_IDENTITY } from '../../../packages/testing/src/conformance/place.ts';
 import type { Checked, CrashChecker, CrashWorkload, KilledProcess } from '../support/crash-run.ts';
 import type { KillTargets } from '../support/kill-point.ts';

@@ -5,7 +5,7 @@ import type {
   SnapshotStore,
   SnapshotWriter,
 } from '../../../packages/consensus/src/ports/snapshot-store.ts';
-import { openDurableStorage } from '../../../packages/consensus/src/storage/open-durable-storage.ts';
+import { openDurableStorage } from '../../../packages/consensus/src/storage/data-directory.ts';
 import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshots/file-snapshot-store.ts';
 import { LOG_IDENTITY } from '../../../packages/testing/src/conformance/place.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';

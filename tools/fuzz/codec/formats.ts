@@ -17,7 +17,7 @@ import {
   encodePeerResponse,
 } from '../../../packages/consensus/src/rpc/envelope-bytes.ts';
 import { decodeIntroduction, encodeIntroduction } from '../../../packages/consensus/src/rpc/handshake-bytes.ts';
-import { decodeChange, encodeChange } from '../../../packages/consensus/src/storage/wal/log-change.ts';
+import { decodeChange, encodeChange } from '../../../packages/consensus/src/storage/wal/log-format.ts';
 import { repairMessage, repairRecords, repairResponse, repairSealed } from '../mutation/repair.ts';
 import type { FormatName } from '../recording/recording.ts';
 

@@ -1,9 +1,13 @@
 /** Puts the checksums of a segment of a log right, in place, as far as its lengths make sense. */
 import { crc32 } from 'node:zlib';
 import { RECORD_HEADER_BYTES } from '../../../packages/consensus/src/codec/record.ts';
-import { BATCH_HEAD_BYTES, BATCH_KIND } from '../../../packages/consensus/src/storage/wal/log-batch.ts';
-import { FRAME_HEADER_BYTES } from '../../../packages/consensus/src/storage/wal/log-change.ts';
-import { SEGMENT_HEADER_BYTES, SUCCESSOR_AT } from '../../../packages/consensus/src/storage/wal/segment-header.ts';
+import {
+  BATCH_HEADER_BYTES,
+  BATCH_KIND,
+  FRAME_HEADER_BYTES,
+  SEGMENT_HEADER_BYTES,
+  SUCCESSOR_AT,
+} from '../../../packages/consensus/src/storage/wal/log-format.ts';
 import { putCrc, readU32 } from '../mutation/repair.ts';
 
 const HEADER_CRC_AT = 8;
@@ -21,9 +25,9 @@ export function repairSegment(bytes: Uint8Array): void {
   if (successor.some((byte) => byte !== 0)) {
     putCrc(bytes, SUCCESSOR_AT, successor);
   }
-  for (let at = SEGMENT_HEADER_BYTES; at + BATCH_HEAD_BYTES < bytes.byteLength; ) {
-    const end = at + BATCH_HEAD_BYTES + readU32(bytes, at + 8);
-    repairFrames(bytes.subarray(at + BATCH_HEAD_BYTES, end));
+  for (let at = SEGMENT_HEADER_BYTES; at + BATCH_HEADER_BYTES < bytes.byteLength; ) {
+    const end = at + BATCH_HEADER_BYTES + readU32(bytes, at + 8);
+    repairFrames(bytes.subarray(at + BATCH_HEADER_BYTES, end));
     putCrc(bytes, at + HEAD_CRC_AT, bytes.subarray(at + 4, at + HEAD_CRC_AT), headerCrc);
     putCrc(bytes, at, bytes.subarray(at + 4, end), headerCrc);
     at = end;

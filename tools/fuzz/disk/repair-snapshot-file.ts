@@ -1,10 +1,10 @@
 /** Puts the checksums of a snapshot file right, in place, as far as its lengths make sense. */
 import { crc32 } from 'node:zlib';
 import {
-  BLOCK_HEAD_BYTES,
+  BLOCK_HEADER_BYTES,
   HEADER_FIXED_BYTES,
   TRAILER_BYTES,
-} from '../../../packages/consensus/src/storage/snapshots/file-format.ts';
+} from '../../../packages/consensus/src/storage/snapshots/snapshot-file.ts';
 import { putCrc, readU32, repairSealed } from '../mutation/repair.ts';
 
 const HEADER_CRC_AT = 8;
@@ -24,14 +24,14 @@ export function repairSnapshotFile(bytes: Uint8Array): void {
   putCrc(bytes, HEADER_CRC_AT, header);
   const headerCrc = crc32(header);
   let contentCrc = 0;
-  for (let at = headerEnd; at + BLOCK_HEAD_BYTES <= bytes.byteLength; ) {
+  for (let at = headerEnd; at + BLOCK_HEADER_BYTES <= bytes.byteLength; ) {
     const length = readU32(bytes, at + 4);
     const isTrailer = length === TRAILER_MARK;
     if (isTrailer && at + TRAILER_BYTES <= bytes.byteLength) {
       new DataView(bytes.buffer, bytes.byteOffset).setUint32(at + TRAILER_CHECKSUM_AT, contentCrc, true);
     }
-    const end = isTrailer ? at + TRAILER_BYTES : at + BLOCK_HEAD_BYTES + length;
-    contentCrc = crc32(bytes.subarray(at + BLOCK_HEAD_BYTES, end), contentCrc);
+    const end = isTrailer ? at + TRAILER_BYTES : at + BLOCK_HEADER_BYTES + length;
+    contentCrc = crc32(bytes.subarray(at + BLOCK_HEADER_BYTES, end), contentCrc);
     putCrc(bytes, at, bytes.subarray(at + 4, end), headerCrc);
     at = end;
   }

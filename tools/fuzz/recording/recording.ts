@@ -1,7 +1,7 @@
 /** Bytes of real nodes, by their format: what fuzzed ones are made from. */
 
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
-import { BATCH_HEAD_BYTES } from '../../../packages/consensus/src/storage/wal/log-batch.ts';
+import { BATCH_HEADER_BYTES } from '../../../packages/consensus/src/storage/wal/log-format.ts';
 import { framesOf } from '../../../packages/consensus/test/storage/wal/segment-file.ts';
 import type { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-file-system.ts';
 
@@ -54,7 +54,7 @@ export class Recording {
       }
       const end = frames.at(-1)?.end;
       // A log ends with zeros, where the next batch will begin.
-      files.set(path, bytes.subarray(0, end && end + BATCH_HEAD_BYTES));
+      files.set(path, bytes.subarray(0, end && end + BATCH_HEADER_BYTES));
     }
     this.disks.push({ nodeId, files });
   }

@@ -59,8 +59,8 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/storage/memory/mem-state-machine.ts',
-        search: 'if (this.#options.isThrowFatal === true)',
-        replace: 'if (this.#options.isThrowFatal !== false)',
+        search: 'if (this.#options.fatalApplyErrors === true)',
+        replace: 'if (this.#options.fatalApplyErrors !== false)',
       },
     ],
     outcomes: ['crash'],

@@ -42,9 +42,9 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
   #state: KvState = new Map();
   #applied: AppliedState = NOTHING_APPLIED;
 
-  constructor(disk: StateDisk<KvState>, { isSnapshotOnDemand }: { readonly isSnapshotOnDemand: boolean }) {
+  constructor(disk: StateDisk<KvState>, { snapshotOnDemand }: { readonly snapshotOnDemand: boolean }) {
     this.#disk = disk;
-    if (isSnapshotOnDemand) {
+    if (snapshotOnDemand) {
       // What counts as applied is on the disk already.
       this.syncInPlace = async () => JSON.stringify([...this.#state]).length;
     }

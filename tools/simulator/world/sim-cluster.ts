@@ -62,7 +62,7 @@ export class SimCluster {
       random,
       drawConfig: (ofNode) => drawNodeConfig(settings, ofNode),
       isStateDurable: settings.isStateDurable,
-      isSnapshotOnDemand: settings.isSnapshotOnDemand,
+      snapshotOnDemand: settings.snapshotOnDemand,
       syncMaxMs: settings.syncMaxMs,
       driftMax: settings.driftMax,
       maxInFlight: settings.maxInFlight,

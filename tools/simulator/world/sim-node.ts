@@ -50,7 +50,7 @@ export interface SimNodeParts {
   /** The configuration of one life. */
   readonly drawConfig: (random: SeededRandom) => Partial<ConsensusConfig>;
   readonly isStateDurable: boolean;
-  readonly isSnapshotOnDemand: boolean;
+  readonly snapshotOnDemand: boolean;
   readonly syncMaxMs: number;
   /** Part by which the node's clock may be wrong. */
   readonly driftMax: number;

@@ -3,8 +3,8 @@ import type { Timers } from '../../../packages/consensus/src/ports/clock.ts';
 import type { Random } from '../../../packages/consensus/src/ports/random.ts';
 import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshots/file-snapshot-store.ts';
 import { FileLogStore } from '../../../packages/consensus/src/storage/wal/file-log-store.ts';
+import { PREALLOCATED_NAME } from '../../../packages/consensus/src/storage/wal/log-format.ts';
 import { LogRecovery } from '../../../packages/consensus/src/storage/wal/recover-log.ts';
-import { SPARE_NAME } from '../../../packages/consensus/src/storage/wal/segment-names.ts';
 import { damagedSegment } from '../../../packages/consensus/test/storage/wal/damaged-segment.ts';
 import type { LogStoreDamage } from '../../../packages/testing/src/conformance/log-store-place.ts';
 import {
@@ -120,7 +120,7 @@ export class FaultDisk implements DiskFaults {
   /** Of the last entry that was written, or covered by what was purged. */
   async heldIndex(): Promise<number> {
     const found = this.#heldIndex === null ? await new LogRecovery(this.fileSystem, LOG).recover() : null;
-    return this.#heldIndex ?? found?.image.outline.last.index ?? 0;
+    return this.#heldIndex ?? found?.image.bounds.last.index ?? 0;
   }
 
   #setRule(rule: Rule): void {
@@ -143,5 +143,5 @@ function callOf({ type, path }: DiskOperation): DiskCall | null {
   if (!path.startsWith(LOG)) {
     return type;
   }
-  return type === 'sync' && path !== `${LOG}/${SPARE_NAME}` ? 'commit' : null;
+  return type === 'sync' && path !== `${LOG}/${PREALLOCATED_NAME}` ? 'commit' : null;
 }

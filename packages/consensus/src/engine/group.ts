@@ -14,7 +14,7 @@ import type { Status } from '../core/status.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { Random } from '../ports/random.ts';
-import { DAMAGE_CURE } from '../storage/storage-failure.ts';
+import { CORRUPTION_HINT } from '../storage/file-io.ts';
 import { Backlog } from './admission.ts';
 import { Calls } from './calls.ts';
 import { Changes } from './changes.ts';
@@ -221,6 +221,6 @@ function startCore(options: CoreOptions, initial: InitialState, time: StepTime):
     return new RaftCore(options, initial, time);
   } catch (error) {
     const problem = error instanceof Error ? error.message : String(error);
-    throw new CorruptionError(`log, state and snapshot do not fit together: ${problem}; ${DAMAGE_CURE}`, error);
+    throw new CorruptionError(`log, state and snapshot do not fit together: ${problem}; ${CORRUPTION_HINT}`, error);
   }
 }

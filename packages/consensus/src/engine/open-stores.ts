@@ -2,7 +2,7 @@
 import { ConsensusError } from '../base/errors.ts';
 import { fatalError } from '../base/fatal-error.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
-import { checkNew } from '../storage/store-identity.ts';
+import { checkNewStore } from '../storage/store-identity.ts';
 import { loadInitialState, type StartState } from './recovery.ts';
 import type { RuntimeParts } from './runtime-parts.ts';
 import { answered, FOR_ALL_DATA } from './storage-timeout.ts';
@@ -33,7 +33,7 @@ export async function openStores(parts: RuntimeParts): Promise<OpenedStores> {
   const snapshot = await snapshotStore.open(identity, { storageTimeoutMs });
   const opening = stateMachine.open(codec, identity, { storageTimeoutMs });
   const applied = await answered(parts, 'open the state', opening, FOR_ALL_DATA);
-  checkNew(identity, Math.max(applied.lastApplied.index, snapshot?.meta.lastLogId.index ?? 0));
+  checkNewStore(identity, Math.max(applied.lastApplied.index, snapshot?.meta.lastLogId.index ?? 0));
   const initial = await loadInitialState({ ...parts, logState, snapshot, applied }).catch((error: unknown) => {
     // What the application throws for an entry stops the node here as it does later.
     throw ConsensusError.is(error) ? error : fatalError(nodeId, error);

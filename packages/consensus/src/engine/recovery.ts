@@ -11,7 +11,7 @@ import type { SnapshotStore, StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { AppliedState } from '../ports/state-machine.ts';
 import type { FoundSnapshot } from '../snapshot/snapshots.ts';
 import type { OnTheWayParts } from '../snapshot/snapshots-on-the-way.ts';
-import { DAMAGE_CURE } from '../storage/storage-failure.ts';
+import { CORRUPTION_HINT } from '../storage/file-io.ts';
 import { bumpIndexAfterRecovery } from './bump-index.ts';
 import { type Replayed, replay } from './replay.ts';
 import { StartReport, type StartReportParts } from './start-progress.ts';
@@ -201,7 +201,7 @@ function missingEntries(
   const why = damaged.length === 0 ? '' : `; snapshots that are damaged: ${damaged.join(', ')}`;
   return new CorruptionError(
     `the log starts at index ${purged.index + 1}, but the state machine holds entries only up to ${lastApplied.index}, ` +
-      `and no snapshot covers those in between${why}: put the missing data back, or ${DAMAGE_CURE}`,
+      `and no snapshot covers those in between${why}: put the missing data back, or ${CORRUPTION_HINT}`,
     damage ?? undefined,
   );
 }
@@ -225,7 +225,7 @@ function olderLog(applied: LogId, last: LogId): CorruptionError {
   return new CorruptionError(
     `the state machine applied ${applied.term}:${applied.index}, but the log ends at ${last.term}:${last.index}: it is an older ` +
       'copy of what it was; put the newest one back. Otherwise, ' +
-      DAMAGE_CURE,
+      CORRUPTION_HINT,
   );
 }
 

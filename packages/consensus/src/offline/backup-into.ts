@@ -4,7 +4,7 @@ import { stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { ConsensusError, CorruptionError, StorageError } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
-import { checkedFileSystem } from '../storage/checked-file-system.ts';
+import { checkedFileSystem } from '../storage/file-io.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import { systemClock, systemRandom } from '../system/system-ports.ts';
 import { type BackupReport, backupStorage } from './backup-storage.ts';

@@ -8,7 +8,7 @@ import { decodeEntries } from '../codec/record.ts';
 import type { Entry } from '../core/entry.ts';
 import { type LogId, NO_LOG_ID } from '../core/ids.ts';
 import type { FileSystem, OpenFile } from '../ports/file-system.ts';
-import { storageFailure } from '../storage/storage-failure.ts';
+import { storageFailure } from '../storage/file-io.ts';
 import { BACKUP_MAGIC, type BackupFrame, type BackupHeader, decodeFrame, FRAME_BYTES_MAX } from './backup-format.ts';
 import type { Work } from './work.ts';
 

@@ -6,8 +6,8 @@ import { checkOptionNames } from '../base/option-names.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import { IN_PLACE_FORMAT } from '../ports/state-machine.ts';
+import { isMissing } from '../storage/file-io.ts';
 import { openSnapshotFile } from '../storage/snapshots/snapshot-file.ts';
-import { isMissing } from '../storage/storage-failure.ts';
 import { LogView } from '../storage/wal/log-view.ts';
 import { isDirectoryInUse } from '../system/directory-lock.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
@@ -161,7 +161,7 @@ class Backup {
     }
     const alone = `; if you just did, writes were faster: --to FILE --to-index ${covered.index} takes that one alone, as startBackups does`;
     return new StorageError(
-      `${gap}. Only the state has them, as is usual with isSnapshotOnDemand: ${build} first${covered.index > 0 ? alone : ''}`,
+      `${gap}. Only the state has them, as is usual with snapshotOnDemand: ${build} first${covered.index > 0 ? alone : ''}`,
     );
   }
 

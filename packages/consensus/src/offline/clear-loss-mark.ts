@@ -1,6 +1,6 @@
 /** `acceptLogLoss` for a stopped node. It needs access to the directory instead of a credential. */
 import { ProtocolError } from '../base/errors.ts';
-import { amendLog } from '../storage/wal/amend-log.ts';
+import { amendLog } from '../storage/wal/file-log-store.ts';
 import { LogView } from '../storage/wal/log-view.ts';
 import { lockDirectory } from '../system/directory-lock.ts';
 import { findStorage } from './storage-paths.ts';

@@ -3,8 +3,8 @@ import { rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { StorageError } from '../base/errors.ts';
 import type { FileSystem } from '../ports/file-system.ts';
-import { isMissing, storageFailure } from '../storage/storage-failure.ts';
-import { isHalfRestored, UNFINISHED_RESTORE } from '../storage/unfinished-restore.ts';
+import { hasUnfinishedRestore, UNFINISHED_RESTORE } from '../storage/data-directory.ts';
+import { isMissing, storageFailure } from '../storage/file-io.ts';
 import { lockDirectory } from '../system/directory-lock.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 
@@ -17,7 +17,7 @@ export async function fillDirectory(
   const isNew = !(await checkEmpty(directory));
   const aside = join(directory, UNFINISHED_RESTORE);
   const clear = async (): Promise<void> => {
-    if (isHalfRestored(await fileSystem.list(directory))) {
+    if (hasUnfinishedRestore(await fileSystem.list(directory))) {
       await fileSystem.remove(join(directory, 'snapshots'));
       await fileSystem.syncDirectory(directory);
     }
@@ -63,7 +63,7 @@ export async function checkEmpty(directory: string): Promise<boolean> {
     }
     throw storageFailure('look into it', directory, error);
   }
-  const left = isHalfRestored(names) ? [UNFINISHED_RESTORE, 'snapshots'] : [];
+  const left = hasUnfinishedRestore(names) ? [UNFINISHED_RESTORE, 'snapshots'] : [];
   if (names.some((name) => name !== 'lost+found' && !name.startsWith('lock.') && !left.includes(name))) {
     throw new StorageError(`${directory} is not empty: name one that is, or one that is not there yet`);
   }

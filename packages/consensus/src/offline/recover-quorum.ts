@@ -6,7 +6,7 @@ import type { HardState } from '../core/hard-state.ts';
 import { COUNTER_MAX, type LogId, type LogIndex, type NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
-import { amendLog } from '../storage/wal/amend-log.ts';
+import { amendLog } from '../storage/wal/file-log-store.ts';
 import { LogView } from '../storage/wal/log-view.ts';
 import type { LogWrite } from '../storage/wal/log-writer.ts';
 import { isDirectoryInUse, lockDirectory } from '../system/directory-lock.ts';

@@ -2,7 +2,7 @@
 import type { HardState } from '../core/hard-state.ts';
 import type { LogId } from '../core/ids.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
-import { readJsonFile, writeJsonFile } from '../storage/json-file.ts';
+import { readJsonFile, writeJsonFile } from '../storage/data-directory.ts';
 
 /** What stays in the directory about a recovery. */
 export interface RecoveryNote {

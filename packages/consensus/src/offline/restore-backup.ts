@@ -8,7 +8,7 @@ import type { HardState } from '../core/hard-state.ts';
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import type { LogStore, StoreIdentity } from '../ports/log-store.ts';
 import type { SnapshotStore } from '../ports/snapshot-store.ts';
-import { openDurableStorage } from '../storage/open-durable-storage.ts';
+import { openDurableStorage } from '../storage/data-directory.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import { systemRandom } from '../system/system-ports.ts';
 import type { BackupHeader } from './backup-format.ts';

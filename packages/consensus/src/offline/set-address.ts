@@ -4,7 +4,7 @@ import { MembershipError } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { BasicNode } from '../core/membership/membership.ts';
-import { readMovedMembers, writeMovedMembers } from '../storage/moved-members-file.ts';
+import { readMovedMembers, writeMovedMembers } from '../storage/data-directory.ts';
 import { LogView } from '../storage/wal/log-view.ts';
 import { lockDirectory } from '../system/directory-lock.ts';
 import { checkNode } from './new-owner.ts';

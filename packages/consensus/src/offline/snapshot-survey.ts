@@ -3,10 +3,10 @@
 import { CorruptionError } from '../base/errors.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
-import { listSnapshotFiles } from '../storage/snapshots/inspect-files.ts';
+import { isMissing } from '../storage/file-io.ts';
+import { listSnapshotFiles } from '../storage/snapshots/snapshot-directory.ts';
 import { openSnapshotFile, readChecked, type SnapshotFile } from '../storage/snapshots/snapshot-file.ts';
-import { isMissing } from '../storage/storage-failure.ts';
-import { checkKeptFor } from '../storage/store-identity.ts';
+import { checkStoreOwner } from '../storage/store-identity.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import { type Finding, messageOf } from './finding.ts';
 import type { Work } from './work.ts';
@@ -42,7 +42,7 @@ export async function surveySnapshots(
     onFinding({ severity: 'note', file: path, index: null, problem: 'an unfinished snapshot; it is not used' });
   }
   return snapshots
-    .filter(({ path, keptFor }) => isKeptFor(identity, { path, keptFor }, onFinding))
+    .filter(({ path, owner }) => isKeptFor(identity, { path, owner }, onFinding))
     .map(({ path, snapshot }) => ({ path, snapshot, checked: 'ends' as const }))
     .toReversed();
 }
@@ -50,11 +50,11 @@ export async function surveySnapshots(
 /** `false` when it was kept beside another log, which is reported: a node refuses to start with it. @internal */
 export function isKeptFor(
   identity: StoreIdentity,
-  { path, keptFor }: { readonly path: string; readonly keptFor: string },
+  { path, owner }: { readonly path: string; readonly owner: string },
   onFinding: (finding: Finding) => void,
 ): boolean {
   try {
-    checkKeptFor(keptFor, identity, path);
+    checkStoreOwner(owner, identity, path);
     return true;
   } catch (error) {
     onFinding({ severity: 'damage', file: path, index: null, problem: messageOf(error) });

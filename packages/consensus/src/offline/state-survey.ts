@@ -5,7 +5,7 @@ import { CorruptionError } from '../base/errors.ts';
 import { loadStateReader } from '../load-lmdb.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
 import type { AppliedState } from '../ports/state-machine.ts';
-import { storageFailure } from '../storage/storage-failure.ts';
+import { storageFailure } from '../storage/file-io.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import type { Finding } from './finding.ts';
 import { isKeptFor } from './snapshot-survey.ts';
@@ -32,8 +32,8 @@ export async function surveyState(
   if (path === null) {
     return null;
   }
-  return await withState({ path, isInUse }, onFinding, async ({ keptFor, applied }) =>
-    isKeptFor(identity, { path, keptFor }, onFinding) ? { path, applied } : null,
+  return await withState({ path, isInUse }, onFinding, async ({ owner, applied }) =>
+    isKeptFor(identity, { path, owner }, onFinding) ? { path, applied } : null,
   );
 }
 

@@ -2,9 +2,9 @@
 
 import { join, resolve } from 'node:path';
 import { StorageError } from '../base/errors.ts';
-import { checkMark } from '../storage/marked-log-store.ts';
-import { storageFailure } from '../storage/storage-failure.ts';
-import { segmentNumbers } from '../storage/wal/segment-names.ts';
+import { checkLogMarker } from '../storage/data-directory.ts';
+import { storageFailure } from '../storage/file-io.ts';
+import { segmentNumbers } from '../storage/wal/log-format.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 
 export interface StoragePaths {
@@ -25,7 +25,7 @@ export async function findStorage(directory: string): Promise<StoragePaths> {
   };
   const [names, logNames] = [await namesIn(path), await namesIn(paths.log)];
   if (names !== null) {
-    await checkMark(path);
+    await checkLogMarker(path);
   }
   if ((logNames ?? []).length > 0) {
     return paths;

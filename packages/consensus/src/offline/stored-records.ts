@@ -13,6 +13,6 @@ export interface StoredRecords {
 }
 
 export function recordsOf({ log: { identity, image } }: LogView): StoredRecords {
-  const { hardState, committed, outline } = image;
-  return { identity, hardState, committed, lastPurged: outline.lastPurged };
+  const { hardState, committed, bounds } = image;
+  return { identity, hardState, committed, lastPurged: bounds.lastPurged };
 }

@@ -73,14 +73,14 @@ export async function readStorage(options: ReadStorageOptions): Promise<StorageC
 
   const tail = new LogTail(records.lastPurged, onFinding);
   const firstIndex = records.lastPurged.index + 1;
-  const { last } = view.log.image.outline;
+  const { last } = view.log.image.bounds;
   const neededIndex = options.fromIndex ?? coveredBy(snapshots, state).lastLogId.index;
   const fromIndex = Math.max(firstIndex, Math.min(neededIndex, last.index));
   work.begin('log', Math.max(0, last.index + 1 - fromIndex), 'entries');
   await walkLog({ view, fromIndex, work }, tail);
   work.end();
   if (view.log.loss !== null && !view.isInUse) {
-    onFinding({ severity: 'note', file: view.place, index: null, problem: view.log.loss });
+    onFinding({ severity: 'note', file: view.directory, index: null, problem: view.log.loss });
   }
   return { paths, isInUse: view.isInUse, records, snapshots, state, tail, findings };
 }

@@ -2,7 +2,7 @@
 
 import { CorruptionError } from '../base/errors.ts';
 import { checkOptionNames } from '../base/option-names.ts';
-import { isMissing } from '../storage/storage-failure.ts';
+import { isMissing } from '../storage/file-io.ts';
 import { LogView } from '../storage/wal/log-view.ts';
 import { isDirectoryInUse } from '../system/directory-lock.ts';
 import { type Finding, hasDamage } from './finding.ts';

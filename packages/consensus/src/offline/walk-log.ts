@@ -2,8 +2,8 @@
 import { decodeRecord } from '../codec/record.ts';
 import type { Entry } from '../core/entry.ts';
 import type { LogIndex } from '../core/ids.ts';
-import type { FoundInLog, LogView } from '../storage/wal/log-view.ts';
-import { segmentName } from '../storage/wal/segment-names.ts';
+import { segmentName } from '../storage/wal/log-format.ts';
+import type { LogView, ScannedRecord } from '../storage/wal/log-view.ts';
 import { type Finding, messageOf } from './finding.ts';
 import type { Work } from './work.ts';
 
@@ -41,19 +41,20 @@ export async function walkLog(options: WalkOptions, visitor: LogVisitor): Promis
 }
 
 function take(
-  found: FoundInLog,
+  found: ScannedRecord,
   { view, toIndex = Number.MAX_SAFE_INTEGER }: WalkOptions,
   visitor: LogVisitor,
 ): void | Promise<void> {
   const { index } = found;
-  const report = (problem: string): void => visitor.onFinding({ severity: 'damage', file: view.place, index, problem });
-  if (found.type === 'damage') {
+  const report = (problem: string): void =>
+    visitor.onFinding({ severity: 'damage', file: view.directory, index, problem });
+  if (found.type === 'corrupt') {
     const last = Math.min(found.toIndex, toIndex) - 1;
     report(`${found.problem}; lost: ${last === index ? `entry ${index}` : `entries ${index} to ${last}`}`);
     return;
   }
   const entry = decode(found.bytes, (problem) =>
-    report(`${segmentName(found.place.segment)}, byte ${found.place.offset}: ${problem}`),
+    report(`${segmentName(found.position.segment)}, byte ${found.position.offset}: ${problem}`),
   );
   return entry === null ? undefined : visitor.onEntry(entry, found.bytes);
 }

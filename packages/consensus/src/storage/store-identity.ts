@@ -45,16 +45,16 @@ export function storeName({ nodeId, clusterName, instanceId }: StoreIdentity): s
 }
 
 /**
- * `keptFor` is the name that was found at `place`.
+ * `owner` is the name that was found at `place`.
  * @throws IdentityError when that is another store than the node's log
  */
-export function checkKeptFor(keptFor: string, identity: StoreIdentity, place: string): void {
+export function checkStoreOwner(owner: string, identity: StoreIdentity, place: string): void {
   const own = storeName(identity);
-  if (keptFor === own) {
+  if (owner === own) {
     return;
   }
   throw new IdentityError(
-    `${place} was kept for ${keptFor === '' ? 'no node' : keptFor}, but the log is that of ${own}: if the log was restored or ` +
+    `${place} was kept for ${owner === '' ? 'no node' : owner}, but the log is that of ${own}: if the log was restored or ` +
       `belongs here, remove ${place}; if the log was lost, remove all that this node has and add it as a new one`,
   );
 }
@@ -63,7 +63,7 @@ export function checkKeptFor(keptFor: string, identity: StoreIdentity, place: st
  * A log that joined no cluster yet is that of a new node, so that nothing can have been applied.
  * @throws IdentityError when a state or a snapshot says otherwise
  */
-export function checkNew({ clusterId, nodeId }: StoreIdentity, appliedIndex: LogIndex): void {
+export function checkNewStore({ clusterId, nodeId }: StoreIdentity, appliedIndex: LogIndex): void {
   if (clusterId !== null || appliedIndex === 0) {
     return;
   }

@@ -17,7 +17,7 @@ import { connect, createServer, type Socket } from 'node:net';
 import { join, resolve } from 'node:path';
 import { StorageError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
-import { storageFailure } from '../storage/storage-failure.ts';
+import { storageFailure } from '../storage/file-io.ts';
 import { checkLocalDisk } from './local-disk.ts';
 import { isTransient, retryTransient } from './retry-transient.ts';
 import { fileId } from './system-file.ts';

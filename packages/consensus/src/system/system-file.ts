@@ -1,7 +1,7 @@
 /** A file of the real file system, open. */
 import { type FileHandle, stat } from 'node:fs/promises';
 import type { OpenFile } from '../ports/file-system.ts';
-import { isMissing } from '../storage/storage-failure.ts';
+import { isMissing } from '../storage/file-io.ts';
 import type { Retry } from './retry-transient.ts';
 
 /** Closing waits for calls under way: no other file can get the descriptor while one of them uses it. */

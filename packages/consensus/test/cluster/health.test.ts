@@ -49,7 +49,7 @@ describe('health', () => {
         throw new StorageError('no such file');
       }
     };
-    const cluster = await startCluster(t, { ids: [1, 2, 3], onApply, isThrowFatal: true });
+    const cluster = await startCluster(t, { ids: [1, 2, 3], onApply, fatalApplyErrors: true });
     await cluster.node(1).propose({ key: 'a', value: 'bad' });
     await cluster
       .node(2)

@@ -1,6 +1,6 @@
 /** A state on the disk. */
 
-import { LmdbStateMachine } from '../../../lmdb/src/state/lmdb-state-machine.ts';
+import { LmdbStateMachine } from '../../../lmdb/src/lmdb-state-machine.ts';
 import { sampleBytes } from '../../../testing/src/conformance/expect.ts';
 import { uniformMembership } from '../../../testing/src/conformance/sample-entries.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';

@@ -15,8 +15,8 @@ import {
   restoreBackup,
   verifyStorage,
 } from '../../src/offline/index.ts';
+import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { MemStateMachine, MemStorage } from '../../src/storage/memory/index.ts';
-import { openDurableStorage } from '../../src/storage/open-durable-storage.ts';
 import { FileSnapshotStore } from '../../src/storage/snapshots/index.ts';
 import { FileLogStore } from '../../src/storage/wal/index.ts';
 import { addressOf, type KvNode, startCluster } from '../support/cluster.ts';

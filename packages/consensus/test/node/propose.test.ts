@@ -250,7 +250,7 @@ describe('at the end of a node every call settles once', () => {
   test('by a fatal failure', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1],
-      isThrowFatal: true,
+      fatalApplyErrors: true,
       onApply: ({ key }) => {
         if (key === 'poison') {
           throw new Error('apply failed');

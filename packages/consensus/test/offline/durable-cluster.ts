@@ -10,8 +10,8 @@ import { MemHub } from '../../src/network/memory/index.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
 import { inspectStorage } from '../../src/offline/inspect-storage.ts';
+import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { MemStateMachine } from '../../src/storage/memory/index.ts';
-import { openDurableStorage } from '../../src/storage/open-durable-storage.ts';
 import { FileSnapshotStore } from '../../src/storage/snapshots/index.ts';
 import { systemRandom, systemTimers } from '../../src/system/system-ports.ts';
 
@@ -66,7 +66,7 @@ export class Ground {
     const { directory = this.directory(id), config = {}, address = addressOf(id), onApply } = options;
     const stateMachine = new MemStateMachine<Map<string, number>, Put, number>({
       initialState: () => new Map(),
-      isThrowFatal: true,
+      fatalApplyErrors: true,
       apply: (state, request) => {
         onApply?.(request);
         const { key, value } = request;

@@ -8,8 +8,8 @@ import { logId } from '../../src/core/ids.ts';
 import { inspectStorage } from '../../src/offline/inspect-storage.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { type VerifyReport, verifyStorage } from '../../src/offline/verify-storage.ts';
-import { openDurableStorage } from '../../src/storage/open-durable-storage.ts';
-import { segmentName } from '../../src/storage/wal/segment-names.ts';
+import { openDurableStorage } from '../../src/storage/data-directory.ts';
+import { segmentName } from '../../src/storage/wal/log-format.ts';
 import { framesOf } from '../storage/wal/segment-file.ts';
 import { addressOf, compact, contentOf, Ground, receiveSnapshot, write } from './durable-cluster.ts';
 

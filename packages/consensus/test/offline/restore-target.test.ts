@@ -8,7 +8,7 @@ import { backupStorage } from '../../src/offline/backup-storage.ts';
 import { fillDirectory } from '../../src/offline/fill-directory.ts';
 import { restoreBackup } from '../../src/offline/restore-backup.ts';
 import { verifyStorage } from '../../src/offline/verify-storage.ts';
-import { openDurableStorage } from '../../src/storage/open-durable-storage.ts';
+import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { systemFileSystem } from '../../src/system/system-file-system.ts';
 import { addressOf, compact, Ground } from './durable-cluster.ts';
 

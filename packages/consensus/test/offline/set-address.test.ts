@@ -5,7 +5,7 @@ import { describe, test } from 'node:test';
 import { CorruptionError, MembershipError, StorageError } from '../../src/base/errors.ts';
 import { runCli } from '../../src/cli/run-cli.ts';
 import { setAddress } from '../../src/offline/set-address.ts';
-import { openDurableStorage } from '../../src/storage/open-durable-storage.ts';
+import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { fakeTerminal } from '../cli/fake-terminal.ts';
 import { addressOf, contentOf, Ground, write } from './durable-cluster.ts';
 

@@ -6,7 +6,7 @@ import { logId } from '../../src/core/ids.ts';
 import { backupStorage } from '../../src/offline/backup-storage.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { restoreBackup } from '../../src/offline/restore-backup.ts';
-import { openDurableStorage } from '../../src/storage/open-durable-storage.ts';
+import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { addressOf, Ground, type Running } from './durable-cluster.ts';
 
 const LAST_TERM = Number.MAX_SAFE_INTEGER;

@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import { LmdbStateMachine } from '../../../lmdb/src/state/lmdb-state-machine.ts';
+import { LmdbStateMachine } from '../../../lmdb/src/lmdb-state-machine.ts';
 import { LOG_IDENTITY } from '../../../testing/src/conformance/place.ts';
 import { differenceOf } from '../../../testing/src/conformance/same-value.ts';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';

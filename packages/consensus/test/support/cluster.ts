@@ -56,7 +56,7 @@ export interface ClusterOptions {
   /** Runs before each request is applied; may throw. */
   readonly onApply?: (request: KvRequest, id: NodeId) => void;
   /** See `MemStateMachineOptions`. */
-  readonly isThrowFatal?: boolean;
+  readonly fatalApplyErrors?: boolean;
   readonly validate?: (request: KvRequest) => void;
 }
 
@@ -227,10 +227,10 @@ export class Cluster {
   }
 
   #makeStateMachine(id: NodeId, journal: AppliedRequest[]): Member['stateMachine'] {
-    const { onApply, isThrowFatal = false, validate } = this.#options;
+    const { onApply, fatalApplyErrors = false, validate } = this.#options;
     return new MemStateMachine<Map<string, number | string>, KvRequest, KvResponse>({
       initialState: () => new Map(),
-      isThrowFatal,
+      fatalApplyErrors,
       ...(validate !== undefined && { validate }),
       apply: (state, request, context) => {
         onApply?.(request, id);

@@ -5,7 +5,7 @@ import { describe, test } from 'node:test';
 import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
 import { runSuite } from '../../../testing/src/conformance/conformance-suite.ts';
 import { stateMachineSuite } from '../../../testing/src/conformance/state-machine-suite.ts';
-import { LmdbStateMachine } from '../../src/state/lmdb-state-machine.ts';
+import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 
 interface Put {
   readonly key: string;
@@ -29,7 +29,7 @@ describe('LmdbStateMachine', () => {
             machine = new LmdbStateMachine({
               directory,
               // It only adds `syncInPlace`.
-              isSnapshotOnDemand: true,
+              snapshotOnDemand: true,
               apply(transaction, { key, value }) {
                 const pairs = transaction.table<string, number>('pairs');
                 const before = pairs.get(key) ?? null;

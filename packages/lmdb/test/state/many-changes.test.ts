@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import type { StateReadTransaction } from '../../src/state/state-transaction.ts';
+import type { StateReadTransaction } from '../../src/state-transaction.ts';
 import { entry, openMachine, stateOf } from './state-kit.ts';
 import { openLab } from './state-lab.ts';
 

@@ -1,4 +1,4 @@
-/** Whole nodes with `isSnapshotOnDemand` on real directories, whose states show an entry that is lost or applied twice. */
+/** Whole nodes with `snapshotOnDemand` on real directories, whose states show an entry that is lost or applied twice. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -8,8 +8,8 @@ import type { ConsensusConfig } from '../../../consensus/src/config.ts';
 import { MemHub } from '../../../consensus/src/network/memory/index.ts';
 import type { ConsensusNode } from '../../../consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../consensus/src/node/consensus-node-builder.ts';
-import { type DurableStorage, openDurableStorage } from '../../../consensus/src/storage/open-durable-storage.ts';
-import { LmdbStateMachine } from '../../src/state/lmdb-state-machine.ts';
+import { type DurableStorage, openDurableStorage } from '../../../consensus/src/storage/data-directory.ts';
+import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 
 export interface Member {
   /** A request adds to a total, and is answered with that. */
@@ -21,7 +21,7 @@ export interface Member {
 export interface MemberOptions {
   readonly directory?: string;
   readonly stateDirectory?: string;
-  readonly isSnapshotOnDemand?: boolean;
+  readonly snapshotOnDemand?: boolean;
   readonly config?: Partial<ConsensusConfig>;
   /** Sees the stores before the node does. */
   readonly prepare?: (storage: DurableStorage) => void;
@@ -56,12 +56,12 @@ export class OnDemandCluster {
   }
 
   async start(id: number, options: MemberOptions = {}): Promise<Member> {
-    const { directory = this.at(`node-${id}`), stateDirectory, isSnapshotOnDemand = true, config, prepare } = options;
+    const { directory = this.at(`node-${id}`), stateDirectory, snapshotOnDemand = true, config, prepare } = options;
     const storage = await openDurableStorage({ directory });
     prepare?.(storage);
     const machine = new LmdbStateMachine<number, number>({
       directory: stateDirectory ?? storage.stateDirectory,
-      isSnapshotOnDemand,
+      snapshotOnDemand,
       apply(transaction, add) {
         const totals = transaction.table<number, number>('totals');
         const total = (totals.get(0) ?? 0) + add;

@@ -1,4 +1,4 @@
-/** With `isSnapshotOnDemand`: what is on the disk, and what starts and tools make of it. */
+/** With `snapshotOnDemand`: what is on the disk, and what starts and tools make of it. */
 import assert from 'node:assert/strict';
 import { cpSync, rmSync, statSync, symlinkSync, truncateSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
@@ -17,10 +17,10 @@ import {
   startBackups,
   verifyStorage,
 } from '../../../consensus/src/offline/index.ts';
-import type { DurableStorage } from '../../../consensus/src/storage/open-durable-storage.ts';
+import type { DurableStorage } from '../../../consensus/src/storage/data-directory.ts';
 import { fakeTerminal } from '../../../consensus/test/cli/fake-terminal.ts';
 import { openStateReader } from '../../src/internal.ts';
-import { LmdbStateMachine } from '../../src/state/lmdb-state-machine.ts';
+import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 import { addressOf, assertTotal, count, countUntilCut, OnDemandCluster, snapshotFiles } from './on-demand-cluster.ts';
 import { makeDirectory, namesIn, openMachine } from './state-kit.ts';
 
@@ -70,7 +70,7 @@ test('the name of a state that a killed run put in place is synced before the ol
 test('a sync tells no less than the size of a snapshot, with small rows and with large ones', async (context) => {
   const machine = new LmdbStateMachine<number, void>({
     directory: makeDirectory(context),
-    isSnapshotOnDemand: true,
+    snapshotOnDemand: true,
     apply: (transaction, length, { logId }) => transaction.table('rows').put(logId.index, 'x'.repeat(length)),
   });
   const codec = msgpackCodec<number, void>();
@@ -196,7 +196,7 @@ test('the want of a recent snapshot is no damage to `backup`; a lost state or a 
   await countUntilCut(member);
   const { code, errors } = await backUp(...args);
   assert.equal(code, 1);
-  assert.match(errors, /isSnapshotOnDemand.*zlayer-consensus snapshot/);
+  assert.match(errors, /snapshotOnDemand.*zlayer-consensus snapshot/);
   await member.node.raft.trigger().snapshot();
   await countUntilCut(member);
   await member.node.shutdown();
@@ -274,7 +274,7 @@ test('with the option off again, a snapshot is built on request though the log h
   await before.node.wait().purged(leader.node.metrics().lastApplied);
   await before.node.raft.shutdown();
 
-  const { node, storage } = await cluster.start(2, { isSnapshotOnDemand: false });
+  const { node, storage } = await cluster.start(2, { snapshotOnDemand: false });
   assert.equal((await node.raft.trigger().snapshot())?.meta.lastLogId.index, 20);
   await backupStorage({ directory: storage.directory, file: cluster.at('backup') });
 });

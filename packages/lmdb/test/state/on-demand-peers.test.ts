@@ -1,9 +1,9 @@
-/** With `isSnapshotOnDemand`: peers that need more than the log has. */
+/** With `snapshotOnDemand`: peers that need more than the log has. */
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { test } from 'node:test';
 import { encodeRegistration, putSessionHead } from '../../../consensus/src/apply/session-bytes.ts';
-import type { DurableStorage } from '../../../consensus/src/storage/open-durable-storage.ts';
+import type { DurableStorage } from '../../../consensus/src/storage/data-directory.ts';
 import {
   addressOf,
   assertTotal,
@@ -159,13 +159,13 @@ test('a peer gets a snapshot after the old ones were removed to make room', asyn
 
 test('the option can be switched on and off, one node after the other', async (context) => {
   const cluster = new OnDemandCluster(context);
-  for (const isSnapshotOnDemand of [false, true]) {
-    const member = await cluster.single({ isSnapshotOnDemand });
+  for (const snapshotOnDemand of [false, true]) {
+    const member = await cluster.single({ snapshotOnDemand });
     await countUntilCut(member);
     await member.node.shutdown();
   }
   // Its newest snapshot ends before its log begins.
-  const leader = await cluster.single({ isSnapshotOnDemand: false, config: { snapshotLogsSinceLast: 0 } });
+  const leader = await cluster.single({ snapshotOnDemand: false, config: { snapshotLogsSinceLast: 0 } });
   const total = await leader.node.propose(1);
   const learner = await cluster.start(2);
   await leader.node.addLearner(2, addressOf(2));

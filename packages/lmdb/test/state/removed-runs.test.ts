@@ -1,11 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { ChangeLayer } from '../../src/state/change-layer.ts';
-import { mergedRows } from '../../src/state/merged-rows.ts';
-import { RemovedRuns } from '../../src/state/removed-runs.ts';
-import type { RowRange } from '../../src/state/state-key.ts';
-import { runWrite, type StateRows, type StateTable } from '../../src/state/state-transaction.ts';
+import { ChangeLayer, RemovedRuns } from '../../src/change-layer.ts';
+import { mergedRows } from '../../src/sorted-changes.ts';
+import type { RowRange } from '../../src/state-key.ts';
+import { runWrite, type StateRows, type StateTable } from '../../src/state-transaction.ts';
 
 function makeKit() {
   const [layer, runs, asked] = [new ChangeLayer(), new RemovedRuns(), [] as RowRange[]];
@@ -67,7 +66,7 @@ function makeGroup(keys: readonly number[]) {
     }
   });
   const request = <T>(work: (table: StateTable<number, number>) => T): T =>
-    changes.allOrNothing(() => runWrite(below, changes, (transaction) => work(transaction.table('t'))));
+    changes.atomically(() => runWrite(below, changes, (transaction) => work(transaction.table('t'))));
   return { read, request };
 }
 

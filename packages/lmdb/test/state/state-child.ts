@@ -9,7 +9,7 @@ import { readFileSync, writeSync } from 'node:fs';
 import fsPromises from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
-import { LMDB_STATE_CODEC_ID } from '../../src/state/snapshot-format.ts';
+import { LMDB_STATE_CODEC_ID } from '../../src/snapshot-format.ts';
 import { codec, entry, history, historyApplied, machineIn } from './state-kit.ts';
 
 const [mode, directory = '', third = '', fourth = ''] = process.argv.slice(2);

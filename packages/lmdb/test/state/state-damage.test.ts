@@ -5,7 +5,7 @@ import { describe, type TestContext, test } from 'node:test';
 import { open } from 'lmdb';
 import { SnapshotError } from '../../../consensus/src/base/errors.ts';
 import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
-import type { StateTable } from '../../src/state/state-transaction.ts';
+import type { StateTable } from '../../src/state-transaction.ts';
 import {
   codec,
   entry,

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import type { Row } from '../../src/state/merged-rows.ts';
-import { StateEnvironment } from '../../src/state/state-environment.ts';
-import { ALL_ROWS, rowKey, tablePrefix } from '../../src/state/state-key.ts';
+import type { Row } from '../../src/sorted-changes.ts';
+import { StateEnvironment } from '../../src/state-environment.ts';
+import { ALL_ROWS, rowKey, tablePrefix } from '../../src/state-key.ts';
 import { historyApplied, makeDirectory } from './state-kit.ts';
 
 async function writeAndRead(context: TestContext, sizes: readonly number[]): Promise<readonly Row[]> {

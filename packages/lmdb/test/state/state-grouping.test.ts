@@ -5,8 +5,8 @@ import { normalEntry } from '../../../consensus/src/core/entry.ts';
 import { logId } from '../../../consensus/src/core/ids.ts';
 import { FailedRequest } from '../../../consensus/src/ports/failed-request.ts';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
-import { LmdbStateMachine } from '../../src/state/lmdb-state-machine.ts';
-import type { RangeOptions, StateTable } from '../../src/state/state-transaction.ts';
+import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
+import type { RangeOptions, StateTable } from '../../src/state-transaction.ts';
 import { makeDirectory } from './state-kit.ts';
 
 type Table = Pick<StateTable<number, number>, 'put' | 'remove' | 'range'>;

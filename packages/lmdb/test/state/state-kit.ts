@@ -11,7 +11,7 @@ import type { Codec } from '../../../consensus/src/ports/codec.ts';
 import type { AppliedState, StateSnapshot } from '../../../consensus/src/ports/state-machine.ts';
 import { collect } from '../../../consensus/test/support/collect.ts';
 import { uniformMembership } from '../../../testing/src/conformance/sample-entries.ts';
-import { LmdbStateMachine } from '../../src/state/lmdb-state-machine.ts';
+import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 
 /** Sets or removes keys of one table. */
 export interface Changes {
@@ -24,7 +24,7 @@ export type Machine = LmdbStateMachine<Changes, number>;
 export const codec: Codec<Changes, number> = msgpackCodec();
 
 /** The response is the number of changes. */
-export function machineIn(directory: string, options: { readonly isThrowFatal?: boolean } = {}): Machine {
+export function machineIn(directory: string, options: { readonly fatalApplyErrors?: boolean } = {}): Machine {
   return new LmdbStateMachine<Changes, number>({
     ...options,
     directory,

@@ -4,8 +4,8 @@ import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
 import { normalEntry } from '../../../consensus/src/core/entry.ts';
 import { logId } from '../../../consensus/src/core/ids.ts';
 import { FailedRequest } from '../../../consensus/src/ports/failed-request.ts';
-import { LmdbStateMachine } from '../../src/state/lmdb-state-machine.ts';
-import type { StateTransaction } from '../../src/state/state-transaction.ts';
+import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
+import type { StateTransaction } from '../../src/state-transaction.ts';
 import { makeDirectory } from './state-kit.ts';
 
 /** A machine whose apply is whatever the test says at the time. */

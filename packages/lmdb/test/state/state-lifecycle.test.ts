@@ -163,7 +163,7 @@ describe('a state on disk', () => {
 
   test('on demand a request that throws is the end, with nothing of its call left behind', async (context) => {
     const directory = makeDirectory(context);
-    const machine = machineIn(directory, { isThrowFatal: true });
+    const machine = machineIn(directory, { fatalApplyErrors: true });
     await machine.open(codec);
     await machine.apply(history(1, 101));
     const bad = [entry(101, { set: { new: 1 } }), entry(102, { set: { bad: 1 }, remove: ['x'.repeat(2000)] })];

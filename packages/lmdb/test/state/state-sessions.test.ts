@@ -5,8 +5,8 @@ import { encodeRegistration, putSessionHead } from '../../../consensus/src/apply
 import { MemHub } from '../../../consensus/src/network/memory/index.ts';
 import type { ConsensusNode } from '../../../consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../consensus/src/node/consensus-node-builder.ts';
-import { openDurableStorage } from '../../../consensus/src/storage/open-durable-storage.ts';
-import { LmdbStateMachine } from '../../src/state/lmdb-state-machine.ts';
+import { openDurableStorage } from '../../../consensus/src/storage/data-directory.ts';
+import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 import { makeDirectory } from './state-kit.ts';
 
 type Node = ConsensusNode<number, { readonly total: number }>;

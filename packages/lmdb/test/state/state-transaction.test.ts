@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import type { StateReadTransaction, StateTable, StateTransaction } from '../../src/state/state-transaction.ts';
+import type { StateReadTransaction, StateTable, StateTransaction } from '../../src/state-transaction.ts';
 import { openLab } from './state-lab.ts';
 
 type Key = number | string | readonly (string | number)[];

@@ -12,7 +12,7 @@ import type {
   StateSnapshot,
 } from '../../../consensus/src/ports/state-machine.ts';
 import { MemStateMachine } from '../../../consensus/src/storage/memory/index.ts';
-import { checkKeptFor, storeName } from '../../../consensus/src/storage/store-identity.ts';
+import { checkStoreOwner, storeName } from '../../../consensus/src/storage/store-identity.ts';
 import { collect } from '../../src/conformance/snapshot-store-world.ts';
 import { inPieces, type StateMachinePlace } from '../../src/conformance/state-machine-world.ts';
 import { type PlainDisk, type PlainProcess, plainPlace } from './plain-disk.ts';
@@ -50,7 +50,7 @@ export class JournalStateMachine implements StateMachine<Put, number | null> {
     this.lock();
     try {
       this.disk.keptFor ??= storeName(identity);
-      checkKeptFor(this.disk.keptFor, identity, 'the journal');
+      checkStoreOwner(this.disk.keptFor, identity, 'the journal');
       this.codec = codec;
       await this.machine.open(codec);
       await this.replay();

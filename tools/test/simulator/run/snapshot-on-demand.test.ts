@@ -7,7 +7,7 @@ import { FAULT_KINDS } from '../../../simulator/schedule/fault-item.ts';
 test('with snapshots on demand a cluster keeps its promises under all faults but a wrong state', async () => {
   const faults = FAULT_KINDS.filter((kind) => kind !== 'wrong-state');
   const config = { snapshotLogsSinceLast: 5, snapshotLogBytesSinceLast: 500, maxInSnapshotLogToKeep: 0 };
-  const settings = { isStateDurable: true, isSnapshotOnDemand: true, sessionTtlMs: 20_000, config };
+  const settings = { isStateDurable: true, snapshotOnDemand: true, sessionTtlMs: 20_000, config };
   for (const seed of [2, 3, 7]) {
     const { outcome, message, counts } = await runSeed({ seed, durationMs: 5000, faults, settings });
     assert.deepEqual([outcome, message, counts.ok > 50], ['ok', null, true]);

@@ -1,5 +1,4 @@
 /** A state machine whose state is a value in memory; snapshots and the log make it durable. */
-
 import { NO_FAILED_ENTRIES, withFailedEntry } from '../../apply/failed-entries.ts';
 import { ConsensusError, describeValue, SerializationError, SnapshotError, StorageError } from '../../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../../base/option-names.ts';
@@ -24,13 +23,18 @@ import {
   type StateSnapshot,
 } from '../../ports/state-machine.ts';
 import { systemClock, systemTimers } from '../../system/system-ports.ts';
-import { HeldApplies } from './held-applies.ts';
-import { contentChecksum, MemStateSnapshot } from './mem-state-snapshot.ts';
 import { runGuarded } from './query-guard.ts';
-import { restoreState, type StateBuilder, verifyState } from './restore-state.ts';
-import { crcOfPieces, decodeSnapshot } from './snapshot-frames.ts';
-import { kindOfState, MEM_STATE_CODEC_ID } from './state-format.ts';
-import { customStateViews, plainStateViews, type StateViews } from './state-views.ts';
+import { crcOfFrames, decodeSnapshot, kindOfState, MEM_STATE_CODEC_ID } from './state-format.ts';
+import {
+  contentChecksum,
+  customStateViews,
+  MemStateSnapshot,
+  plainStateViews,
+  restoreState,
+  type StateBuilder,
+  type StateViews,
+  verifyState,
+} from './state-snapshot.ts';
 
 /** What the state is, and what a request does to it. Only `initialState` and `apply` are needed. */
 export interface MemStateMachineOptions<State, Request, Response> {
@@ -59,7 +63,7 @@ export interface MemStateMachineOptions<State, Request, Response> {
    * cluster: for applications that prefer that to a state which is half changed. Default `false`; the same on all
    * nodes.
    */
-  readonly isThrowFatal?: boolean;
+  readonly fatalApplyErrors?: boolean;
   /**
    * Whether a query that changes the state fails, with a `TypeError` that names the path. The check slows down each access
    * of a query to the state; docs/guide/determinism.md says what it covers. Default: `true` unless `NODE_ENV` is `production`.
@@ -73,7 +77,7 @@ export interface MemStateMachineOptions<State, Request, Response> {
    * - 1: the state itself. `state.set(id, { ...account, balance })` keeps the promise, `account.balance = 0` breaks it.
    * - 2: also what it holds, as in `state.accounts.set(id, { ...account, balance })`.
    *
-   * If `apply` breaks the promise, the nodes drift apart; `stateMachineSuite` finds that, given requests that do it.
+   * If `apply` breaks the promise, the nodes drift apart; `stateMachineSuite` finds that, args requests that do it.
    * Default: any number of levels. Not together with `snapshot`.
    */
   readonly mutableLevels?: number;
@@ -91,7 +95,7 @@ export interface MemStateMachineOptions<State, Request, Response> {
   /** Makes a state from the parts; must read all of them. Goes with `snapshot`. */
   readonly restore?: (parts: AsyncIterable<unknown>) => State | Promise<State>;
   /**
-   * Between two pieces of a snapshot the event loop has its turn. Default: the real ones. Simulators bring their own.
+   * Between two frames of a snapshot the event loop has its turn. Default: the real ones. Simulators bring their own.
    */
   readonly clock?: Clock;
   readonly timers?: Timers;
@@ -115,7 +119,7 @@ export interface MemStateMachineOptions<State, Request, Response> {
  * - With `isSnapshotDetached`: while `snapshot` runs.
  * - Otherwise, until the state is encoded, which takes 1 to 4 s for 10^6 small objects.
  *
- * Not everything can be done in pieces. A single text or binary value is encoded at once, and a large array is compared
+ * Not everything can be done in frames. A single text or binary value is encoded at once, and a large array is compared
  * with a copy: 10 ms for 10^6 items. A `Map` or `Set` moves all its entries when it grows, also in an apply: that takes
  * 50 ms at 2 ** 19 of them, and twice as long with each doubling.
  * And a plain object with 10^5 and more fields is slow in all that is done with it: use a `Map`.
@@ -142,7 +146,7 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
   /** Set when this node can't go on where others do. */
   #failure: ConsensusError | null = null;
   /** Snapshots that still read the state hold them back. */
-  readonly #applies = new HeldApplies();
+  readonly #applies = new ApplyGate();
 
   /** @throws TypeError, RangeError when options contradict each other or lack something */
   constructor(options: MemStateMachineOptions<State, Request, Response>) {
@@ -203,11 +207,11 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
    * Synchronous, unless a snapshot needs the state as it is. After an exception the entries before that one stay
    * applied, and nothing can be applied any more.
    * @throws StorageError with the entry, and as `cause` why: it can't be decoded, or the application threw what others
-   *   may not have met, or anything with `isThrowFatal`
+   *   may not have met, or anything with `fatalApplyErrors`
    */
   apply(
     entries: readonly Entry[],
-    keep: KeepResponse = asItIs,
+    keep: KeepResponse = keepUnchanged,
   ): readonly ApplyResult<Response>[] | Promise<readonly ApplyResult<Response>[]> {
     if (this.#applies.isHeld) {
       return this.#applies.wait(() => this.#applyAll(entries, keep));
@@ -254,14 +258,14 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     this.#failedEntries = failedEntries;
   }
 
-  /** Decodes the snapshot piece by piece and keeps nothing; `restore` of the options is not called. */
+  /** Decodes the snapshot frame by frame and keeps nothing; `restore` of the options is not called. */
   async verify(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     checkFormat(codecId);
-    await verifyState(this.#builder.kind, meta, decodeSnapshot(chunks, this.#slices(), { isTrial: true }));
+    await verifyState(this.#builder.kind, meta, decodeSnapshot(chunks, this.#slices(), { discardValues: true }));
   }
 
   async checksumOf(_codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum | null> {
-    const crc = await crcOfPieces(chunks);
+    const crc = await crcOfFrames(chunks);
     return this.#builder.kind === 'custom' ? null : contentChecksum(crc, this.#options.mutableLevels ?? null);
   }
 
@@ -307,7 +311,7 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
       const { term, index } = logId;
       response = this.#options.apply(this.#state, request, { logId: { term, index }, timeMs, version: this.#version });
     } catch (error) {
-      if (this.#options.isThrowFatal === true) {
+      if (this.#options.fatalApplyErrors === true) {
         throw error;
       }
       const failed = new FailedRequest(error, { isUndone: false });
@@ -350,14 +354,14 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
   }
 }
 
-const asItIs: KeepResponse = (_logId, response) => response;
+const keepUnchanged: KeepResponse = (_logId, response) => response;
 
 const OPTION_NAMES: OptionNames<MemStateMachineOptions<unknown, unknown, unknown>> = {
   initialState: 'synchronous',
   apply: 'synchronous',
   validate: 'synchronous?',
   versions: true,
-  isThrowFatal: 'flag?',
+  fatalApplyErrors: 'flag?',
   guardsQueries: 'flag?',
   mutableLevels: true,
   snapshot: 'function?',
@@ -385,7 +389,7 @@ function checkOptions<State, Request, Response>(options: MemStateMachineOptions<
 }
 
 /** Such a function does nothing before its first value is asked for. */
-function isGenerator(candidate: (...given: never) => unknown): boolean {
+function isGenerator(candidate: (...args: never) => unknown): boolean {
   return /Generator/.test(Object.prototype.toString.call(candidate));
 }
 
@@ -403,5 +407,70 @@ function decodeRequest<Request>(codec: Codec<Request, unknown>, payload: Uint8Ar
       throw error;
     }
     throw new SerializationError("the request can't be decoded", error);
+  }
+}
+
+interface Waiting {
+  readonly run: () => void;
+  readonly reject: (error: unknown) => void;
+}
+
+class ApplyGate {
+  readonly #holds = new Set<() => void>();
+  #waiting: Waiting[] = [];
+
+  get isHeld(): boolean {
+    return this.#holds.size > 0;
+  }
+
+  /** Holds applies back until the function that it returns was called, once or more. */
+  hold(): () => void {
+    const release = (): void => {
+      if (this.#holds.delete(release) && this.#holds.size === 0) {
+        this.#runAll();
+      }
+    };
+    this.#holds.add(release);
+    return release;
+  }
+
+  /** Runs an apply when nothing holds it back any more, in the order of the calls. */
+  wait<Result>(apply: () => Result): Promise<Result> {
+    return new Promise((resolve, reject) => {
+      const run = (): void => {
+        try {
+          resolve(apply());
+        } catch (error) {
+          reject(error);
+        }
+      };
+      this.#waiting.push({ run, reject });
+    });
+  }
+
+  /** Rejects what waits. */
+  drop(reason: string): void {
+    for (const { reject } of this.#takeAll()) {
+      reject(new StorageError(`nothing was applied: ${reason}`));
+    }
+  }
+
+  /** Rejects what waits, and holds nothing back from now on. */
+  end(reason: string): void {
+    this.#holds.clear();
+    this.drop(reason);
+  }
+
+  /** At once, so that nothing can be applied before them. */
+  #runAll(): void {
+    for (const { run } of this.#takeAll()) {
+      run();
+    }
+  }
+
+  #takeAll(): readonly Waiting[] {
+    const waiting = this.#waiting;
+    this.#waiting = [];
+    return waiting;
   }
 }

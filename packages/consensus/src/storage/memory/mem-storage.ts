@@ -1,7 +1,14 @@
 /** Everything a node keeps, in memory. */
+import { crc32 } from 'node:zlib';
+import { SnapshotError, StorageError } from '../../base/errors.ts';
+import { type Entry, entryBytes } from '../../core/entry.ts';
+import { type HardState, INITIAL_HARD_STATE } from '../../core/hard-state.ts';
+import { type LogId, type LogIndex, NO_LOG_ID } from '../../core/ids.ts';
+import type { SnapshotMeta } from '../../core/message.ts';
+import type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../ports/log-store.ts';
 import type { NodeStorage } from '../../ports/node-storage.ts';
-import { MemLogStore } from './mem-log-store.ts';
-import { MemSnapshotStore } from './mem-snapshot-store.ts';
+import type { SnapshotReader, SnapshotStore, SnapshotWriter, StoredSnapshot } from '../../ports/snapshot-store.ts';
+import { checkAdoption, checkOwner } from '../store-identity.ts';
 
 /**
  * Log and snapshots of one node, which live as long as this object: a node that was shut down can be built with it
@@ -10,4 +17,459 @@ import { MemSnapshotStore } from './mem-snapshot-store.ts';
 export class MemStorage implements NodeStorage {
   readonly logStore: MemLogStore = new MemLogStore();
   readonly snapshotStore: MemSnapshotStore = new MemSnapshotStore();
+}
+
+/** What every write in memory returns: it is as durable as it will ever be. */
+const DONE: Promise<void> = Promise.resolve();
+
+/**
+ * Keeps the log in memory. Writes take effect at once and resolve at once.
+ *
+ * The data stays with the object: after `close`, a second `open` finds it again, so that a test can restart a node from
+ * its store. A new object is an empty store. **A node that loses its memory loses its vote**: never start one again
+ * under the same id with a new `MemLogStore`; remove it from the cluster and add it anew.
+ */
+export class MemLogStore implements LogStore {
+  readonly isDurable = false;
+  readonly #entries = new EntryChunks();
+  #identity: StoreIdentity | null = null;
+  #hardState: HardState = INITIAL_HARD_STATE;
+  #committed: LogId = NO_LOG_ID;
+  #lastPurged: LogId = NO_LOG_ID;
+  #isOpen = false;
+  #failure: unknown = null;
+
+  /**
+   * @throws IdentityError when the object was opened for another node or cluster name before
+   * @throws StorageError when it is open
+   */
+  async open(options: LogStoreOpenOptions): Promise<LogStoreState> {
+    if (this.#isOpen) {
+      throw new StorageError('this MemLogStore is open already: each node needs its own');
+    }
+    const identity = this.#identity ?? {
+      nodeId: options.nodeId,
+      instanceId: options.newInstanceId,
+      clusterId: null,
+      clusterName: options.clusterName,
+    };
+    checkOwner(identity, options, 'this MemLogStore');
+    this.#identity = identity;
+    this.#isOpen = true;
+    this.#failure = null;
+    return {
+      identity,
+      hardState: this.#hardState,
+      committed: this.#committed,
+      lastPurged: this.#lastPurged,
+      lastLogId: this.#lastLogId(),
+    };
+  }
+
+  /** @throws IdentityError when anything but a missing cluster id would change */
+  saveIdentity(identity: StoreIdentity): Promise<void> {
+    const current = this.#identity;
+    if (!this.#isWritable() || current === null) {
+      return this.#rejectWrite('saveIdentity');
+    }
+    try {
+      checkAdoption(current, identity);
+    } catch (error) {
+      return this.#fail(error);
+    }
+    this.#identity = identity;
+    return DONE;
+  }
+
+  saveHardState(hardState: HardState): Promise<void> {
+    if (!this.#isWritable()) {
+      return this.#rejectWrite('saveHardState');
+    }
+    this.#hardState = hardState;
+    return DONE;
+  }
+
+  saveCommitted(committed: LogId): Promise<void> {
+    if (!this.#isWritable()) {
+      return this.#rejectWrite('saveCommitted');
+    }
+    this.#committed = committed;
+    return DONE;
+  }
+
+  /** @throws StorageError when an index is not the next one or a term decreases; nothing is appended then */
+  append(entries: readonly Entry[]): Promise<void> {
+    if (!this.#isWritable()) {
+      return this.#rejectWrite('append');
+    }
+    let { term, index } = this.#lastLogId();
+    for (const { logId: id } of entries) {
+      if (id.index !== index + 1 || id.term < term) {
+        return this.#fail(
+          new StorageError(`can't append ${id.term}:${id.index} to a log that ends with ${term}:${index}`),
+        );
+      }
+      ({ term, index } = id);
+    }
+    this.#entries.push(entries);
+    return DONE;
+  }
+
+  truncate(fromIndex: LogIndex): Promise<void> {
+    if (!this.#isWritable()) {
+      return this.#rejectWrite('truncate');
+    }
+    this.#entries.removeFrom(fromIndex);
+    return DONE;
+  }
+
+  /** Takes time in proportion to the entries removed divided by the size of a chunk. */
+  purge(upTo: LogId): Promise<void> {
+    if (!this.#isWritable()) {
+      return this.#rejectWrite('purge');
+    }
+    if (upTo.index > this.#lastPurged.index) {
+      this.#entries.removeBefore(upTo.index + 1);
+      this.#lastPurged = upTo;
+    }
+    return DONE;
+  }
+
+  async read(fromIndex: LogIndex, toIndex: LogIndex, maxBytes: number): Promise<readonly Entry[]> {
+    if (!this.#isOpen) {
+      throw new StorageError('read: the log store is closed');
+    }
+    return this.#entries.read(fromIndex, toIndex, maxBytes);
+  }
+
+  close(): Promise<void> {
+    this.#isOpen = false;
+    return DONE;
+  }
+
+  #lastLogId(): LogId {
+    return this.#entries.last?.logId ?? this.#lastPurged;
+  }
+
+  #isWritable(): boolean {
+    return this.#isOpen && this.#failure === null;
+  }
+
+  #rejectWrite(action: string): Promise<never> {
+    const reason = this.#isOpen ? 'an earlier write failed' : 'the log store is closed';
+    return Promise.reject(new StorageError(`${action}: ${reason}`, this.#failure ?? undefined));
+  }
+
+  /** A caller that lost track must not write on: the writes after a refused one build on it. */
+  #fail(error: unknown): Promise<never> {
+    this.#failure = error;
+    return Promise.reject(error);
+  }
+}
+
+/** A purge clears at most one chunk entry by entry and drops the others whole. */
+const CHUNK_ENTRIES = 1024;
+
+/**
+ * The entries `[firstIndex, nextIndex)`. What is removed is no longer referenced, so that its memory is free.
+ *
+ * ```text
+ *   base                firstIndex                                   nextIndex
+ *    | removed, cleared      | entries ...        |        ...           |
+ *    [ ------ chunk 0 ------ ][ ----- chunk 1 ----- ][ ----- chunk 2 ---- ]
+ * ```
+ */
+class EntryChunks {
+  #chunks: (Entry | undefined)[][] = [];
+  /** The index of the first slot of the first chunk. */
+  #base: LogIndex = 1;
+  #firstIndex: LogIndex = 1;
+  #nextIndex: LogIndex = 1;
+
+  /** The last entry, `null` when there is none. */
+  get last(): Entry | null {
+    return this.#nextIndex === this.#firstIndex ? null : this.#at(this.#nextIndex - 1);
+  }
+
+  /** Adds the entries, which the caller has checked to follow the last one. */
+  push(entries: readonly Entry[]): void {
+    let chunk = this.#chunks.at(-1);
+    for (const entry of entries) {
+      if (chunk === undefined || chunk.length === CHUNK_ENTRIES) {
+        chunk = [];
+        this.#chunks.push(chunk);
+      }
+      chunk.push(entry);
+    }
+    this.#nextIndex += entries.length;
+  }
+
+  /** Removes the entries from `fromIndex` on. */
+  removeFrom(fromIndex: LogIndex): void {
+    if (fromIndex >= this.#nextIndex) {
+      return;
+    }
+    if (fromIndex <= this.#firstIndex) {
+      this.#clear(this.#firstIndex);
+      return;
+    }
+    const kept = fromIndex - this.#base;
+    this.#chunks.length = Math.ceil(kept / CHUNK_ENTRIES);
+    const tail = this.#chunks.at(-1);
+    if (tail !== undefined) {
+      tail.length = kept - (this.#chunks.length - 1) * CHUNK_ENTRIES;
+    }
+    this.#nextIndex = fromIndex;
+  }
+
+  /** Removes the entries before `firstIndex`; past the end this leaves none, and the next one will be `firstIndex`. */
+  removeBefore(firstIndex: LogIndex): void {
+    if (firstIndex <= this.#firstIndex) {
+      return;
+    }
+    if (firstIndex >= this.#nextIndex) {
+      this.#clear(firstIndex);
+      return;
+    }
+    const dropped = Math.floor((firstIndex - this.#base) / CHUNK_ENTRIES);
+    this.#chunks.splice(0, dropped);
+    this.#base += dropped * CHUNK_ENTRIES;
+    const head = this.#chunks[0];
+    head?.fill(undefined, Math.max(this.#firstIndex - this.#base, 0), firstIndex - this.#base);
+    this.#firstIndex = firstIndex;
+  }
+
+  /** A prefix of the entries in `[fromIndex, toIndex)` of up to `maxBytes`, at least one if there is any. */
+  read(fromIndex: LogIndex, toIndex: LogIndex, maxBytes: number): readonly Entry[] {
+    const end = Math.min(toIndex, this.#nextIndex);
+    const entries: Entry[] = [];
+    let bytes = 0;
+    for (let index = Math.max(fromIndex, this.#firstIndex); index < end; index += 1) {
+      const entry = this.#at(index);
+      bytes += entryBytes(entry);
+      if (bytes > maxBytes && entries.length > 0) {
+        break;
+      }
+      entries.push(entry);
+    }
+    return entries;
+  }
+
+  #at(index: LogIndex): Entry {
+    const slot = index - this.#base;
+    const entry = this.#chunks[Math.floor(slot / CHUNK_ENTRIES)]?.[slot % CHUNK_ENTRIES];
+    if (entry === undefined) {
+      throw new RangeError(`no entry ${index} in [${this.#firstIndex}, ${this.#nextIndex})`);
+    }
+    return entry;
+  }
+
+  #clear(firstIndex: LogIndex): void {
+    this.#chunks = [];
+    this.#base = firstIndex;
+    this.#firstIndex = firstIndex;
+    this.#nextIndex = firstIndex;
+  }
+}
+
+/** What is being written. Taken over by the next writer with the same meta id. */
+interface Unfinished {
+  readonly meta: SnapshotMeta;
+  readonly codecId: string;
+  readonly bytes: SnapshotBytes;
+}
+
+interface Complete {
+  readonly snapshot: StoredSnapshot;
+  readonly bytes: SnapshotBytes;
+}
+
+/**
+ * Keeps the newest snapshot, and at most one unfinished, in memory. A replaced one is free as soon as no reader is left.
+ *
+ * The data stays with the object: after `close`, a second `open` finds it again.
+ */
+export class MemSnapshotStore implements SnapshotStore {
+  readonly isDurable = false;
+  #isOpen = false;
+  #latest: Complete | null = null;
+  #unfinished: Unfinished | null = null;
+  /** The only writer that may still write. */
+  #writer: MemSnapshotWriter | null = null;
+
+  /** @throws StorageError when it is open */
+  async open(): Promise<StoredSnapshot | null> {
+    if (this.#isOpen) {
+      throw new StorageError('this MemSnapshotStore is open already: each node needs its own');
+    }
+    this.#isOpen = true;
+    return this.#latest?.snapshot ?? null;
+  }
+
+  async create(meta: SnapshotMeta, codecId: string): Promise<SnapshotWriter> {
+    this.#checkOpen('create');
+    const previous = this.#unfinished;
+    const isResumed = previous !== null && previous.meta.id === meta.id && previous.codecId === codecId;
+    const unfinished = isResumed ? previous : { meta, codecId, bytes: new SnapshotBytes() };
+    const writer: MemSnapshotWriter = new MemSnapshotWriter(unfinished, {
+      isCurrent: () => this.#isOpen && this.#writer === writer,
+      publish: (complete) => {
+        this.#latest = complete;
+        this.#unfinished = null;
+      },
+      discard: () => {
+        this.#unfinished = null;
+      },
+    });
+    this.#unfinished = unfinished;
+    this.#writer = writer;
+    return writer;
+  }
+
+  async latest(): Promise<SnapshotReader | null> {
+    this.#checkOpen('latest');
+    return this.#latest === null ? null : new MemSnapshotReader(this.#latest);
+  }
+
+  async close(): Promise<void> {
+    this.#isOpen = false;
+    this.#writer = null;
+  }
+
+  #checkOpen(action: string): void {
+    if (!this.#isOpen) {
+      throw new StorageError(`${action}: the snapshot store is closed`);
+    }
+  }
+}
+
+/** What a writer may do to its store. */
+interface WriterStore {
+  isCurrent(): boolean;
+  publish(complete: Complete): void;
+  discard(): void;
+}
+
+class MemSnapshotWriter implements SnapshotWriter {
+  readonly #unfinished: Unfinished;
+  readonly #store: WriterStore;
+  #isDone = false;
+  #isPublished = false;
+
+  constructor(unfinished: Unfinished, store: WriterStore) {
+    this.#unfinished = unfinished;
+    this.#store = store;
+  }
+
+  get offsetBytes(): number {
+    return this.#unfinished.bytes.sizeBytes;
+  }
+
+  get checksum(): number {
+    return this.#unfinished.bytes.checksum;
+  }
+
+  async write(chunk: Uint8Array): Promise<void> {
+    this.#checkCurrent('write');
+    this.#unfinished.bytes.push(chunk);
+  }
+
+  async *chunks(): AsyncGenerator<Uint8Array, void> {
+    for (const chunk of this.#unfinished.bytes.from(0)) {
+      if (!this.#isPublished) {
+        this.#checkCurrent('chunks');
+      }
+      yield chunk;
+    }
+  }
+
+  async publish(): Promise<StoredSnapshot> {
+    this.#checkCurrent('publish');
+    const { meta, codecId, bytes } = this.#unfinished;
+    const snapshot: StoredSnapshot = { meta, sizeBytes: bytes.sizeBytes, checksum: bytes.checksum, codecId };
+    this.#isDone = true;
+    this.#isPublished = true;
+    this.#store.publish({ snapshot, bytes });
+    return snapshot;
+  }
+
+  async close({ keep }: { readonly keep: boolean }): Promise<void> {
+    if (this.#isDone) {
+      return;
+    }
+    this.#isDone = true;
+    if (!keep && this.#store.isCurrent()) {
+      this.#store.discard();
+    }
+  }
+
+  /** A writer that was replaced must not touch the bytes of the one that resumed them. */
+  #checkCurrent(action: string): void {
+    if (this.#isDone || !this.#store.isCurrent()) {
+      throw new SnapshotError(`${action}: snapshot ${this.#unfinished.meta.id} is no longer being written here`);
+    }
+  }
+}
+
+class MemSnapshotReader implements SnapshotReader {
+  readonly snapshot: StoredSnapshot;
+  readonly #bytes: SnapshotBytes;
+  #isClosed = false;
+
+  constructor({ snapshot, bytes }: Complete) {
+    this.snapshot = snapshot;
+    this.#bytes = bytes;
+  }
+
+  async *chunks(fromOffset: number): AsyncGenerator<Uint8Array, void> {
+    for (const chunk of this.#bytes.from(fromOffset)) {
+      if (this.#isClosed) {
+        throw new SnapshotError(`snapshot ${this.snapshot.meta.id} was closed while it was read`);
+      }
+      yield chunk;
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+  }
+}
+
+/** Chunks as they were written, with their size and checksum kept up to date. */
+class SnapshotBytes {
+  readonly #chunks: Uint8Array[] = [];
+  #sizeBytes = 0;
+  #checksum = 0;
+
+  get sizeBytes(): number {
+    return this.#sizeBytes;
+  }
+
+  /** CRC-32 over all bytes. */
+  get checksum(): number {
+    return this.#checksum;
+  }
+
+  /** Adds a copy: the chunk may be a view that pins a much larger buffer. */
+  push(chunk: Uint8Array): void {
+    if (chunk.byteLength === 0) {
+      return;
+    }
+    this.#chunks.push(new Uint8Array(chunk));
+    this.#sizeBytes += chunk.byteLength;
+    this.#checksum = crc32(chunk, this.#checksum);
+  }
+
+  /** The bytes from an offset on; also those that are added meanwhile. */
+  *from(offsetBytes: number): Generator<Uint8Array, void> {
+    let skip = offsetBytes;
+    for (const chunk of this.#chunks) {
+      if (skip >= chunk.byteLength) {
+        skip -= chunk.byteLength;
+      } else {
+        yield skip === 0 ? chunk : chunk.subarray(skip);
+        skip = 0;
+      }
+    }
+  }
 }

@@ -9,7 +9,7 @@
  */
 import { inspect, isDeepStrictEqual, types } from 'node:util';
 
-type Method = (this: unknown, ...given: unknown[]) => unknown;
+type Method = (this: unknown, ...args: unknown[]) => unknown;
 
 /** Describes how the query reached a value. It is a function because it is needed only for the error. */
 type Path = () => string;
@@ -164,12 +164,12 @@ class QueryGuard {
     if (isGeneric || !(needsOriginal(value) || ArrayBuffer.isView(original))) {
       return value;
     }
-    return (...given: unknown[]) =>
-      this.#callOnOriginal(original, value, given, () => `${memberPath()}(${given.map(describeKey).join(', ')})`);
+    return (...args: unknown[]) =>
+      this.#callOnOriginal(original, value, args, () => `${memberPath()}(${args.map(describeKey).join(', ')})`);
   }
 
   /** A replacement for `method` if it iterates over a `Map` or a `Set`. */
-  #iterationOf(original: object, proxy: object, method: Method, path: Path): ((...given: never[]) => unknown) | null {
+  #iterationOf(original: object, proxy: object, method: Method, path: Path): ((...args: never[]) => unknown) | null {
     if (!(types.isMap(original) || types.isSet(original)) || !isNative(method)) {
       return null;
     }
@@ -201,13 +201,13 @@ class QueryGuard {
    * The method itself runs unchecked. If a second call returns the same object, the result is a part of the state and
    * is guarded. Otherwise the method has created it, and the query may change it.
    */
-  #callOnOriginal(original: object, method: Method, given: readonly unknown[], path: Path): unknown {
-    const unwrapped = given.map((argument) => this.#unwrap(argument));
+  #callOnOriginal(original: object, method: Method, args: readonly unknown[], path: Path): unknown {
+    const unwrapped = args.map((argument) => this.#unwrap(argument));
     const result = method.apply(original, unwrapped);
     if (typeof result !== 'object' || result === null) {
       return result;
     }
-    const hasCallback = given.some((argument) => typeof argument === 'function');
+    const hasCallback = args.some((argument) => typeof argument === 'function');
     return !hasCallback && method.apply(original, unwrapped) === result ? this.wrap(result, path) : result;
   }
 }

@@ -1,16 +1,15 @@
 /**
- * Copies as much of a state as applies may change in place, in pieces. What lies below is taken by reference: it stays
+ * Copies as much of a state as applies may change in place, in frames. What lies below is taken by reference: it stays
  * as it is. So little is copied that applies can wait for it: 16 bytes for each entry of a `Map`.
  */
 import { ObjectMap } from '../../codec/object-map.ts';
 import { containerTypeOf, extraFieldOf } from '../../codec/plain-data.ts';
-import type { Column, CopiedContainer } from './copied-container.ts';
-import { keysOf, sizeOf, valuesOf } from './state-containers.ts';
-import { fieldFaultOf, integrityOf } from './state-objects.ts';
-import type { Pieces } from './state-turns.ts';
+import type { ContainerType, Integrity } from '../../codec/value-format.ts';
+import type { Timers } from '../../ports/clock.ts';
+import { fieldFaultOf, integrityOf, keysOf, sizeOf, valuesOf } from './state-containers.ts';
 
-/** References that are copied in one piece. In a loop that takes about a millisecond. */
-const PIECE_VALUES = 16_384;
+/** References that are copied in one frame. In a loop that takes about a millisecond. */
+const STEP_VALUES = 16_384;
 const COLUMN_PART_VALUES = 4096;
 
 /** A spread is ten times as fast as a loop, but can't be interrupted: so many references take it some 7 ms. */
@@ -28,7 +27,7 @@ export type StateCopies = ObjectMap<CopiedContainer>;
  * something that no snapshot can hold.
  * @param mutableLevels How many levels of containers applies may change in place. `null`: all of them.
  */
-export function* copyState(state: unknown, mutableLevels: number | null): Pieces<StateCopies | null> {
+export function* copyState(state: unknown, mutableLevels: number | null): Steps<StateCopies | null> {
   const copier = new StateCopier(mutableLevels);
   // Level by level: what can be reached in two ways is copied if one of them is short enough.
   let level = objectsIn([state]);
@@ -46,57 +45,57 @@ export function* copyState(state: unknown, mutableLevels: number | null): Pieces
 
 class StateCopier {
   readonly copies: StateCopies = new ObjectMap();
-  readonly #isWhole: boolean;
+  readonly #isDeepCopy: boolean;
   #containersLeft: number;
-  #valuesLeft = PIECE_VALUES;
+  #valuesLeft = STEP_VALUES;
 
   constructor(mutableLevels: number | null) {
-    this.#isWhole = mutableLevels === null;
-    this.#containersLeft = this.#isWhole ? CONTAINERS_MAX : Number.POSITIVE_INFINITY;
+    this.#isDeepCopy = mutableLevels === null;
+    this.#containersLeft = this.#isDeepCopy ? CONTAINERS_MAX : Number.POSITIVE_INFINITY;
   }
 
-  /** Adds the objects in it to `within`. */
-  *tryCopy(value: object, within: object[] | null): Pieces<boolean> {
+  /** Adds the objects in it to `children`. */
+  *tryCopy(value: object, children: object[] | null): Steps<boolean> {
     if (this.copies.get(value) !== undefined) {
       return true;
     }
     const type = containerTypeOf(value);
     // A date or binary data: not changed in place by an apply that promised to replace what is in containers.
     if (type === null) {
-      return !this.#isWhole;
+      return !this.#isDeepCopy;
     }
     const integrity = integrityOf(value);
     this.#containersLeft -= 1;
     if (this.#containersLeft < 0 || (fieldFaultOf(value, type, integrity) ?? extraFieldOf(value, type)) !== null) {
       return false;
     }
-    if (this.#isWhole && type === 'map' && beginsWithTooMany(valuesOf(value, type))) {
+    if (this.#isDeepCopy && type === 'map' && beginsWithTooMany(valuesOf(value, type))) {
       return false;
     }
     const isSpread = sizeOf(value, type) <= SPREAD_VALUES_MAX;
     const names = keysOf(value, type);
-    const keys = names === null ? null : yield* this.#copyColumn(names, isSpread, within);
-    const values = yield* this.#copyColumn(valuesOf(value, type), isSpread, within);
+    const keys = names === null ? null : yield* this.#copyColumn(names, isSpread, children);
+    const values = yield* this.#copyColumn(valuesOf(value, type), isSpread, children);
     this.copies.add(value, { type, integrity, keys, values });
     return true;
   }
 
-  *#copyColumn(values: Iterable<unknown>, isSpread: boolean, within: object[] | null): Pieces<Column> {
+  *#copyColumn(values: Iterable<unknown>, isSpread: boolean, children: object[] | null): Steps<Column> {
     const column = isSpread ? [[...values]] : yield* this.#takeParts(values);
     if (isSpread) {
       yield* this.#count((column[0]?.length ?? 0) / SPREAD_SPEED);
     }
-    if (within !== null) {
+    if (children !== null) {
       for (const part of column) {
         for (const object of objectsIn(part)) {
-          within.push(object);
+          children.push(object);
         }
       }
     }
     return column;
   }
 
-  *#takeParts(values: Iterable<unknown>): Pieces<unknown[][]> {
+  *#takeParts(values: Iterable<unknown>): Steps<unknown[][]> {
     let part: unknown[] = [];
     const column = [part];
     for (const value of values) {
@@ -111,11 +110,11 @@ class StateCopier {
     return column;
   }
 
-  /** Counts what was copied, and yields when it was enough for one piece. */
-  *#count(values: number): Pieces<void> {
+  /** Counts what was copied, and yields when it was enough for one frame. */
+  *#count(values: number): Steps<void> {
     this.#valuesLeft -= 1 + values;
     if (this.#valuesLeft <= 0) {
-      this.#valuesLeft = PIECE_VALUES;
+      this.#valuesLeft = STEP_VALUES;
       yield;
     }
   }
@@ -134,4 +133,46 @@ function beginsWithTooMany(values: Iterable<unknown>): boolean {
 
 function objectsIn(values: readonly unknown[]): object[] {
   return values.filter((value) => typeof value === 'object' && value !== null) as object[];
+}
+
+/** The members of a container, by reference, in lists of bounded length: a long one would be moved as it grows. */
+export type Column = readonly (readonly unknown[])[];
+
+/** Read in the place of the container, which may have changed since. */
+export interface CopiedContainer {
+  readonly type: ContainerType;
+  readonly integrity: Integrity;
+  /** Divided as the values are; `null` for a `Set` and an array. */
+  readonly keys: Column | null;
+  /** Of an array also its `Holes`. */
+  readonly values: Column;
+}
+
+/** `[key, value]` of a keyed container, else the values. */
+export function* membersOfCopy({ keys, values }: CopiedContainer): Generator<unknown, void> {
+  for (const [part, list] of values.entries()) {
+    const names = keys?.[part];
+    for (let at = 0; at < list.length; at += 1) {
+      yield names === undefined ? list[at] : [names[at], list[at]];
+    }
+  }
+}
+
+/** Work that yields wherever the event loop may have its turn. */
+export type Steps<Result> = Generator<void, Result, void>;
+
+/** Resolves when the I/O that waits has been read. */
+function nextTurn(timers: Timers): Promise<void> {
+  return new Promise((resolve) => timers.nextTurn(resolve));
+}
+
+/** Runs the first frame at once, and one in each turn after that. */
+export async function runInSteps<Result>(work: Steps<Result>, timers: Timers): Promise<Result> {
+  for (;;) {
+    const step = work.next();
+    if (step.done === true) {
+      return step.value;
+    }
+    await nextTurn(timers);
+  }
 }

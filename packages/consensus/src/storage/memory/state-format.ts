@@ -1,12 +1,12 @@
 /**
- * The bytes of a snapshot: pieces, each behind its length (4 bytes, little-endian); a length of 0 ends them, so that one
+ * The bytes of a snapshot: frames, each behind its length (4 bytes, little-endian); a length of 0 ends them, so that one
  * which was cut short is recognised wherever the cut is.
  *
  * ```text
- *   [length][piece] [length][piece] ... [0]
+ *   [length][frame] [length][frame] ... [0]
  * ```
  *
- * A piece is a list of these, with values as in `value-format.ts`. The first value is the header, the second one the
+ * A frame is a list of these, with values as in `value-format.ts`. The first value is the header, the second one the
  * state; for a state that the application takes apart, all others are its parts. Each value counts its objects anew.
  *
  * ```text
@@ -14,12 +14,30 @@
  *   members | number of a container : u32 | count : u32 | members ... | more, or end + integrity
  * ```
  */
+import { SnapshotError } from '../../base/errors.ts';
+import type { Slices } from '../../base/slices.ts';
+import { crcOf } from '../../codec/crc.ts';
+import type { ObjectMap } from '../../codec/object-map.ts';
 import { containerTypeOf } from '../../codec/plain-data.ts';
+import { CONTAINER_TYPES, type ContainerType, EXT, type Integrity, VALUE_RULES } from '../../codec/value-format.ts';
+import { describePath } from '../../codec/value-path.ts';
+import { ValueReader } from '../../codec/value-reader.ts';
+import { ValueFault, ValueWriter } from '../../codec/value-writer.ts';
+import {
+  fieldFaultOf,
+  integrityOf,
+  isKeyed,
+  MemoryRanges,
+  membersOf,
+  setIntegrity,
+  sizeOf,
+} from './state-containers.ts';
+import { type CopiedContainer, membersOfCopy } from './state-copy.ts';
 
 /** Names format and version of the bytes that a `MemStateMachine` writes. */
 export const MEM_STATE_CODEC_ID = 'zlayer-mem-state/1';
 
-export const PIECE = { value: 1, members: 2, more: 3, end: 4 } as const;
+const TAG = { value: 1, members: 2, more: 3, end: 4 } as const;
 
 export type PlainStateKind = 'map' | 'set' | 'value';
 
@@ -27,7 +45,7 @@ export type PlainStateKind = 'map' | 'set' | 'value';
 export type StateKind = PlainStateKind | 'custom';
 
 /** The first value of a snapshot. */
-export interface SnapshotHeader {
+export interface StateHeader {
   readonly kind: StateKind;
   readonly lastTerm: number;
   readonly lastIndex: number;
@@ -47,4 +65,524 @@ export function kindOfState(state: unknown): PlainStateKind {
     );
   }
   return type === 'map' || type === 'set' ? type : 'value';
+}
+
+/**
+ * Writes states and parts of them in frames. A container that is large or lies deep is empty where it occurs; its members
+ * follow in later frames. So neither size nor depth has a limit, and an object that can be reached in many ways stays
+ * one.
+ */
+/** A frame ends behind the value with which it gets so long. That takes about 0.1 ms. */
+const FRAME_BYTES = 16 * 1024;
+
+/** What has more members, or lies deeper within a frame, is written later. */
+const INLINE_MEMBERS_MAX = 64;
+const INLINE_DEPTH_MAX = 64;
+
+/** A container whose members were not all written yet. */
+interface OpenContainer {
+  readonly id: number;
+  readonly type: ContainerType;
+  readonly integrity: Integrity;
+  readonly members: Iterator<unknown>;
+  /** How many members were written. */
+  count: number;
+  isDone: boolean;
+  /** The one in which it was met, and the way from there. */
+  readonly parent: OpenContainer | null;
+  readonly path: readonly (string | number)[];
+}
+
+export class StateWriter extends ValueWriter {
+  readonly #copies: ObjectMap<CopiedContainer> | null;
+  readonly #memory = new MemoryRanges();
+  readonly #open: OpenContainer[] = [];
+  /** The one whose members are being written; `null` at the beginning of a value. */
+  #current: OpenContainer | null = null;
+
+  /** @param copies Read in the place of what they are copies of. */
+  constructor(copies: ObjectMap<CopiedContainer> | null) {
+    super(VALUE_RULES);
+    this.#copies = copies;
+  }
+
+  /**
+   * Writes a value by itself; it may change afterwards. Yields the frames that get full; what is left belongs to the next
+   * ones.
+   * @throws ValueFault when it would not come back as it is
+   */
+  *add(value: unknown): Generator<Uint8Array, void> {
+    this.ids.clear();
+    this.#memory.clear();
+    this.#current = null;
+    this.byte(TAG.value);
+    this.write(value, 0);
+    for (let next = this.#open.at(-1); next !== undefined; next = this.#open.at(-1)) {
+      if (next.isDone) {
+        this.#open.pop();
+        continue;
+      }
+      if (this.at >= FRAME_BYTES) {
+        yield this.takeFrame();
+      }
+      this.#continue(next);
+    }
+    if (this.at >= FRAME_BYTES) {
+      yield this.takeFrame();
+    }
+  }
+
+  /** What was written since the last frame. */
+  takeFrame(): Uint8Array {
+    const frame = new Uint8Array(this.bytes.subarray(0, this.at));
+    this.at = 0;
+    return frame;
+  }
+
+  protected override fault(reason: string, depth: number): ValueFault {
+    const path = this.path.slice(0, depth);
+    // What is parent the innermost containers is cut off anyway when the path is shown.
+    for (let open = this.#current; open !== null; open = open.parent) {
+      path.unshift(...open.path);
+    }
+    return new ValueFault(reason, describePath(path));
+  }
+
+  protected override writeObject(value: object, depth: number): void {
+    const copy = this.#copies?.get(value);
+    if (copy !== undefined) {
+      this.#writeDeferred(copy, membersOfCopy(copy), depth);
+      return;
+    }
+    const type = containerTypeOf(value);
+    const integrity = integrityOf(value);
+    if (type === null) {
+      this.#writeWith(integrity, () => this.writeLeaf(value, depth));
+      return;
+    }
+    this.refuseExtraField(value, type, depth);
+    const fieldFault = fieldFaultOf(value, type, integrity);
+    if (fieldFault !== null) {
+      throw this.fault(fieldFault, depth);
+    }
+    if (this.at >= FRAME_BYTES || depth >= INLINE_DEPTH_MAX || sizeOf(value, type) > INLINE_MEMBERS_MAX) {
+      this.#writeDeferred({ type, integrity }, membersOf(value, type)[Symbol.iterator](), depth);
+    } else {
+      this.#writeWith(integrity, () => this.writeMembers(value, type, depth));
+    }
+  }
+
+  protected override writeLeaf(value: object, depth: number): void {
+    const isMemory = ArrayBuffer.isView(value) || value instanceof ArrayBuffer;
+    if (isMemory && !this.#memory.tryAdd(value)) {
+      throw this.fault(`a ${value.constructor.name} that shares its memory with other data`, depth);
+    }
+    super.writeLeaf(value, depth);
+  }
+
+  #writeWith(integrity: Integrity, write: () => void): void {
+    if (integrity === 0) {
+      write();
+      return;
+    }
+    const start = this.beginExt(EXT.integrity);
+    this.byte(integrity);
+    write();
+    this.endExt(start);
+  }
+
+  #writeDeferred(
+    { type, integrity }: Pick<OpenContainer, 'type' | 'integrity'>,
+    members: Iterator<unknown>,
+    depth: number,
+  ): void {
+    this.smallExt(EXT.later, CONTAINER_TYPES.indexOf(type));
+    const [id, parent, path] = [this.ids.count - 1, this.#current, this.path.slice(0, depth)];
+    this.#open.push({ id, type, integrity, members, count: 0, isDone: false, parent, path });
+  }
+
+  /** Writes members until the frame is full. */
+  #continue(container: OpenContainer): void {
+    const { id, type, members, integrity } = container;
+    this.#current = container;
+    this.reserve(9);
+    this.byte(TAG.members);
+    this.u32(id);
+    const countAt = this.at;
+    this.u32(0);
+    const before = container.count;
+    while (this.at < FRAME_BYTES) {
+      const next = members.next();
+      if (next.done === true) {
+        container.isDone = true;
+        break;
+      }
+      this.#writeMember(next.value, type, container.count);
+      container.count += 1;
+    }
+    this.bytes.writeUInt32BE(container.count - before, countAt);
+    this.byte(container.isDone ? TAG.end + integrity : TAG.more);
+  }
+
+  #writeMember(member: unknown, type: ContainerType, position: number): void {
+    if (isKeyed(type)) {
+      // A cast: the members of a keyed container are pairs.
+      const [key, value] = member as readonly [unknown, unknown];
+      this.path[0] = type === 'map' ? -2 * position - 1 : String(key);
+      this.write(key, 1);
+      if (type === 'map') {
+        this.path[0] = -2 * position - 2;
+      }
+      this.write(value, 1);
+    } else {
+      this.path[0] = type === 'array' ? position : -2 * position - 2;
+      this.writeItem(member, 1);
+    }
+  }
+}
+
+interface PartialContainer {
+  readonly container: object;
+  readonly type: ContainerType;
+}
+
+interface StateReaderOptions {
+  /** Reads all, but keeps no more of a value than is in one frame. Default `false`. */
+  readonly discardValues?: boolean;
+}
+
+/** Takes the place of every object that a trial has read. */
+const DISCARDED = Object.freeze({});
+
+export class StateReader extends ValueReader {
+  readonly #discardValues: boolean;
+  /** By their numbers, those whose members follow. */
+  readonly #open = new Map<number, PartialContainer>();
+  #value: unknown = null;
+
+  constructor({ discardValues = false }: StateReaderOptions = {}) {
+    super(VALUE_RULES);
+    this.#discardValues = discardValues;
+  }
+
+  /** Is there a container whose members did not all come? */
+  get hasOpen(): boolean {
+    return this.#open.size > 0;
+  }
+
+  /**
+   * The values that are complete with this frame.
+   * @throws SerializationError, RangeError
+   */
+  *readFrame(frame: Uint8Array): Generator<unknown, void> {
+    this.open(frame, 0);
+    while (this.at < frame.byteLength) {
+      const kind = this.byte();
+      if (kind === TAG.value && !this.hasOpen) {
+        this.objects.length = 0;
+        this.#value = this.read(0);
+      } else if (kind === TAG.members) {
+        this.#readMembers(this.u32(), this.u32());
+      } else {
+        throw this.damage(`a part of kind ${kind}`);
+      }
+      if (!this.hasOpen) {
+        yield this.#value;
+      }
+    }
+  }
+
+  protected override readExt(type: number, end: number, depth: number): unknown {
+    if (type === EXT.later) {
+      const container = CONTAINER_TYPES[this.byte()];
+      if (container === undefined) {
+        throw this.damage('a container of an unknown type');
+      }
+      return this.#readDeferred(container);
+    }
+    if (type !== EXT.integrity) {
+      return super.readExt(type, end, depth);
+    }
+    const integrity = this.byte();
+    const value = this.read(depth);
+    if (typeof value !== 'object' || value === null || !isIntegrity(integrity)) {
+      throw this.damage('no frozen object');
+    }
+    if (this.at !== end) {
+      throw this.damage(`a frozen object that ends at ${end}`);
+    }
+    setIntegrity(value, integrity);
+    return value;
+  }
+
+  protected override meet<T extends object>(object: T): T {
+    this.objects.push(this.#discardValues ? DISCARDED : object);
+    return object;
+  }
+
+  #readDeferred(type: ContainerType): object {
+    const container = this.meet(emptyOf(type));
+    this.#open.set(this.objects.length - 1, { container, type });
+    return container;
+  }
+
+  #readMembers(id: number, count: number): void {
+    const open = this.#open.get(id);
+    if (open === undefined) {
+      throw this.damage(`members of container ${id}, which has all`);
+    }
+    const target = this.#discardValues ? { ...open, container: emptyOf(open.type) } : open;
+    for (let i = 0; i < count; i += 1) {
+      this.#readMember(target);
+    }
+    const end = this.byte();
+    if (end === TAG.more) {
+      return;
+    }
+    const integrity = end - TAG.end;
+    if (!isIntegrity(integrity)) {
+      throw this.damage(`members that end with ${end}`);
+    }
+    setIntegrity(open.container, integrity);
+    this.#open.delete(id);
+  }
+
+  #readMember({ container, type }: PartialContainer): void {
+    // Casts: the container was made for its type.
+    if (type === 'array') {
+      this.readItem(container as unknown[], 1);
+    } else if (type === 'set') {
+      (container as Set<unknown>).add(this.read(1));
+    } else if (type === 'map') {
+      const key = this.read(1);
+      (container as Map<unknown, unknown>).set(key, this.read(1));
+    } else {
+      const name = this.name();
+      this.setField(container as Record<string, unknown>, name, this.read(1));
+    }
+  }
+}
+
+function isIntegrity(value: number): value is 0 | 1 | 2 | 3 {
+  return value >= 0 && value <= 3;
+}
+
+function emptyOf(type: ContainerType): object {
+  switch (type) {
+    case 'object':
+      return {};
+    case 'array':
+      return [];
+    case 'map':
+      return new Map();
+    case 'set':
+      return new Set();
+    case 'dictionary':
+      return Object.create(null);
+  }
+}
+
+/** Chunks are this long, except for the last one. */
+const CHUNK_BYTES = 64 * 1024;
+
+/** So many bytes are decoded in one turn of the event loop, or fewer if the application takes its time with them. */
+const YIELD_EVERY_BYTES = 64 * 1024;
+
+const LENGTH_BYTES = 4;
+const FRAME_BYTES_MAX = 2 ** 32 - 1;
+
+/** Collects frames in chunks, without regard to where a frame ends. */
+export class FrameEncoder {
+  readonly #bytes = new ByteQueue();
+  #crc = 0;
+
+  /** Of all frames, as if they were one. */
+  get crc(): number {
+    return this.#crc;
+  }
+
+  get hasFullChunk(): boolean {
+    return this.#bytes.lengthBytes >= CHUNK_BYTES;
+  }
+
+  /** One without bytes ends the snapshot. */
+  push(frame: Uint8Array): void {
+    if (frame.byteLength > FRAME_BYTES_MAX) {
+      throw new RangeError(`a part of the state takes ${frame.byteLength} bytes, more than ${FRAME_BYTES_MAX}`);
+    }
+    const length = new Uint8Array(LENGTH_BYTES);
+    new DataView(length.buffer).setUint32(0, frame.byteLength, true);
+    this.#crc = crcOf([frame], this.#crc);
+    this.#bytes.push(length);
+    this.#bytes.push(frame);
+  }
+
+  *takeFullChunks(): Generator<Uint8Array, void> {
+    while (this.hasFullChunk) {
+      yield this.#bytes.take(CHUNK_BYTES);
+    }
+  }
+
+  takeRest(): Uint8Array {
+    return this.#bytes.take(this.#bytes.lengthBytes);
+  }
+}
+
+/**
+ * The values of a snapshot: the header first. Yields to the event loop in between.
+ * @throws SnapshotError when the bytes are damaged, cut short or too many
+ */
+export async function* decodeSnapshot(
+  chunks: AsyncIterable<Uint8Array>,
+  slices: Slices,
+  options?: StateReaderOptions,
+): AsyncGenerator<unknown, void> {
+  const frames = new FrameDecoder();
+  const reader = new StateReader(options);
+  let nextYieldBytes = YIELD_EVERY_BYTES;
+  for await (const chunk of chunks) {
+    frames.push(chunk);
+    for (let frame = frames.take(); frame !== null; frame = frames.take()) {
+      for (const value of decodeFrame(reader, frame)) {
+        yield value;
+        if (slices.isOver) {
+          await slices.turn();
+        }
+      }
+      if (frames.takenBytes >= nextYieldBytes) {
+        nextYieldBytes = frames.takenBytes + YIELD_EVERY_BYTES;
+        await slices.turn();
+      }
+    }
+  }
+  frames.checkEnded();
+  if (reader.hasOpen) {
+    throw new SnapshotError('the snapshot is damaged: a container in it has no end');
+  }
+}
+
+/** What `FrameEncoder.crc` was for these bytes. */
+export async function crcOfFrames(chunks: AsyncIterable<Uint8Array>): Promise<number> {
+  const frames = new FrameDecoder();
+  let crc = 0;
+  for await (const chunk of chunks) {
+    frames.push(chunk);
+    for (let frame = frames.take(); frame !== null; frame = frames.take()) {
+      crc = crcOf([frame], crc);
+    }
+  }
+  return crc;
+}
+
+function* decodeFrame(reader: StateReader, frame: Uint8Array): Generator<unknown, void> {
+  const values = reader.readFrame(frame);
+  for (;;) {
+    let next: IteratorResult<unknown, void>;
+    try {
+      next = values.next();
+    } catch (error) {
+      throw new SnapshotError('the snapshot is damaged: a part of it can not be decoded', error);
+    }
+    if (next.done === true) {
+      return;
+    }
+    yield next.value;
+  }
+}
+
+class FrameDecoder {
+  readonly #bytes = new ByteQueue();
+  /** Of the frame that is being received; `null` between frames. */
+  #frameBytes: number | null = null;
+  #isEnded = false;
+  #takenBytes = 0;
+
+  /** Of all frames that were taken. */
+  get takenBytes(): number {
+    return this.#takenBytes;
+  }
+
+  push(chunk: Uint8Array): void {
+    this.#bytes.push(chunk);
+  }
+
+  /** `null` when the next frame is not complete, or when there is none. */
+  take(): Uint8Array | null {
+    if (this.#frameBytes === null && !this.#isEnded && this.#bytes.lengthBytes >= LENGTH_BYTES) {
+      const length = this.#bytes.take(LENGTH_BYTES);
+      this.#frameBytes = new DataView(length.buffer, length.byteOffset).getUint32(0, true);
+      this.#isEnded = this.#frameBytes === 0;
+    }
+    if (this.#frameBytes === null || this.#isEnded || this.#bytes.lengthBytes < this.#frameBytes) {
+      return null;
+    }
+    const frame = this.#bytes.take(this.#frameBytes);
+    this.#takenBytes += this.#frameBytes;
+    this.#frameBytes = null;
+    return frame;
+  }
+
+  checkEnded(): void {
+    if (!this.#isEnded) {
+      throw new SnapshotError('the snapshot is cut short');
+    }
+    if (this.#bytes.lengthBytes > 0) {
+      throw new SnapshotError('the snapshot has bytes after its end');
+    }
+  }
+}
+
+/** First in, first out. Takes the frames as they are, without a copy; they must not change. */
+export class ByteQueue {
+  #buffers: Uint8Array[] = [];
+  /** How much of the first buffer is taken already. */
+  #offset = 0;
+  #lengthBytes = 0;
+
+  get lengthBytes(): number {
+    return this.#lengthBytes;
+  }
+
+  push(buffer: Uint8Array): void {
+    if (buffer.byteLength > 0) {
+      this.#buffers.push(buffer);
+      this.#lengthBytes += buffer.byteLength;
+    }
+  }
+
+  /** The first `length` bytes, which must be there: a view when the first buffer has more, a copy otherwise. */
+  take(length: number): Uint8Array {
+    if (length > this.#lengthBytes) {
+      throw new RangeError(`only ${this.#lengthBytes} of ${length} bytes are there`);
+    }
+    const [first] = this.#buffers;
+    this.#lengthBytes -= length;
+    if (first !== undefined && first.byteLength - this.#offset > length) {
+      const start = this.#offset;
+      this.#offset += length;
+      return first.subarray(start, this.#offset);
+    }
+    return this.#takeCopy(length);
+  }
+
+  #takeCopy(length: number): Uint8Array {
+    const copy = new Uint8Array(length);
+    let filled = 0;
+    let used = 0;
+    for (const buffer of this.#buffers) {
+      if (filled === length) {
+        break;
+      }
+      const part = buffer.subarray(this.#offset, this.#offset + length - filled);
+      copy.set(part, filled);
+      filled += part.byteLength;
+      this.#offset += part.byteLength;
+      if (this.#offset === buffer.byteLength) {
+        used += 1;
+        this.#offset = 0;
+      }
+    }
+    this.#buffers = this.#buffers.slice(used);
+    return copy;
+  }
 }

@@ -15,18 +15,19 @@ import type {
 } from '../../ports/snapshot-store.ts';
 import { retryTransient } from '../../system/retry-transient.ts';
 import { systemFileSystemWith } from '../../system/system-file-system.ts';
-import { bytesIn } from '../bytes-in.ts';
-import { checkedFileSystem } from '../checked-file-system.ts';
-import { isMissing } from '../storage-failure.ts';
-import { checkKeptFor, storeName } from '../store-identity.ts';
-import { readDirectory } from './directory-state.ts';
-import { BLOCK_BYTES_MAX, BLOCK_BYTES_MIN, encodeHeader, type FileHeader } from './file-format.ts';
-import { fileName } from './file-names.ts';
-import { FileSnapshotWriter } from './file-snapshot-writer.ts';
-import { drain, findProblem, type KeptFile, type VerifiedFile } from './inspect-files.ts';
-import { KeptSnapshot } from './retained-snapshot.ts';
-import { KeptSnapshots } from './retained-snapshots.ts';
-import { type UnfinishedPlace, UnfinishedSnapshot } from './unfinished-snapshot.ts';
+import { checkedFileSystem, directoryBytes, isMissing } from '../file-io.ts';
+import { checkStoreOwner, storeName } from '../store-identity.ts';
+import { FileSnapshotWriter, type UnfinishedFileInfo, UnfinishedSnapshot } from './file-snapshot-writer.ts';
+import { RetainedSnapshot, RetainedSnapshots } from './retained-snapshots.ts';
+import {
+  drain,
+  fileName,
+  findProblem,
+  readDirectory,
+  type SnapshotFileInfo,
+  type VerifiedFile,
+} from './snapshot-directory.ts';
+import { BLOCK_BYTES_MAX, BLOCK_BYTES_MIN, encodeHeader, type FileHeader } from './snapshot-file.ts';
 
 /** Where the snapshots are, and how many. */
 export interface FileSnapshotStoreOptions {
@@ -61,17 +62,17 @@ export class FileSnapshotStore implements SnapshotStore {
   readonly #directory: string;
   readonly #blockBytes: number;
   readonly #fileSystem: FileSystem;
-  readonly #kept: KeptSnapshots;
+  readonly #retained: RetainedSnapshots;
   #isOpen = false;
   #storageTimeoutMs: number | undefined;
   /** Serialises the calls that change something. */
-  #turn: Promise<unknown> = Promise.resolve();
+  #queue: Promise<unknown> = Promise.resolve();
   #lastSequence = 0;
   /** Names the log store beside it. */
-  #keptFor = '';
+  #owner = '';
   /** What may be resumed: of this run, or of an earlier one. */
   #unfinished: UnfinishedSnapshot | null = null;
-  #resumable: UnfinishedPlace | null = null;
+  #resumable: UnfinishedFileInfo | null = null;
   /** The only writer that may still write. */
   #writer: SnapshotWriter | null = null;
 
@@ -86,17 +87,17 @@ export class FileSnapshotStore implements SnapshotStore {
     this.#blockBytes = blockBytes;
     const system = systemFileSystemWith((call) => retryTransient(call, this.#storageTimeoutMs));
     this.#fileSystem = checkedFileSystem(options.fileSystem ?? system);
-    this.#kept = new KeptSnapshots({
+    this.#retained = new RetainedSnapshots({
       fileSystem: this.#fileSystem,
       directory,
       keepOlder,
-      onDamage: (kept) => this.#exclusive(() => this.#kept.setAside(kept)),
+      onCorruption: (retained) => this.#exclusive(() => this.#retained.quarantine(retained)),
     });
   }
 
   /**
    * Tools may omit `identity` to skip the ownership check.
-   * @throws IdentityError when one was kept beside another log
+   * @throws IdentityError when one was retained beside another log
    * @throws StorageError when it is open, when the directory can't be used, or for files of a newer release
    */
   open(identity?: StoreIdentity, options?: StoreOptions): Promise<StoredSnapshot | null> {
@@ -109,20 +110,20 @@ export class FileSnapshotStore implements SnapshotStore {
       const state = await readDirectory(this.#fileSystem, this.#directory);
       if (identity !== undefined) {
         for (const { file } of state.snapshots) {
-          checkKeptFor(file.header.keptFor, identity, this.#directory);
+          checkStoreOwner(file.header.owner, identity, this.#directory);
         }
       }
       // A visible name may not be durable, if the last run ended before syncing it.
       await this.#fileSystem.syncDirectory(this.#directory);
-      await this.#kept.load(state);
-      for (const path of state.useless) {
+      await this.#retained.load(state);
+      for (const path of state.obsolete) {
         await this.#fileSystem.remove(path);
       }
       this.#lastSequence = state.lastSequence;
       this.#resumable = state.unfinished;
-      this.#keptFor = identity === undefined ? '' : storeName(identity);
+      this.#owner = identity === undefined ? '' : storeName(identity);
       this.#isOpen = true;
-      return this.#kept.newest()?.snapshot ?? null;
+      return this.#retained.newest()?.snapshot ?? null;
     });
   }
 
@@ -130,7 +131,7 @@ export class FileSnapshotStore implements SnapshotStore {
     return this.#exclusive(async () => {
       this.#checkOpen('create');
       this.#writer = null;
-      const header = encodeHeader({ meta, codecId, keptFor: this.#keptFor, blockBytes: this.#blockBytes });
+      const header = encodeHeader({ meta, codecId, owner: this.#owner, blockBytes: this.#blockBytes });
       const unfinished = (await this.#resume(header)) ?? (await this.#begin(header));
       const writer: SnapshotWriter = new FileSnapshotWriter(unfinished, {
         exclusive: (run) => this.#exclusive(run),
@@ -148,32 +149,35 @@ export class FileSnapshotStore implements SnapshotStore {
   latest(): Promise<SnapshotReader | null> {
     return this.#exclusive(async () => {
       this.#checkOpen('latest');
-      const newest = this.#kept.newest();
-      return newest !== null && (await tryPin(newest)) ? this.#kept.read(newest) : null;
+      const newest = this.#retained.newest();
+      return newest !== null && (await tryPin(newest)) ? this.#retained.read(newest) : null;
     });
   }
 
   damaged(): readonly DamagedSnapshot[] {
-    return this.#kept.damaged;
+    return this.#retained.damaged;
   }
 
   discardLatest(reason: unknown): Promise<StoredSnapshot | null> {
     return this.#exclusive(async () => {
       this.#checkOpen('discardLatest');
-      const newest = this.#kept.list.at(-1);
+      const newest = this.#retained.list.at(-1);
       if (newest === undefined) {
         return null;
       }
-      newest.damage ??= new CorruptionError(`snapshot file '${newest.path}' can't be used: ${String(reason)}`, reason);
-      await this.#kept.setAside(newest);
-      this.#kept.discardNewest();
-      return this.#kept.newest()?.snapshot ?? null;
+      newest.corruption ??= new CorruptionError(
+        `snapshot file '${newest.path}' can't be used: ${String(reason)}`,
+        reason,
+      );
+      await this.#retained.quarantine(newest);
+      this.#retained.discardNewest();
+      return this.#retained.newest()?.snapshot ?? null;
     });
   }
 
   /** The complete snapshots, newest first. */
-  list(): readonly KeptFile[] {
-    return this.#kept.list.map(({ path, snapshot }) => ({ path, snapshot })).toReversed();
+  list(): readonly SnapshotFileInfo[] {
+    return this.#retained.list.map(({ path, snapshot }) => ({ path, snapshot })).toReversed();
   }
 
   /**
@@ -186,9 +190,9 @@ export class FileSnapshotStore implements SnapshotStore {
     try {
       await this.#exclusive(async () => {
         this.#checkOpen('verify');
-        for (const kept of this.#kept.list.toReversed()) {
-          await kept.pin();
-          opened.push({ path: kept.path, reader: this.#kept.read(kept) });
+        for (const retained of this.#retained.list.toReversed()) {
+          await retained.pin();
+          opened.push({ path: retained.path, reader: this.#retained.read(retained) });
         }
       });
       for (const { path, reader } of opened) {
@@ -205,10 +209,10 @@ export class FileSnapshotStore implements SnapshotStore {
 
   /** @throws StorageError if the newest snapshot or the directory was removed */
   async checkFiles(): Promise<void> {
-    const newest = this.#kept.newest();
+    const newest = this.#retained.newest();
     const path = newest?.path ?? this.#directory;
     // The store itself removes or renames a snapshot only after it has ceased to be the newest.
-    if ((await this.#fileSystem.exists?.(path)) === false && this.#isOpen && this.#kept.newest() === newest) {
+    if ((await this.#fileSystem.exists?.(path)) === false && this.#isOpen && this.#retained.newest() === newest) {
       throw new StorageError(`${path} was removed or replaced while in use`);
     }
   }
@@ -218,7 +222,7 @@ export class FileSnapshotStore implements SnapshotStore {
   }
 
   usedBytes(): Promise<number> {
-    return bytesIn(this.#fileSystem, this.#directory);
+    return directoryBytes(this.#fileSystem, this.#directory);
   }
 
   /** Waits for a write under way. Readers that are open can't read on. */
@@ -229,21 +233,21 @@ export class FileSnapshotStore implements SnapshotStore {
       await this.#unfinished?.file.close().catch(() => {});
       this.#unfinished = null;
       this.#resumable = null;
-      await this.#kept.close();
+      await this.#retained.close();
     });
   }
 
   /** The unfinished snapshot, if it is this one. */
   async #resume(header: FileHeader): Promise<UnfinishedSnapshot | null> {
-    if (isSame(this.#unfinished?.place.header, header)) {
+    if (isSame(this.#unfinished?.info.header, header)) {
       return this.#unfinished;
     }
-    const place = this.#resumable;
-    if (place === null || !isSame(place.header, header)) {
+    const info = this.#resumable;
+    if (info === null || !isSame(info.header, header)) {
       return null;
     }
     this.#resumable = null;
-    return await UnfinishedSnapshot.resume(this.#fileSystem, place);
+    return await UnfinishedSnapshot.resume(this.#fileSystem, info);
   }
 
   async #begin(header: FileHeader): Promise<UnfinishedSnapshot> {
@@ -265,10 +269,10 @@ export class FileSnapshotStore implements SnapshotStore {
 
   /** First the content, then the name: what has its final name is complete. */
   async #publish(unfinished: UnfinishedSnapshot): Promise<SnapshotReader> {
-    const { sequence, header } = unfinished.place;
+    const { sequence, header } = unfinished.info;
     const snapshot = await unfinished.finish();
     const path = join(this.#directory, fileName('snapshot', sequence));
-    await this.#fileSystem.rename(unfinished.place.path, path);
+    await this.#fileSystem.rename(unfinished.info.path, path);
     try {
       await this.#fileSystem.syncDirectory(this.#directory);
     } catch (error) {
@@ -276,11 +280,11 @@ export class FileSnapshotStore implements SnapshotStore {
       await this.#fileSystem.remove(path).catch(() => {});
       throw error;
     }
-    const kept = new KeptSnapshot(this.#fileSystem, sequence, { path, header, snapshot });
-    await kept.pin(unfinished.file);
+    const retained = new RetainedSnapshot(this.#fileSystem, sequence, { path, header, snapshot });
+    await retained.pin(unfinished.file);
     this.#unfinished = null;
-    await this.#kept.add(kept);
-    return this.#kept.read(kept);
+    await this.#retained.add(retained);
+    return this.#retained.read(retained);
   }
 
   #checkOpen(action: string): void {
@@ -290,22 +294,22 @@ export class FileSnapshotStore implements SnapshotStore {
   }
 
   #exclusive<T>(run: () => Promise<T>): Promise<T> {
-    const result = this.#turn.then(run);
-    this.#turn = result.catch(() => {});
+    const result = this.#queue.then(run);
+    this.#queue = result.catch(() => {});
     return result;
   }
 }
 
 /** Somebody may have removed the file, to make room: then another one has to be built. */
-async function tryPin(kept: KeptSnapshot): Promise<boolean> {
+async function tryPin(retained: RetainedSnapshot): Promise<boolean> {
   try {
-    await kept.pin();
+    await retained.pin();
     return true;
   } catch (error) {
     if (!isMissing(error)) {
       throw error;
     }
-    kept.damage = new CorruptionError(`snapshot file '${kept.path}' is gone`, error);
+    retained.corruption = new CorruptionError(`snapshot file '${retained.path}' is gone`, error);
     return false;
   }
 }
@@ -315,8 +319,8 @@ function isSame(header: FileHeader | undefined, other: FileHeader): boolean {
   return header !== undefined && Buffer.compare(header.bytes, other.bytes) === 0;
 }
 
-function requireWithin(name: string, value: number, [least, most]: readonly [number, number]): void {
-  if (!Number.isInteger(value) || value < least || value > most) {
-    throw new RangeError(`${name} must be an integer between ${least} and ${most}, not ${describeValue(value)}`);
+function requireWithin(name: string, value: number, [min, max]: readonly [number, number]): void {
+  if (!Number.isInteger(value) || value < min || value > max) {
+    throw new RangeError(`${name} must be an integer between ${min} and ${max}, not ${describeValue(value)}`);
   }
 }

@@ -1,11 +1,24 @@
 /** Writes a snapshot to its file. */
 import { SnapshotError } from '../../base/errors.ts';
+import { crcOf } from '../../codec/crc.ts';
+import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
 import type { SnapshotReader, SnapshotWriter, StoredSnapshot } from '../../ports/snapshot-store.ts';
-import { readBlocks } from './snapshot-file.ts';
-import type { UnfinishedSnapshot } from './unfinished-snapshot.ts';
+import {
+  BLOCK_HEADER_BYTES,
+  type BlockSource,
+  blockStart,
+  blocksEnd,
+  corruptionAt,
+  decodeBlock,
+  encodeTrailer,
+  type FileHeader,
+  isCorruption,
+  readBlocks,
+  writeBlockHeader,
+} from './snapshot-file.ts';
 
 /** The part of the store that a writer needs. */
-export interface WriterOwner {
+export interface WriterStore {
   /** Runs when everything before it has ended. */
   exclusive<T>(run: () => Promise<T>): Promise<T>;
   isCurrent(): boolean;
@@ -17,15 +30,15 @@ export interface WriterOwner {
 
 export class FileSnapshotWriter implements SnapshotWriter {
   readonly #unfinished: UnfinishedSnapshot;
-  readonly #owner: WriterOwner;
+  readonly #store: WriterStore;
   /** Set when it is published: a pin on what it wrote. */
   #reader: SnapshotReader | null = null;
   #isDone = false;
   #failure: { readonly error: unknown } | null = null;
 
-  constructor(unfinished: UnfinishedSnapshot, owner: WriterOwner) {
+  constructor(unfinished: UnfinishedSnapshot, store: WriterStore) {
     this.#unfinished = unfinished;
-    this.#owner = owner;
+    this.#store = store;
   }
 
   get offsetBytes(): number {
@@ -55,42 +68,42 @@ export class FileSnapshotWriter implements SnapshotWriter {
 
   /** @throws StorageError when any step fails; nothing is published then, and the file is removed */
   async publish(): Promise<StoredSnapshot> {
-    const reader = await this.#whileCurrent('publish', () => this.#owner.publish());
+    const reader = await this.#whileCurrent('publish', () => this.#store.publish());
     this.#reader = reader;
     return reader.snapshot;
   }
 
   async close({ keep }: { readonly keep: boolean }): Promise<void> {
-    await this.#owner.exclusive(async () => {
-      if (!this.#isDone && this.#reader === null && this.#failure === null && this.#owner.isCurrent()) {
-        await this.#leave(keep);
+    await this.#store.exclusive(async () => {
+      if (!this.#isDone && this.#reader === null && this.#failure === null && this.#store.isCurrent()) {
+        await this.#flushOrDiscard(keep);
       }
       this.#isDone = true;
       await this.#reader?.close();
     });
   }
 
-  /** A snapshot that can't be kept is discarded; nobody relies on resuming it. */
-  async #leave(keep: boolean): Promise<void> {
+  /** A snapshot that can't be retained is discarded; nobody relies on resuming it. */
+  async #flushOrDiscard(keep: boolean): Promise<void> {
     if (!keep) {
-      await this.#owner.discard();
+      await this.#store.discard();
       return;
     }
     try {
       await this.#unfinished.flush();
     } catch {
-      await this.#owner.discard();
+      await this.#store.discard();
     }
   }
 
   #whileCurrent<T>(action: string, run: () => Promise<T>): Promise<T> {
-    return this.#owner.exclusive(async () => {
+    return this.#store.exclusive(async () => {
       this.#checkCurrent(action);
       try {
         return await run();
       } catch (error) {
         this.#failure = { error };
-        await this.#owner.discard();
+        await this.#store.discard();
         throw error;
       }
     });
@@ -101,9 +114,163 @@ export class FileSnapshotWriter implements SnapshotWriter {
     if (this.#failure !== null) {
       throw this.#failure.error;
     }
-    if (this.#isDone || this.#reader !== null || !this.#owner.isCurrent()) {
-      const { id } = this.#unfinished.place.header.meta;
+    if (this.#isDone || this.#reader !== null || !this.#store.isCurrent()) {
+      const { id } = this.#unfinished.info.header.meta;
       throw new SnapshotError(`${action}: snapshot ${id} is no longer being written here`);
+    }
+  }
+}
+
+/** Bounds unsynced data, so that a log on the same disk never waits behind gigabytes. */
+const SYNC_EVERY_BYTES: number = 32 * 1024 * 1024;
+
+export interface UnfinishedFileInfo {
+  readonly path: string;
+  readonly sequence: number;
+  readonly header: FileHeader;
+}
+
+/** Collects bytes to blocks, and writes each when it is full. One call at a time; obsolete after one that failed. */
+export class UnfinishedSnapshot {
+  readonly info: UnfinishedFileInfo;
+  readonly file: OpenFile;
+  readonly #fileSystem: FileSystem;
+  /** Head and payload of the block that is being filled. */
+  readonly #block: Uint8Array;
+  #offsetBytes = 0;
+  #checksum = 0;
+  #unsyncedBytes = 0;
+
+  private constructor(fileSystem: FileSystem, info: UnfinishedFileInfo, file: OpenFile) {
+    this.#fileSystem = fileSystem;
+    this.info = info;
+    this.file = file;
+    this.#block = new Uint8Array(BLOCK_HEADER_BYTES + info.header.blockBytes);
+  }
+
+  static async create(fileSystem: FileSystem, info: UnfinishedFileInfo): Promise<UnfinishedSnapshot> {
+    const unfinished = new UnfinishedSnapshot(fileSystem, info, await fileSystem.openForWriting(info.path));
+    try {
+      await unfinished.file.truncate(0);
+      await unfinished.file.write(0, info.header.bytes);
+      return unfinished;
+    } catch (error) {
+      await unfinished.discard();
+      throw error;
+    }
+  }
+
+  /** Resumes a file of an earlier run, keeping everything before the first bad block. */
+  static async resume(fileSystem: FileSystem, info: UnfinishedFileInfo): Promise<UnfinishedSnapshot> {
+    const unfinished = new UnfinishedSnapshot(fileSystem, info, await fileSystem.openForWriting(info.path));
+    try {
+      await unfinished.#recover();
+      return unfinished;
+    } catch (error) {
+      await unfinished.discard();
+      throw error;
+    }
+  }
+
+  get offsetBytes(): number {
+    return this.#offsetBytes;
+  }
+
+  /** CRC-32 over the bytes so far. */
+  get checksum(): number {
+    return this.#checksum;
+  }
+
+  /** What can be read: valid after `flush`. */
+  get source(): BlockSource {
+    return { path: this.info.path, file: this.file, header: this.info.header, sizeBytes: this.#offsetBytes };
+  }
+
+  /** Copies the bytes. */
+  async append(chunk: Uint8Array): Promise<void> {
+    let start = 0;
+    while (start < chunk.byteLength) {
+      const slice = chunk.subarray(start, start + this.info.header.blockBytes - this.#fill);
+      this.#block.set(slice, BLOCK_HEADER_BYTES + this.#fill);
+      this.#checksum = crcOf([slice], this.#checksum);
+      this.#offsetBytes += slice.byteLength;
+      start += slice.byteLength;
+      if (this.#fill === 0) {
+        await this.#writeBlock(this.info.header.blockBytes);
+      }
+    }
+  }
+
+  /** Writes what is still collected; the block is written again when it grows. */
+  async flush(): Promise<void> {
+    if (this.#fill > 0) {
+      await this.#writeBlock(this.#fill);
+    }
+  }
+
+  /** Completes the file and makes its content durable. */
+  async finish(): Promise<StoredSnapshot> {
+    const { header } = this.info;
+    const end = { sizeBytes: this.#offsetBytes, checksum: this.#checksum };
+    await this.flush();
+    await this.file.write(blocksEnd(header, end.sizeBytes), encodeTrailer(end, header));
+    await this.file.sync();
+    return { meta: header.meta, codecId: header.codecId, ...end };
+  }
+
+  /** Closes and removes the file as far as possible: when this fails, the next open of the store removes it. */
+  async discard(): Promise<void> {
+    await this.file.close().catch(() => {});
+    await this.#fileSystem.remove(this.info.path).catch(() => {});
+  }
+
+  /** Payload bytes of the block that is not full. */
+  get #fill(): number {
+    return this.#offsetBytes % this.info.header.blockBytes;
+  }
+
+  async #writeBlock(length: number): Promise<void> {
+    const { header } = this.info;
+    const offset = this.#offsetBytes - length;
+    const block = this.#block.subarray(0, BLOCK_HEADER_BYTES + length);
+    writeBlockHeader(block, header, offset);
+    await this.file.write(blockStart(header, offset / header.blockBytes), block);
+    this.#unsyncedBytes += block.byteLength;
+    if (this.#unsyncedBytes < SYNC_EVERY_BYTES) {
+      return;
+    }
+    await this.file.sync();
+    this.#unsyncedBytes = 0;
+  }
+
+  async #recover(): Promise<void> {
+    const { header } = this.info;
+    while (this.#fill === 0) {
+      const at = blockStart(header, this.#offsetBytes / header.blockBytes);
+      const bytes = await this.file.read(at, BLOCK_HEADER_BYTES + header.blockBytes);
+      const payload = this.#validPayload(bytes, at);
+      if (payload === null) {
+        break;
+      }
+      this.#block.set(payload, BLOCK_HEADER_BYTES);
+      this.#checksum = crcOf([payload], this.#checksum);
+      this.#offsetBytes += payload.byteLength;
+    }
+    // Remove the trailer of an interrupted publication: the next block might overwrite only part of it.
+    const end = blocksEnd(header, this.#offsetBytes);
+    if ((await this.file.sizeBytes()) > end) {
+      await this.file.truncate(end);
+    }
+  }
+
+  #validPayload(bytes: Uint8Array, at: number): Uint8Array | null {
+    try {
+      return decodeBlock(bytes, this.info.header, this.#offsetBytes, corruptionAt(this.info.path, at));
+    } catch (error) {
+      if (isCorruption(error)) {
+        return null;
+      }
+      throw error;
     }
   }
 }

@@ -7,5 +7,5 @@
 export type { FileSystem, OpenFile } from '../../ports/file-system.ts';
 export type { FileSnapshotStoreOptions } from './file-snapshot-store.ts';
 export { FILE_SNAPSHOT_STORE_DEFAULTS, FileSnapshotStore } from './file-snapshot-store.ts';
-export type { FoundFile, KeptFile, SnapshotFiles, VerifiedFile } from './inspect-files.ts';
-export { listSnapshotFiles, verifySnapshotFile } from './inspect-files.ts';
+export type { ListedSnapshotFile, SnapshotFileInfo, SnapshotFiles, VerifiedFile } from './snapshot-directory.ts';
+export { listSnapshotFiles, verifySnapshotFile } from './snapshot-directory.ts';

@@ -1,5 +1,4 @@
 /** The log of a node in files of its own. */
-
 import { StorageError } from '../../base/errors.ts';
 import { checkOptionNames } from '../../base/option-names.ts';
 import { encodeInPieces } from '../../codec/record.ts';
@@ -11,18 +10,17 @@ import type { FileSystem } from '../../ports/file-system.ts';
 import type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../ports/log-store.ts';
 import { type DirectoryLock, lockDirectory } from '../../system/directory-lock.ts';
 import { retryTransient } from '../../system/retry-transient.ts';
-import { systemFileSystemWith } from '../../system/system-file-system.ts';
+import { systemFileSystem, systemFileSystemWith } from '../../system/system-file-system.ts';
 import { systemTimers } from '../../system/system-ports.ts';
-import { bytesIn } from '../bytes-in.ts';
-import { checkedFileSystem } from '../checked-file-system.ts';
+import { checkedFileSystem, directoryBytes } from '../file-io.ts';
 import { checkAdoption } from '../store-identity.ts';
-import { LogOutline } from './log-bounds.ts';
+import { LogBounds } from './log-image.ts';
 import type { LogWrite } from './log-writer.ts';
 import { type OpenedLog, openLog } from './open-log.ts';
 import { SEGMENT_BYTES_MIN } from './segment-writer.ts';
 
 /**
- * The delay of the two lazy writes: the commit position, if no batch has carried it by then, and the high-water mark.
+ * The delay of the two lazy writes: the commit position, if no batch has piggybacked it by then, and the high-water mark.
  * It is also the window in which the log cannot notice that the disk dropped a whole write.
  */
 const LAZY_WRITE_MS = 100;
@@ -67,7 +65,7 @@ export class FileLogStore implements LogStore {
   #lock: DirectoryLock | null = null;
   #log: OpenedLog | null = null;
   /** The log as it will be when all writes under way are done. */
-  #outline = new LogOutline();
+  #bounds = new LogBounds();
   #identity: StoreIdentity | null = null;
   #lazyTimer: TimerHandle | null = null;
   #onFailure: LogStoreOpenOptions['onFailure'];
@@ -106,19 +104,19 @@ export class FileLogStore implements LogStore {
         this.#lock = await lockDirectory(this.#directory);
       }
       await this.#fileSystem.makeDirectory(this.#directory);
-      const parts = { fileSystem: this.#fileSystem, directory: this.#directory, segmentBytes: this.#segmentBytes };
-      const log = await openLog(parts, options);
+      const deps = { fileSystem: this.#fileSystem, directory: this.#directory, segmentBytes: this.#segmentBytes };
+      const log = await openLog(deps, options);
       this.#log = log;
-      this.#outline = log.image.outline.copy();
+      this.#bounds = log.image.bounds.copy();
       this.#identity = log.identity;
       const warnings = [this.#lock?.warning, log.warning].filter((warning) => warning !== undefined);
-      const { hardState, committed, outline } = log.image;
+      const { hardState, committed, bounds } = log.image;
       return {
         identity: log.identity,
         hardState,
         committed,
-        lastPurged: outline.lastPurged,
-        lastLogId: outline.last,
+        lastPurged: bounds.lastPurged,
+        lastLogId: bounds.last,
         ...(warnings.length > 0 ? { warning: warnings.join('; ') } : {}),
       };
     } catch (error) {
@@ -145,7 +143,7 @@ export class FileLogStore implements LogStore {
   }
 
   async saveCommitted(committed: LogId): Promise<void> {
-    this.#writable('saveCommitted').writer.carry({ type: 'committed', committed });
+    this.#writable('saveCommitted').writer.piggyback({ type: 'committed', committed });
     this.#scheduleLazyWrites();
   }
 
@@ -154,8 +152,8 @@ export class FileLogStore implements LogStore {
     // Entries that can't be written throw here, before they are counted.
     encodeInPieces(entries);
     for (const { logId } of entries) {
-      const { term, index } = this.#outline.last;
-      if (!this.#outline.tryAdd(logId)) {
+      const { term, index } = this.#bounds.last;
+      if (!this.#bounds.tryAdd(logId)) {
         this.#failure = new StorageError(
           `can't append ${logId.term}:${logId.index} to a log that ends with ${term}:${index}`,
         );
@@ -167,17 +165,17 @@ export class FileLogStore implements LogStore {
 
   async truncate(fromIndex: LogIndex): Promise<void> {
     const log = this.#writable('truncate');
-    const isThere = fromIndex <= this.#outline.last.index;
-    this.#outline.truncate(fromIndex);
-    await this.#write(log, isThere ? { type: 'truncate', fromIndex } : null);
+    const hasEntries = fromIndex <= this.#bounds.last.index;
+    this.#bounds.truncate(fromIndex);
+    await this.#write(log, hasEntries ? { type: 'truncate', fromIndex } : null);
   }
 
   async purge(upTo: LogId): Promise<void> {
     const log = this.#writable('purge');
-    const isNews = upTo.index > this.#outline.lastPurged.index;
-    this.#outline.purge(upTo);
-    await this.#write(log, isNews ? { type: 'purge', upTo } : null);
-    if (isNews) {
+    const isAdvancing = upTo.index > this.#bounds.lastPurged.index;
+    this.#bounds.purge(upTo);
+    await this.#write(log, isAdvancing ? { type: 'purge', upTo } : null);
+    if (isAdvancing) {
       log.dropPurged();
     }
   }
@@ -192,7 +190,7 @@ export class FileLogStore implements LogStore {
 
   /** @throws StorageError if the current segment or the directory lock was removed or replaced */
   async checkFiles(): Promise<void> {
-    if ((await this.#log?.isInPlace()) === false) {
+    if ((await this.#log?.isCurrentFilePresent()) === false) {
       throw new StorageError(`the log in ${this.#directory} was removed or replaced while in use`);
     }
     await this.#lock?.check();
@@ -203,7 +201,7 @@ export class FileLogStore implements LogStore {
   }
 
   async usedBytes(): Promise<number> {
-    return await bytesIn(this.#fileSystem, this.#directory);
+    return await directoryBytes(this.#fileSystem, this.#directory);
   }
 
   close(): Promise<void> {
@@ -247,7 +245,7 @@ export class FileLogStore implements LogStore {
 
   async #writeLazily(): Promise<void> {
     const writer = this.#failure === null ? this.#log?.writer : undefined;
-    if (writer?.isCarrying === true) {
+    if (writer?.hasPiggybacked === true) {
       await writer.write(null);
     }
     if (this.#closing === null) {
@@ -262,5 +260,19 @@ export class FileLogStore implements LogStore {
     } finally {
       await this.#lock?.release();
     }
+  }
+}
+
+/**
+ * Applies all writes or none. The directory must be locked, and belong to `owner`.
+ * @throws StorageError, CorruptionError, IdentityError
+ */
+export async function amendLog(directory: string, owner: StoreIdentity, writes: readonly LogWrite[]): Promise<void> {
+  const deps = { fileSystem: checkedFileSystem(systemFileSystem), directory, ...FILE_LOG_STORE_DEFAULTS };
+  const log = await openLog(deps, { ...owner, newInstanceId: owner.instanceId });
+  try {
+    await log.writer.write({ type: 'atomic', writes });
+  } finally {
+    await log.close();
   }
 }

@@ -20,7 +20,7 @@ import { corruptionErrorIn } from '../../codec/make-error.ts';
 import { readHardState, writeHardState } from '../../codec/store-bytes.ts';
 import type { HardState } from '../../core/hard-state.ts';
 import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
-import { FRAME_VERSION } from './log-change.ts';
+import { FRAME_VERSION } from './log-format.ts';
 
 export const HIGH_WATER_NAME = 'high-water';
 export const HIGH_WATER_BYTES = 64;

@@ -5,15 +5,14 @@ import { decodeEntries, decodeRecord } from '../../codec/record.ts';
 import type { Entry } from '../../core/entry.ts';
 import type { LogIndex } from '../../core/ids.ts';
 import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
-import { DAMAGE_CURE } from '../storage-failure.ts';
-import { FrameCursor } from './frame-cursor.ts';
-import type { LogPlaces, Place } from './log-positions.ts';
-import { segmentName } from './segment-names.ts';
+import { CORRUPTION_HINT } from '../file-io.ts';
+import { FrameCursor, segmentName } from './log-format.ts';
+import type { EntryPosition, LogPositions } from './log-image.ts';
 
 /** Kept open for the next read. */
 const OPEN_FILES_MAX = 8;
 
-/** Read at once when it isn't known how much there is up to the next place. */
+/** Read at once when it isn't known how much there is up to the next position. */
 const CHUNK_BYTES: number = 128 * 1024;
 
 const CHUNK_BYTES_MAX: number = 8 * CHUNK_BYTES;
@@ -38,29 +37,29 @@ export class LogReader {
    * A prefix of the range, all of which is in the log: at least one entry, more only up to `maxBytes` of records.
    * @throws CorruptionError when an entry is missing or damaged
    */
-  async read(places: LogPlaces, range: Range, maxBytes: number): Promise<readonly Entry[]> {
-    const found = await this.#find(places, range, new FoundRecords(range.fromIndex, maxBytes, false));
+  async read(positions: LogPositions, range: Range, maxBytes: number): Promise<readonly Entry[]> {
+    const found = await this.#find(positions, range, new RecordCollector(range.fromIndex, maxBytes, false));
     try {
       return decodeEntries(found.joined(), found.count);
     } catch (cause) {
       // Once more, and this time each record is checked where it lies.
-      await this.#find(places, range, new FoundRecords(range.fromIndex, maxBytes, true));
+      await this.#find(positions, range, new RecordCollector(range.fromIndex, maxBytes, true));
       const problem = `entries from ${range.fromIndex} on were read wrongly, and rightly the second time`;
-      throw new CorruptionError(`${this.#directory}: ${problem}; ${DAMAGE_CURE}`, cause);
+      throw new CorruptionError(`${this.#directory}: ${problem}; ${CORRUPTION_HINT}`, cause);
     }
   }
 
-  async #find(places: LogPlaces, range: Range, found: FoundRecords): Promise<FoundRecords> {
-    let position = places.positionOf(range.fromIndex);
+  async #find(positions: LogPositions, range: Range, found: RecordCollector): Promise<RecordCollector> {
+    let slot = positions.slotOf(range.fromIndex);
     while (!found.isFull && found.nextIndex < range.toIndex) {
-      const [place, next] = places.all.slice(position, position + 2);
-      if (place === undefined) {
-        throw new CorruptionError(`${this.#directory}: there is no entry ${found.nextIndex}; ${DAMAGE_CURE}`);
+      const [position, next] = positions.all.slice(slot, slot + 2);
+      if (position === undefined) {
+        throw new CorruptionError(`${this.#directory}: there is no entry ${found.nextIndex}; ${CORRUPTION_HINT}`);
       }
       const toIndex = Math.min(range.toIndex, next?.index ?? range.toIndex);
-      const chunkBytes = next?.segment === place.segment ? next.offset - place.offset : CHUNK_BYTES;
-      await this.#readFrom(place, { toIndex, chunkBytes: Math.min(chunkBytes, CHUNK_BYTES_MAX) }, found);
-      position += 1;
+      const chunkBytes = next?.segment === position.segment ? next.offset - position.offset : CHUNK_BYTES;
+      await this.#readFrom(position, { toIndex, chunkBytes: Math.min(chunkBytes, CHUNK_BYTES_MAX) }, found);
+      slot += 1;
     }
     return found;
   }
@@ -79,30 +78,30 @@ export class LogReader {
     await Promise.all([...this.#files.keys()].map((number) => this.forget(number)));
   }
 
-  /** The records that follow each other from `place` on, before `toIndex`. */
+  /** The records that follow each other from `position` on, before `toIndex`. */
   async #readFrom(
-    place: Place,
+    position: EntryPosition,
     { toIndex, chunkBytes }: { readonly toIndex: LogIndex; readonly chunkBytes: number },
-    found: FoundRecords,
+    found: RecordCollector,
   ): Promise<void> {
-    const path = join(this.#directory, segmentName(place.segment));
-    const file = await this.#open(place.segment, path);
-    let [{ offset, index }, length] = [place, chunkBytes];
+    const path = join(this.#directory, segmentName(position.segment));
+    const file = await this.#open(position.segment, path);
+    let [{ offset, index }, length] = [position, chunkBytes];
     while (index < toIndex && !found.isFull) {
       const from = offset;
-      const damage = (problem: string): CorruptionError =>
+      const corrupt = (problem: string): CorruptionError =>
         new CorruptionError(
-          `${path}: entry ${index}, at or after byte ${from}, is damaged: ${problem}; ${DAMAGE_CURE}`,
+          `${path}: entry ${index}, at or after byte ${from}, is damaged: ${problem}; ${CORRUPTION_HINT}`,
         );
       const bytes = await file.read(offset, length);
-      const cursor = new FrameCursor(bytes, 0, damage);
+      const cursor = new FrameCursor(bytes, 0, corrupt);
       while (index < toIndex && !found.isFull && cursor.next()) {
         if (cursor.type !== 'entry') {
           continue;
         }
         const { index: foundIndex } = cursor.logId();
         if (foundIndex !== index) {
-          throw damage(`the record there says it is entry ${foundIndex}`);
+          throw corrupt(`the record there says it is entry ${foundIndex}`);
         }
         if (found.isChecked && index === found.nextIndex) {
           checkRecord(
@@ -114,7 +113,7 @@ export class LogReader {
         index += 1;
       }
       if (index < toIndex && !found.isFull && bytes.byteLength < length) {
-        throw damage('the file ends there');
+        throw corrupt('the file ends there');
       }
       offset += cursor.start;
       length = Math.max(CHUNK_BYTES, cursor.end - cursor.start);
@@ -139,18 +138,18 @@ function checkRecord(record: Uint8Array, where: string): void {
   try {
     decodeRecord(record, 0);
   } catch (cause) {
-    throw new CorruptionError(`${where}, is damaged; ${DAMAGE_CURE}`, cause);
+    throw new CorruptionError(`${where}, is damaged; ${CORRUPTION_HINT}`, cause);
   }
 }
 
 /** The records that were asked for, as far as they fit. */
-class FoundRecords {
+class RecordCollector {
   nextIndex: LogIndex;
   count = 0;
   isFull = false;
   readonly isChecked: boolean;
   readonly #maxBytes: number;
-  readonly #pieces: Uint8Array[] = [];
+  readonly #slices: Uint8Array[] = [];
   #bytes = 0;
 
   constructor(nextIndex: LogIndex, maxBytes: number, isChecked: boolean) {
@@ -168,33 +167,33 @@ class FoundRecords {
       this.isFull = true;
       return;
     }
-    const last = this.#pieces.at(-1);
-    const isBehind = last?.buffer === bytes.buffer && last.byteOffset + last.byteLength === bytes.byteOffset + start;
-    if (last !== undefined && isBehind) {
-      this.#pieces[this.#pieces.length - 1] = new Uint8Array(
+    const last = this.#slices.at(-1);
+    const isAdjacent = last?.buffer === bytes.buffer && last.byteOffset + last.byteLength === bytes.byteOffset + start;
+    if (last !== undefined && isAdjacent) {
+      this.#slices[this.#slices.length - 1] = new Uint8Array(
         last.buffer,
         last.byteOffset,
         last.byteLength + end - start,
       );
     } else {
-      this.#pieces.push(bytes.subarray(start, end));
+      this.#slices.push(bytes.subarray(start, end));
     }
     this.#bytes += end - start;
     this.count += 1;
     this.nextIndex += 1;
   }
 
-  /** A small piece of a large read is copied, since it may live long and would pin the whole buffer. */
+  /** A small slice of a large read is copied, since it may live long and would pin the whole buffer. */
   joined(): Uint8Array {
-    const [first] = this.#pieces;
-    if (this.#pieces.length === 1 && first !== undefined && 2 * first.byteLength >= first.buffer.byteLength) {
+    const [first] = this.#slices;
+    if (this.#slices.length === 1 && first !== undefined && 2 * first.byteLength >= first.buffer.byteLength) {
       return first;
     }
     const joined = new Uint8Array(this.#bytes);
     let offset = 0;
-    for (const piece of this.#pieces) {
-      joined.set(piece, offset);
-      offset += piece.byteLength;
+    for (const slice of this.#slices) {
+      joined.set(slice, offset);
+      offset += slice.byteLength;
     }
     return joined;
   }

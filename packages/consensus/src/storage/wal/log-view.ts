@@ -4,13 +4,10 @@ import { CorruptionError, StorageError } from '../../base/errors.ts';
 import type { LogIndex } from '../../core/ids.ts';
 import type { OpenFile } from '../../ports/file-system.ts';
 import { systemFileSystem } from '../../system/system-file-system.ts';
-import { checkedFileSystem } from '../checked-file-system.ts';
-import { isMissing } from '../storage-failure.ts';
-import { FrameCursor } from './frame-cursor.ts';
-import type { Place } from './log-positions.ts';
+import { checkedFileSystem, isMissing } from '../file-io.ts';
+import { FrameCursor, SEGMENT_HEADER_BYTES, SUCCESSOR_AT, segmentName } from './log-format.ts';
+import type { EntryPosition } from './log-image.ts';
 import { LogRecovery, type RecoveredLog } from './recover-log.ts';
-import { SEGMENT_HEADER_BYTES, SUCCESSOR_AT } from './segment-header.ts';
-import { segmentName } from './segment-names.ts';
 
 /** A running node may change the files during a read, so an inconsistency is retried. */
 const ATTEMPTS_MAX = 10;
@@ -20,25 +17,25 @@ const CHUNK_BYTES: number = 1024 * 1024;
 const fileSystem = checkedFileSystem(systemFileSystem);
 
 /** What lies where an entry should be. */
-export type FoundInLog =
+export type ScannedRecord =
   /** Its record, which was not checked yet. */
-  | { readonly type: 'record'; readonly index: LogIndex; readonly bytes: Uint8Array; readonly place: Place }
+  | { readonly type: 'record'; readonly index: LogIndex; readonly bytes: Uint8Array; readonly position: EntryPosition }
   /** The entries before `toIndex` can't be found. */
-  | { readonly type: 'damage'; readonly index: LogIndex; readonly toIndex: LogIndex; readonly problem: string };
+  | { readonly type: 'corrupt'; readonly index: LogIndex; readonly toIndex: LogIndex; readonly problem: string };
 
 /** The node dropped a segment while it was read. */
-class MovedOnError extends StorageError {}
+class SegmentDroppedError extends StorageError {}
 
 export class LogView {
-  readonly place: string;
+  readonly directory: string;
   /** A node has it open. */
   readonly isInUse: boolean;
   /** All but the entries. */
   readonly log: RecoveredLog;
   readonly #files = new Map<number, { readonly file: OpenFile; readonly header: Uint8Array }>();
 
-  private constructor(place: string, isInUse: boolean, log: RecoveredLog) {
-    this.place = place;
+  private constructor(directory: string, isInUse: boolean, log: RecoveredLog) {
+    this.directory = directory;
     this.isInUse = isInUse;
     this.log = log;
   }
@@ -54,7 +51,7 @@ export class LogView {
       try {
         return await read(view);
       } catch (error) {
-        if (!(error instanceof MovedOnError) || attempt === ATTEMPTS_MAX) {
+        if (!(error instanceof SegmentDroppedError) || attempt === ATTEMPTS_MAX) {
           throw error;
         }
       } finally {
@@ -64,30 +61,30 @@ export class LogView {
   }
 
   /** Yields the log from this index on, in pieces, continuing past any damage. */
-  async *from(index: LogIndex): AsyncGenerator<readonly FoundInLog[], void> {
-    const { outline, places } = this.log.image;
-    const runs = places.all.slice(places.positionOf(index));
-    for (const [position, place] of runs.entries()) {
-      const toIndex = runs[position + 1]?.index ?? outline.last.index + 1;
-      for await (const found of this.#run(place, toIndex)) {
+  async *from(index: LogIndex): AsyncGenerator<readonly ScannedRecord[], void> {
+    const { bounds, positions } = this.log.image;
+    const runs = positions.all.slice(positions.slotOf(index));
+    for (const [slot, position] of runs.entries()) {
+      const toIndex = runs[slot + 1]?.index ?? bounds.last.index + 1;
+      for await (const found of this.#run(position, toIndex)) {
         yield found.filter((each) => each.index >= index);
       }
     }
   }
 
   /** Entries that follow each other in one file. */
-  async *#run(place: Place, toIndex: LogIndex): AsyncGenerator<readonly FoundInLog[], void> {
-    let [{ offset, index }, length] = [place, CHUNK_BYTES];
+  async *#run(position: EntryPosition, toIndex: LogIndex): AsyncGenerator<readonly ScannedRecord[], void> {
+    let [{ offset, index }, length] = [position, CHUNK_BYTES];
     while (index < toIndex) {
-      const bytes = await this.#read(place.segment, offset, length);
+      const bytes = await this.#read(position.segment, offset, length);
       const cursor = new FrameCursor(bytes, 0, (problem) => new CorruptionError(problem));
-      const found: FoundInLog[] = [];
+      const found: ScannedRecord[] = [];
       try {
         while (index < toIndex && cursor.next()) {
           if (cursor.type === 'entry') {
             checkIndex(cursor, index);
-            const at = { index, segment: place.segment, offset: offset + cursor.start };
-            found.push({ type: 'record', index, bytes: bytes.subarray(cursor.start, cursor.end), place: at });
+            const at = { index, segment: position.segment, offset: offset + cursor.start };
+            found.push({ type: 'record', index, bytes: bytes.subarray(cursor.start, cursor.end), position: at });
             index += 1;
           }
         }
@@ -95,8 +92,8 @@ export class LogView {
           throw new CorruptionError('the file ends there');
         }
       } catch (error) {
-        const problem = `${segmentName(place.segment)}, byte ${offset + cursor.start}: ${(error as Error).message}`;
-        yield [...found, { type: 'damage', index, toIndex, problem }];
+        const problem = `${segmentName(position.segment)}, byte ${offset + cursor.start}: ${(error as Error).message}`;
+        yield [...found, { type: 'corrupt', index, toIndex, problem }];
         return;
       }
       yield found;
@@ -110,7 +107,7 @@ export class LogView {
     const { file, header } = this.#files.get(segment) ?? (await this.#open(segment));
     const bytes = await file.read(offset, length);
     if (Buffer.compare(await headerOf(file), header) !== 0) {
-      throw this.#movedOn();
+      throw this.#segmentDropped();
     }
     return bytes;
   }
@@ -118,17 +115,19 @@ export class LogView {
   async #open(segment: number): Promise<{ readonly file: OpenFile; readonly header: Uint8Array }> {
     let file: OpenFile;
     try {
-      file = await fileSystem.openForReading(join(this.place, segmentName(segment)));
+      file = await fileSystem.openForReading(join(this.directory, segmentName(segment)));
     } catch (error) {
-      throw isMissing(error) ? this.#movedOn() : error;
+      throw isMissing(error) ? this.#segmentDropped() : error;
     }
     const opened = { file, header: await headerOf(file) };
     this.#files.set(segment, opened);
     return opened;
   }
 
-  #movedOn(): MovedOnError {
-    return new MovedOnError(`${this.place}: the node drops entries faster than they are read: try again later`);
+  #segmentDropped(): SegmentDroppedError {
+    return new SegmentDroppedError(
+      `${this.directory}: the node drops entries faster than they are read: try again later`,
+    );
   }
 
   async #close(): Promise<void> {
@@ -147,8 +146,8 @@ async function recover(directory: string, isInUse: boolean): Promise<RecoveredLo
       }
       throw new StorageError(`${directory}: the log is empty, nothing was stored`);
     } catch (error) {
-      const mayPass = isMissing(error) || (isInUse && error instanceof CorruptionError);
-      if (!mayPass || attempt === ATTEMPTS_MAX) {
+      const isTransient = isMissing(error) || (isInUse && error instanceof CorruptionError);
+      if (!isTransient || attempt === ATTEMPTS_MAX) {
         throw error;
       }
     }

@@ -5,10 +5,8 @@ import { encodeInPieces, RECORD_HEADER_BYTES } from '../../codec/record.ts';
 import type { Entry } from '../../core/entry.ts';
 import { compareLogIds, type LogId, type LogIndex } from '../../core/ids.ts';
 import type { HighWaterFile, HighWaterMark } from './high-water-mark.ts';
-import { batchBytes } from './log-batch.ts';
-import { encodeChange, type LogChange } from './log-change.ts';
-import type { LogImage } from './log-image.ts';
-import { storeCrcOf } from './segment-header.ts';
+import { batchBytes, encodeChange, storeCrcOf } from './log-format.ts';
+import type { LogChange, LogImage } from './log-image.ts';
 import type { SegmentWriter } from './segment-writer.ts';
 
 /** Anything beyond this waits for the next batch. */
@@ -19,29 +17,29 @@ export type LogWrite =
   | LogChange
   | { readonly type: 'append'; readonly entries: readonly Entry[] }
   /** Atomic, even across a crash. */
-  | { readonly type: 'together'; readonly writes: readonly LogWrite[] }
+  | { readonly type: 'atomic'; readonly writes: readonly LogWrite[] }
   | null;
 
-interface WaitingWrite {
+interface QueuedWrite {
   readonly write: LogWrite;
   /** Empty for a barrier. */
   readonly frames: readonly Uint8Array[];
   /** Was handed in after it, and must not reach the disk before it. */
-  carried: LogChange | null;
+  piggybacked: LogChange | null;
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
 }
 
-const NOTHING: Uint8Array = new Uint8Array();
+const EMPTY: Uint8Array = new Uint8Array();
 
 export class LogWriter {
   readonly #image: LogImage;
   readonly #segments: SegmentWriter;
   readonly #highWater: HighWaterFile;
-  #waiting: WaitingWrite[] = [];
-  #underWay: readonly WaitingWrite[] = [];
+  #queue: QueuedWrite[] = [];
+  #inFlight: readonly QueuedWrite[] = [];
   /** Goes with the next batch, whichever that is. */
-  #carried: LogChange | null = null;
+  #piggybacked: LogChange | null = null;
   /** The number and hard state of the last durable batch, captured together so that they always match. */
   #written: HighWaterMark;
   #isRunning = false;
@@ -58,7 +56,7 @@ export class LogWriter {
   /** Writes take effect, and promises resolve, in the order of the calls. After one failed all later ones do. */
   write(write: LogWrite): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ write, frames: framesOf(write), carried: null, resolve, reject });
+      this.#queue.push({ write, frames: framesOf(write), piggybacked: null, resolve, reject });
       if (!this.#isRunning) {
         this.#isRunning = true;
         // Calls of the same turn share a batch. That turn's messages leave first: peers must write too, and assembling
@@ -70,23 +68,23 @@ export class LogWriter {
     });
   }
 
-  /** Lets a change go with the last write that waits, or else with the next one. A later one takes its place. */
-  carry(change: LogChange): void {
-    const last = this.#waiting.at(-1);
+  /** Lets a change go with the last write that waits, or else with the next one. A later one takes its position. */
+  piggyback(change: LogChange): void {
+    const last = this.#queue.at(-1);
     if (last === undefined) {
-      this.#carried = change;
+      this.#piggybacked = change;
     } else {
-      last.carried = change;
+      last.piggybacked = change;
     }
   }
 
-  get isCarrying(): boolean {
-    return this.#carried !== null || this.#waiting.some(({ carried }) => carried !== null);
+  get hasPiggybacked(): boolean {
+    return this.#piggybacked !== null || this.#queue.some(({ piggybacked }) => piggybacked !== null);
   }
 
   /** Writes an end mark after all pending writes, which proves that everything before it was complete. */
   async close(): Promise<void> {
-    const isMarked = this.#image.isClosed && !this.#isRunning && !this.isCarrying;
+    const isMarked = this.#image.isClosed && !this.#isRunning && !this.hasPiggybacked;
     await this.write(isMarked ? null : { type: 'closed' });
     await this.advanceHighWater();
   }
@@ -98,91 +96,93 @@ export class LogWriter {
 
   /** Is something under way that changes what an entry before `toIndex` is? */
   isChanging(toIndex: LogIndex): boolean {
-    const isBefore = ({ write }: WaitingWrite): boolean => firstChanged(write) < toIndex;
-    return this.#underWay.some(isBefore) || this.#waiting.some(isBefore);
+    const isBefore = ({ write }: QueuedWrite): boolean => firstChanged(write) < toIndex;
+    return this.#inFlight.some(isBefore) || this.#queue.some(isBefore);
   }
 
   /** Begins a segment with all that is known of the log, and room for `nextBytes` more. */
   async begin(nextBytes = 0): Promise<void> {
-    const { identity, outline } = this.#image;
+    const { identity, bounds } = this.#image;
     const storeCrc = identity === null ? 0 : storeCrcOf(identity);
-    await this.#segments.begin(this.#image.summary().map(encodeChange), { storeCrc, nextBytes, upTo: outline.last });
-    this.#noteWritten();
+    await this.#segments.begin(this.#image.summary().map(encodeChange), { storeCrc, nextBytes, upTo: bounds.last });
+    this.#recordWritten();
   }
 
-  #noteWritten(): void {
+  #recordWritten(): void {
     this.#written = { batchNumber: this.#segments.lastBatchNumber, hardState: this.#image.hardState };
   }
 
   async #run(): Promise<void> {
-    while (this.#waiting.length > 0) {
-      this.#underWay = this.#takeBatch();
+    while (this.#queue.length > 0) {
+      this.#inFlight = this.#takeBatch();
       try {
         if (this.#failure !== null) {
           throw this.#failure.error;
         }
-        await this.#writeBatch(this.#underWay);
-        for (const { resolve } of this.#underWay) {
+        await this.#writeBatch(this.#inFlight);
+        for (const { resolve } of this.#inFlight) {
           resolve();
         }
       } catch (error) {
         this.#failure ??= { error };
-        for (const { reject } of this.#underWay) {
+        for (const { reject } of this.#inFlight) {
           reject(error);
         }
       }
-      this.#underWay = [];
+      this.#inFlight = [];
     }
     this.#isRunning = false;
   }
 
-  #takeBatch(): readonly WaitingWrite[] {
+  #takeBatch(): readonly QueuedWrite[] {
     let count = 0;
     let bytes = 0;
-    for (const { frames } of this.#waiting) {
+    for (const { frames } of this.#queue) {
       bytes += bytesOf(frames);
       if (count > 0 && bytes > BATCH_BYTES) {
         break;
       }
       count += 1;
     }
-    if (count === this.#waiting.length) {
-      const all = this.#waiting;
-      this.#waiting = [];
+    if (count === this.#queue.length) {
+      const all = this.#queue;
+      this.#queue = [];
       return all;
     }
-    return this.#waiting.splice(0, count);
+    return this.#queue.splice(0, count);
   }
 
-  async #writeBatch(batch: readonly WaitingWrite[]): Promise<void> {
-    const carried = batch.findLast((each) => each.carried !== null)?.carried ?? this.#carried;
-    const carriedFrame = carried === null ? NOTHING : encodeChange(carried);
-    this.#carried = null;
-    const frames = [carriedFrame, ...batch.flatMap((each) => each.frames)].filter(({ byteLength }) => byteLength > 0);
+  async #writeBatch(batch: readonly QueuedWrite[]): Promise<void> {
+    const piggybacked = batch.findLast((each) => each.piggybacked !== null)?.piggybacked ?? this.#piggybacked;
+    const piggybackedFrame = piggybacked === null ? EMPTY : encodeChange(piggybacked);
+    this.#piggybacked = null;
+    const frames = [piggybackedFrame, ...batch.flatMap((each) => each.frames)].filter(
+      ({ byteLength }) => byteLength > 0,
+    );
     if (frames.length === 0) {
       return;
     }
-    if (!this.#segments.hasRoomFor(frames)) {
+    if (!this.#segments.hasSpaceFor(frames)) {
       await this.begin(batchBytes(frames));
     }
-    const { hardState, outline } = this.#image;
-    const upTo = batch.reduce((highest, { write }) => highestLogId(highest, write), outline.last);
-    let offset = carriedFrame.byteLength + (await this.#segments.write(frames, upTo));
-    if (carried !== null) {
-      this.#image.apply(carried);
+    const { hardState, bounds } = this.#image;
+    const upTo = batch.reduce((highest, { write }) => highestLogId(highest, write), bounds.last);
+    let offset = piggybackedFrame.byteLength + (await this.#segments.write(frames, upTo));
+    if (piggybacked !== null) {
+      this.#image.apply(piggybacked);
     }
     for (const each of batch) {
       this.#apply(each.write, each.frames, offset);
       offset += bytesOf(each.frames);
     }
-    this.#noteWritten();
+    this.#recordWritten();
     if (this.#image.hardState !== hardState) {
       await this.#highWater.save(this.#written);
     }
   }
 
   #apply(write: LogWrite, frames: readonly Uint8Array[], offset: number): void {
-    if (write?.type === 'together') {
+    if (write?.type === 'atomic') {
       let at = 0;
       for (const each of write.writes) {
         const own = framesOf(each);
@@ -220,7 +220,7 @@ function framesOf(write: LogWrite): readonly Uint8Array[] {
   if (write === null) {
     return [];
   }
-  if (write.type === 'together') {
+  if (write.type === 'atomic') {
     return write.writes.flatMap(framesOf);
   }
   return write.type === 'append' ? encodeInPieces(write.entries) : [encodeChange(write)];
@@ -228,7 +228,7 @@ function framesOf(write: LogWrite): readonly Uint8Array[] {
 
 /** The higher of `before` and the last LogId that the write adds to the log. */
 function highestLogId(before: LogId, write: LogWrite): LogId {
-  if (write?.type === 'together') {
+  if (write?.type === 'atomic') {
     return write.writes.reduce(highestLogId, before);
   }
   const added = write?.type === 'append' ? write.entries.at(-1)?.logId : write?.type === 'purge' ? write.upTo : null;
@@ -242,7 +242,7 @@ function firstChanged(write: LogWrite): LogIndex {
       return write.entries[0]?.logId.index ?? Number.POSITIVE_INFINITY;
     case 'truncate':
       return write.fromIndex;
-    case 'together':
+    case 'atomic':
       return Math.min(...write.writes.map(firstChanged));
     default:
       return Number.POSITIVE_INFINITY;

@@ -5,16 +5,21 @@ import type { LogIndex } from '../../core/ids.ts';
 import type { LogStoreOpenOptions, StoreIdentity } from '../../ports/log-store.ts';
 import { checkOwner } from '../store-identity.ts';
 import { HighWaterFile } from './high-water-mark.ts';
-import { BATCH_HEAD_BYTES, putEndMarker } from './log-batch.ts';
+import {
+  BATCH_HEADER_BYTES,
+  encodeSuccessor,
+  putEndMarker,
+  SUCCESSOR_AT,
+  segmentName,
+  storeCrcOf,
+} from './log-format.ts';
 import { LogImage } from './log-image.ts';
 import { LogReader } from './log-reader.ts';
 import { LogWriter } from './log-writer.ts';
 import { LogRecovery, type RecoveredLog } from './recover-log.ts';
-import { encodeSuccessor, SUCCESSOR_AT, storeCrcOf } from './segment-header.ts';
-import { segmentName } from './segment-names.ts';
-import { SegmentWriter, type SegmentWriterParts } from './segment-writer.ts';
+import { SegmentWriter, type SegmentWriterDeps } from './segment-writer.ts';
 
-interface OpenedLogParts {
+interface OpenedLogDeps {
   readonly image: LogImage;
   readonly identity: StoreIdentity;
   readonly segments: SegmentWriter;
@@ -37,7 +42,7 @@ export class OpenedLog {
   #firstSegment: number;
   #dropping: Promise<void> = Promise.resolve();
 
-  constructor({ image, identity, segments, highWater, reader, warning }: OpenedLogParts) {
+  constructor({ image, identity, segments, highWater, reader, warning }: OpenedLogDeps) {
     this.image = image;
     this.identity = identity;
     this.warning = warning;
@@ -45,7 +50,7 @@ export class OpenedLog {
     this.#highWater = highWater;
     this.#segments = segments;
     this.#reader = reader;
-    this.#firstSegment = image.places.all[0]?.segment ?? segments.number;
+    this.#firstSegment = image.positions.all[0]?.segment ?? segments.number;
   }
 
   /** See `LogStore.read`. It sees all earlier writes. */
@@ -58,8 +63,8 @@ export class OpenedLog {
       await this.writer.write(null).catch(() => undefined);
     }
     const { image } = this;
-    const { cuts } = image;
-    const { last, lastPurged } = image.outline;
+    const { removalCount } = image;
+    const { last, lastPurged } = image.bounds;
     const range = {
       fromIndex: Math.max(fromIndex, lastPurged.index + 1),
       toIndex: Math.min(toIndex, last.index + 1),
@@ -68,12 +73,12 @@ export class OpenedLog {
       return [];
     }
     try {
-      const entries = await this.#reader.read(image.places, range, maxBytes);
-      if (cuts === image.cuts) {
+      const entries = await this.#reader.read(image.positions, range, maxBytes);
+      if (removalCount === image.removalCount) {
         return entries;
       }
     } catch (error) {
-      if (cuts === image.cuts) {
+      if (removalCount === image.removalCount) {
         throw error;
       }
     }
@@ -82,13 +87,13 @@ export class OpenedLog {
   }
 
   /** False if the segment that is being written was removed or replaced. */
-  isInPlace(): Promise<boolean> {
-    return this.#segments.isInPlace();
+  isCurrentFilePresent(): Promise<boolean> {
+    return this.#segments.isCurrentFilePresent();
   }
 
   /** Drops empty segments. A failed removal is retried at the next start. */
   dropPurged(): void {
-    const firstNeeded = this.image.places.all[0]?.segment ?? this.#segments.number;
+    const firstNeeded = this.image.positions.all[0]?.segment ?? this.#segments.number;
     for (let number = this.#firstSegment; number < firstNeeded; number += 1) {
       this.#dropping = this.#dropping.then(() => this.#drop(number)).catch(() => undefined);
     }
@@ -117,15 +122,15 @@ export class OpenedLog {
  * @throws IdentityError when the log belongs to another node or cluster
  * @throws CorruptionError, StorageError
  */
-export async function openLog(parts: SegmentWriterParts, options: LogStoreOpenOptions): Promise<OpenedLog> {
-  const { fileSystem, directory } = parts;
+export async function openLog(deps: SegmentWriterDeps, options: LogStoreOpenOptions): Promise<OpenedLog> {
+  const { fileSystem, directory } = deps;
   const recovered = await new LogRecovery(fileSystem, directory).recover();
   const image = recovered?.image ?? new LogImage();
   const { nodeId, clusterName, newInstanceId } = options;
   const identity = recovered?.identity ?? { nodeId, instanceId: newInstanceId, clusterId: null, clusterName };
   checkOwner(identity, options, directory);
-  const segments = new SegmentWriter(parts);
-  const highWater = await HighWaterFile.open(parts, {
+  const segments = new SegmentWriter(deps);
+  const highWater = await HighWaterFile.open(deps, {
     storeCrc: storeCrcOf(identity),
     isMissing: !recovered?.highWater,
   });
@@ -135,7 +140,7 @@ export async function openLog(parts: SegmentWriterParts, options: LogStoreOpenOp
       await highWater.save({ batchNumber: 0, hardState: image.hardState });
       await new LogWriter(image, segments, highWater).begin();
     } else {
-      await repair({ segments, highWater }, parts, recovered);
+      await repair({ segments, highWater }, deps, recovered);
     }
   } catch (error) {
     await segments.close();
@@ -143,12 +148,12 @@ export async function openLog(parts: SegmentWriterParts, options: LogStoreOpenOp
     throw error;
   }
   const reader = new LogReader(fileSystem, directory);
-  return new OpenedLog({ image, identity, segments, highWater, reader, warning: warningOf(parts, recovered) });
+  return new OpenedLog({ image, identity, segments, highWater, reader, warning: warningOf(deps, recovered) });
 }
 
-type LogFiles = Pick<OpenedLogParts, 'segments' | 'highWater'>;
+type LogFiles = Pick<OpenedLogDeps, 'segments' | 'highWater'>;
 
-function warningOf({ directory }: SegmentWriterParts, recovered: RecoveredLog | null): string | undefined {
+function warningOf({ directory }: SegmentWriterDeps, recovered: RecoveredLog | null): string | undefined {
   if (recovered === null || recovered.loss === null) {
     return undefined;
   }
@@ -164,14 +169,14 @@ function warningOf({ directory }: SegmentWriterParts, recovered: RecoveredLog | 
  * Prepares a recovered log for new writes. That overwrites the evidence of a loss, so the loss mark is saved in the
  * high-water file first, and in the log afterwards. After a crash in between, the next start finds it in that file.
  */
-async function repair(files: LogFiles, parts: SegmentWriterParts, recovered: RecoveredLog): Promise<void> {
+async function repair(files: LogFiles, deps: SegmentWriterDeps, recovered: RecoveredLog): Promise<void> {
   const { segments, highWater } = files;
   const { image, end, loss } = recovered;
   const { hardState } = image;
   if (loss !== null) {
     await highWater.save({ batchNumber: end.batchNumber - 1, hardState });
   }
-  await goOn(files, parts, recovered);
+  await resumeWriting(files, deps, recovered);
   if (loss !== null) {
     await new LogWriter(image, segments, highWater).write({ type: 'hard-state', hardState });
   }
@@ -183,18 +188,18 @@ async function repair(files: LogFiles, parts: SegmentWriterParts, recovered: Rec
  * and report success at the next sync. So the last write is repeated: the last batch or, if that is a segment's first,
  * the segment and its name.
  */
-async function goOn(
+async function resumeWriting(
   { segments, highWater }: LogFiles,
-  parts: SegmentWriterParts,
+  deps: SegmentWriterDeps,
   recovered: RecoveredLog,
 ): Promise<void> {
-  const { fileSystem, directory } = parts;
-  const { image, segment, end, lastBatch, hasPredecessor, unneeded, hasSpare } = recovered;
-  if (hasSpare) {
-    await segments.adoptSpare();
+  const { fileSystem, directory } = deps;
+  const { image, segment, end, lastBatch, hasPredecessor, unneeded, hasPreallocated } = recovered;
+  if (hasPreallocated) {
+    await segments.adoptPreallocated();
   }
   const before = segment.number - 1;
-  const firstNumber = image.places.all[0]?.segment ?? segment.number;
+  const firstNumber = image.positions.all[0]?.segment ?? segment.number;
   const predecessor = hasPredecessor
     ? await fileSystem.openForDurableWriting(join(directory, segmentName(before)))
     : null;
@@ -208,8 +213,8 @@ async function goOn(
     await predecessor?.close();
     const file = await fileSystem.openForDurableWriting(join(directory, segmentName(segment.number)));
     segments.resume({ ...segment, file }, end, firstNumber);
-    const marker = new Uint8Array(BATCH_HEAD_BYTES);
-    putEndMarker(marker, { number: end.batchNumber - 1, upTo: image.outline.last }, segment.crc);
+    const marker = new Uint8Array(BATCH_HEADER_BYTES);
+    putEndMarker(marker, { number: end.batchNumber - 1, upTo: image.bounds.last }, segment.crc);
     await file.write(lastBatch.offset, Buffer.concat([lastBatch.bytes, marker]));
   }
   for (const number of unneeded) {

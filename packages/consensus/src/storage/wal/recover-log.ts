@@ -6,16 +6,28 @@ import { withLossMark } from '../../core/hard-state.ts';
 import { compareLogIds } from '../../core/ids.ts';
 import type { FileSystem } from '../../ports/file-system.ts';
 import type { StoreIdentity } from '../../ports/log-store.ts';
-import { DAMAGE_CURE, isMissing } from '../storage-failure.ts';
+import { CORRUPTION_HINT, isMissing } from '../file-io.ts';
 import { storeName } from '../store-identity.ts';
-import { FrameCursor } from './frame-cursor.ts';
 import { decodeHighWaterMark, HIGH_WATER_BYTES, HIGH_WATER_NAME, type HighWaterMark } from './high-water-mark.ts';
-import { BATCH_HEAD_BYTES, batchAt, batchesFrom, endMarkerAt, type FoundBatch, findBatch } from './log-batch.ts';
-import { decodeChange } from './log-change.ts';
+import {
+  BATCH_HEADER_BYTES,
+  batchAt,
+  batchesFrom,
+  decodeChange,
+  endMarkerAt,
+  FrameCursor,
+  findBatch,
+  type ParsedBatch,
+  type ParsedSegmentHeader,
+  PREALLOCATED_NAME,
+  readSegmentHeader,
+  SEGMENT_HEADER_BYTES,
+  segmentName,
+  segmentNumbers,
+  storeCrcOf,
+} from './log-format.ts';
+import type { LogPositions } from './log-image.ts';
 import { LogImage } from './log-image.ts';
-import type { LogPlaces } from './log-positions.ts';
-import { type FoundHeader, readSegmentHeader, SEGMENT_HEADER_BYTES, storeCrcOf } from './segment-header.ts';
-import { SPARE_NAME, segmentName, segmentNumbers } from './segment-names.ts';
 import type { LogEnd } from './segment-writer.ts';
 
 export interface RecoveredLog {
@@ -37,7 +49,7 @@ export interface RecoveredLog {
   /** Segments with nothing that is needed. */
   readonly unneeded: readonly number[];
   /** Is there a spare segment? */
-  readonly hasSpare: boolean;
+  readonly hasPreallocated: boolean;
 }
 
 /** Reads the last segment, and the headers of those before it. */
@@ -69,12 +81,12 @@ export class LogRecovery {
     const { image, end, lastBatch } = this.#replay(last, header, bytes);
     const { identity } = image;
     if (identity === null) {
-      throw this.#damaged(last, 'it does not say whose log this is');
+      throw this.#corrupt(last, 'it does not say whose log this is');
     }
-    const firstNeeded = image.places.all[0]?.segment ?? last;
+    const firstNeeded = image.positions.all[0]?.segment ?? last;
     const unneeded = numbers.filter((number) => number < firstNeeded);
     await this.#checkUnneeded(unneeded, header, identity);
-    await this.#checkOlder(numbers, header, { places: image.places, identity });
+    await this.#checkOlder(numbers, header, { positions: image.positions, identity });
     if (header.successor !== null) {
       throw this.#missing(header.successor, 'the end of the log with it');
     }
@@ -88,7 +100,7 @@ export class LogRecovery {
       highWater,
       hasPredecessor: numbers.includes(last - 1),
       unneeded,
-      hasSpare: names.includes(SPARE_NAME),
+      hasPreallocated: names.includes(PREALLOCATED_NAME),
     };
   }
 
@@ -98,7 +110,7 @@ export class LogRecovery {
    */
   #markLoss(
     image: LogImage,
-    found: { header: FoundHeader; bytes: Buffer; end: LogEnd; highWater: HighWaterMark | null },
+    found: { header: ParsedSegmentHeader; bytes: Buffer; end: LogEnd; highWater: HighWaterMark | null },
   ): string | null {
     const { header, bytes, end, highWater } = found;
     const hasEndMarker = endMarkerAt(bytes, end.offset, end.batchNumber - 1, header.crc) !== null;
@@ -106,7 +118,7 @@ export class LogRecovery {
     if (highWater === null) {
       const problem = `the file ${HIGH_WATER_NAME} is missing or corrupt`;
       if (!hasEndMarker) {
-        throw this.#damaged(header.number, `${torn}, and ${problem}, so the term and vote are unknown`);
+        throw this.#corrupt(header.number, `${torn}, and ${problem}, so the term and vote are unknown`);
       }
       image.hardState = withLossMark(image.hardState);
       return problem;
@@ -120,7 +132,7 @@ export class LogRecovery {
     // If only the content of one batch is corrupt, its end marker still says which entries it had.
     const batchEnd = highWater.batchNumber > end.batchNumber ? undefined : batchAt(bytes, end.offset, header.crc)?.end;
     const upTo = batchEnd === undefined ? null : endMarkerAt(bytes, batchEnd, end.batchNumber, header.crc);
-    if (upTo === null || compareLogIds(upTo, image.outline.last) > 0) {
+    if (upTo === null || compareLogIds(upTo, image.bounds.last) > 0) {
       image.hardState = withLossMark(image.hardState, { upTo: upTo ?? undefined, isConfirmed });
     }
     return hasEndMarker
@@ -129,7 +141,11 @@ export class LogRecovery {
   }
 
   /** Takes the batches as they were written, up to the first that is not whole. */
-  #replay(number: number, header: FoundHeader, bytes: Buffer): Pick<RecoveredLog, 'image' | 'end' | 'lastBatch'> {
+  #replay(
+    number: number,
+    header: ParsedSegmentHeader,
+    bytes: Buffer,
+  ): Pick<RecoveredLog, 'image' | 'end' | 'lastBatch'> {
     const image = new LogImage();
     let offset = SEGMENT_HEADER_BYTES;
     let batchNumber = header.firstBatch;
@@ -141,20 +157,20 @@ export class LogRecovery {
       offset = batch.end;
       batchNumber += 1;
     }
-    const sizeBytes = batchAt(bytes, offset, header.crc)?.end ?? offset + BATCH_HEAD_BYTES;
+    const sizeBytes = batchAt(bytes, offset, header.crc)?.end ?? offset + BATCH_HEADER_BYTES;
     if (sizeBytes > bytes.byteLength) {
-      throw this.#damaged(
+      throw this.#corrupt(
         number,
         `it was cut short: it has ${bytes.byteLength} bytes, and needs ${sizeBytes} at least`,
       );
     }
     if (batchNumber === header.firstBatch) {
-      throw this.#damaged(number, `what was written at byte ${offset}, the index of the log, is damaged or missing`);
+      throw this.#corrupt(number, `what was written at byte ${offset}, the index of the log, is damaged or missing`);
     }
     // One batch is written at a time: what comes before one that was begun was whole.
     if (findBatch(bytes, offset, header.crc, batchNumber) !== null) {
-      const nextIndex = image.outline.last.index + 1;
-      throw this.#damaged(
+      const nextIndex = image.bounds.last.index + 1;
+      throw this.#corrupt(
         number,
         `what was written at byte ${offset}, behind entry ${nextIndex - 1}, is damaged or missing, and entry ${nextIndex} may be lost`,
       );
@@ -162,18 +178,18 @@ export class LogRecovery {
     return { image, end: { offset, batchNumber }, lastBatch };
   }
 
-  #replayBatch(number: number, batch: FoundBatch, bytes: Buffer, image: LogImage): void {
-    const damaged = (problem: string): CorruptionError =>
-      this.#damaged(number, `the batch at byte ${batch.start - BATCH_HEAD_BYTES} can't be read: ${problem}`);
-    const cursor = new FrameCursor(bytes.subarray(0, batch.end), batch.start, damaged);
+  #replayBatch(number: number, batch: ParsedBatch, bytes: Buffer, image: LogImage): void {
+    const corrupt = (problem: string): CorruptionError =>
+      this.#corrupt(number, `the batch at byte ${batch.start - BATCH_HEADER_BYTES} can't be read: ${problem}`);
+    const cursor = new FrameCursor(bytes.subarray(0, batch.end), batch.start, corrupt);
     while (cursor.end < batch.end) {
       if (!cursor.next()) {
-        throw damaged('its last frame is cut short');
+        throw corrupt('its last frame is cut short');
       }
       if (cursor.type === 'change') {
-        image.apply(decodeChange(bytes.subarray(cursor.start, cursor.end), damaged));
+        image.apply(decodeChange(bytes.subarray(cursor.start, cursor.end), corrupt));
       } else if (cursor.type !== 'entry' || !image.tryAdd(cursor.logId(), number, cursor.start)) {
-        throw damaged(`entry ${image.outline.last.index} is not followed by the next one`);
+        throw corrupt(`entry ${image.bounds.last.index} is not followed by the next one`);
       }
     }
   }
@@ -181,13 +197,13 @@ export class LogRecovery {
   /** The segments that still hold entries must be there, and of this log. */
   async #checkOlder(
     numbers: readonly number[],
-    newest: FoundHeader,
-    { places, identity }: { readonly places: LogPlaces; readonly identity: StoreIdentity },
+    newest: ParsedSegmentHeader,
+    { positions, identity }: { readonly positions: LogPositions; readonly identity: StoreIdentity },
   ): Promise<void> {
     const storeCrc = storeCrcOf(identity);
-    for (const number of new Set([...places.all.map(({ segment }) => segment), newest.number])) {
+    for (const number of new Set([...positions.all.map(({ segment }) => segment), newest.number])) {
       if (!numbers.includes(number)) {
-        const { index } = places.all.find(({ segment }) => segment === number) ?? { index: 0 };
+        const { index } = positions.all.find(({ segment }) => segment === number) ?? { index: 0 };
         throw this.#missing(number, `entry ${index} and some after it with it`);
       }
       const header =
@@ -195,13 +211,17 @@ export class LogRecovery {
           ? newest
           : this.#header(number, await this.#read(segmentName(number), SEGMENT_HEADER_BYTES));
       if (header.storeCrc !== storeCrc) {
-        throw this.#ofAnotherLog(number, newest, identity);
+        throw this.#foreignSegment(number, newest, identity);
       }
     }
   }
 
   /** They will be removed. If the newest segments are strays, these may be the node's own. Damage does not matter. */
-  async #checkUnneeded(numbers: readonly number[], newest: FoundHeader, identity: StoreIdentity): Promise<void> {
+  async #checkUnneeded(
+    numbers: readonly number[],
+    newest: ParsedSegmentHeader,
+    identity: StoreIdentity,
+  ): Promise<void> {
     for (const number of numbers) {
       try {
         const header = this.#header(number, await this.#read(segmentName(number), SEGMENT_HEADER_BYTES));
@@ -214,25 +234,25 @@ export class LogRecovery {
         }
         throw error;
       }
-      throw this.#ofAnotherLog(number, newest, identity);
+      throw this.#foreignSegment(number, newest, identity);
     }
   }
 
-  #ofAnotherLog(number: number, newest: FoundHeader, identity: StoreIdentity): CorruptionError {
+  #foreignSegment(number: number, newest: ParsedSegmentHeader, identity: StoreIdentity): CorruptionError {
     const other = `that of ${storeName(identity)}, which ends in ${segmentName(newest.number)}`;
-    return this.#damaged(
+    return this.#corrupt(
       number,
       `it belongs to another log than ${other}: leave this node's own files here, and no others`,
     );
   }
 
-  #header(number: number, bytes: Uint8Array): FoundHeader {
+  #header(number: number, bytes: Uint8Array): ParsedSegmentHeader {
     if (bytes.byteLength < SEGMENT_HEADER_BYTES) {
-      throw this.#damaged(number, `it was cut short: it has only ${bytes.byteLength} bytes`);
+      throw this.#corrupt(number, `it was cut short: it has only ${bytes.byteLength} bytes`);
     }
-    const header = readSegmentHeader(bytes, (problem) => this.#damaged(number, problem));
+    const header = readSegmentHeader(bytes, (problem) => this.#corrupt(number, problem));
     if (header.number !== number) {
-      throw this.#damaged(number, `it is segment ${header.number} under the name of another: put the right file back`);
+      throw this.#corrupt(number, `it is segment ${header.number} under the name of another: put the right file back`);
     }
     return header;
   }
@@ -249,10 +269,10 @@ export class LogRecovery {
 
   #missing(number: number, lost: string): CorruptionError {
     const path = join(this.#directory, segmentName(number));
-    return new CorruptionError(`${path} is missing, and ${lost}: put it back, or ${DAMAGE_CURE}`);
+    return new CorruptionError(`${path} is missing, and ${lost}: put it back, or ${CORRUPTION_HINT}`);
   }
 
-  #damaged(number: number, problem: string): CorruptionError {
-    return new CorruptionError(`${join(this.#directory, segmentName(number))}: ${problem}; ${DAMAGE_CURE}`);
+  #corrupt(number: number, problem: string): CorruptionError {
+    return new CorruptionError(`${join(this.#directory, segmentName(number))}: ${problem}; ${CORRUPTION_HINT}`);
   }
 }

@@ -226,7 +226,7 @@ describe('the end of a node', () => {
   test('where applies must not throw, an exception stops the node for good, and every other one that applies the request', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2, 3],
-      isThrowFatal: true,
+      fatalApplyErrors: true,
       onApply: ({ key }) => {
         if (key === 'poison') {
           throw new Error('apply failed');
@@ -248,7 +248,7 @@ describe('the end of a node', () => {
   test('one broken state machine does not stop the others', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2, 3],
-      isThrowFatal: true,
+      fatalApplyErrors: true,
       onApply: (_request, id) => {
         if (id === 2) {
           throw new Error('apply failed');

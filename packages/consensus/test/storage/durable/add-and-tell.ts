@@ -1,8 +1,8 @@
 /** A cluster of one that counts: adds one, tells the sum, and waits to be killed. */
 import { MemHub } from '../../../src/network/memory/index.ts';
 import { ConsensusNodeBuilder } from '../../../src/node/consensus-node-builder.ts';
+import { openDurableStorage } from '../../../src/storage/data-directory.ts';
 import { MemStateMachine } from '../../../src/storage/memory/index.ts';
-import { openDurableStorage } from '../../../src/storage/open-durable-storage.ts';
 
 const storage = await openDurableStorage({ directory: process.argv[2] ?? '' });
 const counter = new MemStateMachine<{ sum: number }, number, number>({

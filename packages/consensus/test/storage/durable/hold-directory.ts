@@ -1,5 +1,5 @@
 /** Opens the storage of a directory, says so, and keeps it. */
-import { openDurableStorage } from '../../../src/storage/open-durable-storage.ts';
+import { openDurableStorage } from '../../../src/storage/data-directory.ts';
 
 await openDurableStorage({ directory: process.argv[2] ?? '' });
 process.send?.('held');

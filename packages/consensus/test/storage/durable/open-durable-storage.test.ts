@@ -16,8 +16,8 @@ import { ConsensusNodeBuilder } from '../../../src/node/consensus-node-builder.t
 import { inspectStorage } from '../../../src/offline/index.ts';
 import type { LogStore } from '../../../src/ports/log-store.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
+import { type DurableStorage, openDurableStorage } from '../../../src/storage/data-directory.ts';
 import { MemStateMachine } from '../../../src/storage/memory/index.ts';
-import { type DurableStorage, openDurableStorage } from '../../../src/storage/open-durable-storage.ts';
 import { basicNode } from '../../support/fake-node.ts';
 
 type Add = number;

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { openDurableStorage } from '../../../src/storage/open-durable-storage.ts';
+import { openDurableStorage } from '../../../src/storage/data-directory.ts';
 import { isDirectoryInUse, lockDirectory } from '../../../src/system/directory-lock.ts';
 import { LOG_OPTIONS } from './log-process.ts';
 import { temporaryDirectory } from './run-log-process.ts';

@@ -188,7 +188,7 @@ describe('MemStateMachine', () => {
         }
         return putInMap(state, request);
       },
-      { isThrowFatal: true },
+      { fatalApplyErrors: true },
     );
     assert.throws(() => machine.apply([put(1, 'a', 1), put(2, 'bad', 2), put(3, 'c', 3)]), {
       code: 'STORAGE',
@@ -266,7 +266,7 @@ const codec: Codec<Put, unknown> = msgpackCodec();
 
 async function openMachine(
   apply: (state: Map<string, number>, request: Put, context: ApplyContext) => unknown,
-  { usedCodec = codec, ...options }: { usedCodec?: Codec<Put, unknown>; isThrowFatal?: boolean } = {},
+  { usedCodec = codec, ...options }: { usedCodec?: Codec<Put, unknown>; fatalApplyErrors?: boolean } = {},
 ): Promise<MemStateMachine<Map<string, number>, Put, unknown>> {
   const machine = new MemStateMachine({ ...options, initialState: () => new Map<string, number>(), apply });
   await machine.open(usedCodec);

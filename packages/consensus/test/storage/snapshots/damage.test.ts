@@ -26,11 +26,11 @@ const SAMPLE = smallSample(10);
 const OLDER = smallSample(5);
 const PATH = `${DIRECTORY}/0000000000000001.snapshot`;
 const TRAILER_BYTES = 20;
-const BLOCK_HEAD_BYTES = 16;
+const BLOCK_HEADER_BYTES = 16;
 
 /** What a store made of the sample, and the bytes of its regions. */
 const COMPLETE = await completeFile();
-const HEADER_BYTES = COMPLETE.byteLength - TRAILER_BYTES - SAMPLE.bytes.byteLength - 5 * BLOCK_HEAD_BYTES;
+const HEADER_BYTES = COMPLETE.byteLength - TRAILER_BYTES - SAMPLE.bytes.byteLength - 5 * BLOCK_HEADER_BYTES;
 
 describe('one flipped bit', () => {
   test('in the header or the trailer is found when the store is opened', async () => {
@@ -51,7 +51,7 @@ describe('one flipped bit', () => {
       const store = await openStore(await diskWith(flipped(at)));
       const blockAt =
         HEADER_BYTES +
-        Math.floor((at - HEADER_BYTES) / (BLOCK_BYTES + BLOCK_HEAD_BYTES)) * (BLOCK_BYTES + BLOCK_HEAD_BYTES);
+        Math.floor((at - HEADER_BYTES) / (BLOCK_BYTES + BLOCK_HEADER_BYTES)) * (BLOCK_BYTES + BLOCK_HEADER_BYTES);
       await expectDamage(store, new RegExp(`^snapshot file '${PATH}' is damaged at byte ${blockAt}: `));
     }
   });
@@ -104,9 +104,9 @@ describe('a block of another place', () => {
   });
 
   test('is found by the checksum of all bytes when the block tells nothing', async () => {
-    const [payload, bytes] = [COMPLETE.slice(blockAt(0) + BLOCK_HEAD_BYTES, blockAt(1)), COMPLETE.slice()];
+    const [payload, bytes] = [COMPLETE.slice(blockAt(0) + BLOCK_HEADER_BYTES, blockAt(1)), COMPLETE.slice()];
     payload.fill(7);
-    bytes.set(payload, blockAt(0) + BLOCK_HEAD_BYTES);
+    bytes.set(payload, blockAt(0) + BLOCK_HEADER_BYTES);
     const view = new DataView(bytes.buffer);
     const header = crc32(bytes.subarray(12, HEADER_BYTES));
     view.setUint32(blockAt(0), crc32(bytes.subarray(blockAt(0) + 4, blockAt(1)), header), true);
@@ -244,7 +244,7 @@ test('files can be listed without a store, which changes nothing', async () => {
   fileSystem.flipBit(`${DIRECTORY}/0000000000000002.snapshot`, 100);
   const names = namesIn(fileSystem);
   const { snapshots, damaged, unfinished } = await listSnapshotFiles(DIRECTORY, fileSystem);
-  assert.deepEqual(snapshots, [{ path: PATH, snapshot: OLDER.stored, keptFor: '' }]);
+  assert.deepEqual(snapshots, [{ path: PATH, snapshot: OLDER.stored, owner: '' }]);
   assert.deepEqual(
     damaged.map(({ path }) => path),
     [`${DIRECTORY}/0000000000000002.snapshot`],
@@ -300,7 +300,7 @@ function flipped(at: number): Uint8Array {
 }
 
 function blockAt(index: number): number {
-  return HEADER_BYTES + index * (BLOCK_BYTES + BLOCK_HEAD_BYTES);
+  return HEADER_BYTES + index * (BLOCK_BYTES + BLOCK_HEADER_BYTES);
 }
 
 function range(from: number, to: number): readonly number[] {

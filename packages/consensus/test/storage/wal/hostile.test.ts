@@ -5,8 +5,13 @@ import { sampleEntry } from '../../../../testing/src/conformance/sample-entries.
 import { SeededRandom } from '../../../../testing/src/seeded-random.ts';
 import { ConsensusError } from '../../../src/base/errors.ts';
 import { logId } from '../../../src/core/ids.ts';
-import { BATCH_HEAD_BYTES, BatchBuffer, batchesFrom } from '../../../src/storage/wal/log-batch.ts';
-import { readSegmentHeader, SEGMENT_HEADER_BYTES } from '../../../src/storage/wal/segment-header.ts';
+import {
+  BATCH_HEADER_BYTES,
+  BatchBuffer,
+  batchesFrom,
+  readSegmentHeader,
+  SEGMENT_HEADER_BYTES,
+} from '../../../src/storage/wal/log-format.ts';
 import { LogLab } from './log-lab.ts';
 
 const SEEDS = 400;
@@ -45,7 +50,7 @@ function mutate(segment: Uint8Array, random: SeededRandom): Uint8Array {
     frames[at] = random.pick(VALUES);
   }
   const batch = new BatchBuffer().assemble([frames], { number, upTo: { term: 0, index: 0 } }, crc);
-  bytes.set(batch.subarray(0, batch.byteLength - BATCH_HEAD_BYTES), start - BATCH_HEAD_BYTES);
+  bytes.set(batch.subarray(0, batch.byteLength - BATCH_HEADER_BYTES), start - BATCH_HEADER_BYTES);
   return bytes;
 }
 

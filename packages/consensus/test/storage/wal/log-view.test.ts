@@ -27,7 +27,7 @@ test('a log whose files are used again while they are read is read anew, also wh
   const found = await LogView.use(directory, false, async (view) => {
     runs += 1;
     const indexes: number[] = [];
-    for await (const piece of view.from(view.log.image.outline.lastPurged.index + 1)) {
+    for await (const piece of view.from(view.log.image.bounds.lastPurged.index + 1)) {
       if (runs === 1 && indexes.length === 0) {
         const store = await open();
         for (let index = 61; index <= 120; index += 1) {

@@ -4,7 +4,7 @@ import { sampleEntry } from '../../../../testing/src/conformance/sample-entries.
 import { SeededRandom } from '../../../../testing/src/seeded-random.ts';
 import { endOfTerm } from '../../../src/core/hard-state.ts';
 import { compareLogIds, logId } from '../../../src/core/ids.ts';
-import { BATCH_HEAD_BYTES } from '../../../src/storage/wal/log-batch.ts';
+import { BATCH_HEADER_BYTES } from '../../../src/storage/wal/log-format.ts';
 import { LogLab } from './log-lab.ts';
 import { framesOf } from './segment-file.ts';
 
@@ -38,11 +38,11 @@ describe('a log in files', () => {
 
   test('marks the last entry as lost, whichever byte of the last write is corrupt', async () => {
     const [start, end] = kill(await filled());
-    for (let at = start; at < end + BATCH_HEAD_BYTES; at += 1) {
+    for (let at = start; at < end + BATCH_HEADER_BYTES; at += 1) {
       const lab = await filled();
       kill(lab);
       lab.fileSystem.flipBit(SEGMENT, 8 * at);
-      const isContent = at < start + 4 || (at >= start + BATCH_HEAD_BYTES && at < end);
+      const isContent = at < start + 4 || (at >= start + BATCH_HEADER_BYTES && at < end);
       const { term, index } = (await lab.open()).hardState.lostUpTo ?? logId(0, 0);
       assert.deepEqual({ term, index }, isContent ? logId(2, 3) : endOfTerm(2), `byte ${at}`);
     }
@@ -51,7 +51,7 @@ describe('a log in files', () => {
   test('detects a zeroed tail at once, and keeps the mark after the next crash', async () => {
     const lab = await filled();
     const [start, end] = kill(lab);
-    lab.fileSystem.overwrite(SEGMENT, start, new Uint8Array(end + BATCH_HEAD_BYTES - start));
+    lab.fileSystem.overwrite(SEGMENT, start, new Uint8Array(end + BATCH_HEADER_BYTES - start));
     const { lastLogId, warning } = await lab.open();
     assert.deepEqual(lastLogId, logId(2, 2));
     assert.match(warning ?? '', /is incomplete or corrupt; entries may be lost/);

@@ -1,8 +1,13 @@
 /** Looks into the files of a log as they are, and damages them: for tests, without the code that opens a log. */
-import { FrameCursor } from '../../../src/storage/wal/frame-cursor.ts';
-import { BATCH_HEAD_BYTES, batchesFrom } from '../../../src/storage/wal/log-batch.ts';
-import { decodeChange, type LogChange } from '../../../src/storage/wal/log-change.ts';
-import { readSegmentHeader, SEGMENT_HEADER_BYTES } from '../../../src/storage/wal/segment-header.ts';
+import {
+  BATCH_HEADER_BYTES,
+  batchesFrom,
+  decodeChange,
+  FrameCursor,
+  readSegmentHeader,
+  SEGMENT_HEADER_BYTES,
+} from '../../../src/storage/wal/log-format.ts';
+import type { LogChange } from '../../../src/storage/wal/log-image.ts';
 
 export interface FoundFrame {
   readonly type: LogChange['type'] | 'entry';
@@ -24,7 +29,7 @@ export function framesOf(bytes: Uint8Array): readonly FoundFrame[] {
   const frames: FoundFrame[] = [];
   for (const batch of batchesFrom(bytes, { offset: SEGMENT_HEADER_BYTES, batchNumber: firstBatch }, crc)) {
     const cursor = new FrameCursor(bytes.subarray(0, batch.end), batch.start, makeError);
-    const range = [batch.start - BATCH_HEAD_BYTES, batch.end] as const;
+    const range = [batch.start - BATCH_HEADER_BYTES, batch.end] as const;
     while (cursor.end < batch.end && cursor.next()) {
       const { start, end } = cursor;
       const isEntry = cursor.type === 'entry';

@@ -6,8 +6,8 @@ import { encodeEntries } from '../../../src/codec/record.ts';
 import { joinEntries } from '../../../src/core/entry.ts';
 import { logId } from '../../../src/core/ids.ts';
 import { FileLogStore } from '../../../src/storage/wal/index.ts';
-import { BATCH_HEAD_BYTES } from '../../../src/storage/wal/log-batch.ts';
-import { SPARE_SEGMENTS_MAX } from '../../../src/storage/wal/preallocated-segments.ts';
+import { BATCH_HEADER_BYTES } from '../../../src/storage/wal/log-format.ts';
+import { PREALLOCATED_SEGMENTS_MAX } from '../../../src/storage/wal/segment-writer.ts';
 import { LogLab } from './log-lab.ts';
 import { DIRECTORY } from './log-place.ts';
 
@@ -131,7 +131,7 @@ describe('a log in files', () => {
     await lab.store.purge(logId(1, 120));
     await lab.killAndOpen();
     const after = lab.segments.length;
-    assert.ok(before > 6 && after <= 1 + SPARE_SEGMENTS_MAX, `${before} segments, then ${after}`);
+    assert.ok(before > 6 && after <= 1 + PREALLOCATED_SEGMENTS_MAX, `${before} segments, then ${after}`);
   });
 
   test('reads only headers of the segments before the last one when it is opened', async () => {
@@ -189,7 +189,7 @@ describe('a log in files', () => {
     const file = await lab.fileSystem.openForWriting(path);
     const bytes = await file.read(0, await file.sizeBytes());
     // The zeros behind a batch are part of its write.
-    await file.truncate(bytes.findLastIndex((byte) => byte !== 0) + 1 + BATCH_HEAD_BYTES);
+    await file.truncate(bytes.findLastIndex((byte) => byte !== 0) + 1 + BATCH_HEADER_BYTES);
     const { warning, lastLogId } = await lab.killAndOpen();
     assert.deepEqual([warning, lastLogId], [undefined, logId(1, 3)]);
     await lab.store.append([sampleEntry(1, 4, 200)]);

@@ -2,7 +2,7 @@
 import type { NodeStorage } from 'zlayer-consensus';
 import { NO_LOG_ID } from 'zlayer-consensus/core';
 import {
-  BATCH_HEAD_BYTES,
+  BATCH_HEADER_BYTES,
   batchesFrom,
   corruptionErrorIn,
   decodeHighWaterMark,
@@ -112,8 +112,8 @@ export class SimDisk<State = never> {
     if (first === undefined || last === undefined || mark === null) {
       return false;
     }
-    const start = first.start - BATCH_HEAD_BYTES;
-    const tail = new Uint8Array(last.end + BATCH_HEAD_BYTES - start);
+    const start = first.start - BATCH_HEADER_BYTES;
+    const tail = new Uint8Array(last.end + BATCH_HEADER_BYTES - start);
     if (fault === 'flip') {
       this.#fileSystem.flipBit(path, 8 * start + this.#random.below(8 * tail.byteLength));
       return true;

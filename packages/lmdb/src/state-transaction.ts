@@ -3,8 +3,8 @@
 import { ConsensusError, StorageError } from 'zlayer-consensus';
 import { ValueCodec } from 'zlayer-consensus/internal';
 import type { ChangeLayer } from './change-layer.ts';
-import { mergedRows, type Row } from './merged-rows.ts';
 import type { RowChange } from './sorted-changes.ts';
+import { mergedRows, type Row } from './sorted-changes.ts';
 import {
   type KeyRange,
   keyOf,
@@ -28,7 +28,7 @@ export interface StateReadTable<Key extends StateKey, Value> {
   /** Is there such a row? Does not decode it. */
   has(key: Key): boolean;
   /**
-   * Rows in the order of their keys: numbers, then texts by code point, then lists by their parts. Shows the state at
+   * Rows in the order of their keys: numbers, then texts by code point, then lists by their deps. Shows the state at
    * the time of the call, whatever is changed while it is read.
    */
   range(options?: RangeOptions<Key>): IterableIterator<readonly [Key, Value]>;
@@ -71,7 +71,7 @@ const values = new ValueCodec('value');
 /**
  * Rows below, changes above; usable until `close`.
  *
- * What fails in here, such as a damaged row, fails on this node alone. An application that catches it and goes on would
+ * What fails in here, such as a corrupt row, fails on this node alone. An application that catches it and goes on would
  * make another state than those of other nodes, so nothing works any more after that, and the call fails as a whole.
  */
 class TransactionScope {
@@ -158,8 +158,8 @@ class TransactionScope {
   }
 
   #fail(cause: unknown): unknown {
-    const isOfStore = ConsensusError.is(cause) && cause.code !== 'SERIALIZATION';
-    const error = isOfStore ? cause : new StorageError('the state could not be read or changed', cause);
+    const isStoreError = ConsensusError.is(cause) && cause.code !== 'SERIALIZATION';
+    const error = isStoreError ? cause : new StorageError('the state could not be read or changed', cause);
     this.#failure ??= { error };
     return error;
   }
@@ -212,7 +212,7 @@ class WriteTable<Key extends StateKey, Value> extends ReadTable<Key, Value> impl
   }
 }
 
-interface TableRowsParts {
+interface TableRowsDeps {
   readonly scope: TransactionScope;
   readonly prefix: RowKey;
   readonly rows: RowIterator;
@@ -220,12 +220,12 @@ interface TableRowsParts {
 }
 
 class TableRows<Key extends StateKey, Value> implements IterableIterator<readonly [Key, Value]> {
-  readonly #parts: TableRowsParts;
+  readonly #deps: TableRowsDeps;
   #left: number;
 
-  constructor(parts: TableRowsParts) {
-    this.#parts = parts;
-    this.#left = parts.limit;
+  constructor(deps: TableRowsDeps) {
+    this.#deps = deps;
+    this.#left = deps.limit;
   }
 
   [Symbol.iterator](): this {
@@ -233,7 +233,7 @@ class TableRows<Key extends StateKey, Value> implements IterableIterator<readonl
   }
 
   next(): IteratorResult<readonly [Key, Value], undefined> {
-    const { scope, prefix, rows } = this.#parts;
+    const { scope, prefix, rows } = this.#deps;
     scope.check();
     const next = this.#left >= 1 ? scope.next(rows) : { done: true as const, value: undefined };
     if (next.done === true) {
@@ -247,7 +247,7 @@ class TableRows<Key extends StateKey, Value> implements IterableIterator<readonl
 
   return(): IteratorReturnResult<undefined> {
     this.#left = 0;
-    this.#parts.scope.release(this.#parts.rows);
+    this.#deps.scope.release(this.#deps.rows);
     return { done: true, value: undefined };
   }
 }

@@ -14,7 +14,7 @@
 import { join } from 'node:path';
 import type { LockOptions, StoreIdentity, StoreOptions } from 'zlayer-consensus';
 import {
-  checkKeptFor,
+  checkStoreOwner,
   type DirectoryLock,
   lockDirectory,
   type Retry,
@@ -22,31 +22,31 @@ import {
   storeName,
   systemFileSystemWith,
 } from 'zlayer-consensus/internal';
-import { lmdbError } from '../lmdb-errors.ts';
+import { lmdbError } from './lmdb-errors.ts';
 import { StateEnvironment } from './state-environment.ts';
 
 const STATE_NAME = /^state-(\d{1,15})$/;
 const BUILDING_NAME = /^building-\d+$/;
-const KEPT_FOR = 'log';
+const OWNER_FILE = 'log';
 
 /** The directory of one state machine, locked. */
 export class StateDirectory {
   readonly path: string;
   readonly #lock: DirectoryLock;
   /** Names the log store beside it. */
-  readonly #keptFor: string;
+  readonly #owner: string;
   readonly #retry: Retry;
   #number: number;
 
   private constructor(
     path: string,
     lock: DirectoryLock,
-    state: { readonly number: number; readonly keptFor: string; readonly retry: Retry },
+    state: { readonly number: number; readonly owner: string; readonly retry: Retry },
   ) {
     this.path = path;
     this.#lock = lock;
     this.#number = state.number;
-    this.#keptFor = state.keptFor;
+    this.#owner = state.owner;
     this.#retry = state.retry;
   }
 
@@ -69,7 +69,7 @@ export class StateDirectory {
       const numbers = names.map((name) => Number(STATE_NAME.exec(name)?.[1] ?? 0));
       const newest = Math.max(0, ...numbers);
       if (identity !== undefined && newest > 0) {
-        checkKeptFor(await readKeptFor(join(path, `state-${newest}`), retry), identity, path);
+        checkStoreOwner(await readOwner(join(path, `state-${newest}`), retry), identity, path);
       }
       // A run that was killed may have named the newest state without syncing that: soon it is the only one.
       await syncDirectory(path);
@@ -81,7 +81,7 @@ export class StateDirectory {
       }
       return new StateDirectory(path, lock, {
         number: newest,
-        keptFor: identity === undefined ? '' : storeName(identity),
+        owner: identity === undefined ? '' : storeName(identity),
         retry,
       });
     } catch (error) {
@@ -101,7 +101,7 @@ export class StateDirectory {
 
   /**
    * Builds the next state: `fill` puts everything into it. When this rejects, nothing has changed.
-   * `publish` puts it in the place of the present one.
+   * `publish` puts it in the path of the present one.
    */
   async build(fill: (environment: StateEnvironment) => Promise<void>): Promise<BuiltState> {
     const { makeDirectory, remove, rename, syncDirectory } = systemFileSystemWith(this.#retry);
@@ -117,7 +117,7 @@ export class StateDirectory {
       } finally {
         await environment.close();
       }
-      await writeKeptFor(building, this.#keptFor, this.#retry);
+      await writeOwner(building, this.#owner, this.#retry);
       await syncDirectory(building);
     } catch (error) {
       await remove(building);
@@ -125,7 +125,7 @@ export class StateDirectory {
     }
     return {
       publish: async () => {
-        await this.#attempt('put a new state in place', async () => {
+        await this.#attempt('put a new state in path', async () => {
           await rename(building, this.#stateAt(number));
           this.#number = number;
           await syncDirectory(this.path);
@@ -137,7 +137,7 @@ export class StateDirectory {
 
   /** Removes a state that is not the present one any more. */
   async removeState(environment: StateEnvironment): Promise<void> {
-    await this.#attempt('remove an old state', () => systemFileSystemWith(this.#retry).remove(environment.place));
+    await this.#attempt('remove an old state', () => systemFileSystemWith(this.#retry).remove(environment.path));
   }
 
   async checkLock(): Promise<void> {
@@ -162,9 +162,9 @@ export class StateDirectory {
 }
 
 /** Empty when nobody said whose the state is. */
-export async function readKeptFor(state: string, retry: Retry = retryTransient): Promise<string> {
+export async function readOwner(state: string, retry: Retry = retryTransient): Promise<string> {
   const { openForReading } = systemFileSystemWith(retry);
-  const file = await openForReading(join(state, KEPT_FOR)).catch((error: unknown) => {
+  const file = await openForReading(join(state, OWNER_FILE)).catch((error: unknown) => {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') {
       return null;
     }
@@ -180,8 +180,8 @@ export async function readKeptFor(state: string, retry: Retry = retryTransient):
   }
 }
 
-async function writeKeptFor(state: string, name: string, retry: Retry): Promise<void> {
-  const file = await systemFileSystemWith(retry).openForWriting(join(state, KEPT_FOR));
+async function writeOwner(state: string, name: string, retry: Retry): Promise<void> {
+  const file = await systemFileSystemWith(retry).openForWriting(join(state, OWNER_FILE));
   try {
     await file.write(0, Buffer.from(name));
     await file.sync();

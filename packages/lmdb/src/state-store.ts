@@ -1,20 +1,19 @@
 /** One state: its environment on the disk, and the changes that are not written to it yet. */
 
 import { type AppliedState, ConsensusError, type StateRecord, StorageError } from 'zlayer-consensus';
-import { ChangeLayer } from './change-layer.ts';
-import { mergedRows } from './merged-rows.ts';
-import { RemovedRuns } from './removed-runs.ts';
+import { ChangeLayer, RemovedRuns } from './change-layer.ts';
 import type { RowChange } from './sorted-changes.ts';
+import { mergedRows } from './sorted-changes.ts';
 import type { StateEnvironment } from './state-environment.ts';
 import { RECORDS, RECORDS_RANGE, type RowKey, type RowRange } from './state-key.ts';
+import { StateView } from './state-snapshot.ts';
 import type { StateRows } from './state-transaction.ts';
-import { StateView } from './state-view.ts';
 
 /** When so much was applied, it is written. */
 const WRITE_AFTER = Object.freeze({ entries: 4096, changes: 2048, bytes: 2 * 1024 * 1024 });
 
 /** When so many changes wait for a write under way, nothing more is applied. */
-const ROOM = Object.freeze({ changes: 4096, bytes: 8 * 1024 * 1024 });
+const PENDING_MAX = Object.freeze({ changes: 4096, bytes: 8 * 1024 * 1024 });
 
 /**
  * Changes are kept in memory and written in large groups, each with the record of how far the state is, in one LMDB
@@ -32,12 +31,12 @@ const ROOM = Object.freeze({ changes: 4096, bytes: 8 * 1024 * 1024 });
  *
  * Why not a transaction for every call of `apply`: each would cost two more device writes in the way of every answer,
  * on the disk that the log needs, and a page for every row with a random key (a group shares them). Why not LMDB
- * without syncing: its file may be damaged after a power failure (`noSync`), or nothing is won (`noMetaSync` still
+ * without syncing: its file may be corrupt after a power failure (`noSync`), or nothing is won (`noMetaSync` still
  * syncs the data of each commit).
  */
 export class StateStore implements StateRows {
   readonly environment: StateEnvironment;
-  readonly #onRoom: () => void;
+  readonly #onWriteEnd: () => void;
   readonly #views = new Set<StateView>();
   readonly #removed = new RemovedRuns();
   readonly #unused = Promise.withResolvers<void>();
@@ -50,10 +49,10 @@ export class StateStore implements StateRows {
   #failure: ConsensusError | null = null;
   #isRetired = false;
 
-  /** `onRoom` is called when a write has ended, well or not. */
-  constructor(environment: StateEnvironment, onRoom: () => void) {
+  /** `onWriteEnd` is called when a write has ended, well or not. */
+  constructor(environment: StateEnvironment, onWriteEnd: () => void) {
     this.environment = environment;
-    this.#onRoom = onRoom;
+    this.#onWriteEnd = onWriteEnd;
     this.#applied = environment.applied();
     this.#written = this.#applied;
   }
@@ -63,8 +62,8 @@ export class StateStore implements StateRows {
   }
 
   /** May more be applied now? After a failure too: it fails at once then. */
-  get hasRoom(): boolean {
-    return this.#write === null || !exceeds(this.#pending, ROOM);
+  get hasCapacity(): boolean {
+    return this.#write === null || !exceeds(this.#pending, PENDING_MAX);
   }
 
   get(key: RowKey): Uint8Array | null {
@@ -203,7 +202,7 @@ export class StateStore implements StateRows {
     if (this.#failure === null) {
       this.#writeIfFull();
     }
-    this.#onRoom();
+    this.#onWriteEnd();
   }
 
   #closeIfUnused(): void {

@@ -1,15 +1,18 @@
 /** A state machine whose state is on disk, and may be larger than memory. */
-
 import {
   type AppliedState,
   type ApplyResult,
   type Codec,
-  type ConsensusError,
+  ConsensusError,
   type ContentChecksum,
   type Entry,
+  FailedRequest,
   type KeepResponse,
+  type LockOptions,
   type LogId,
+  type LogIndex,
   type RequestVersions,
+  SerializationError,
   type SnapshotMeta,
   type StateMachine,
   type StateRecord,
@@ -20,17 +23,30 @@ import {
   type TakeRecords,
 } from 'zlayer-consensus';
 import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
-import { checkOptionNames, entryFailure, followsApplied } from 'zlayer-consensus/internal';
-import { applyEntry } from './apply-entry.ts';
+import {
+  assertSynchronous,
+  checkOptionNames,
+  entryFailure,
+  followsApplied,
+  LOCK_OPTIONS,
+  NO_FAILED_ENTRIES,
+  type OptionNames,
+  withFailedEntry,
+} from 'zlayer-consensus/internal';
+import type { ApplyContext, Synchronous } from 'zlayer-consensus/storage/memory';
 import { ChangeLayer } from './change-layer.ts';
-import { LMDB_STATE_MACHINE_OPTIONS, type LmdbStateMachineOptions } from './lmdb-state-options.ts';
-import { NOWHERE, restoreState } from './restore-state.ts';
 import { checkFormat, LMDB_STATE_CODEC_ID } from './snapshot-format.ts';
 import { StateDirectory } from './state-directory.ts';
-import { RECORDS } from './state-key.ts';
+import { FAILED_ENTRIES_KEY, RECORDS } from './state-key.ts';
+import { checksumOfRows, DISCARD_TARGET, restoreState } from './state-snapshot.ts';
 import { fillsWrite, StateStore } from './state-store.ts';
-import { runRead, type StateReadTransaction } from './state-transaction.ts';
-import { checksumOfRows } from './state-view.ts';
+import {
+  runRead,
+  runWrite,
+  type StateReadTransaction,
+  type StateRows,
+  type StateTransaction,
+} from './state-transaction.ts';
 
 /** A call of `apply`; there is a response for each entry that is applied already. */
 interface ApplyCall<Response> {
@@ -78,7 +94,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   readonly isDurable = true;
   readonly readsByCodec = true;
   readonly validate?: (request: Request) => unknown;
-  /** Only with `isSnapshotOnDemand`. */
+  /** Only with `snapshotOnDemand`. */
   readonly syncInPlace?: () => Promise<number>;
   readonly versions: RequestVersions;
   readonly #options: LmdbStateMachineOptions<Request, Response>;
@@ -89,7 +105,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   #failure: ConsensusError | null = null;
   #isApplying = false;
   #version = 1;
-  /** A restored state is being put in place: nothing that is applied now would stay. */
+  /** A restored state is being put in path: nothing that is applied now would stay. */
   #isReplacing = false;
   #waiting: WaitingApply<Response>[] = [];
   #opening: Promise<AppliedState> | null = null;
@@ -103,7 +119,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     if (options.validate !== undefined) {
       this.validate = options.validate;
     }
-    if (options.isSnapshotOnDemand === true) {
+    if (options.snapshotOnDemand === true) {
       this.syncInPlace = async () => await this.#checkUsable('sync').store.sync();
     }
   }
@@ -112,7 +128,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
    * Without `identity` the state may be anybody's: for tools.
    * @throws IdentityError when the state was kept beside another log
    * @throws StorageError when another process has the directory, or it can't be written
-   * @throws CorruptionError when what is in it is damaged
+   * @throws CorruptionError when what is in it is corrupt
    */
   open(codec: Codec<Request, Response>, identity?: StoreIdentity, options?: StoreOptions): Promise<AppliedState> {
     if (this.#codec !== null || this.#closing !== null) {
@@ -160,7 +176,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   /**
    * Synchronous, unless too much waits to be written. After an exception nothing can be applied any more.
    * @throws StorageError when the state could not be written; or with the entry, and as `cause` why: it can't be decoded,
-   *   or the application threw what others may not have met, or anything with `isThrowFatal`
+   *   or the application threw what others may not have met, or anything with `fatalApplyErrors`
    */
   apply(
     entries: readonly Entry[],
@@ -168,7 +184,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     takeRecords: TakeRecords = () => [],
   ): readonly ApplyResult<Response>[] | Promise<readonly ApplyResult<Response>[]> {
     const call: ApplyCall<Response> = { entries, keep, takeRecords, responses: [] };
-    if (this.#waiting.length === 0 && this.#goOn(call)) {
+    if (this.#waiting.length === 0 && this.#applyUntilFull(call)) {
       return call.responses;
     }
     return new Promise((resolve, reject) => {
@@ -189,7 +205,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     return [LMDB_STATE_CODEC_ID];
   }
 
-  /** @throws SnapshotError when the bytes are of another format, damaged or incomplete; the state is as before then */
+  /** @throws SnapshotError when the bytes are of another format, corrupt or incomplete; the state is as before then */
   async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const opened = this.#checkOpen('restore');
     checkFormat(codecId);
@@ -204,7 +220,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
 
   async verify(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     checkFormat(codecId);
-    await restoreState(NOWHERE, { meta, chunks, check: () => void this.#checkOpen('verify') });
+    await restoreState(DISCARD_TARGET, { meta, chunks, check: () => void this.#checkOpen('verify') });
   }
 
   checksumOf(_codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum> {
@@ -254,16 +270,16 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     this.#failure = null;
   }
 
-  #hasRoom(): boolean {
+  #hasCapacity(): boolean {
     const opened = this.#opened;
-    return opened === null || (opened.store.hasRoom && !this.#isReplacing);
+    return opened === null || (opened.store.hasCapacity && !this.#isReplacing);
   }
 
   /** What waited for room, in the order of the calls, before anything else can be applied. */
   #applyWaiting(): void {
     for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
       try {
-        if (!this.#goOn(next)) {
+        if (!this.#applyUntilFull(next)) {
           return;
         }
         next.resolve(next.responses);
@@ -275,8 +291,8 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   }
 
   /** Applies as much as there is room for. Returns whether that was all. */
-  #goOn(call: ApplyCall<Response>): boolean {
-    while (this.#hasRoom()) {
+  #applyUntilFull(call: ApplyCall<Response>): boolean {
+    while (this.#hasCapacity()) {
       this.#applySome(call);
       if (call.responses.length === call.entries.length) {
         return true;
@@ -289,7 +305,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   #applySome({ entries, keep, takeRecords, responses }: ApplyCall<Response>): void {
     const { store, codec } = this.#checkUsable('apply');
     store.check();
-    const { apply, isThrowFatal = false } = this.#options;
+    const { apply, fatalApplyErrors = false } = this.#options;
     const changes = new ChangeLayer();
     let { lastApplied, lastTimeMs, membership } = store.applied;
     this.#isApplying = true;
@@ -299,7 +315,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
           break;
         }
         checkFollows(entry, lastApplied);
-        const response = applyEntry({ store, changes, codec, version: this.#version, apply, isThrowFatal }, entry);
+        const response = applyEntry({ store, changes, codec, version: this.#version, apply, fatalApplyErrors }, entry);
         // A caller that keeps a response gets back what it kept.
         responses.push(keep(entry.logId, response) as ApplyResult<Response>);
         lastApplied = entry.logId;
@@ -338,7 +354,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
       await built.publish();
       this.#replaceStore(directory, await this.#openStore(directory));
     } catch (error) {
-      this.#failure = new StorageError('a restored state could not be put in place', error);
+      this.#failure = new StorageError('a restored state could not be put in path', error);
       throw error;
     } finally {
       this.#isReplacing = false;
@@ -430,4 +446,107 @@ function checkFollows(entry: Entry, last: LogId): void {
   }
   const what = `entry ${entry.logId.term}:${entry.logId.index}`;
   throw new StorageError(`${what} does not follow the last applied one, ${last.term}:${last.index}`);
+}
+
+/** Where the state is, and what a request does to it. */
+export interface LmdbStateMachineOptions<Request, Response> extends LockOptions {
+  /** Of this state machine alone; made if need be. On a local disk. */
+  readonly directory: string;
+  /**
+   * Applies a request to the state. Synchronous and deterministic: it may use nothing but its arguments, or the nodes
+   * drift apart. The transaction is over when it returns. When it throws, nothing of it is applied, and the caller gets
+   * an `ApplyFailedError`. A failure of the disk stops the node, also one that it catches. Any number of rows can be
+   * changed, as long as the changes fit into memory.
+   */
+  apply(transaction: StateTransaction, request: Request, context: ApplyContext): Synchronous<Response>;
+  /**
+   * Rejects a request that is invalid whatever the state, by throwing or by returning a failure such as `false`: see
+   * `StateMachine.validate`. It runs on the leader before the request is appended, and the caller gets an
+   * `InvalidRequestError`. Synchronous. `apply` must still cope with such requests: an older release may have accepted them.
+   */
+  readonly validate?: (request: Request) => unknown;
+  /**
+   * The versions of the requests that this `apply` knows, `{ min, max }`. Which one holds is in its `context`: the cluster
+   * goes on to a newer one as soon as all members have it. Default: only 1.
+   */
+  readonly versions?: RequestVersions | undefined;
+  /**
+   * Stop the node when `apply` throws, instead of failing the request? As all others do the same, that ends the
+   * cluster. Default `false`; the same on all nodes.
+   */
+  readonly fatalApplyErrors?: boolean;
+  /**
+   * Purge the log as soon as the state is on the disk, and copy the state into a snapshot only for a peer that needs
+   * one, or on request? Then the nodes don't compare their states, a lost `directory` is not rebuilt, and a backup needs
+   * a snapshot first: see the README of this package. Default `false`; the same on all nodes.
+   */
+  readonly snapshotOnDemand?: boolean;
+}
+
+const LMDB_STATE_MACHINE_OPTIONS: OptionNames<LmdbStateMachineOptions<unknown, unknown>> = {
+  directory: 'text',
+  ...LOCK_OPTIONS,
+  apply: 'synchronous',
+  validate: 'synchronous?',
+  versions: true,
+  fatalApplyErrors: 'flag?',
+  snapshotOnDemand: 'flag?',
+};
+
+interface ApplyDeps<Request, Response> {
+  readonly store: StateRows;
+  /** Of the entries before it that are not committed to the store yet; takes those of this one. */
+  readonly changes: ChangeLayer;
+  readonly codec: Codec<Request, Response>;
+  readonly apply: (transaction: StateTransaction, request: Request, context: ApplyContext) => Synchronous<Response>;
+  readonly fatalApplyErrors?: boolean;
+  /** Of the requests. */
+  readonly version: number;
+}
+
+/** @throws what this node can't go on after */
+function applyEntry<Request, Response>(
+  { store, changes, codec, apply, fatalApplyErrors = false, version }: ApplyDeps<Request, Response>,
+  { logId, kind, timeMs, payload }: Entry,
+): ApplyResult<Response> {
+  if (kind !== 'normal') {
+    return undefined;
+  }
+  const request = decodeRequest(codec, payload);
+  const context = { logId: { term: logId.term, index: logId.index }, timeMs, version };
+  try {
+    return changes.atomically(() => {
+      const response = runWrite(store, changes, (transaction) => apply(transaction, request, context));
+      assertSynchronous(response, 'nothing of the request was applied, and its transaction is over');
+      // What is no promise is a Response.
+      return response as Response;
+    });
+  } catch (error) {
+    if (fatalApplyErrors) {
+      throw error;
+    }
+    const failed = new FailedRequest(error, { isUndone: true });
+    recordFailedEntry(store, changes, logId.index);
+    return failed;
+  }
+}
+
+/** A row like others, so that it is in each snapshot and counts when states are compared. */
+function recordFailedEntry(store: StateRows, changes: ChangeLayer, index: LogIndex): void {
+  const stored = changes.get(FAILED_ENTRIES_KEY) ?? store.get(FAILED_ENTRIES_KEY);
+  const before = stored === null ? NO_FAILED_ENTRIES : Buffer.from(stored).readUInt32LE();
+  const row = Buffer.alloc(4);
+  row.writeUInt32LE(withFailedEntry(before, index));
+  changes.set(FAILED_ENTRIES_KEY, row);
+}
+
+function decodeRequest<Request>(codec: Codec<Request, unknown>, payload: Uint8Array): Request {
+  try {
+    return codec.decodeRequest(payload);
+  } catch (error) {
+    if (ConsensusError.is(error)) {
+      throw error;
+    }
+    throw new SerializationError("the request can't be decoded", error);
+  }
 }

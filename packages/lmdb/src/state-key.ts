@@ -49,7 +49,7 @@ export const ROW_KEY_BYTES_MAX = 1978;
 
 const ROW = '\x02';
 const NUMBER = '\x03';
-const TEXT = '\x04';
+const STRING = '\x04';
 const LIST = '\x05';
 const END = '\x00';
 const ESCAPED = '\x00\xff';
@@ -59,10 +59,10 @@ const BEYOND = '\xff';
 export const ALL_ROWS: RowRange = Object.freeze({ from: ROW, to: NUMBER, isReverse: false });
 
 /** Of the state machine itself: in a table without a name, which no application has. See `withFailedEntry`. */
-export const FAILED_ENTRIES_KEY: RowKey = `${ROW}${END}${TEXT}failed entries${END}`;
+export const FAILED_ENTRIES_KEY: RowKey = `${ROW}${END}${STRING}failed entries${END}`;
 
 /** What the library keeps in the state, in another such table: by names, or all of it. */
-export const RECORDS: RowKey = `${ROW}${END}${LIST}${TEXT}records${END}`;
+export const RECORDS: RowKey = `${ROW}${END}${LIST}${STRING}records${END}`;
 export const RECORDS_RANGE: RowRange = Object.freeze({ from: RECORDS, to: `${RECORDS}${BEYOND}`, isReverse: false });
 
 const NUMBER_BYTES = 8;
@@ -87,7 +87,7 @@ export function tablePrefix(table: string): RowKey {
   if (table === '') {
     throw new TypeError('a table needs a name');
   }
-  return `${ROW}${textBytes(table)}${END}`;
+  return `${ROW}${stringBytes(table)}${END}`;
 }
 
 export function rowKey(prefix: RowKey, key: StateKey): RowKey {
@@ -140,7 +140,7 @@ function keyBytes(key: StateKey): string {
 }
 
 function prefixBytes(prefix: string | readonly (string | number)[]): string {
-  return typeof prefix === 'string' ? TEXT + textBytes(prefix) : LIST + partsBytes(prefix);
+  return typeof prefix === 'string' ? STRING + stringBytes(prefix) : LIST + partsBytes(prefix);
 }
 
 function partsBytes(parts: readonly (string | number)[]): string {
@@ -156,7 +156,7 @@ function partsBytes(parts: readonly (string | number)[]): string {
 
 function partBytes(part: string | number): string {
   if (typeof part === 'string') {
-    return `${TEXT}${textBytes(part)}${END}`;
+    return `${STRING}${stringBytes(part)}${END}`;
   }
   if (typeof part === 'number') {
     return NUMBER + numberBytes(part);
@@ -198,7 +198,7 @@ function invert(isNegative: boolean): void {
   scratch.setUint32(4, scratch.getUint32(4) ^ (isNegative ? 0xffff_ffff : 0));
 }
 
-function textBytes(text: string): string {
+function stringBytes(text: string): string {
   if (isPlain(text)) {
     return text;
   }

@@ -15,7 +15,7 @@
 
 import { type LogIndex, SnapshotError } from 'zlayer-consensus';
 import { ByteReader, ByteWriter, crcOf, hex, type MakeError, putU32 } from 'zlayer-consensus/internal';
-import type { Row } from './merged-rows.ts';
+import type { Row } from './sorted-changes.ts';
 import { ROW_KEY_BYTES_MAX } from './state-key.ts';
 import { VALUE_BYTES_MAX } from './state-transaction.ts';
 
@@ -29,18 +29,18 @@ const HEADER = 1;
 const ROWS = 2;
 const END = 3;
 
-const FRAME_HEAD_BYTES = 8;
-const ROW_HEAD_BYTES = 8;
+const FRAME_HEADER_BYTES = 8;
+const ROW_HEADER_BYTES = 8;
 /** A frame that is nearly full, and the longest row. */
-const CONTENT_BYTES_MAX = FRAME_BYTES + ROW_HEAD_BYTES + ROW_KEY_BYTES_MAX + VALUE_BYTES_MAX;
+const CONTENT_BYTES_MAX = FRAME_BYTES + ROW_HEADER_BYTES + ROW_KEY_BYTES_MAX + VALUE_BYTES_MAX;
 
 export type SnapshotFrame =
   | { readonly type: 'header'; readonly index: LogIndex; readonly timeMs: number }
   | { readonly type: 'rows'; readonly rows: readonly Row[] }
   | { readonly type: 'end'; readonly rowCount: number };
 
-export const damagedSnapshot: MakeError = (problem, cause) =>
-  new SnapshotError(`the snapshot is damaged: ${problem}`, cause);
+export const corruptSnapshot: MakeError = (problem, cause) =>
+  new SnapshotError(`the snapshot is corrupt: ${problem}`, cause);
 
 /** @throws SnapshotError */
 export function checkFormat(codecId: string): void {
@@ -51,7 +51,7 @@ export function checkFormat(codecId: string): void {
 
 /** What a row takes in a frame. */
 export function frameBytesOf([key, value]: Row): number {
-  return ROW_HEAD_BYTES + key.length + value.byteLength;
+  return ROW_HEADER_BYTES + key.length + value.byteLength;
 }
 
 /** The bytes belong to the caller. */
@@ -78,7 +78,7 @@ export function encodeFrame(frame: SnapshotFrame): Uint8Array {
       break;
   }
   const bytes = writer.finish();
-  const content = bytes.subarray(FRAME_HEAD_BYTES);
+  const content = bytes.subarray(FRAME_HEADER_BYTES);
   putU32(bytes, 0, content.byteLength);
   putU32(bytes, 4, crcOf([content]));
   return bytes;
@@ -86,57 +86,57 @@ export function encodeFrame(frame: SnapshotFrame): Uint8Array {
 
 /** The rows in an encoded frame of them, without what depends on how rows are grouped. */
 export function rowBytesOf(frame: Uint8Array): Uint8Array {
-  return frame.subarray(FRAME_HEAD_BYTES + 1);
+  return frame.subarray(FRAME_HEADER_BYTES + 1);
 }
 
 /**
  * The frames, whatever pieces they come in.
- * @throws SnapshotError when the bytes are damaged or cut short
+ * @throws SnapshotError when the bytes are corrupt or cut short
  */
 export async function* decodeFrames(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<SnapshotFrame, void> {
-  const bytes = new PieceQueue();
-  let head: FrameHead | null = null;
+  const bytes = new ByteQueue();
+  let header: FrameHeader | null = null;
   for await (const chunk of chunks) {
     bytes.push(chunk);
     for (;;) {
-      if (head === null) {
-        if (bytes.length < FRAME_HEAD_BYTES) {
+      if (header === null) {
+        if (bytes.length < FRAME_HEADER_BYTES) {
           break;
         }
-        head = decodeHead(bytes.take(FRAME_HEAD_BYTES));
+        header = decodeFrameHeader(bytes.take(FRAME_HEADER_BYTES));
       }
-      if (bytes.length < head.contentBytes) {
+      if (bytes.length < header.contentBytes) {
         break;
       }
-      yield decodeContent(head, bytes.take(head.contentBytes));
-      head = null;
+      yield decodeContent(header, bytes.take(header.contentBytes));
+      header = null;
     }
   }
-  if (head !== null || bytes.length > 0) {
-    throw damagedSnapshot('it is cut short');
+  if (header !== null || bytes.length > 0) {
+    throw corruptSnapshot('it is cut short');
   }
 }
 
-interface FrameHead {
+interface FrameHeader {
   readonly contentBytes: number;
   readonly crc: number;
 }
 
-function decodeHead(bytes: Uint8Array): FrameHead {
-  const reader = new ByteReader(bytes, damagedSnapshot);
+function decodeFrameHeader(bytes: Uint8Array): FrameHeader {
+  const reader = new ByteReader(bytes, corruptSnapshot);
   const contentBytes = reader.u32();
   if (contentBytes > CONTENT_BYTES_MAX) {
-    throw damagedSnapshot(`a frame of ${contentBytes} bytes`);
+    throw corruptSnapshot(`a frame of ${contentBytes} bytes`);
   }
   return { contentBytes, crc: reader.u32() };
 }
 
-function decodeContent({ crc }: FrameHead, bytes: Uint8Array): SnapshotFrame {
+function decodeContent({ crc }: FrameHeader, bytes: Uint8Array): SnapshotFrame {
   const found = crcOf([bytes]);
   if (found !== crc) {
-    throw damagedSnapshot(`the checksum of a frame is ${hex(found)} instead of ${hex(crc)}`);
+    throw corruptSnapshot(`the checksum of a frame is ${hex(found)} instead of ${hex(crc)}`);
   }
-  const reader = new ByteReader(bytes, damagedSnapshot);
+  const reader = new ByteReader(bytes, corruptSnapshot);
   const frame = readFrame(reader);
   reader.end();
   return frame;
@@ -152,7 +152,7 @@ function readFrame(reader: ByteReader): SnapshotFrame {
     case END:
       return { type: 'end', rowCount: reader.counter() };
   }
-  throw damagedSnapshot(`a frame of the unknown type ${type}`);
+  throw corruptSnapshot(`a frame of the unknown type ${type}`);
 }
 
 function readRows(reader: ByteReader): readonly Row[] {
@@ -160,7 +160,7 @@ function readRows(reader: ByteReader): readonly Row[] {
   while (reader.remaining > 0) {
     const key = reader.bytes();
     if (key.byteLength > ROW_KEY_BYTES_MAX) {
-      throw damagedSnapshot(`a key of ${key.byteLength} bytes`);
+      throw corruptSnapshot(`a key of ${key.byteLength} bytes`);
     }
     rows.push([Buffer.from(key.buffer, key.byteOffset, key.byteLength).toString('latin1'), reader.bytes()]);
   }
@@ -168,17 +168,17 @@ function readRows(reader: ByteReader): readonly Row[] {
 }
 
 /** Bytes that come in pieces and are taken in others. */
-class PieceQueue {
-  readonly #pieces: Uint8Array[] = [];
+class ByteQueue {
+  readonly #chunks: Uint8Array[] = [];
   #length = 0;
 
   get length(): number {
     return this.#length;
   }
 
-  push(piece: Uint8Array): void {
-    this.#pieces.push(piece);
-    this.#length += piece.byteLength;
+  push(chunk: Uint8Array): void {
+    this.#chunks.push(chunk);
+    this.#length += chunk.byteLength;
   }
 
   /** The first bytes, of which there must be so many. A copy only where they are in several pieces. */
@@ -186,10 +186,10 @@ class PieceQueue {
     this.#length -= length;
     const taken: Uint8Array[] = [];
     for (let missing = length; missing > 0; ) {
-      const piece = this.#pieces.shift() ?? new Uint8Array(0);
-      const part = piece.subarray(0, missing);
-      if (part.byteLength < piece.byteLength) {
-        this.#pieces.unshift(piece.subarray(part.byteLength));
+      const chunk = this.#chunks.shift() ?? new Uint8Array(0);
+      const part = chunk.subarray(0, missing);
+      if (part.byteLength < chunk.byteLength) {
+        this.#chunks.unshift(chunk.subarray(part.byteLength));
       }
       missing -= part.byteLength;
       taken.push(part);

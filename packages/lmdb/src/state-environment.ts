@@ -1,24 +1,24 @@
 /** The rows of one state in LMDB, with how far it is. */
-
 import { closeSync, openSync } from 'node:fs';
 import { devNull } from 'node:os';
 import { join } from 'node:path';
 import { open, type RootDatabase, type Transaction } from 'lmdb';
 import { type AppliedState, CorruptionError, StorageError } from 'zlayer-consensus';
 import {
+  CORRUPTION_HINT,
   corruptionErrorIn,
+  crcIn,
   decodeAppliedState,
   encodeAppliedState,
+  hex,
+  putU32,
   type Retry,
   retryTransient,
 } from 'zlayer-consensus/internal';
-import { checkDataFile } from '../file-check.ts';
-import { causeOfFailedCommit, lmdbError } from '../lmdb-errors.ts';
-import { causeOfFailedWrite, checkRoom } from './disk-room.ts';
-import type { Row } from './merged-rows.ts';
-import type { RowChange } from './sorted-changes.ts';
-import { putKey, type RowKey, type RowRange } from './state-key.ts';
-import { openRow, RowSealer } from './state-row.ts';
+import { checkDataFile } from './file-check.ts';
+import { causeOfFailedCommit, causeOfFailedWrite, checkFreeSpace, lmdbError } from './lmdb-errors.ts';
+import type { Row, RowChange } from './sorted-changes.ts';
+import { putKey, ROW_KEY_BYTES_MAX, type RowKey, type RowRange } from './state-key.ts';
 
 /** Before all rows. */
 const APPLIED_KEY: RowKey = '\x01';
@@ -60,25 +60,25 @@ interface Untyped {
  * needs to, and never shrinks: space that is given up is used again.
  */
 export class StateEnvironment {
-  readonly place: string;
+  readonly path: string;
   readonly #root: Root;
-  readonly #sealer = new RowSealer();
+  readonly #rowEncoder = new RowEncoder();
 
-  private constructor(place: string, root: Root) {
-    this.place = place;
+  private constructor(path: string, root: Root) {
+    this.path = path;
     this.#root = root;
   }
 
   /** @throws CorruptionError when there is no whole database in the directory */
   static async open(directory: string, retry: Retry = retryTransient): Promise<StateEnvironment> {
     const path = join(directory, 'data.mdb');
-    let isThere: boolean;
+    let exists: boolean;
     try {
-      isThere = await retry(() => checkDataFile(directory));
+      exists = await retry(() => checkDataFile(directory));
     } catch (error) {
       throw lmdbError('read the state', directory, error);
     }
-    if (!isThere) {
+    if (!exists) {
       throw new CorruptionError(`${path} is missing or empty: the state is gone; remove ${directory} too`);
     }
     return await StateEnvironment.#open(directory, false, retry);
@@ -91,7 +91,7 @@ export class StateEnvironment {
 
   static async #open(directory: string, noSync: boolean, retry: Retry): Promise<StateEnvironment> {
     try {
-      await checkRoom(directory);
+      await checkFreeSpace(directory);
       const options = {
         path: directory,
         noSubdir: false,
@@ -117,25 +117,25 @@ export class StateEnvironment {
     }
   }
 
-  /** @throws CorruptionError when the record is missing or damaged */
+  /** @throws CorruptionError when the record is missing or corrupt */
   applied(view: Transaction | null = null): AppliedState {
-    const damaged = corruptionErrorIn(`record of what was applied, in ${this.place}`);
+    const corrupt = corruptionErrorIn(`record of what was applied, in ${this.path}`);
     const bytes = this.#getBytes(APPLIED_KEY, view);
     if (bytes === undefined) {
-      throw damaged('it is missing');
+      throw corrupt('it is missing');
     }
-    return decodeAppliedState(bytes, damaged);
+    return decodeAppliedState(bytes, corrupt);
   }
 
-  /** @throws CorruptionError when the row is damaged */
+  /** @throws CorruptionError when the row is corrupt */
   get(key: RowKey): Uint8Array | null {
     const stored = this.#getBytes(key, null);
-    return stored === undefined ? null : openRow(key, stored, this.place);
+    return stored === undefined ? null : decodeRow(key, stored, this.path);
   }
 
   /**
    * The rows of a range, out of a view, or as they are at the first one.
-   * @throws CorruptionError when a row is damaged
+   * @throws CorruptionError when a row is corrupt
    */
   *rows(range: RowRange, view: Transaction | null = null): Generator<Row, void> {
     const { from, to, isReverse, isAfterFrom = false } = range;
@@ -145,10 +145,10 @@ export class StateEnvironment {
     const found = this.#root.getRange(view === null ? direction : { ...direction, transaction: view });
     try {
       for (const { key, value } of found) {
-        yield [key, openRow(key, value, this.place)];
+        yield [key, decodeRow(key, value, this.path)];
       }
     } catch (error) {
-      throw lmdbError('read the state', this.place, error);
+      throw lmdbError('read the state', this.path, error);
     }
   }
 
@@ -166,7 +166,7 @@ export class StateEnvironment {
   /** All or nothing; durable when it resolves. At most one at a time, and none after one that failed. */
   async write(changes: Iterable<RowChange>, applied: AppliedState): Promise<void> {
     const root = this.#root;
-    const rows = this.#sealer.seal([...changes]);
+    const rows = this.#rowEncoder.encode([...changes]);
     const record = encodeAppliedState(applied);
     await this.#commit(() =>
       root.batch(() => {
@@ -187,11 +187,11 @@ export class StateEnvironment {
   /** Rows behind all that are there, in order. One call at a time. Fills pages whole, which insertions don't. */
   async append(rows: readonly Row[]): Promise<void> {
     const root = this.#root;
-    const sealed = this.#sealer.seal(rows);
+    const encoded = this.#rowEncoder.encode(rows);
     let isInOrder = true;
     await this.#commit(() =>
       root.transaction(() => {
-        for (const [key, stored] of sealed) {
+        for (const [key, stored] of encoded) {
           if (stored !== null) {
             isInOrder &&= root.putSync(key, stored, APPEND);
           }
@@ -199,7 +199,7 @@ export class StateEnvironment {
       }),
     );
     if (!isInOrder) {
-      throw new StorageError(`${this.place}: a row was not behind all others`);
+      throw new StorageError(`${this.path}: a row was not behind all others`);
     }
   }
 
@@ -208,7 +208,7 @@ export class StateEnvironment {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.#root.sync((error) => (error ? reject(error) : resolve()));
     await promise.catch((error: unknown) => {
-      throw lmdbError('write the state', this.place, error);
+      throw lmdbError('write the state', this.path, error);
     });
   }
 
@@ -221,8 +221,8 @@ export class StateEnvironment {
     try {
       await start();
     } catch (error) {
-      const cause = await causeOfFailedWrite(this.place, await causeOfFailedCommit(error));
-      throw lmdbError('write the state', this.place, cause);
+      const cause = await causeOfFailedWrite(this.path, await causeOfFailedCommit(error));
+      throw lmdbError('write the state', this.path, cause);
     }
   }
 
@@ -234,7 +234,7 @@ export class StateEnvironment {
       return;
     }
     throw new StorageError(
-      `${this.place}: a commit up to entry ${lastApplied.index} was reported, but the state is at entry ${index}`,
+      `${this.path}: a commit up to entry ${lastApplied.index} was reported, but the state is at entry ${index}`,
     );
   }
 
@@ -243,7 +243,7 @@ export class StateEnvironment {
       const shared = this.#root.getBinaryFast(key, view === null ? undefined : { transaction: view });
       return shared && encoder.decode(shared);
     } catch (error) {
-      throw lmdbError('read the state', this.place, error);
+      throw lmdbError('read the state', this.path, error);
     }
   }
 }
@@ -264,4 +264,99 @@ function checkDescriptors(): void {
       closeSync(descriptor);
     }
   }
+}
+
+/**
+ * A row as LMDB keeps it. LMDB has no checksums of its own: what the disk changed would come back as a value.
+ *
+ * ```text
+ *   value | CRC-32 of key and value : u32
+ * ```
+ */
+/** What is stored under a key, or `null` for nothing. */
+type StoredRow = readonly [key: RowKey, stored: Uint8Array | null];
+
+const CRC_BYTES = 4;
+
+/** Larger writes get memory of their own. */
+const REUSED_BYTES_MAX = 4 * 1024 * 1024;
+
+const scratch = Buffer.alloc(ROW_KEY_BYTES_MAX);
+
+/** The rows of a write lie in one chunk of memory, because LMDB's binding asks for the address of each chunk. */
+class RowEncoder {
+  /** Fresh memory would cost a page fault for every few rows. */
+  #buffer: Buffer = Buffer.allocUnsafeSlow(0);
+
+  /** Valid until the next call. */
+  encode(changes: readonly RowChange[]): readonly StoredRow[] {
+    let sizeBytes = 0;
+    for (const [key, value] of changes) {
+      if (value !== null) {
+        sizeBytes += key.length + value.byteLength + CRC_BYTES;
+      }
+    }
+    const slab = this.#take(sizeBytes);
+    const { buffer } = slab;
+    const stored: StoredRow[] = [];
+    let at = 0;
+    for (const [key, value] of changes) {
+      if (value === null) {
+        stored.push([key, null]);
+        continue;
+      }
+      // The key only lies there to be covered by the checksum.
+      const start = putKey(key, slab, at);
+      slab.set(value, start);
+      const end = start + value.byteLength;
+      putU32(slab, end, crcIn(new Uint8Array(buffer, at, end - at), 0, end - at));
+      at = end + CRC_BYTES;
+      stored.push([key, new Uint8Array(buffer, start, at - start)]);
+    }
+    return stored;
+  }
+
+  #take(sizeBytes: number): Buffer {
+    if (sizeBytes > REUSED_BYTES_MAX) {
+      return Buffer.allocUnsafeSlow(sizeBytes);
+    }
+    if (sizeBytes > this.#buffer.byteLength) {
+      this.#buffer = Buffer.allocUnsafeSlow(Math.min(2 * sizeBytes, REUSED_BYTES_MAX));
+    }
+    return this.#buffer;
+  }
+}
+
+/**
+ * The value, which may be a view.
+ * @throws CorruptionError
+ */
+function decodeRow(key: RowKey, stored: Buffer, path: string): Uint8Array {
+  const valueBytes = stored.byteLength - CRC_BYTES;
+  if (valueBytes < 0) {
+    throw corrupt(path, key, `it has ${stored.byteLength} bytes`);
+  }
+  const value = firstBytes(stored, valueBytes);
+  const expected = stored.readUInt32LE(valueBytes);
+  const found = crcIn(value, 0, valueBytes, crcIn(scratch, 0, putKey(key, scratch, 0)));
+  if (found !== expected) {
+    throw corrupt(path, key, `the checksum is ${hex(found)} instead of ${hex(expected)}`);
+  }
+  return value;
+}
+
+/** V8 keeps up to 64 bytes in its heap, and would move them out for a view: a copy is ten times as fast. */
+function firstBytes(stored: Buffer, count: number): Uint8Array {
+  if (stored.byteLength > 64) {
+    return new Uint8Array(stored.buffer, stored.byteOffset, count);
+  }
+  const copy = new Uint8Array(count);
+  for (let at = 0; at < count; at += 1) {
+    copy[at] = stored[at] ?? 0;
+  }
+  return copy;
+}
+
+function corrupt(path: string, key: RowKey, problem: string): CorruptionError {
+  return new CorruptionError(`row ${JSON.stringify(key)} in ${path} is corrupt: ${problem}; ${CORRUPTION_HINT}`);
 }
