@@ -24,8 +24,8 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/engine/calls.ts',
-        search: 'if (call?.mayBeDone === true)',
-        replace: "if (call?.mayBeDone === true && call.awaited.countedAs !== 'request')",
+        search: 'if (call?.mayHaveEffect === true)',
+        replace: "if (call?.mayHaveEffect === true && call.awaited.countedAs !== 'request')",
       },
     ],
     pinned: [22, 9, 15],
@@ -73,8 +73,8 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/engine/runtime.ts',
-        search: 'codec.check(peers.lines.requireFitting(payload));',
-        replace: 'void [codec, peers.lines.requireFitting(payload)];',
+        search: 'codec.check(peers.requireFitting(payload));',
+        replace: 'void [codec, peers.requireFitting(payload)];',
       },
     ],
     options: { faults: ['hostile'] },

@@ -61,7 +61,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: STATE_MACHINE,
-        search: 'if (number <= session.answers.answeredUpTo || session.answers.has(number))',
+        search: 'if (number <= session.answers.acknowledgedUpTo || session.answers.has(number))',
         replace: 'if (number <= session.answers.newest)',
       },
     ],

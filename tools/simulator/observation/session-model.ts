@@ -8,7 +8,7 @@ import { blankEntry, type Entry, normalEntry } from '../../../packages/consensus
 interface KnownSession {
   readonly ttlMs: number;
   usedMs: number;
-  answeredUpTo: number;
+  acknowledgedUpTo: number;
   readonly applied: Set<number>;
 }
 
@@ -24,7 +24,7 @@ export class SessionModel {
     const wrapped = unwrap(payload);
     if (wrapped.type === 'registration') {
       const { ttlMs } = wrapped;
-      this.#sessions.set(logId.index, { ttlMs, usedMs: timeMs, answeredUpTo: 0, applied: new Set() });
+      this.#sessions.set(logId.index, { ttlMs, usedMs: timeMs, acknowledgedUpTo: 0, applied: new Set() });
       return blankEntry(logId, timeMs);
     }
     if (wrapped.type === 'activation' || wrapped.type === 'recovery') {
@@ -33,14 +33,14 @@ export class SessionModel {
     if (wrapped.type === 'plain') {
       return normalEntry(logId, timeMs, wrapped.request);
     }
-    const { sessionId, number, answeredUpTo, request } = wrapped;
+    const { sessionId, number, acknowledgedUpTo, request } = wrapped;
     const session = this.#sessions.get(sessionId);
     if (session === undefined || timeMs > session.usedMs + session.ttlMs) {
       return blankEntry(logId, timeMs);
     }
-    const isNew = number > session.answeredUpTo && !session.applied.has(number);
+    const isNew = number > session.acknowledgedUpTo && !session.applied.has(number);
     session.usedMs = timeMs;
-    session.answeredUpTo = Math.max(session.answeredUpTo, answeredUpTo);
+    session.acknowledgedUpTo = Math.max(session.acknowledgedUpTo, acknowledgedUpTo);
     session.applied.add(number);
     return isNew ? normalEntry(logId, timeMs, request) : blankEntry(logId, timeMs);
   }

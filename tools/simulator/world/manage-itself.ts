@@ -16,7 +16,7 @@ export interface ManagedNode {
 /** Resolves when the node is a member, whoever made it one. */
 export async function manageItself({ cluster, node, kvNode, autopilot }: ManagedNode): Promise<void> {
   startAutopilot(kvNode, autopilot);
-  kvNode.raft.runtime.host.events.listen((event) => {
+  kvNode.raft.runtime.context.events.listen((event) => {
     if (event.type === 'members-managed') {
       cluster.trace.line(node.id, `promotes ${event.promoted} for ${event.replaced}: ${event.reason}`);
     }

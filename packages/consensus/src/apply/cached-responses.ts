@@ -1,5 +1,5 @@
 /**
- * The responses to the requests of a session, by their numbers. These lie close together: at most `UNANSWERED_MAX` follow
+ * The responses to the requests of a session, by their numbers. These lie close together: at most `UNACKNOWLEDGED_MAX` follow
  * the last one that is not wanted any more. So each has a place in a ring, which costs a fraction of a `Map`.
  */
 import type { Answer } from './session-responses.ts';
@@ -12,17 +12,17 @@ const IDLE_PLACES_MAX = 1024;
 export class KeptAnswers {
   /** A power of two of them, or none. */
   #places: (Answer | typeof NOTHING)[] = [];
-  #answeredUpTo: number;
+  #acknowledgedUpTo: number;
   #newest: number;
 
-  constructor(answeredUpTo: number) {
-    this.#answeredUpTo = answeredUpTo;
-    this.#newest = answeredUpTo;
+  constructor(acknowledgedUpTo: number) {
+    this.#acknowledgedUpTo = acknowledgedUpTo;
+    this.#newest = acknowledgedUpTo;
   }
 
   /** The caller has the answers up to this one, or wants none any more. None of them is here. */
-  get answeredUpTo(): number {
-    return this.#answeredUpTo;
+  get acknowledgedUpTo(): number {
+    return this.#acknowledgedUpTo;
   }
 
   /** No request with a greater number was ever applied. */
@@ -40,9 +40,9 @@ export class KeptAnswers {
     return answer === NOTHING ? undefined : answer;
   }
 
-  /** `number` is greater than `answeredUpTo`. */
+  /** `number` is greater than `acknowledgedUpTo`. */
   set(number: number, answer: Answer): void {
-    const distance = number - this.#answeredUpTo;
+    const distance = number - this.#acknowledgedUpTo;
     if (distance > this.#places.length) {
       this.#grow(distance);
     }
@@ -50,10 +50,10 @@ export class KeptAnswers {
     this.#newest = Math.max(this.#newest, number);
   }
 
-  /** Moves `answeredUpTo` on, and gives `onDropped` what was there. */
+  /** Moves `acknowledgedUpTo` on, and gives `onDropped` what was there. */
   answerUpTo(number: number, onDropped: (number: number, answer: Answer) => void): void {
     const last = Math.min(number, this.#newest);
-    for (let dropped = this.#answeredUpTo + 1; dropped <= last; dropped += 1) {
+    for (let dropped = this.#acknowledgedUpTo + 1; dropped <= last; dropped += 1) {
       const place = dropped & (this.#places.length - 1);
       const answer = this.#places[place];
       if (answer !== NOTHING) {
@@ -61,16 +61,16 @@ export class KeptAnswers {
         onDropped(dropped, answer);
       }
     }
-    this.#answeredUpTo = Math.max(this.#answeredUpTo, number);
+    this.#acknowledgedUpTo = Math.max(this.#acknowledgedUpTo, number);
     this.#newest = Math.max(this.#newest, number);
-    if (this.#places.length > IDLE_PLACES_MAX && this.#newest === this.#answeredUpTo) {
+    if (this.#places.length > IDLE_PLACES_MAX && this.#newest === this.#acknowledgedUpTo) {
       this.#places = [];
     }
   }
 
   /** By their numbers, the oldest first. */
   *[Symbol.iterator](): Generator<readonly [number, Answer], void> {
-    for (let number = this.#answeredUpTo + 1; number <= this.#newest; number += 1) {
+    for (let number = this.#acknowledgedUpTo + 1; number <= this.#newest; number += 1) {
       const answer = this.#at(number);
       if (answer !== NOTHING) {
         yield [number, answer];
@@ -79,14 +79,14 @@ export class KeptAnswers {
   }
 
   copy(): KeptAnswers {
-    const copy = new KeptAnswers(this.#answeredUpTo);
+    const copy = new KeptAnswers(this.#acknowledgedUpTo);
     copy.#places = [...this.#places];
     copy.#newest = this.#newest;
     return copy;
   }
 
   #at(number: number): Answer | typeof NOTHING {
-    const isInside = number > this.#answeredUpTo && number <= this.#newest;
+    const isInside = number > this.#acknowledgedUpTo && number <= this.#newest;
     return isInside ? this.#places[number & (this.#places.length - 1)] : NOTHING;
   }
 

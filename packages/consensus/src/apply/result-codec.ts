@@ -2,7 +2,7 @@
 
 import { ApplyFailedError, type ConsensusError, IndeterminateError } from '../base/errors.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
-import type { ProposalAnswer } from '../engine/proposals.ts';
+import type { ResultMapper } from '../engine/proposals.ts';
 import type { Codec } from '../ports/codec.ts';
 import { FailedRequest, thrownOf } from '../ports/failed-request.ts';
 
@@ -39,10 +39,10 @@ export function kept(codec: Codec<unknown, unknown>, response: unknown): unknown
   }
 }
 
-/** As `ProposalAnswer`, and is told what was proposed: so one function does for many requests. */
-export type PayloadAnswer<T> = (logId: LogId, response: unknown, payload: Uint8Array) => T;
+/** As `ResultMapper`, and is told what was proposed: so one function does for many requests. */
+export type PayloadResultMapper<T> = (logId: LogId, response: unknown, payload: Uint8Array) => T;
 
-export class ResponseCarrier {
+export class ResultCodec {
   readonly #codec: Codec<unknown, unknown>;
   readonly #isAwaited: (index: LogIndex) => boolean;
 
@@ -60,7 +60,7 @@ export class ResponseCarrier {
   }
 
   /** For a caller on this node: `answer` is given a copy. Throws what the caller is to be told instead of a response. */
-  copying<T>(answer: PayloadAnswer<T>, payload: Uint8Array): ProposalAnswer<T> {
+  copying<T>(answer: PayloadResultMapper<T>, payload: Uint8Array): ResultMapper<T> {
     return (logId, response) => answer(logId, this.#copy(logId, response), payload);
   }
 

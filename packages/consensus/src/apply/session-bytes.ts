@@ -41,7 +41,7 @@ const RECOVERY_BYTES = 13;
 const SESSION_HEAD_BYTES = 23;
 
 /** The maximum span from a session's oldest unanswered request to its newest. */
-export const UNANSWERED_MAX = 4096;
+export const UNACKNOWLEDGED_MAX = 4096;
 
 /** Which request of which session it is. */
 export interface RequestNumber {
@@ -49,7 +49,7 @@ export interface RequestNumber {
   readonly sessionId: number;
   readonly number: number;
   /** The caller has the answers to all up to this one, or wants none any more. */
-  readonly answeredUpTo: number;
+  readonly acknowledgedUpTo: number;
 }
 
 export type WrappedRequest =
@@ -92,8 +92,8 @@ export function decodeInSession(
 }
 
 /** Fills in the head of what `encodeForSession` returned. */
-export function putSessionHead(bytes: Uint8Array, sessionId: number, number: number, answeredUpTo: number): void {
-  const unanswered = number - answeredUpTo;
+export function putSessionHeader(bytes: Uint8Array, sessionId: number, number: number, acknowledgedUpTo: number): void {
+  const unanswered = number - acknowledgedUpTo;
   putMark(bytes, IN_SESSION);
   putCounter(bytes, SESSION_ID_OFFSET, sessionId);
   putCounter(bytes, NUMBER_OFFSET, number);
@@ -107,7 +107,7 @@ export function isInSession(payload: Uint8Array): boolean {
     return false;
   }
   const unanswered = unansweredIn(payload);
-  return unanswered > 0 && unanswered <= Math.min(numberIn(payload), UNANSWERED_MAX);
+  return unanswered > 0 && unanswered <= Math.min(numberIn(payload), UNACKNOWLEDGED_MAX);
 }
 
 /** A cheaper `isInSession`, for a payload that was already validated. */
@@ -126,7 +126,7 @@ export function numberIn(payload: Uint8Array): number {
 }
 
 /** Requires `isInSession`. */
-export function answeredUpToIn(payload: Uint8Array, number: number = numberIn(payload)): number {
+export function acknowledgedUpToIn(payload: Uint8Array, number: number = numberIn(payload)): number {
   return number - unansweredIn(payload);
 }
 
@@ -217,7 +217,7 @@ export function unwrap(payload: Uint8Array): WrappedRequest {
     type: 'in-session',
     sessionId: sessionIdIn(payload),
     number: numberIn(payload),
-    answeredUpTo: answeredUpToIn(payload),
+    acknowledgedUpTo: acknowledgedUpToIn(payload),
     request: requestIn(payload),
   };
 }

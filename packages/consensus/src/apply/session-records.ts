@@ -16,7 +16,7 @@ import { ByteWriter } from '../codec/byte-writer.ts';
 import type { Codec } from '../ports/codec.ts';
 import type { StateRecord } from '../ports/state-machine.ts';
 import { isVersionRecord } from './request-version.ts';
-import { UNANSWERED_MAX } from './session-bytes.ts';
+import { UNACKNOWLEDGED_MAX } from './session-bytes.ts';
 import { decodeAnswer, encodeAnswer } from './session-responses.ts';
 import { newSession, type SessionState, type SessionTable } from './session-table.ts';
 import { isSkippedRecord } from './skipped-entries.ts';
@@ -72,8 +72,8 @@ export function sessionsIn(codec: AnyCodec, records: Iterable<StateRecord>): rea
     if (session === undefined) {
       throw new CorruptionError(`the client sessions are damaged: there is an answer, but no session ${id}`);
     }
-    const distance = number - session.answers.answeredUpTo;
-    if (!(distance > 0 && distance <= UNANSWERED_MAX)) {
+    const distance = number - session.answers.acknowledgedUpTo;
+    if (!(distance > 0 && distance <= UNACKNOWLEDGED_MAX)) {
       throw new CorruptionError(`client session ${id} is damaged: it can have no answer ${number}`);
     }
     session.answers.set(number, decodeAnswer(codec, bytes));
@@ -85,7 +85,7 @@ function headOf({ ttlMs, usedMs, answers }: SessionState): Uint8Array {
   const writer = new ByteWriter(24);
   writer.counter(ttlMs);
   writer.counter(usedMs);
-  writer.counter(answers.answeredUpTo);
+  writer.counter(answers.acknowledgedUpTo);
   return writer.finish();
 }
 
@@ -94,7 +94,7 @@ function sessionIn(id: number, bytes: Uint8Array): SessionState {
     bytes,
     (problem, cause) => new CorruptionError(`client session ${id} is damaged: ${problem}`, cause),
   );
-  const [ttlMs, usedMs, answeredUpTo] = [reader.counter(), reader.counter(), reader.counter()];
+  const [ttlMs, usedMs, acknowledgedUpTo] = [reader.counter(), reader.counter(), reader.counter()];
   reader.end();
-  return newSession({ id, ttlMs, usedMs, answeredUpTo });
+  return newSession({ id, ttlMs, usedMs, acknowledgedUpTo });
 }

@@ -27,7 +27,7 @@ import {
 import type { CheckedCodec } from './checked-codec.ts';
 import { Refusal } from './result-codec.ts';
 import {
-  answeredUpToIn,
+  acknowledgedUpToIn,
   isActivation,
   isInSession,
   isKnownInSession,
@@ -63,7 +63,7 @@ const asItIs: KeepResponse = (_logId, response) => response;
 export class SessionStateMachine implements AnyStateMachine {
   readonly isDurable: boolean;
   /** A state that survives a restart without its sessions would apply requests again. */
-  readonly takesSessions: boolean;
+  readonly supportsSessions: boolean;
   readonly read?: NonNullable<AnyStateMachine['read']>;
   readonly verify?: NonNullable<AnyStateMachine['verify']>;
   readonly syncInPlace?: () => Promise<number>;
@@ -79,8 +79,8 @@ export class SessionStateMachine implements AnyStateMachine {
 
   constructor(inner: AnyStateMachine, codec: CheckedCodec) {
     this.isDurable = inner.isDurable;
-    this.takesSessions = !inner.isDurable || inner.records !== undefined;
-    this.versions = checkedVersions(inner, this.takesSessions);
+    this.supportsSessions = !inner.isDurable || inner.records !== undefined;
+    this.versions = checkedVersions(inner, this.supportsSessions);
     this.#inner = inner;
     this.#codec = codec;
     this.#table = new SessionTable({ tellsChanges: inner.records !== undefined });
@@ -350,9 +350,9 @@ export class SessionStateMachine implements AnyStateMachine {
     }
     session.plannedIn = this.#plans;
     session.plannedNumber = number;
-    if (number <= session.answers.answeredUpTo || session.answers.has(number)) {
+    if (number <= session.answers.acknowledgedUpTo || session.answers.has(number)) {
       add(run, blankEntry(logId, timeMs), () => {
-        this.#table.use(session, answeredUpToIn(payload), timeMs);
+        this.#table.use(session, acknowledgedUpToIn(payload), timeMs);
         return this.#repeat(session, number, logId);
       });
     } else {
@@ -368,7 +368,7 @@ export class SessionStateMachine implements AnyStateMachine {
       return response;
     }
     const number = numberIn(payload);
-    this.#table.use(session, answeredUpToIn(payload, number), timeMs);
+    this.#table.use(session, acknowledgedUpToIn(payload, number), timeMs);
     const answer = answerOf(this.#codec, logId, response);
     this.#table.keep(session, number, answer);
     return response instanceof FailedRequest ? response : answer;

@@ -28,14 +28,14 @@ export interface SessionState {
   plannedNumber: number;
 }
 
-/** `answeredUpTo`: see `KeptAnswers`. */
+/** `acknowledgedUpTo`: see `KeptAnswers`. */
 export function newSession({
-  answeredUpTo,
+  acknowledgedUpTo,
   id,
   ttlMs,
   usedMs,
-}: Pick<SessionState, 'id' | 'ttlMs' | 'usedMs'> & { readonly answeredUpTo: number }): SessionState {
-  return { id, ttlMs, usedMs, answers: new KeptAnswers(answeredUpTo), plannedIn: 0, plannedNumber: 0 };
+}: Pick<SessionState, 'id' | 'ttlMs' | 'usedMs'> & { readonly acknowledgedUpTo: number }): SessionState {
+  return { id, ttlMs, usedMs, answers: new KeptAnswers(acknowledgedUpTo), plannedIn: 0, plannedNumber: 0 };
 }
 
 /** By this time of the log. */
@@ -85,18 +85,18 @@ export class SessionTable {
     if (this.#sessions.size >= SESSIONS_MAX) {
       return false;
     }
-    const session = newSession({ id, ttlMs, usedMs: timeMs, answeredUpTo: 0 });
+    const session = newSession({ id, ttlMs, usedMs: timeMs, acknowledgedUpTo: 0 });
     this.#sessions.set(id, session);
     this.#changed(session);
     return true;
   }
 
   /** A request came in, for the first time or again. */
-  use(session: SessionState, answeredUpTo: number, timeMs: number): void {
+  use(session: SessionState, acknowledgedUpTo: number, timeMs: number): void {
     session.usedMs = Math.max(session.usedMs, timeMs);
     this.#changed(session);
-    if (answeredUpTo > session.answers.answeredUpTo) {
-      this.#drop(session, answeredUpTo);
+    if (acknowledgedUpTo > session.answers.acknowledgedUpTo) {
+      this.#drop(session, acknowledgedUpTo);
     }
   }
 

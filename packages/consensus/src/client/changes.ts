@@ -1,6 +1,6 @@
 /** Fetches applied requests in pieces, from any node that answers. */
 
-import type { AppliedPiece } from '../apply/applied-requests.ts';
+import type { AppliedBatch } from '../apply/change-feed.ts';
 import { ConsensusError } from '../base/errors.ts';
 import { decodeRecord } from '../codec/record.ts';
 import type { Entry } from '../core/entry.ts';
@@ -20,7 +20,7 @@ export async function askNow(asker: Asker, signal: AbortSignal | undefined): Pro
 }
 
 /** Retries indefinitely, on any node: positions are the same on all. */
-export async function askPiece(asker: Asker, from: LogIndex, signal: AbortSignal | undefined): Promise<AppliedPiece> {
+export async function askPiece(asker: Asker, from: LogIndex, signal: AbortSignal | undefined): Promise<AppliedBatch> {
   const question = { call: { type: 'changes', from }, payload: NOTHING, isRead: true, isLongPoll: true } as const;
   for (;;) {
     try {

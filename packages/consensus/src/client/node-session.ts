@@ -18,8 +18,8 @@ export function openSession<Request, Response>(
   options: SessionOptions,
 ): Session<Request, Response, ProposeOptions> {
   checkOptionNames('a session', options, SESSION_OPTIONS);
-  const { codec, clock, timers, config, stateMachine } = runtime.host;
-  if (!stateMachine.takesSessions) {
+  const { codec, clock, timers, config, stateMachine } = runtime.context;
+  if (!stateMachine.supportsSessions) {
     throw new TypeError('the state machine of this node survives restarts, but does not store `records`: see its port');
   }
   return new Session({

@@ -1,12 +1,12 @@
 /** The numbers of the requests of a registered client session, and which of them still want an answer. */
-import { putSessionHead, UNANSWERED_MAX } from '../apply/session-bytes.ts';
+import { putSessionHeader, UNACKNOWLEDGED_MAX } from '../apply/session-bytes.ts';
 import { BusyError } from '../base/errors.ts';
 
 export class RequestNumbers {
   readonly #sessionId: number;
   #last = 0;
-  #answeredUpTo = 0;
-  /** Numbers above `#answeredUpTo` that were answered out of order. */
+  #acknowledgedUpTo = 0;
+  /** Numbers above `#acknowledgedUpTo` that were answered out of order. */
   readonly #answered = new Set<number>();
 
   constructor(sessionId: number) {
@@ -15,8 +15,8 @@ export class RequestNumbers {
 
   /** Numbers a new request. @throws BusyError when it is too far ahead of the oldest unanswered one */
   take(): number {
-    if (this.#last - this.#answeredUpTo >= UNANSWERED_MAX) {
-      const message = `${UNANSWERED_MAX} requests of this session wait for the answer to the oldest of them; retry later`;
+    if (this.#last - this.#acknowledgedUpTo >= UNACKNOWLEDGED_MAX) {
+      const message = `${UNACKNOWLEDGED_MAX} requests of this session wait for the answer to the oldest of them; retry later`;
       throw new BusyError('session', message);
     }
     this.#last += 1;
@@ -25,18 +25,18 @@ export class RequestNumbers {
 
   /** Puts the number before a request; see `encodeForSession`. */
   put(bytes: Uint8Array, number: number): void {
-    putSessionHead(bytes, this.#sessionId, number, this.#answeredUpTo);
+    putSessionHeader(bytes, this.#sessionId, number, this.#acknowledgedUpTo);
   }
 
   /** The caller no longer wants an answer. Once the cluster learns that, it will never apply the request. */
   end(number: number): void {
-    if (number !== this.#answeredUpTo + 1) {
+    if (number !== this.#acknowledgedUpTo + 1) {
       this.#answered.add(number);
       return;
     }
-    this.#answeredUpTo = number;
-    while (this.#answered.size > 0 && this.#answered.delete(this.#answeredUpTo + 1)) {
-      this.#answeredUpTo += 1;
+    this.#acknowledgedUpTo = number;
+    while (this.#answered.size > 0 && this.#answered.delete(this.#acknowledgedUpTo + 1)) {
+      this.#acknowledgedUpTo += 1;
     }
   }
 }

@@ -10,7 +10,7 @@ import { Wait } from '../node/wait.ts';
 export async function acceptLogLoss(runtime: Runtime, options: CallOptions): Promise<void> {
   runtime.assertRunning();
   const { nodeId, lostUpTo, leaderId, electionResetMs } = runtime.status;
-  const { clock, config } = runtime.host;
+  const { clock, config } = runtime.context;
   if (lostUpTo === null) {
     throw new ProtocolError(`node ${nodeId} has lost no entries: use a node that reports LOG_INCOMPLETE`);
   }
@@ -23,7 +23,7 @@ export async function acceptLogLoss(runtime: Runtime, options: CallOptions): Pro
 /** See `ConsensusNode.acceptClockJump`. Runs on the leader. */
 export async function acceptClockJump(runtime: Runtime, options: CallOptions): Promise<void> {
   const { core } = runtime.group;
-  const { nodeId } = runtime.host;
+  const { nodeId } = runtime.context;
   if (core.heldClockJumpMs === 0) {
     throw new ProtocolError(`leader ${nodeId} is not holding back a jump of the wall clocks`);
   }
@@ -34,7 +34,7 @@ export async function acceptClockJump(runtime: Runtime, options: CallOptions): P
 }
 
 async function step(runtime: Runtime, input: Input, options: CallOptions, isDone: () => boolean): Promise<void> {
-  const wait = new Wait(runtime, pendingOptions(options, runtime.host.config.proposeTimeoutMs));
+  const wait = new Wait(runtime, pendingOptions(options, runtime.context.config.proposeTimeoutMs));
   options.signal?.throwIfAborted();
   runtime.group.post(input);
   await wait.metrics(isDone, input.type);

@@ -1,11 +1,12 @@
 /** One call that forms a cluster, the same on every node and at every start, in any order. */
+
 import { CALL_OPTIONS, CallBudget } from '../base/call-options.ts';
 import { ConfigError, ConsensusError, TimeoutError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { BasicNode, JsonValue } from '../core/membership/membership.ts';
+import type { NodeContext } from '../engine/context.ts';
 import type { Runtime } from '../engine/runtime.ts';
-import type { RuntimeParts } from '../engine/runtime-parts.ts';
 import type { Founding, Introduction } from '../ports/network.ts';
 import { news } from '../rpc/retry.ts';
 import { formCluster, isInitialized, lostStoreError } from './bootstrap.ts';
@@ -138,16 +139,16 @@ const A_LEADER: readonly string[] = Object.freeze(['a leader of the cluster that
  * @internal
  */
 export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapIfNeededOptions): Promise<boolean> {
-  const { address, clock, config } = runtime.host;
-  const peers = checkPeers(options.peers, runtime.host);
+  const { address, clock, config } = runtime.context;
+  const peers = checkPeers(options.peers, runtime.context);
   const budget = new CallBudget(clock, options, Number.MAX_SAFE_INTEGER, OPTIONS);
   const metadata = checkedMetadata(options.metadata ?? null);
-  runtime.loops.peers.moved.hint(peers);
+  runtime.movedMembers.hint(peers);
   if (knowsMembers(runtime)) {
     return false;
   }
   const others = peers.filter((addr) => addr !== address);
-  runtime.host.identity.founding = { peers, unreached: others, metadata };
+  runtime.context.identity.founding = { peers, unreached: others, metadata };
   let isFounder = false;
   let waitsFor: readonly string[] = [];
   let pauseMs = config.heartbeatIntervalMs;
@@ -159,7 +160,7 @@ export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapIfNe
       waitsFor = reasons ?? A_LEADER;
       // The cluster may have formed while the others were asked.
       if (!isSame && waitsFor !== A_LEADER && !knowsMembers(runtime)) {
-        runtime.host.events.emit({ type: 'waiting', for: waitsFor });
+        runtime.context.events.emit({ type: 'waiting', for: waitsFor });
       }
       pauseMs = isSame ? Math.min(2 * pauseMs, config.electionTimeoutMaxMs) : config.heartbeatIntervalMs;
       if (budget.leftMs === 0) {
@@ -173,7 +174,7 @@ export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapIfNe
     }
     return isFounder;
   } finally {
-    runtime.host.identity.founding = null;
+    runtime.context.identity.founding = null;
   }
 }
 
@@ -184,17 +185,17 @@ async function tryToForm(
   budget: CallBudget,
 ): Promise<readonly string[] | null> {
   const answers = await Promise.all(others.map((addr) => ask(runtime, addr, { budget })));
-  const { founding } = runtime.host.identity;
+  const { founding } = runtime.context.identity;
   // A second call of this kind has ended meanwhile.
   if (founding === null || knowsMembers(runtime)) {
     return A_LEADER;
   }
   const unreached = answers.filter((answer) => 'failure' in answer).map(({ addr }) => addr);
-  runtime.host.identity.founding = { ...founding, unreached };
-  const own = { ...runtime.loops.inbound.introduce(), addr: runtime.host.address, founding };
+  runtime.context.identity.founding = { ...founding, unreached };
+  const own = { ...runtime.inbound.introduce(), addr: runtime.context.address, founding };
   const verdict = decideBootstrap(own, answers);
   if (verdict.type === 'lost-store') {
-    runtime.host.identity.noteEarlierStore(verdict);
+    runtime.context.identity.noteEarlierStore(verdict);
     throw lostStoreError(runtime, verdict);
   }
   // The node that forms the cluster must be reached by all; and one that was added already may be looked for at another
@@ -203,7 +204,7 @@ async function tryToForm(
   const caller = ownPeer(runtime);
   const calls = mustBeReached ? await Promise.all(others.map((addr) => ask(runtime, addr, { budget, caller }))) : [];
   if (isInitialized(runtime)) {
-    const { clusterId } = runtime.host.identity.local;
+    const { clusterId } = runtime.context.identity.local;
     return [`cluster ${clusterId}, which has called this node; if that is gone, start this node with an empty store`];
   }
   if (verdict.type === 'wait') {
@@ -258,7 +259,7 @@ function outOfTime({ timeoutMs }: CallBudget, waitsFor: readonly string[]): Time
 }
 
 /** @throws ConfigError */
-function checkPeers(peers: unknown, { address: own, network }: RuntimeParts): readonly string[] {
+function checkPeers(peers: unknown, { address: own, network }: NodeContext): readonly string[] {
   const refuse = (rule: string): Error => new ConfigError([{ field: 'peers', value: peers, rule }]);
   if (!Array.isArray(peers)) {
     throw refuse(`must list the addresses of all first voters, such as ['${own}'] for a cluster of this node alone`);

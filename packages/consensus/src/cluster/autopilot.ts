@@ -118,8 +118,8 @@ class Autopilot {
   constructor(runtime: Runtime, options: AutopilotRules) {
     this.#runtime = runtime;
     this.#options = options;
-    runtime.host.stopSignal.addEventListener('abort', () => this.stop(), { once: true });
-    this.#lookAgain(runtime.host.config.heartbeatIntervalMs);
+    runtime.context.stopSignal.addEventListener('abort', () => this.stop(), { once: true });
+    this.#lookAgain(runtime.context.config.heartbeatIntervalMs);
   }
 
   stop(): void {
@@ -129,12 +129,12 @@ class Autopilot {
 
   #lookAgain(afterMs: number): void {
     if (!this.#isStopped) {
-      this.#timer = this.#runtime.host.timers.setTimer(afterMs, () => this.#look());
+      this.#timer = this.#runtime.context.timers.setTimer(afterMs, () => this.#look());
     }
   }
 
   #look(): void {
-    const { config, clock } = this.#runtime.host;
+    const { config, clock } = this.#runtime.context;
     const metrics = this.#runtime.metrics();
     const nowMs = clock.nowMs();
     const next = nextChange(metrics, this.#watch.look(metrics, config, nowMs), this.#options, nowMs);
@@ -153,7 +153,7 @@ class Autopilot {
   }
 
   #report(error: unknown): void {
-    const { logger, nodeId } = this.#runtime.host;
+    const { logger, nodeId } = this.#runtime.context;
     const message = `the autopilot could not change the members, and will retry: ${String(error)}`;
     if (message !== this.#lastWarning && !this.#isStopped) {
       logger.warn({ nodeId, error }, message);
@@ -162,7 +162,7 @@ class Autopilot {
   }
 
   async #make({ change, promoted, replaced, reason }: NextChange): Promise<void> {
-    const { group, config, events } = this.#runtime.host;
+    const { group, config, events } = this.#runtime.context;
     await group.changes.changeMembership(change, {}, { timeoutMs: config.proposeTimeoutMs });
     this.#lastWarning = null;
     events.emit({ type: 'members-managed', promoted, replaced, reason });

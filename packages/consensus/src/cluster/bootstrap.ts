@@ -1,9 +1,10 @@
 /** Forms a cluster of this node alone. */
+
 import type { CallBudget } from '../base/call-options.ts';
 import { AlreadyInitializedError, IdentityError, TimeoutError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { BasicNode, StoredMembership } from '../core/membership/membership.ts';
-import { refusalError } from '../engine/rejection-error.ts';
+import { rejectionError } from '../engine/rejection-error.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import { Wait } from '../node/wait.ts';
 import type { LocalIdentity } from '../ports/network.ts';
@@ -24,7 +25,7 @@ export function isInitialized(runtime: Runtime): boolean {
   if (runtime.status.last.index > 0) {
     return true;
   }
-  return runtime.host.identity.local.clusterId !== null && !isClusterIdLocal(runtime.host.identity.local);
+  return runtime.context.identity.local.clusterId !== null && !isClusterIdLocal(runtime.context.identity.local);
 }
 
 /** Was the id of the cluster made in this very store? */
@@ -41,7 +42,7 @@ export async function initialize(
   nodes: ReadonlyMap<NodeId, NodeInfo>,
   budget: CallBudget,
 ): Promise<StoredMembership> {
-  const { nodeId } = runtime.host;
+  const { nodeId } = runtime.context;
   requireNew(runtime);
   if (!nodes.has(nodeId)) {
     throw notAmong(nodeId, [...nodes.keys()]);
@@ -58,10 +59,10 @@ export async function formCluster(
   budget.signal?.throwIfAborted();
   // A cluster may have called this node meanwhile.
   requireNew(runtime);
-  const { random } = runtime.host;
-  const { instanceId, clusterId } = runtime.host.identity.local;
+  const { random } = runtime.context;
+  const { instanceId, clusterId } = runtime.context.identity.local;
   if (clusterId === null) {
-    await runtime.host.identity.join(`${instanceId}${SEPARATOR}${random.uniqueId()}`);
+    await runtime.context.identity.join(`${instanceId}${SEPARATOR}${random.uniqueId()}`);
   }
   runtime.assertRunning();
   return await runtime.group.changes.initialize(members, budget.rest);
@@ -71,9 +72,9 @@ function requireNew(runtime: Runtime): void {
   runtime.assertRunning();
   if (isInitialized(runtime)) {
     const { last, term } = runtime.status;
-    throw new AlreadyInitializedError(runtime.host.nodeId, last, term);
+    throw new AlreadyInitializedError(runtime.context.nodeId, last, term);
   }
-  const { earlierStore } = runtime.host.identity;
+  const { earlierStore } = runtime.context.identity;
   if (earlierStore !== null) {
     throw lostStoreError(runtime, earlierStore);
   }
@@ -81,10 +82,10 @@ function requireNew(runtime: Runtime): void {
 
 /** This node is new only because its data is gone: it must not form a second cluster beside its own. */
 export function lostStoreError(runtime: Runtime, earlier: EarlierStore): IdentityError {
-  const { nodeId, address } = runtime.host;
+  const { nodeId, address } = runtime.context;
   return new IdentityError(
     `node ${nodeId} is a member of cluster ${earlier.clusterId} with store ${earlier.instanceId}, but runs with the new store ` +
-      `${runtime.host.identity.local.instanceId}: its data was lost or exchanged. Give it its own data back, or replace it: on the ` +
+      `${runtime.context.identity.local.instanceId}: its data was lost or exchanged. Give it its own data back, or replace it: on the ` +
       `leader of that cluster call removeMember(${nodeId}), then addVoter(${nodeId}, '${address}')`,
     'data-lost',
   );
@@ -92,12 +93,12 @@ export function lostStoreError(runtime: Runtime, earlier: EarlierStore): Identit
 
 function notAmong(ownId: NodeId, ids: readonly NodeId[]): Error {
   const membership = { configs: [ids], nodes: new Map(), retainRemoved: false };
-  return refusalError({ code: 'not-in-members', nodeId: ownId, membership }, ownId);
+  return rejectionError({ code: 'not-in-members', nodeId: ownId, membership }, ownId);
 }
 
 /** Resolves when the node leads. A call that finds an earlier one under way, or given up, goes on with it. */
 export async function bootstrap(runtime: Runtime, own: NodeInfo, budget: CallBudget): Promise<void> {
-  const { nodeId } = runtime.host;
+  const { nodeId } = runtime.context;
   try {
     await initialize(runtime, new Map([[nodeId, own]]), budget);
   } catch (error) {
@@ -122,6 +123,6 @@ export async function bootstrap(runtime: Runtime, own: NodeInfo, budget: CallBud
 /** The first membership, of this node alone, is written or about to be, and nobody has led yet. */
 function isBeingFormed(runtime: Runtime): boolean {
   const { nodes } = runtime.status.membership.membership;
-  const isAlone = nodes.size === 1 && nodes.has(runtime.host.nodeId);
-  return isAlone && isClusterIdLocal(runtime.host.identity.local) && runtime.appliedLogId.term === 0;
+  const isAlone = nodes.size === 1 && nodes.has(runtime.context.nodeId);
+  return isAlone && isClusterIdLocal(runtime.context.identity.local) && runtime.appliedLogId.term === 0;
 }

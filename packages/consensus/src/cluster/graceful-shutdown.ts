@@ -1,5 +1,4 @@
 /** What a node does before it leaves: finish what it began, and hand over what others need. */
-
 import { CallBudget, NO_OPTIONS } from '../base/call-options.ts';
 import { ConsensusError, MembershipError } from '../base/errors.ts';
 import { voterIds } from '../core/membership/membership.ts';
@@ -15,7 +14,7 @@ import type { RaftMetrics } from '../telemetry/metrics.ts';
  * Takes an election timeout at most; that it did not succeed is no reason to stay.
  */
 export async function prepareShutdown(runtime: Runtime, proposer: Proposer): Promise<void> {
-  const { clock, config, logger, nodeId } = runtime.host;
+  const { clock, config, logger, nodeId } = runtime.context;
   const budget = new CallBudget(clock, NO_OPTIONS, config.electionTimeoutMaxMs);
   try {
     if (isLiveLeader(runtime)) {
@@ -33,12 +32,12 @@ export async function prepareShutdown(runtime: Runtime, proposer: Proposer): Pro
 
 async function handOver(runtime: Runtime, budget: CallBudget): Promise<void> {
   // What was proposed before is appended in this turn; a transfer would refuse it.
-  await new Promise<void>((resolve) => runtime.host.timers.nextTurn(resolve));
+  await new Promise<void>((resolve) => runtime.context.timers.nextTurn(resolve));
   runtime.assertRunning();
   if (runtime.status.isTransferring) {
     await transferred(runtime, budget);
   } else if (hasSuccessor(runtime)) {
-    await runtime.group.changes.transfer(runtime.loops.peers.drains.preferredSuccessor(), budget.rest);
+    await runtime.group.changes.transfer(runtime.drains.preferredSuccessor(), budget.rest);
   } else {
     await new Wait(runtime, budget.rest).metrics(({ pendingProposals }) => pendingProposals === 0, 'proposals');
   }
@@ -61,11 +60,11 @@ const WAITS_FOR = 'the others to do without this node: a majority of them must a
 
 /** Resolves when the leader, another node by then, says that this one may be stopped. */
 export async function drain(runtime: Runtime, budget: CallBudget): Promise<void> {
-  const { drains } = runtime.loops.peers;
-  const { status, host } = runtime;
+  const { drains } = runtime;
+  const { status, context } = runtime;
   const { configs } = status.membership.membership;
-  if (configs.every((voters) => voters.length === 1 && voters[0] === host.nodeId)) {
-    const message = `node ${host.nodeId} is the only voter: writes stop when it does. Add others before, or shut it down`;
+  if (configs.every((voters) => voters.length === 1 && voters[0] === context.nodeId)) {
+    const message = `node ${context.nodeId} is the only voter: writes stop when it does. Add others before, or shut it down`;
     throw new MembershipError(message);
   }
   drains.announce();
@@ -89,7 +88,7 @@ export async function drain(runtime: Runtime, budget: CallBudget): Promise<void>
 
 /** Not before the others are well: whoever leads next must be able to go on without this node. */
 async function transferForDrain(runtime: Runtime, budget: CallBudget): Promise<void> {
-  const { drains } = runtime.loops.peers;
+  const { drains } = runtime;
   const { group } = runtime;
   await new Wait(runtime, budget.rest).metrics(() => !isCoreLeader(runtime) || drains.successor() !== null, WAITS_FOR);
   const successor = drains.successor();
@@ -103,6 +102,10 @@ async function transferForDrain(runtime: Runtime, budget: CallBudget): Promise<v
     if (!ConsensusError.is(error) || !['TRANSFER', 'NOT_LEADER', 'BUSY'].includes(error.code)) {
       throw error;
     }
-    await news(runtime, { signal: budget.signal, ms: runtime.host.config.heartbeatIntervalMs, hasNews: () => false });
+    await news(runtime, {
+      signal: budget.signal,
+      ms: runtime.context.config.heartbeatIntervalMs,
+      hasNews: () => false,
+    });
   }
 }

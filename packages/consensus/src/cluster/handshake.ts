@@ -26,7 +26,7 @@ export async function verifyCandidate(
   budget: CallBudget,
 ): Promise<LocalIdentity> {
   const { nodeId, address } = candidate;
-  const own = runtime.host.identity.local;
+  const own = runtime.context.identity.local;
   const identity = await handshake(runtime, address, { budget });
   if (identity.nodeId !== nodeId) {
     const message = `node ${identity.nodeId} answers at ${address}, not node ${nodeId}: correct the id or the address`;
@@ -43,7 +43,7 @@ export async function verifyCandidate(
     throw new PeerRefusedError('cluster', message);
   }
   checkInstance(runtime, identity);
-  const { version } = runtime.host.stateMachine;
+  const { version } = runtime.context.stateMachine;
   if (identity.versions.max < version) {
     const known = `node ${nodeId} at ${address} applies requests up to version ${identity.versions.max}`;
     throw new PeerRefusedError(
@@ -70,10 +70,10 @@ function checkInstance(runtime: Runtime, { nodeId, instanceId }: LocalIdentity):
 }
 
 /** This node, as others find it. */
-export function ownPeer({ status, host }: Runtime, addr?: string): Peer {
-  const { nodeId, address } = host;
+export function ownPeer({ status, context }: Runtime, addr?: string): Peer {
+  const { nodeId, address } = context;
   const known = status.membership.membership.nodes.get(nodeId)?.addr;
-  return { nodeId, instanceId: host.identity.local.instanceId, addr: addr ?? known ?? address };
+  return { nodeId, instanceId: context.identity.local.instanceId, addr: addr ?? known ?? address };
 }
 
 export interface Greeting {
@@ -91,7 +91,7 @@ export async function handshake(
   address: string,
   { budget, caller }: Greeting,
 ): Promise<Introduction> {
-  const { network, timers, config } = runtime.host;
+  const { network, timers, config } = runtime.context;
   const timeoutMs = Math.max(1, Math.min(config.rpcTimeoutMs, budget.leftMs));
   const { signal, release } = deadlineSignal(timers, { signal: budget.signal, timeoutMs });
   try {

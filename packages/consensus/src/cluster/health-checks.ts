@@ -7,8 +7,8 @@ import type { Effect } from '../core/effect.ts';
 import type { NodeId } from '../core/ids.ts';
 import { voterIds } from '../core/membership/membership.ts';
 import { FAR_OFF_MS } from '../core/role/log-time.ts';
+import type { NodeContext } from '../engine/context.ts';
 import type { Group } from '../engine/group.ts';
-import type { Host } from '../engine/host.ts';
 import type { RuntimeParts } from '../engine/runtime-parts.ts';
 import type { Switches } from '../engine/switches.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -88,7 +88,7 @@ export interface StalledLogParts {
   readonly group: Group;
   readonly health: Pick<Health, 'state' | 'withdraw'>;
   /** Why something that was sent to a peer did not get there, the last time. */
-  readonly lossOf: (peer: NodeId) => string | null;
+  readonly lastSendError: (peer: NodeId) => string | null;
 }
 
 export class StalledLog {
@@ -137,13 +137,13 @@ export class StalledLog {
   }
 
   #explain(index: number): string {
-    const { group, lossOf } = this.#parts;
+    const { group, lastSendError } = this.#parts;
     const { nodeId, membership, durableIndex } = group.status;
     const known = group.core.peers();
     const behind = voterIds(membership.membership).filter((id) =>
       id === nodeId ? durableIndex < index : (known.get(id)?.matchIndex ?? 0) < index,
     );
-    const losses = behind.flatMap((id) => lossOf(id) ?? []);
+    const losses = behind.flatMap((id) => lastSendError(id) ?? []);
     const why = losses.length > 0 ? `the last that was lost: ${losses.join('; ')}` : 'look at their disks';
     return `no write is committed: a majority answers, but nodes ${behind.join(', ')} don't acknowledge entry ${index}; ${why}`;
   }
@@ -203,7 +203,7 @@ export class LeaderConnectionCheck {
 
 /** Reports the two conditions in which the core withholds something until it is safe, or an operator accepts the risk. */
 
-type Dependencies = Pick<Host, 'nodeId' | 'clock' | 'group' | 'health'>;
+type Dependencies = Pick<NodeContext, 'nodeId' | 'clock' | 'group' | 'health'>;
 
 export function checkLossMark({ nodeId, group, health }: Dependencies): void {
   if (group.status.lostUpTo === null) {

@@ -34,7 +34,7 @@ export async function joinCluster(
   door: JoinClient,
   { metadata, signal, formerSelfSilentMs = FORMER_SELF_SILENT_MS }: JoinOptions = {},
 ): Promise<void> {
-  const { nodeId, address, config, logger } = runtime.host;
+  const { nodeId, address, config, logger } = runtime.context;
   let said = '';
   let isAwaited = false;
   for (;;) {
@@ -69,8 +69,8 @@ export async function joinCluster(
 }
 
 /** Its own membership names the store that it has. */
-function isMember({ status, host }: Runtime): boolean {
-  return status.membership.membership.nodes.get(host.nodeId)?.instanceId === host.identity.local.instanceId;
+function isMember({ status, context }: Runtime): boolean {
+  return status.membership.membership.nodes.get(context.nodeId)?.instanceId === context.identity.local.instanceId;
 }
 
 /** Has the cluster remove what this node was before it lost its data, if that is what stands in the way. Says why to wait. */
@@ -79,7 +79,7 @@ async function letGo(runtime: Runtime, door: JoinClient, error: unknown, silentM
   if (!ConsensusError.is(error) || error.code !== 'PEER_REFUSED' || (error as PeerRefusedError).reason !== 'instance') {
     return message;
   }
-  const { nodeId } = runtime.host;
+  const { nodeId } = runtime.context;
   try {
     const { members } = await door.status();
     const contactAgeMs = members.find(({ id }) => id === nodeId)?.contactAgeMs ?? 0;
@@ -87,7 +87,7 @@ async function letGo(runtime: Runtime, door: JoinClient, error: unknown, silentM
       return `a member with its id and another store was heard within ${silentMs} ms: if this node lost its data, that is the wait; else give each node its own id`;
     }
     const why = `node ${nodeId} lost its data: it has the cluster remove what it was, and joins as new`;
-    runtime.host.events.emit({ type: 'action-requested', action: 'removeMember', message: why });
+    runtime.context.events.emit({ type: 'action-requested', action: 'removeMember', message: why });
     await door.removeMember(nodeId);
     return 'it is removed, and joins as new';
   } catch (failure) {

@@ -7,7 +7,7 @@ import { isNodeId, type NodeId } from '../core/ids.ts';
 import type { MembershipChange } from '../core/membership/change.ts';
 import { type BasicNode, isVoter, type JsonValue, type StoredMembership } from '../core/membership/membership.ts';
 import type { ChangeManner } from '../engine/changes.ts';
-import { refusalError } from '../engine/rejection-error.ts';
+import { rejectionError } from '../engine/rejection-error.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import { CHANGE_OPTIONS, type ChangeMembershipOptions } from '../node/raft-calls.ts';
 import { Wait } from '../node/wait.ts';
@@ -26,7 +26,7 @@ import { addressProblem, basicNode, checkedMetadata, checkNode, type NodeInfo } 
  * @throws TimeoutError saying how far it came; it stays a learner and goes on catching up
  */
 export async function catchUp(runtime: Runtime, learner: NodeId, budget: CallBudget): Promise<void> {
-  const { clock, config } = runtime.host;
+  const { clock, config } = runtime.context;
   let roundStartMs = clock.nowMs();
   let targetIndex = runtime.status.last.index;
   const hasCaughtUp = ({ replication, lastLogIndex }: RaftMetrics): boolean => {
@@ -150,7 +150,7 @@ export class Members {
     budget: CallBudget,
   ): Promise<StoredMembership> {
     const runtime = this.#runtime;
-    checkNode(runtime.host.network, nodeId, address);
+    checkNode(runtime.context.network, nodeId, address);
     checkedMetadata(metadata ?? null);
     this.#requireLeader();
     const { instanceId } = await verifyCandidate(runtime, { nodeId, address }, budget);
@@ -160,7 +160,7 @@ export class Members {
       // The node itself said that it is the known member: it may have moved to another address.
       return { type: known === undefined ? 'add-nodes' : 'set-nodes', nodes: new Map([[nodeId, node]]) };
     });
-    if (isBlocking && nodeId !== runtime.host.nodeId) {
+    if (isBlocking && nodeId !== runtime.context.nodeId) {
       await catchUp(runtime, nodeId, budget);
     }
     return stored;
@@ -176,7 +176,7 @@ export class Members {
     manner: ChangeManner = {},
   ): Promise<StoredMembership> {
     const runtime = this.#runtime;
-    const { clock, config } = runtime.host;
+    const { clock, config } = runtime.context;
     const patientUntilMs = clock.nowMs() + config.electionTimeoutMaxMs;
     let isForAnswers = false;
     const mayRetry = (error: unknown): boolean => {
@@ -203,7 +203,7 @@ export class Members {
   }
 
   #budget(options: CallOptions, names?: OptionNames<CallOptions>): CallBudget {
-    const { clock, config } = this.#runtime.host;
+    const { clock, config } = this.#runtime.context;
     return new CallBudget(clock, options, config.proposeTimeoutMs, names);
   }
 }
@@ -257,11 +257,11 @@ export async function resolveNodes(
   for (const [nodeId, { addr }] of nodes) {
     checkInfo(runtime, nodeId, addr);
   }
-  const from = nodes.get(runtime.host.nodeId)?.addr;
+  const from = nodes.get(runtime.context.nodeId)?.addr;
   const named = [...nodes].map(async ([nodeId, info]): Promise<[NodeId, BasicNode]> => {
     const { instanceId } =
-      nodeId === runtime.host.nodeId
-        ? runtime.host.identity.local
+      nodeId === runtime.context.nodeId
+        ? runtime.context.identity.local
         : (known(nodeId, info) ?? (await verifyCandidate(runtime, { nodeId, address: info.addr, from }, budget)));
     return [nodeId, basicNode(info, instanceId)];
   });
@@ -272,23 +272,23 @@ function membersOf(runtime: Runtime): ReadonlyMap<NodeId, BasicNode> {
   const { role, membership } = runtime.status;
   const { nodeId, ...hint } = runtime.leaderHint();
   if (role !== 'leader') {
-    throw refusalError({ code: 'not-leader', ...hint }, nodeId);
+    throw rejectionError({ code: 'not-leader', ...hint }, nodeId);
   }
   return membership.membership.nodes;
 }
 
 function checkInfo(runtime: Runtime, nodeId: NodeId, addr: string): void {
-  const problem = addressProblem(runtime.host.network, addr);
+  const problem = addressProblem(runtime.context.network, addr);
   const reason = isNodeId(nodeId) ? problem && `the address ${problem}` : 'the id is not a positive safe integer';
   if (reason !== null) {
-    throw refusalError({ code: 'invalid-node', nodeId, reason }, runtime.host.nodeId);
+    throw rejectionError({ code: 'invalid-node', nodeId, reason }, runtime.context.nodeId);
   }
 }
 
 /** A word to whoever changed the voters when none of them may fail any more. */
 
 export function warnIfNoFaultTolerance(runtime: Runtime): void {
-  const { nodeId, logger, config } = runtime.host;
+  const { nodeId, logger, config } = runtime.context;
   const metrics = runtime.metrics();
   const voters = metrics.membership.membership.configs.at(-1) ?? [];
   const spare = faultTolerance(metrics, config);

@@ -34,11 +34,11 @@ export class Waiting {
 /**
  * - `here`: the caller waits on this node, until this node has applied the request;
  * - `passing`: it waits on this node, for the leader only;
- * - `elsewhere`: it waits in the backlog of another node, which keeps its queue short by itself.
+ * - `elsewhere`: it waits in the admission of another node, which keeps its queue short by itself.
  */
 export type CallerPlace = 'here' | 'passing' | 'elsewhere';
 
-export interface BacklogParts {
+export interface AdmissionControlDeps {
   readonly clock: Clock;
   readonly config: Pick<ConsensusConfig, 'maxUncommittedBytes' | 'maxQueueDelayMs'>;
   /** Up to here the log is both applied and durable on this node. The rest counts, whether or not anybody waits for it. */
@@ -70,8 +70,8 @@ const REFUSAL_MS = 10;
 /** A leader's refusal holds for this part of the time that it names, so that its queue does not run empty. */
 const LEADER_SHARE = 0.25;
 
-export class Backlog {
-  readonly #parts: BacklogParts;
+export class AdmissionControl {
+  readonly #parts: AdmissionControlDeps;
   readonly #pace: Pace;
   readonly #refusals: Refusals;
   readonly #applyPace = new ApplyPace();
@@ -86,7 +86,7 @@ export class Backlog {
   #leaderBusyMs = Number.NEGATIVE_INFINITY;
   #standing: { readonly error: BusyError; readonly untilMs: number; readonly isLeaders: boolean } | null = null;
 
-  constructor(parts: BacklogParts) {
+  constructor(parts: AdmissionControlDeps) {
     this.#parts = parts;
     this.#refusals = new Refusals(parts.config.maxQueueDelayMs);
     this.#pace = new Pace(parts.config.maxQueueDelayMs);

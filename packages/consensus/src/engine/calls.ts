@@ -1,19 +1,76 @@
 /**
  * Whatever waits for this node: each call ends once, by its answer, its deadline, its signal or the end of the node.
  */
-
 import { Deadlines } from '../base/deadlines.ts';
 import { BusyError, ConsensusError, IndeterminateError, TimeoutError } from '../base/errors.ts';
 import { IndexQueue } from '../base/index-queue.ts';
 import { SerialMap } from '../base/serial-map.ts';
 import { whenAborted } from '../base/when-aborted.ts';
 import type { ConsensusConfig } from '../config.ts';
+import type { LogId } from '../core/ids.ts';
 import type { Message } from '../core/message.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
-import type { Backlog, CallerPlace, Waiting } from './admission.ts';
-import { type Awaited, Call } from './call.ts';
+import type { AdmissionControl, CallerPlace, Waiting } from './admission.ts';
 import type { LeaderHint } from './rejection-error.ts';
+
+/** One call, while it waits. */
+
+/** What a call waits for; one object for all calls of a kind. */
+export interface CallKind {
+  /** As in "the request did not finish in time". */
+  readonly what: string;
+  /**
+   * May it be done although its answer is missing, from the beginning? Only `IndeterminateError` tells the truth then.
+   */
+  readonly mayHaveEffect?: boolean;
+  /** What a deadline leaves behind. Default: nothing was changed. */
+  readonly outcome?: string;
+  /** Of reads, `maxPendingReads` may wait; of changes, `CHANGES_MAX`. */
+  readonly countedAs?: 'read' | 'request' | 'change';
+}
+
+/** How the caller hears of the end. */
+export interface Caller {
+  readonly resolve: (value: unknown) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/**
+ * A class, like the other records of a request while it waits. When the objects of a literal outlive a collection, V8 makes
+ * later ones in the old generation, where they keep alive what they point to, and collections take ten times as long.
+ */
+export class Call implements Caller {
+  /** Names it to whoever will answer. */
+  readonly id: number;
+  readonly awaited: CallKind;
+  readonly deadlineMs: number;
+  readonly timeoutMs: number;
+  readonly resolve: Caller['resolve'];
+  readonly reject: Caller['reject'];
+  /** As in `CallKind`; a request becomes that when the core gets it. */
+  mayHaveEffect: boolean;
+  /** Until it is answered, or has ended otherwise. */
+  isWaiting = true;
+  /** Where it stands in the log, once it does. */
+  logId: LogId | null = null;
+  /** What kept it waiting. At its deadline, that says more than a `TimeoutError`. */
+  lastError: Error | null = null;
+  /** Its place in the admission. */
+  waiting: Waiting | null = null;
+  /** To its signal. */
+  stopListening: (() => void) | null = null;
+
+  constructor(id: number, awaited: CallKind, time: Pick<Call, 'deadlineMs' | 'timeoutMs'>, caller: Caller) {
+    this.id = id;
+    this.awaited = awaited;
+    this.deadlineMs = time.deadlineMs;
+    this.timeoutMs = time.timeoutMs;
+    this.resolve = caller.resolve;
+    this.reject = caller.reject;
+    this.mayHaveEffect = awaited.mayHaveEffect === true;
+  }
+}
 
 /** The options of a call, checked and with their defaults. */
 export interface PendingOptions {
@@ -25,7 +82,7 @@ export interface PendingOptions {
 }
 
 export interface WaitOptions extends PendingOptions {
-  /** A request that counts in the backlog while it waits. */
+  /** A request that counts in the admission while it waits. */
   readonly payload?: Uint8Array | null;
   readonly caller?: CallerPlace;
 }
@@ -34,7 +91,7 @@ export interface CallsParts {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly config: Pick<ConsensusConfig, 'maxPendingReads'>;
-  readonly backlog: Backlog;
+  readonly admission: AdmissionControl;
   readonly observer: Observer;
   readonly hint: () => LeaderHint;
 }
@@ -68,7 +125,7 @@ export class Calls {
   }
 
   /** Registers a call, and hands it to whoever will answer it by `start`; what that throws ends it. */
-  wait<T>(awaited: Awaited, options: WaitOptions, start: (call: Call) => void): Promise<T> {
+  wait<T>(awaited: CallKind, options: WaitOptions, start: (call: Call) => void): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       // The one who answers knows what was asked.
       const call = this.open(awaited, options, resolve as (value: unknown) => void, reject);
@@ -82,7 +139,7 @@ export class Calls {
 
   /** As `wait`, without a promise. @throws why the call is not taken */
   open(
-    awaited: Awaited,
+    awaited: CallKind,
     options: WaitOptions,
     resolve: (value: unknown) => void,
     reject: (error: unknown) => void,
@@ -97,7 +154,7 @@ export class Calls {
     try {
       this.#requireRoom(awaited);
       if (payload !== null) {
-        waiting = this.#parts.backlog.enter(payload, timeoutMs, deadlineMs - timeoutMs, options.caller);
+        waiting = this.#parts.admission.enter(payload, timeoutMs, deadlineMs - timeoutMs, options.caller);
       }
     } catch (error) {
       this.#countFailure(awaited, error);
@@ -116,9 +173,9 @@ export class Calls {
     return call;
   }
 
-  /** The answer to a request while the backlog refuses all of them; otherwise `null`. */
-  refuseAtOnce(): Promise<never> | null {
-    const error = this.#parts.backlog.refusal;
+  /** The answer to a request while the admission refuses all of them; otherwise `null`. */
+  rejectIfOverloaded(): Promise<never> | null {
+    const error = this.#parts.admission.refusal;
     if (error === null || this.#stopped !== null) {
       return null;
     }
@@ -131,7 +188,7 @@ export class Calls {
   }
 
   /** Registers what a peer asks of the core, which answers with `answer`, or never. Returns the id. */
-  question(reply: Reply): number {
+  registerPeerRequest(reply: Reply): number {
     this.#lastId += 1;
     this.#questions.set(this.#lastId, reply);
     if (this.#questions.size > QUESTIONS_MAX) {
@@ -144,22 +201,22 @@ export class Calls {
    * The core gets the request of this call, or the leader. Returns whether anybody still waits. What an overload has kept
    * here for too long is refused instead, as CoDel does.
    */
-  handOver(id: number, nowMs: number): boolean {
+  markSubmitted(id: number, nowMs: number): boolean {
     const call = this.#calls.get(id);
     if (call === undefined) {
       return false;
     }
-    const refusal = call.waiting === null ? null : this.#parts.backlog.overdue(call.waiting, nowMs);
+    const refusal = call.waiting === null ? null : this.#parts.admission.overdue(call.waiting, nowMs);
     if (refusal !== null) {
       this.reject(id, refusal);
       return false;
     }
-    call.mayBeDone = true;
+    call.mayHaveEffect = true;
     return true;
   }
 
   /** Brings a message of the core to where the question came from. Returns whether anybody waits for it. */
-  answer(id: number, message: Message): boolean {
+  respond(id: number, message: Message): boolean {
     const reply = this.#questions.take(id);
     if (reply === undefined) {
       return this.resolve(id, message);
@@ -210,7 +267,7 @@ export class Calls {
   }
 
   /** `abandon`s all calls of a kind. */
-  abandonAll(awaited: Awaited, reason: string): void {
+  abandonAll(awaited: CallKind, reason: string): void {
     for (const call of this.#calls.values()) {
       if (call.awaited === awaited) {
         this.abandon(call.id, reason);
@@ -229,13 +286,13 @@ export class Calls {
   }
 
   /** Requests by why they failed, so that what is refused is seen. */
-  #countFailure({ countedAs }: Awaited, error: unknown): void {
+  #countFailure({ countedAs }: CallKind, error: unknown): void {
     if (countedAs === 'read' || countedAs === 'request') {
       this.#parts.observer.count(`${countedAs}.failed.${ConsensusError.is(error) ? error.code : 'ABORTED'}`, 1);
     }
   }
 
-  #requireRoom({ countedAs }: Awaited): void {
+  #requireRoom({ countedAs }: CallKind): void {
     const { read, change } = this.#counts;
     if (countedAs === 'read' && read >= this.#parts.config.maxPendingReads) {
       throw new BusyError('maxPendingReads', `${read} reads wait already; retry later`);
@@ -253,7 +310,7 @@ export class Calls {
 
   /** Without an answer. `error` is for calls that certainly had no effect. */
   #end(id: number, reason: string, error: unknown): void {
-    if (this.#calls.get(id)?.mayBeDone === true) {
+    if (this.#calls.get(id)?.mayHaveEffect === true) {
       this.abandon(id, reason, error);
     } else {
       this.reject(id, error);
@@ -269,13 +326,13 @@ export class Calls {
     if (call.awaited.countedAs !== undefined) {
       this.#counts[call.awaited.countedAs] -= 1;
     }
-    const { backlog, clock, observer } = this.#parts;
+    const { admission, clock, observer } = this.#parts;
     const answeredMs = isAnswered && call.awaited.countedAs === 'request' ? (nowMs ?? clock.nowMs()) : null;
     if (answeredMs !== null) {
       observer.record('propose.ms', answeredMs - call.deadlineMs + call.timeoutMs);
     }
     if (call.waiting !== null) {
-      backlog.leave(call.waiting, answeredMs);
+      admission.leave(call.waiting, answeredMs);
     }
     call.stopListening?.();
     return call;
@@ -288,10 +345,10 @@ export class Calls {
     this.#sortedId = this.#lastId;
     for (let id = this.#sorted.take(nowMs); id !== null; id = this.#sorted.take(nowMs)) {
       const call = this.#calls.get(id);
-      if (call?.mayBeDone === true) {
+      if (call?.mayHaveEffect === true) {
         this.abandon(id, `${call.awaited.what} was not decided within ${call.timeoutMs} ms`);
       } else if (call !== undefined) {
-        this.reject(id, call.obstacle ?? new TimeoutError(call.awaited.what, call.timeoutMs, call.awaited.outcome));
+        this.reject(id, call.lastError ?? new TimeoutError(call.awaited.what, call.timeoutMs, call.awaited.outcome));
       }
     }
     return Math.max(this.#sorted.firstIndex(), nowMs + Math.floor(this.#calls.size / SWEPT_PER_MS));

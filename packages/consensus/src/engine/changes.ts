@@ -6,9 +6,8 @@ import type { NodeId } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
 import type { MembershipChange } from '../core/membership/change.ts';
 import type { BasicNode, StoredMembership } from '../core/membership/membership.ts';
-import type { Awaited } from './call.ts';
-import type { Calls, PendingOptions } from './calls.ts';
-import { refusalError } from './rejection-error.ts';
+import type { CallKind, Calls, PendingOptions } from './calls.ts';
+import { rejectionError } from './rejection-error.ts';
 
 export interface ChangesParts {
   readonly nodeId: NodeId;
@@ -28,8 +27,8 @@ export interface ChangeManner {
 }
 
 /** Once posted, an unanswered change may be in the log: whoever stops waiting does not know. */
-const MEMBERSHIP: Awaited = Object.freeze({ what: 'the membership change', mayBeDone: true, countedAs: 'change' });
-const TRANSFER: Awaited = Object.freeze({ what: 'the leadership transfer', mayBeDone: true, countedAs: 'change' });
+const MEMBERSHIP: CallKind = Object.freeze({ what: 'the membership change', mayHaveEffect: true, countedAs: 'change' });
+const TRANSFER: CallKind = Object.freeze({ what: 'the leadership transfer', mayHaveEffect: true, countedAs: 'change' });
 
 export class Changes {
   readonly #parts: ChangesParts;
@@ -68,7 +67,7 @@ export class Changes {
     } else if (effect.type === 'transfer-done') {
       calls.resolve(effect.id, undefined);
     } else {
-      calls.reject(effect.id, refusalError(effect.refusal, nodeId));
+      calls.reject(effect.id, rejectionError(effect.refusal, nodeId));
     }
   }
 
@@ -78,7 +77,7 @@ export class Changes {
     this.#parts.calls.abandonAll(MEMBERSHIP, reason);
   }
 
-  #ask<T>(awaited: Awaited, options: PendingOptions, makeInput: (id: number) => Input): Promise<T> {
+  #ask<T>(awaited: CallKind, options: PendingOptions, makeInput: (id: number) => Input): Promise<T> {
     const { calls, post } = this.#parts;
     return calls.wait(awaited, options, ({ id }) => post(makeInput(id)));
   }

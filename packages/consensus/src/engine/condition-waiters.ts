@@ -9,7 +9,7 @@ import type { RaftMetrics } from '../telemetry/metrics.ts';
 /** Looks at the node, of which one picture is made for all. */
 export type Look = (metrics: () => RaftMetrics) => void;
 
-export interface LookoutParts {
+export interface ConditionWaitersDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly metrics: () => RaftMetrics;
@@ -22,15 +22,15 @@ const WAITS_MAX = 65_536;
 /** Looks that take long are followed by a pause of this many times their length. One alone may have met a stall. */
 const PAUSE_FACTOR = 50;
 
-export class Lookout {
-  readonly #parts: LookoutParts;
+export class ConditionWaiters {
+  readonly #parts: ConditionWaitersDeps;
   readonly #looks = new Set<Look>();
   #nextMs = Number.NEGATIVE_INFINITY;
   #lastTookMs = Number.POSITIVE_INFINITY;
   #timer: TimerHandle | null = null;
   #changes = 0;
 
-  constructor(parts: LookoutParts) {
+  constructor(parts: ConditionWaitersDeps) {
     this.#parts = parts;
   }
 

@@ -1,94 +1,79 @@
-/** Brings what a group wants done to the loop that does it. */
+/** Executes the effects of a group by passing each one to the component that performs the I/O. */
 
 import type { Applier } from '../apply/applier.ts';
-import { RejectedClaims, reportDivergedLog } from '../cluster/health-checks.ts';
-import type { Effect } from '../core/effect.ts';
+import type { Effect, OutgoingMessage, PersistEffect } from '../core/effect.ts';
+import type { LogId } from '../core/ids.ts';
 import { assertNever } from '../core/invariants.ts';
 import type { Snapshots } from '../snapshot/snapshots.ts';
-import type { DiskLoop } from './disk-loop.ts';
-import type { HostEffect } from './group.ts';
-import type { Host } from './host.ts';
-import type { PeerLoop } from './peer-loop.ts';
+import type { Events } from '../telemetry/events.ts';
+import type { ExternalEffect, Group } from './group.ts';
+import type { LogCache } from './log-cache.ts';
+import type { Peers } from './peers.ts';
+import type { Persister } from './persister.ts';
 
-export interface EffectRouterParts extends Host {
-  readonly peers: PeerLoop;
+export interface EffectRouterDeps {
+  readonly group: Group;
+  readonly cache: LogCache;
+  readonly events: Events;
+  readonly peers: Peers;
+  readonly persister: Persister;
   readonly applier: Applier;
   readonly snapshots: Snapshots;
-  readonly disk: DiskLoop;
+  readonly onDivergedLog: (effect: Extract<Effect, { type: 'committed-contradicted' }>) => void;
+  readonly onRejectedClaim: (effect: Extract<Effect, { type: 'claim-refused' }>) => void;
 }
 
-export class EffectRouter {
-  readonly #parts: EffectRouterParts;
-  readonly #refusedClaims: RejectedClaims;
+/** A peer that lags by more entries than this is served from the log store, so that it cannot exhaust the leader's memory. */
+const CACHED_LAG_MAX = 4096;
 
-  constructor(parts: EffectRouterParts) {
-    this.#parts = parts;
-    this.#refusedClaims = new RejectedClaims(parts);
+export class EffectRouter {
+  readonly #deps: EffectRouterDeps;
+
+  constructor(deps: EffectRouterDeps) {
+    this.#deps = deps;
   }
 
-  execute(effect: HostEffect): void {
-    const { disk, peers, applier, snapshots } = this.#parts;
+  execute(effect: ExternalEffect): void {
+    const { peers, persister, applier, snapshots, events } = this.#deps;
     switch (effect.type) {
       case 'persist':
-        disk.persist(effect);
+        this.#persist(effect);
         break;
       case 'replicate':
-        peers.lines.replicate(effect);
+        peers.replicate(effect);
         break;
       case 'send':
-        peers.send(effect);
+        this.#send(effect);
         break;
       case 'commit':
-        disk.persister.saveCommitted(effect.logId);
+        persister.saveCommitted(effect.logId);
         applier.commit(effect.logId.index);
         break;
       case 'install-snapshot':
         snapshots.receiver.prepare(effect);
-        disk.persister.enqueue(effect);
+        persister.enqueue(effect);
         break;
       case 'send-snapshot':
         snapshots.sender.send(effect.to, effect.term, effect.epoch);
         break;
       case 'purge':
-        disk.purge(effect.upTo);
+        this.#purge(effect.upTo);
         break;
-      default:
-        this.#tell(effect);
-    }
-  }
-
-  /** What others on this node, and its operator, are to know. */
-  #tell(
-    effect: Extract<
-      Effect,
-      {
-        type:
-          | 'role-changed'
-          | 'membership-effective'
-          | 'committed-contradicted'
-          | 'claim-refused'
-          | 'peer-recovering'
-          | 'clock-wrong';
-      }
-    >,
-  ): void {
-    const { peers, snapshots, events } = this.#parts;
-    switch (effect.type) {
       case 'role-changed':
         if (effect.role !== 'leader') {
-          snapshots.sender.abortAll('this node does not lead any more');
+          snapshots.sender.abortAll('this node is no longer the leader');
         }
         events.emit(effect);
         break;
       case 'membership-effective':
-        peers.sync();
+        this.syncPeers();
         events.emit({ type: 'membership-changed', membership: effect.membership, isCommitted: effect.isCommitted });
         break;
       case 'committed-contradicted':
-        reportDivergedLog(this.#parts, effect);
+        this.#deps.onDivergedLog(effect);
         break;
       case 'claim-refused':
-        this.#refusedClaims.report(effect);
+        this.#deps.onRejectedClaim(effect);
         break;
       case 'peer-recovering':
       case 'clock-wrong':
@@ -97,5 +82,46 @@ export class EffectRouter {
       default:
         assertNever(effect);
     }
+  }
+
+  /** Called when a write is durable: sends the messages that were waiting for it, and notifies the core. */
+  onDurable(seq: number, messages: readonly OutgoingMessage[]): void {
+    for (const outgoing of messages) {
+      this.#send(outgoing);
+    }
+    this.#deps.group.onPersisted(seq);
+  }
+
+  /** Connects to new members. A removed member keeps its connection while the leader still replicates to it. */
+  syncPeers(): void {
+    const { group, peers } = this.#deps;
+    const replicated = group.core.peers();
+    peers.sync(group.status.membership.membership.nodes, (peer) => replicated.has(peer));
+  }
+
+  /** A response returns on the connection of its request. Other messages use this node's connection to the peer. */
+  #send({ to, message, replyId }: OutgoingMessage): void {
+    const { group, peers } = this.#deps;
+    if (replyId === 0 || !group.calls.respond(replyId, message)) {
+      peers.send(to, message);
+    }
+  }
+
+  #persist(effect: PersistEffect): void {
+    const { group, cache, persister } = this.#deps;
+    if (effect.truncateFrom !== null) {
+      cache.truncate(effect.truncateFrom);
+    }
+    cache.releaseTo(Math.min(group.core.handedOnIndex(CACHED_LAG_MAX), group.applyQueue.applied.index));
+    cache.append(effect.entries);
+    cache.evictTo(group.core.durableIndex);
+    persister.enqueue(effect);
+  }
+
+  #purge(upTo: LogId): void {
+    const { cache, persister, events } = this.#deps;
+    cache.purgeTo(upTo.index);
+    persister.purge(upTo);
+    events.emit({ type: 'log-purged', upTo });
   }
 }

@@ -1,7 +1,7 @@
 /** One Raft group at work: its core, what happens to it in order, and whoever waits for that. It does no I/O. */
 
 import { ApplyQueue, type ApplyQueueParts } from '../apply/apply-queue.ts';
-import { CorruptionError } from '../base/errors.ts';
+import { CorruptionError, NoClusterError } from '../base/errors.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { Effect } from '../core/effect.ts';
 import type { NodeId } from '../core/ids.ts';
@@ -15,17 +15,17 @@ import type { Clock, Timers } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { Random } from '../ports/random.ts';
 import { CORRUPTION_HINT } from '../storage/file-io.ts';
-import { Backlog } from './admission.ts';
+import { AdmissionControl } from './admission.ts';
 import { Calls } from './calls.ts';
 import { Changes } from './changes.ts';
 import { DurableGate } from './durable-gate.ts';
-import { Mailbox } from './input-queue.ts';
+import { InputQueue } from './input-queue.ts';
 import { type Proposal, Proposals } from './proposals.ts';
 import { Reads } from './reads.ts';
 import type { LeaderHint } from './rejection-error.ts';
 
 /** What a group asks of the loops around it in the midst of a call. Everything else it tells them by effects. */
-export interface GroupHooks {
+interface GroupHooks {
   /** Names the leader, and where it is now. */
   readonly hint: () => LeaderHint;
   /** Throws for a request that must not be appended. */
@@ -33,7 +33,7 @@ export interface GroupHooks {
   /** Brings a request to the leader, which is another node. */
   readonly forward: (proposal: Proposal) => void;
   /** There is something for the next turn. */
-  readonly onMail: () => void;
+  readonly onInput: () => void;
 }
 
 export interface GroupParts extends GroupHooks, Pick<ApplyQueueParts, 'stateMachine'> {
@@ -63,13 +63,13 @@ type Answer = Extract<
 >;
 
 /** What needs a disk, a peer, a state machine, or somebody who listens. */
-export type HostEffect = Exclude<Effect, Answer>;
+export type ExternalEffect = Exclude<Effect, Answer>;
 
 /** The core without a way to step it. */
 export type CoreView = Omit<RaftCore, 'step' | 'stepAll'>;
 
 export class Group {
-  readonly backlog: Backlog;
+  readonly admission: AdmissionControl;
   readonly calls: Calls;
   readonly proposals: Proposals;
   readonly reads: Reads;
@@ -79,23 +79,24 @@ export class Group {
   /** For figures that are asked for in every turn, or that depend on an argument. The rest is in `status`. */
   readonly core: CoreView;
   readonly #core: RaftCore;
-  readonly #onMail: () => void;
-  readonly #mailbox = new Mailbox();
+  readonly #onInput: () => void;
+  readonly #mailbox = new InputQueue();
   #role: RoleName = 'follower';
   #isStopped = false;
 
   constructor(parts: GroupParts, initial: InitialState) {
-    const { nodeId, instanceId, config, clock, random, hint, check, forward, onMail, stateMachine } = parts;
+    const { nodeId, instanceId, config, clock, timers, random, observer, stateMachine } = parts;
+    const { hint, check, forward, onInput } = parts;
     const options = { ...config, nodeId, instanceId, random: () => random.next() };
     this.#core = startCore(options, initial, { nowMs: clock.nowMs(), wallMs: clock.wallMs() });
     this.core = this.#core;
-    this.#onMail = onMail;
+    this.#onInput = onInput;
     const applyQueue = new ApplyQueue({ stateMachine, log: this.core }, initial.applied);
     const settledIndex = (): number => applyQueue.settledIndex;
     this.applyQueue = applyQueue;
-    this.gate = new DurableGate(settledIndex, onMail);
-    this.backlog = new Backlog({ clock, config, settledIndex, log: this.core });
-    this.calls = new Calls({ ...parts, backlog: this.backlog });
+    this.gate = new DurableGate(settledIndex, onInput);
+    this.admission = new AdmissionControl({ clock, config, settledIndex, log: this.core });
+    this.calls = new Calls({ clock, timers, config, observer, hint, admission: this.admission });
     const { calls } = this;
     const post = (input: Input): void => this.post(input);
     this.proposals = new Proposals({
@@ -105,10 +106,10 @@ export class Group {
       forward,
       post: (proposal) => {
         this.#mailbox.propose(proposal);
-        onMail();
+        onInput();
       },
     });
-    this.reads = new Reads({ nodeId, calls, post, wholeIndex: () => applyQueue.readableIndex });
+    this.reads = new Reads({ nodeId, calls, post, readableIndex: () => applyQueue.readableIndex });
     this.changes = new Changes({ nodeId, calls, post });
   }
 
@@ -119,14 +120,14 @@ export class Group {
 
   post(input: Input): void {
     this.#mailbox.post(input);
-    this.#onMail();
+    this.#onInput();
   }
 
   /** A write is durable. A leader needs to hear that now; a follower only when it waits for something. */
   onPersisted(seq: number): void {
     this.#mailbox.post({ type: 'persisted', seq });
     if (this.core.awaitsDisk || this.gate.isAwaited || this.applyQueue.isHeldBack) {
-      this.#onMail();
+      this.#onInput();
     }
   }
 
@@ -134,14 +135,14 @@ export class Group {
   onApplied(): void {
     const { applied, readableIndex } = this.applyQueue;
     this.proposals.onApplied(applied);
-    this.backlog.onApplied(applied.index, this.core.knownCommitIndex);
+    this.admission.onApplied(applied.index, this.core.knownCommitIndex);
     this.#mailbox.post({ type: 'applied', logId: applied });
     this.reads.onApplied(readableIndex ?? 0);
     this.gate.advance();
   }
 
   /** A leader lets another voter take over, if there is one. */
-  giveUpLeading(): void {
+  stepDown(): void {
     const { nodeId, membership } = this.status;
     if (membership.membership.configs.some((voters) => voters.some((id) => id !== nodeId))) {
       this.post({ type: 'step-down' });
@@ -152,11 +153,11 @@ export class Group {
    * Steps everything that came since the last time as one batch: one write, and one message for each peer. Answers those
    * who wait, and hands the rest to `execute`, in the order of the core.
    */
-  step(time: StepTime, execute: (effect: HostEffect) => void): void {
+  step(time: StepTime, execute: (effect: ExternalEffect) => void): void {
     this.reads.onTurn();
     const inputs = this.#mailbox.take(this.proposals, time);
-    if (this.#mailbox.hasMail) {
-      this.#onMail();
+    if (this.#mailbox.hasPending) {
+      this.#onInput();
     }
     for (const effect of this.#core.stepAll(inputs, time)) {
       // What was executed before may have stopped the node.
@@ -175,7 +176,7 @@ export class Group {
     this.gate.stop();
   }
 
-  #bring(effect: Effect, execute: (effect: HostEffect) => void): void {
+  #bring(effect: Effect, execute: (effect: ExternalEffect) => void): void {
     switch (effect.type) {
       // The most frequent ones first.
       case 'persist':
@@ -222,5 +223,20 @@ function startCore(options: CoreOptions, initial: InitialState, time: StepTime):
   } catch (error) {
     const problem = error instanceof Error ? error.message : String(error);
     throw new CorruptionError(`log, state and snapshot do not fit together: ${problem}; ${CORRUPTION_HINT}`, error);
+  }
+}
+
+/** Does a node belong to a cluster? */
+
+/** `null` for a node that knows a membership, also one that it is no part of any more. */
+export function noClusterError(group: Group): NoClusterError | null {
+  return group.core.isInCluster ? null : new NoClusterError(group.status.nodeId);
+}
+
+/** Nobody elects a leader for such a node, and its empty state is nobody's. */
+export function assertInCluster(group: Group): void {
+  const error = noClusterError(group);
+  if (error !== null) {
+    throw error;
   }
 }

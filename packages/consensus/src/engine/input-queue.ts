@@ -21,7 +21,7 @@ const NEWS: ReadonlySet<Input['type']> = new Set([
   'peer-waits',
 ]);
 
-export class Mailbox {
+export class InputQueue {
   /** Requests that came one after the other are one input. */
   #mail: (Input | Proposal[])[] = [];
   /** Those at the end of it. */
@@ -41,7 +41,7 @@ export class Mailbox {
   }
 
   /** Is anything left for the next turn? */
-  get hasMail(): boolean {
+  get hasPending(): boolean {
     return this.#mail.length > 0;
   }
 
@@ -58,7 +58,7 @@ export class Mailbox {
     let mayPass = true;
     for (const item of mail) {
       if (!isInput(item)) {
-        const countMax = this.hasMail ? 0 : item.length;
+        const countMax = this.hasPending ? 0 : item.length;
         let count = 0;
         for (; count < countMax && bytes < TURN_BYTES; count += 1) {
           bytes += item[count]?.payload.byteLength ?? 0;
@@ -69,7 +69,7 @@ export class Mailbox {
         if (count > 0) {
           inputs.push({ type: 'propose', payloads: proposals.submit(item, nowMs) });
         }
-      } else if (!this.hasMail || (mayPass && NEWS.has(item.type))) {
+      } else if (!this.hasPending || (mayPass && NEWS.has(item.type))) {
         inputs.push(item);
       } else {
         this.#mail.push(item);

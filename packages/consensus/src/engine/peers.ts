@@ -108,7 +108,7 @@ export class Peers {
   }
 
   /** Why something that was sent to the peer did not get there, the last time; `null` when nothing was lost. */
-  lossOf(peer: NodeId): string | null {
+  lastSendError(peer: NodeId): string | null {
     return this.#losses.get(peer) ?? null;
   }
 

@@ -8,15 +8,14 @@ import { SerialMap } from '../base/serial-map.ts';
 import type { Effect } from '../core/effect.ts';
 import { type LogId, type LogIndex, logId, NO_LOG_ID } from '../core/ids.ts';
 import { UnclaimedResults } from '../rpc/unclaimed-results.ts';
-import type { Awaited, Call } from './call.ts';
-import type { Calls, PendingOptions } from './calls.ts';
-import { type LeaderHint, refusalError } from './rejection-error.ts';
+import type { Call, CallKind, Calls, PendingOptions } from './calls.ts';
+import { type LeaderHint, rejectionError } from './rejection-error.ts';
 
 /**
  * Makes what the caller gets from what became of its proposal, before anything else is applied: it must keep nothing of
  * the response, which may be a part of the state. The caller gets what it throws.
  */
-export type ProposalAnswer<T> = (logId: LogId, response: unknown) => T;
+export type ResultMapper<T> = (logId: LogId, response: unknown) => T;
 
 /** A request on its way into the log. */
 export class Proposal {
@@ -24,15 +23,15 @@ export class Proposal {
   /** The bytes must not change any more. */
   readonly payload: Uint8Array;
   /** `null` for another node, which learns the response by itself. */
-  readonly answer: ProposalAnswer<unknown> | null;
+  readonly answer: ResultMapper<unknown> | null;
   /** Is told where it stands, before anybody knows whether it stays there. */
-  readonly onPlaced: ((at: LogId) => void) | null;
+  readonly onAppended: ((at: LogId) => void) | null;
 
-  constructor(call: Call, payload: Uint8Array, answer: Proposal['answer'], onPlaced: Proposal['onPlaced'] = null) {
+  constructor(call: Call, payload: Uint8Array, answer: Proposal['answer'], onAppended: Proposal['onAppended'] = null) {
     this.call = call;
     this.payload = payload;
     this.answer = answer;
-    this.onPlaced = onPlaced;
+    this.onAppended = onAppended;
   }
 }
 
@@ -40,7 +39,7 @@ export class Proposal {
 export type Placement = LogId | { readonly error: unknown };
 
 export interface ProposalOptions extends PendingOptions {
-  /** It is in the backlog already, as one that has waited for another leader. */
+  /** It is in the admission already, as one that has waited for another leader. */
   readonly isCounted?: boolean;
 }
 
@@ -54,7 +53,7 @@ interface ProposalsParts {
   readonly forward: (proposal: Proposal) => void;
 }
 
-const REQUEST: Awaited = Object.freeze({ what: 'the request', countedAs: 'request' });
+const REQUEST: CallKind = Object.freeze({ what: 'the request', countedAs: 'request' });
 
 const ignore = (): void => undefined;
 
@@ -72,7 +71,7 @@ export class Proposals {
   }
 
   /** Rejects what must not be appended at once; the rest goes into the log with the next turn. */
-  add<T>(payload: Uint8Array, options: ProposalOptions, answer: ProposalAnswer<T>): Promise<T> {
+  add<T>(payload: Uint8Array, options: ProposalOptions, answer: ResultMapper<T>): Promise<T> {
     const { signal, timeoutMs, deadlineMs, isCounted } = options;
     const { calls, check, post } = this.#parts;
     const waiting = { signal, timeoutMs, deadlineMs, payload: isCounted === true ? null : payload };
@@ -83,7 +82,7 @@ export class Proposals {
   }
 
   /** As `add`, into the log of another node, which leads. The response is what the state machine of this node returns. */
-  forward<T>(payload: Uint8Array, options: PendingOptions, answer: ProposalAnswer<T>): Promise<T> {
+  forward<T>(payload: Uint8Array, options: PendingOptions, answer: ResultMapper<T>): Promise<T> {
     const { signal, timeoutMs, deadlineMs } = options;
     const { calls, forward } = this.#parts;
     return calls.wait(REQUEST, { signal, timeoutMs, deadlineMs, payload }, (call) =>
@@ -108,7 +107,7 @@ export class Proposals {
    * For another node, which applies them, too. Resolves with where each stands, which says nothing of whether it stays
    * there, or why it was not appended. Until they are applied they count as waiting here: others would wait for them.
    */
-  place(
+  appendForPeer(
     payloads: readonly Uint8Array[],
     options: PendingOptions,
     checkSent: (payload: Uint8Array) => void,
@@ -120,7 +119,7 @@ export class Proposals {
     let missing = payloads.length;
     let refusal: Placement | null = null;
     for (const [at, payload] of payloads.entries()) {
-      const onPlaced = (place: Placement): void => {
+      const onAppended = (place: Placement): void => {
         missing -= places[at] === undefined ? 1 : 0;
         places[at] ??= place;
         if (missing === 0) {
@@ -131,11 +130,11 @@ export class Proposals {
       try {
         if (refusal === null) {
           call = calls.open(REQUEST, { timeoutMs, deadlineMs, payload, caller: 'elsewhere' }, ignore, (error) =>
-            onPlaced({ error }),
+            onAppended({ error }),
           );
           checkSent(payload);
           check(payload);
-          post(new Proposal(call, payload, null, onPlaced));
+          post(new Proposal(call, payload, null, onAppended));
         }
       } catch (error) {
         if (call === null) {
@@ -146,19 +145,19 @@ export class Proposals {
       }
       // Where there is no room for one, there is none for those behind it.
       if (refusal !== null) {
-        onPlaced(refusal);
+        onAppended(refusal);
       }
     }
     return payloads.length === 0 ? Promise.resolve([]) : promise;
   }
 
   /** While the leader is asked to place something. Returns what is to be called when it has answered. */
-  expectPlaces(): () => void {
+  expectLogIds(): () => void {
     return this.#unclaimed.keepFrom(this.#applied.index);
   }
 
   /** The leader has it there; it may be applied here already. */
-  onPlaced(proposal: Proposal, at: LogId): void {
+  onAppended(proposal: Proposal, at: LogId): void {
     const { call } = proposal;
     call.logId = at;
     if (at.index > this.#applied.index) {
@@ -182,7 +181,7 @@ export class Proposals {
     const { calls } = this.#parts;
     const wanted: Proposal[] = [];
     for (const proposal of batch) {
-      if (calls.handOver(proposal.call.id, nowMs)) {
+      if (calls.markSubmitted(proposal.call.id, nowMs)) {
         wanted.push(proposal);
       }
     }
@@ -197,10 +196,10 @@ export class Proposals {
     for (const proposal of this.#submitted.shift() ?? []) {
       if (index < endIndex) {
         proposal.call.logId = logId(firstLogId.term, index);
-        proposal.onPlaced?.(proposal.call.logId);
+        proposal.onAppended?.(proposal.call.logId);
         this.#await(proposal, index);
       } else if (refusal !== null) {
-        calls.reject(proposal.call.id, refusalError(refusal, hint().nodeId));
+        calls.reject(proposal.call.id, rejectionError(refusal, hint().nodeId));
       }
       index += 1;
     }
@@ -237,7 +236,7 @@ export class Proposals {
   }
 
   /** There has been no leader for too long: what was appended may be committed when there is one again, or never. */
-  giveUp(): void {
+  abandonAppended(): void {
     for (const { id } of this.#takeAppended(() => true)) {
       this.#parts.calls.abandon(id, 'no node leads');
     }

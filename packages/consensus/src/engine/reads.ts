@@ -5,9 +5,8 @@ import { SerialMap } from '../base/serial-map.ts';
 import type { Effect } from '../core/effect.ts';
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import type { Input, ReadPolicy } from '../core/input.ts';
-import type { Awaited } from './call.ts';
-import type { Calls, PendingOptions } from './calls.ts';
-import { refusalError } from './rejection-error.ts';
+import type { CallKind, Calls, PendingOptions } from './calls.ts';
+import { rejectionError } from './rejection-error.ts';
 
 /** A position from which on reading is linearizable. */
 export interface ReadPosition {
@@ -21,12 +20,12 @@ export interface ReadsParts {
   readonly calls: Calls;
   readonly post: (input: Input) => void;
   /** Reads may see the state as it is after this entry; `null` while others are being applied. */
-  readonly wholeIndex: () => LogIndex | null;
+  readonly readableIndex: () => LogIndex | null;
 }
 
-const POSITION: Awaited = Object.freeze({ what: 'confirming the leadership', countedAs: 'read' });
-const APPLIED: Awaited = Object.freeze({ what: 'applying the log up to the read position' });
-const READABLE: Awaited = Object.freeze({ ...APPLIED, countedAs: 'read' });
+const POSITION: CallKind = Object.freeze({ what: 'confirming the leadership', countedAs: 'read' });
+const APPLIED: CallKind = Object.freeze({ what: 'applying the log up to the read position' });
+const READABLE: CallKind = Object.freeze({ ...APPLIED, countedAs: 'read' });
 
 export class Reads {
   readonly #parts: ReadsParts;
@@ -81,13 +80,13 @@ export class Reads {
   }
 
   /** Is nothing being applied at this moment? */
-  get isWhole(): boolean {
-    return this.#parts.wholeIndex() !== null;
+  get isConsistent(): boolean {
+    return this.#parts.readableIndex() !== null;
   }
 
   /** For a view of the state: `null` when nothing is being applied. Also resolves when the node stops. */
-  whenWhole(): Promise<void> | null {
-    if (this.isWhole) {
+  whenConsistent(): Promise<void> | null {
+    if (this.isConsistent) {
       return null;
     }
     return this.whenApplied(0, { timeoutMs: Number.MAX_SAFE_INTEGER }).catch(() => undefined);
@@ -107,7 +106,7 @@ export class Reads {
   }
 
   onRefused({ id, refusal }: Extract<Effect, { type: 'read-refused' }>): void {
-    const error = refusalError(refusal, this.#parts.nodeId);
+    const error = rejectionError(refusal, this.#parts.nodeId);
     for (const each of this.#asked.take(id) ?? []) {
       this.#parts.calls.reject(each, error);
     }
@@ -124,13 +123,13 @@ export class Reads {
     this.#parts.post({ type: 'read', id, policy });
   }
 
-  #wait(awaited: Awaited, index: LogIndex, options: PendingOptions): Promise<void> {
+  #wait(awaited: CallKind, index: LogIndex, options: PendingOptions): Promise<void> {
     return this.#parts.calls.wait(awaited, options, ({ id }) => this.#waiting.add(index, id));
   }
 
   /** Would `whenApplied` resolve at once? */
   hasApplied(index: LogIndex): boolean {
-    const wholeIndex = this.#parts.wholeIndex();
-    return wholeIndex !== null && wholeIndex >= index;
+    const readableIndex = this.#parts.readableIndex();
+    return readableIndex !== null && readableIndex >= index;
   }
 }

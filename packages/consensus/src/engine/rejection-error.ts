@@ -25,7 +25,7 @@ export interface LeaderHint {
 
 type Refusal = ProposalRefusal | ReadRefusal | MembershipRefusal | TransferRefusal;
 
-export function refusalError(refusal: Refusal, nodeId: NodeId): ConsensusError {
+export function rejectionError(refusal: Refusal, nodeId: NodeId): ConsensusError {
   switch (refusal.code) {
     case 'not-leader':
       return new NotLeaderError(nodeId, refusal.leaderId, refusal.leaderNode);

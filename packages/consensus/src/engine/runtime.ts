@@ -1,75 +1,92 @@
-/** The life of a node: it opens its stores, makes a group and the loops around it, and runs until it fails or is shut down. */
+/** The lifecycle of a node: opens the stores, creates the group and its components, and runs until failure or shutdown. */
 
 import { CheckedCodec } from '../apply/checked-codec.ts';
-import { ResponseCarrier } from '../apply/result-codec.ts';
+import { ResultCodec } from '../apply/result-codec.ts';
 import { SessionStateMachine } from '../apply/session-state-machine.ts';
 import { callAll } from '../base/call-all.ts';
 import { type ConsensusError, StoppedError } from '../base/errors.ts';
 import { fatalError } from '../base/fatal-error.ts';
+import type { DiskRoom } from '../cluster/disk-space.ts';
+import type { Drains } from '../cluster/drains.ts';
 import { Identity } from '../cluster/identity.ts';
+import type { MovedMembers } from '../cluster/moved-members.ts';
 import type { LogId } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
 import type { Status } from '../core/status.ts';
+import type { InboundHandler } from '../ports/network.ts';
+import type { Forwarder } from '../rpc/forwarding.ts';
+import type { Snapshots } from '../snapshot/snapshots.ts';
 import { Events, type NodeEvent } from '../telemetry/events.ts';
 import { Health } from '../telemetry/health.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
 import { Meter } from '../telemetry/metrics-registry.ts';
 import { readMetrics } from '../telemetry/read-metrics.ts';
-import { closeOpened, closeRunning } from './closing.ts';
-import { Lookout } from './condition-waiters.ts';
-import { Group, type GroupHooks } from './group.ts';
-import type { Host } from './host.ts';
+import { ConditionWaiters } from './condition-waiters.ts';
+import type { NodeContext } from './context.ts';
+import { Group } from './group.ts';
 import { LogCache } from './log-cache.ts';
-import { type Loops, makeLoops } from './loops.ts';
 import { type OpenedStores, openStores } from './open-stores.ts';
 import type { LeaderHint } from './rejection-error.ts';
 import type { CheckedParts, RuntimeParts } from './runtime-parts.ts';
 import { Switches } from './switches.ts';
 import { withPatientStores } from './timed-stores.ts';
+import { type Components, createComponents } from './wiring.ts';
 
+/** A running node. `Raft` and `ConsensusNode` are built on its public members; the other components are private. */
 export class Runtime {
   readonly group: Group;
-  /** The ports, and what else all loops share. */
-  readonly host: Host;
-  readonly loops: Loops;
+  readonly context: NodeContext;
+  readonly inbound: InboundHandler;
+  readonly forwarder: Forwarder;
+  readonly snapshots: Snapshots;
+  readonly movedMembers: MovedMembers;
+  readonly drains: Drains;
+  readonly diskRoom: DiskRoom;
+  readonly #components: Components;
   readonly #stopping: AbortController = new AbortController();
   #stopped: ConsensusError | null = null;
-  /** Resolves when everything is released; `null` while the node runs. */
+  /** Resolves when all resources are released; `null` while the node is running. */
   #closing: Promise<void> | null = null;
 
   /**
-   * Opens the stores, brings them in line, starts the node. Resolves when all that is known to be committed is applied.
-   * @throws CorruptionError, IdentityError, StorageError; everything that was opened is closed again
+   * Opens and recovers the stores, then starts the node. Resolves once every entry that is known to be committed has been applied.
+   * @throws CorruptionError, IdentityError or StorageError, after closing everything that was opened
    */
   static async start(given: RuntimeParts): Promise<Runtime> {
     const codec = new CheckedCodec(given.codec, given.stateMachine, given.config.maxRequestBytes);
     const stateMachine = new SessionStateMachine(given.stateMachine, codec);
-    const parts = { ...withPatientStores(given), observer: new Meter(given.observer), codec, stateMachine };
+    const ports = { ...withPatientStores(given), observer: new Meter(given.observer), codec, stateMachine };
     try {
-      const stores = await openStores(parts);
-      const runtime = new Runtime(parts, stores);
-      stores.onLateFailure(runtime.host.fail);
-      await parts.network.open(runtime.loops.inbound, parts.config);
-      await runtime.#begin();
+      const stores = await openStores(ports);
+      const runtime = new Runtime(ports, stores);
+      stores.onLateFailure(runtime.context.fail);
+      await ports.network.open(runtime.inbound, ports.config);
+      await runtime.#run();
       return runtime;
     } catch (error) {
-      await closeOpened(parts);
+      await closeAll(ports, []);
       throw error;
     }
   }
 
-  private constructor(parts: CheckedParts, stores: OpenedStores) {
-    this.group = new Group({ ...parts, ...this.#hooks(), instanceId: stores.identity.instanceId }, stores.initial);
-    this.host = this.#makeHost(parts, stores);
-    this.loops = makeLoops(this.host, stores.initial);
+  private constructor(ports: CheckedParts, stores: OpenedStores) {
+    this.group = this.#createGroup(ports, stores);
+    this.context = this.#createContext(ports, stores);
+    const components = createComponents(this.context, stores.initial);
+    this.#components = components;
+    this.inbound = components.inbound;
+    this.forwarder = components.forwarder;
+    this.snapshots = components.snapshots;
+    this.movedMembers = components.movedMembers;
+    this.drains = components.drains;
+    this.diskRoom = components.diskRoom;
   }
 
-  /** Why this node does nothing any more; `null` while it runs. */
+  /** The error that stopped this node, or `null` while it is running. */
   get stopped(): ConsensusError | null {
     return this.#stopped;
   }
 
-  /** What the core shows of itself. */
   get status(): Status {
     return this.group.status;
   }
@@ -79,99 +96,149 @@ export class Runtime {
   }
 
   leaderHint(): LeaderHint {
-    return this.loops.peers.leaderHint();
+    return this.movedMembers.locateLeader(this.group.status);
   }
 
   metrics(): RaftMetrics {
-    return readMetrics(this.host, this.loops);
+    return readMetrics(this.context, this.#components);
   }
 
-  /** @throws FatalError or StoppedError when this node does nothing any more */
+  /** @throws FatalError or StoppedError if the node has stopped */
   assertRunning(): void {
     if (this.#stopped !== null) {
       throw this.#stopped;
     }
   }
 
-  /** Something broke that the node can't survive safely: it answers and writes nothing more, and says why. */
+  /** Stops the node because of an error from which it cannot recover safely. It no longer responds or writes. */
   fail(cause: unknown): void {
     if (this.#stopped === null) {
-      this.#end(fatalError(this.host.nodeId, cause));
+      this.#stop(fatalError(this.context.nodeId, cause));
     }
   }
 
-  /** Stops taking calls, ends what is under way, and releases everything. Safe to call twice. */
+  /** Rejects pending and future calls and releases all resources. Idempotent. */
   async shutdown(): Promise<void> {
     if (this.#closing === null) {
-      this.#end(new StoppedError(this.host.nodeId));
+      this.#stop(new StoppedError(this.context.nodeId));
     }
     await this.#closing;
   }
 
-  #hooks(): GroupHooks {
-    return {
-      hint: () => this.leaderHint(),
-      check: (payload) => {
-        const { stateMachine, codec } = this.host;
-        const { disk, peers } = this.loops;
-        disk.room.check();
-        stateMachine.checkTaken(payload);
-        codec.check(peers.lines.requireFitting(payload));
+  #createGroup(ports: CheckedParts, { identity, initial }: OpenedStores): Group {
+    const { nodeId, config, clock, timers, random, observer, stateMachine, codec } = ports;
+    return new Group(
+      {
+        nodeId,
+        config,
+        clock,
+        timers,
+        random,
+        observer,
+        stateMachine,
+        instanceId: identity.instanceId,
+        hint: () => this.leaderHint(),
+        check: (payload) => {
+          const { diskRoom, peers } = this.#components;
+          diskRoom.check();
+          stateMachine.checkTaken(payload);
+          codec.check(peers.requireFitting(payload));
+        },
+        forward: (proposal) => this.forwarder.place(proposal),
+        onInput: () => this.#components.scheduler.schedule(),
       },
-      forward: (proposal) => this.loops.peers.forwarder.place(proposal),
-      onMail: () => this.loops.turns.schedule(),
-    };
+      initial,
+    );
   }
 
-  #makeHost(parts: CheckedParts, { identity, initial }: OpenedStores): Host {
+  #createContext(ports: CheckedParts, { identity, initial }: OpenedStores): NodeContext {
+    const { nodeId, config, clock, timers, random, observer, logStore, codec } = ports;
     const { group } = this;
     const events = new Events();
+    const stopped = (): ConsensusError | null => this.#stopped;
     const fail = (error: unknown): void => this.fail(error);
     const metrics = (): RaftMetrics => this.metrics();
     const post = (input: Input): void => group.post(input);
-    const shared = { ...parts, group, events, fail, metrics, post, stopped: () => this.#stopped };
-    parts.observer.follow(events, parts);
+    observer.follow(events, { nodeId, clock });
     return {
-      ...shared,
+      ...ports,
+      group,
+      events,
+      stopped,
+      fail,
+      metrics,
+      post,
       stopSignal: this.#stopping.signal,
-      cache: new LogCache(initial.last.index, parts.config.logCacheBytes),
-      responses: new ResponseCarrier(parts.codec, (index) => group.proposals.isAwaited(index)),
-      identity: new Identity(parts, identity, fail),
-      switches: new Switches(post, parts.config),
-      health: new Health(shared),
-      lookout: new Lookout({ ...parts, metrics, onFailure: fail }),
+      cache: new LogCache(initial.last.index, config.logCacheBytes),
+      responses: new ResultCodec(codec, (index) => group.proposals.isAwaited(index)),
+      identity: new Identity({ logStore, random }, identity, fail),
+      switches: new Switches(post, config),
+      health: new Health({ nodeId, config, clock, events, group, stopped }),
+      waiters: new ConditionWaiters({ clock, timers, metrics, onFailure: fail }),
     };
   }
 
-  /** Resolves when all that is known to be committed is applied. */
-  async #begin(): Promise<void> {
-    const { peers, applier, ticker, watchdog } = this.loops;
+  /** Applies the entries that are known to be committed, then starts the timers. */
+  async #run(): Promise<void> {
+    const { router, applier, ticker, watchdog, copiedStore } = this.#components;
     const { index } = this.status.committed;
-    peers.sync();
+    router.syncPeers();
     applier.commit(index);
     await this.group.reads.whenApplied(index, { timeoutMs: Number.MAX_SAFE_INTEGER });
     this.assertRunning();
     ticker.arm(this.group.core.deadlineMs);
     watchdog.start();
-    peers.copiedStore.start();
+    copiedStore.start();
   }
 
-  /** A listener that throws when told of the end must keep neither the others from it, nor the stores from being closed. */
-  #end(error: ConsensusError): void {
-    const { events, lookout } = this.host;
-    const { peers, applier, snapshots, disk, turns, ticker, watchdog } = this.loops;
+  #stop(error: ConsensusError): void {
+    const { events, waiters } = this.context;
+    const { peers, applier, snapshots, persister, scheduler, ticker, watchdog, copiedStore } = this.#components;
     this.#stopped = error;
-    for (const timed of [turns, ticker, watchdog, peers.copiedStore]) {
+    for (const timed of [scheduler, ticker, watchdog, copiedStore]) {
       timed.stop();
     }
     this.#stopping.abort(error);
     this.group.stop(error);
-    this.#closing = closeRunning(this.host, [snapshots, disk.persister, applier]);
+    this.#closing = closeAll(this.context, [snapshots, persister, applier]);
     const event: NodeEvent = { type: 'stopped', error: error instanceof StoppedError ? null : error };
     try {
-      callAll([() => peers.lines.close(), () => events.emit(event), () => lookout.stop()]);
+      callAll([() => peers.close(), () => events.emit(event), () => waiters.stop()]);
     } catch {
-      // There is nothing left that this could stop.
+      // A listener threw. The other listeners were still called, and the node is already stopping.
     }
   }
+}
+
+/**
+ * Stops the components, then closes the network and the stores. Resolves after `storageTimeoutMs` at the latest, so that a store that hangs cannot block shutdown.
+ */
+async function closeAll(
+  {
+    nodeId,
+    config,
+    timers,
+    logger,
+    network,
+    stateMachine,
+    snapshotStore,
+    logStore,
+  }: Omit<RuntimeParts, 'onStartProgress'>,
+  components: readonly { stop(): Promise<void> }[],
+): Promise<void> {
+  const { storageTimeoutMs } = config;
+  const timedOut = Promise.withResolvers<void>();
+  const timer = timers.setTimer(storageTimeoutMs, () => {
+    const advice = 'their files stay locked until the process exits';
+    logger.error({ nodeId }, `the stores were not closed within ${storageTimeoutMs} ms: ${advice}`);
+    timedOut.resolve();
+  });
+  const close = async (): Promise<void> => {
+    await Promise.allSettled([network.close(), ...components.map((component) => component.stop())]);
+    await Promise.allSettled([stateMachine.close(), snapshotStore.close()]);
+    // The log store holds the directory lock. A process that waits for the lock must find everything else closed.
+    await Promise.allSettled([logStore.close()]);
+  };
+  await Promise.race([close(), timedOut.promise]);
+  timer.cancel();
 }

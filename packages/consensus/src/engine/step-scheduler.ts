@@ -1,13 +1,13 @@
 /** When a group gets its turn. */
 
 import type { Clock, Timers } from '../ports/clock.ts';
-import type { Group, HostEffect } from './group.ts';
+import type { ExternalEffect, Group } from './group.ts';
 
-export interface TurnsParts {
+export interface StepSchedulerDeps {
   readonly group: Group;
   readonly clock: Clock;
   readonly timers: Timers;
-  readonly execute: (effect: HostEffect) => void;
+  readonly execute: (effect: ExternalEffect) => void;
   /** After all effects of a turn. */
   readonly onTurn: () => void;
   /** Something threw: the node must not go on. */
@@ -17,13 +17,13 @@ export interface TurnsParts {
 /**
  * A turn is taken after the I/O of the event loop was read, so that the batch is as large as it can be without waiting.
  */
-export class Turns {
-  readonly #parts: TurnsParts;
+export class StepScheduler {
+  readonly #parts: StepSchedulerDeps;
   #isScheduled = false;
   #isStopped = false;
   readonly #turn = (): void => this.#take();
 
-  constructor(parts: TurnsParts) {
+  constructor(parts: StepSchedulerDeps) {
     this.#parts = parts;
   }
 

@@ -1,8 +1,7 @@
 /** A node of a cluster, as an application uses it. */
 
-import type { AppliedRequests } from '../apply/applied-requests.ts';
-import { type AppliedRequest, appliedRequests, type ChangesOptions } from '../apply/change-feed.ts';
-import { logOf } from '../apply/request-log.ts';
+import type { AppliedRequests } from '../apply/change-feed.ts';
+import { type AppliedRequest, appliedRequests, type ChangesOptions, logOf } from '../apply/change-feed.ts';
 import { checkFunction, checkNodeId } from '../base/arguments.ts';
 import { CALL_OPTIONS, CallBudget, type CallOptions, NO_OPTIONS } from '../base/call-options.ts';
 import { NotLeaderError, ProtocolError, StoppedError } from '../base/errors.ts';
@@ -18,8 +17,8 @@ import type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from '.
 import { checkNodeInfo } from '../cluster/node-info.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
 import { type JsonValue, learnerIds } from '../core/membership/membership.ts';
-import { assertInCluster } from '../engine/no-cluster.ts';
-import type { ProposalAnswer } from '../engine/proposals.ts';
+import { assertInCluster } from '../engine/group.ts';
+import type { ResultMapper } from '../engine/proposals.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import type { DeepReadonly } from '../ports/deep-readonly.ts';
 import { type AnswerCallsOptions, type AskFunction, ClusterCalls } from '../rpc/cluster-calls.ts';
@@ -46,7 +45,7 @@ export type QueryFunction<View, Question> = (view: DeepReadonly<View>, question:
 type AnyQueryFunction = QueryFunction<unknown, unknown>;
 
 /** What a state machine of this cluster returned for a request is a Response. */
-const asResponse: ProposalAnswer<unknown> = (_logId, response) => response;
+const asResponse: ResultMapper<unknown> = (_logId, response) => response;
 
 /**
  * One node of a cluster. Made by `startNode` or `ConsensusNodeBuilder`.
@@ -84,18 +83,18 @@ export class ConsensusNode<Request, Response, out View = unknown> {
     this.#changes = new ClusterChanges(runtime);
     this.#log = logOf(runtime);
     this.#calls = new ClusterCalls({ node: this, changes: this.#changes, log: this.#log });
-    runtime.loops.peers.forwarder.onCall = (request, signal) => {
+    runtime.forwarder.onCall = (request, signal) => {
       this.#assertMember();
       return this.#calls.answer(request, signal);
     };
   }
 
   get nodeId(): NodeId {
-    return this.#runtime.host.nodeId;
+    return this.#runtime.context.nodeId;
   }
 
   get address(): string {
-    return this.#runtime.host.address;
+    return this.#runtime.context.address;
   }
 
   /**
@@ -107,19 +106,22 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * @throws IndeterminateError: it may be applied or not; retry only what is idempotent
    */
   propose(request: Request, options: ProposeOptions = NO_OPTIONS): Promise<Response> {
-    return this.#write(request, options, asResponse as ProposalAnswer<Response>);
+    return this.#write(request, options, asResponse as ResultMapper<Response>);
   }
 
   /** As `propose`, and tells the position of the request, for reads on other nodes with `{ atLeast: logId }`. */
   clientWrite(request: Request, options: ProposeOptions = NO_OPTIONS): Promise<ClientWriteResponse<Response>> {
-    return this.#write(request, options, asWritten as ProposalAnswer<ClientWriteResponse<Response>>);
+    return this.#write(request, options, asWritten as ResultMapper<ClientWriteResponse<Response>>);
   }
 
-  #write<T>(request: Request, options: ProposeOptions, answer: ProposalAnswer<T>): Promise<T> {
-    const { group, host } = this.#runtime;
+  #write<T>(request: Request, options: ProposeOptions, answer: ResultMapper<T>): Promise<T> {
+    const { group, context } = this.#runtime;
     try {
       this.#assertMember();
-      return group.calls.refuseAtOnce() ?? this.#proposer.propose(host.codec.encodeRequest(request), options, answer);
+      return (
+        group.calls.rejectIfOverloaded() ??
+        this.#proposer.propose(context.codec.encodeRequest(request), options, answer)
+      );
     } catch (error) {
       return Promise.reject(error);
     }
@@ -174,11 +176,11 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    */
   changes(options: ChangesOptions = NO_OPTIONS): AsyncIterableIterator<AppliedRequest<Request>> {
     this.#assertMember();
-    const { host } = this.#runtime;
+    const { context } = this.#runtime;
     return appliedRequests(options, {
       read: (from) => this.#log.read(from, { signal: options.signal, timeoutMs: Number.MAX_SAFE_INTEGER }),
       // What was proposed is a Request.
-      decode: (payload) => host.codec.decode(payload) as Request,
+      decode: (payload) => context.codec.decode(payload) as Request,
       now: () => this.#runtime.appliedLogId.index + 1,
     });
   }
@@ -372,7 +374,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
   canStop(nodeId: NodeId): boolean {
     this.#assertMember();
     checkNodeId(nodeId);
-    const answer = canStop(this.metrics(), this.#runtime.host.config, nodeId);
+    const answer = canStop(this.metrics(), this.#runtime.context.config, nodeId);
     if (answer === null) {
       const { leaderId, leaderNode } = this.#runtime.leaderHint();
       throw new NotLeaderError(this.nodeId, leaderId, leaderNode);
@@ -399,7 +401,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * one knows may be proposed from then on.
    */
   requestVersion(): number {
-    return this.#runtime.host.stateMachine.version;
+    return this.#runtime.context.stateMachine.version;
   }
 
   /** The node at this moment, also after it stopped. */
@@ -462,7 +464,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
 
   #budget(options: CallOptions, names?: OptionNames<CallOptions>): CallBudget {
     this.#assertOpen();
-    const { clock, config } = this.#runtime.host;
+    const { clock, config } = this.#runtime.context;
     return new CallBudget(clock, options, config.proposeTimeoutMs, names);
   }
 }

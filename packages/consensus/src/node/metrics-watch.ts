@@ -25,14 +25,14 @@ export class MetricsWatch implements AsyncIterableIterator<RaftMetrics> {
   }
 
   next(): Promise<IteratorResult<RaftMetrics>> {
-    const { lookout } = this.#runtime.host;
+    const { waiters } = this.#runtime.context;
     if (this.#isDone) {
       return Promise.resolve({ done: true, value: undefined });
     }
-    if (this.#seenChanges !== lookout.changes) {
+    if (this.#seenChanges !== waiters.changes) {
       return Promise.resolve(this.#take(this.#runtime.metrics()));
     }
-    this.#stopLooking ??= lookout.add((read) => this.#look(read));
+    this.#stopLooking ??= waiters.add((read) => this.#look(read));
     return new Promise((resolve) => this.#waiting.push(resolve));
   }
 
@@ -50,7 +50,7 @@ export class MetricsWatch implements AsyncIterableIterator<RaftMetrics> {
   }
 
   #take(value: RaftMetrics): IteratorResult<RaftMetrics> {
-    this.#seenChanges = this.#runtime.host.lookout.changes;
+    this.#seenChanges = this.#runtime.context.waiters.changes;
     if (value.stopped !== null) {
       this.#end();
     }

@@ -5,7 +5,7 @@ import type { OptionNames } from '../base/option-names.ts';
 import type { LogId } from '../core/ids.ts';
 import type { ReadPolicy } from '../core/input.ts';
 import type { ChangeManner } from '../engine/changes.ts';
-import type { ProposalAnswer } from '../engine/proposals.ts';
+import type { ResultMapper } from '../engine/proposals.ts';
 
 /** What became of a write: it is committed, and applied on this node. */
 export interface ClientWriteResponse<Response> {
@@ -36,4 +36,4 @@ export const CHANGE_OPTIONS: OptionNames<ChangeMembershipOptions> = {
 };
 
 /** @internal */
-export const asWritten: ProposalAnswer<ClientWriteResponse<unknown>> = (logId, data) => ({ logId, data });
+export const asWritten: ResultMapper<ClientWriteResponse<unknown>> = (logId, data) => ({ logId, data });

@@ -92,8 +92,8 @@ export async function startRuntime<Request, Response>(options: RaftOptions<Reque
     timers: options.timers ?? systemTimers,
     random: options.random ?? systemRandom,
   });
-  runtime.loops.peers.moved.hint(knownAddresses);
-  runtime.host.events.listen((event) => publishEvent(nodeId, event));
+  runtime.movedMembers.hint(knownAddresses);
+  runtime.context.events.listen((event) => publishEvent(nodeId, event));
   return runtime;
 }
 

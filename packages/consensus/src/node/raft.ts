@@ -25,8 +25,8 @@ import type {
   VoteResponse,
 } from '../core/message.ts';
 import type { Status } from '../core/status.ts';
-import { assertInCluster } from '../engine/no-cluster.ts';
-import type { ProposalAnswer } from '../engine/proposals.ts';
+import { assertInCluster } from '../engine/group.ts';
+import type { ResultMapper } from '../engine/proposals.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import type { InboundHandler, NetworkSettings, SnapshotHeader } from '../ports/network.ts';
 import type { Observer } from '../ports/observer.ts';
@@ -90,31 +90,31 @@ export class Raft<Request, Response> {
   }
 
   get nodeId(): NodeId {
-    return this.#runtime.host.nodeId;
+    return this.#runtime.context.nodeId;
   }
 
   get address(): string {
-    return this.#runtime.host.address;
+    return this.#runtime.context.address;
   }
 
   /** What this node offers to its peers; network adapters and `raftService` call it. */
   get inbound(): InboundHandler {
-    return this.#runtime.loops.inbound;
+    return this.#runtime.inbound;
   }
 
   /** Keeps what is measured for the metrics of this node, and tells its own observer. */
   get observer(): Observer {
-    return this.#runtime.host.observer;
+    return this.#runtime.context.observer;
   }
 
   /** What this node asks of its network; `raftService` compares its own limits with it. */
   get settings(): NetworkSettings {
-    return this.#runtime.host.config;
+    return this.#runtime.context.config;
   }
 
   /** Aborted when the node stops, for whatever reason: `raftService` then closes the connections of the peers. */
   get shutdownSignal(): AbortSignal {
-    return this.#runtime.host.stopSignal;
+    return this.#runtime.context.stopSignal;
   }
 
   /**
@@ -123,11 +123,11 @@ export class Raft<Request, Response> {
    * @throws IndeterminateError: it was appended, and may be applied or not
    */
   clientWrite(request: Request, options: CallOptions = NO_OPTIONS): Promise<ClientWriteResponse<Response>> {
-    const { group, host } = this.#runtime;
+    const { group, context } = this.#runtime;
     try {
       // What the state machine of this node returned for a request is a Response.
-      const answer = asWritten as ProposalAnswer<ClientWriteResponse<Response>>;
-      return group.calls.refuseAtOnce() ?? this.write(host.codec.encodeRequest(request), options, answer);
+      const answer = asWritten as ResultMapper<ClientWriteResponse<Response>>;
+      return group.calls.rejectIfOverloaded() ?? this.write(context.codec.encodeRequest(request), options, answer);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -144,12 +144,12 @@ export class Raft<Request, Response> {
   }
 
   /** @internal Replicates an encoded request, which must not change any more. Throws at once when the node stopped. */
-  write<T>(payload: Uint8Array, options: CallOptions, answer: ProposalAnswer<T>): Promise<T> {
+  write<T>(payload: Uint8Array, options: CallOptions, answer: ResultMapper<T>): Promise<T> {
     const runtime = this.#runtime;
     runtime.assertRunning();
     assertInCluster(runtime.group);
-    const pending = pendingOptions(options, runtime.host.config.proposeTimeoutMs);
-    return runtime.group.proposals.add(payload, pending, runtime.host.responses.copying(answer, payload));
+    const pending = pendingOptions(options, runtime.context.config.proposeTimeoutMs);
+    return runtime.group.proposals.add(payload, pending, runtime.context.responses.copying(answer, payload));
   }
 
   /**
@@ -159,12 +159,12 @@ export class Raft<Request, Response> {
    * @throws QuorumNotEnoughError after about a heartbeat interval when too few voters confirm the leadership
    */
   async ensureLinearizable(options: LinearizableOptions = NO_OPTIONS): Promise<LogId> {
-    const { host, group } = this.#runtime;
+    const { context, group } = this.#runtime;
     const { reads } = group;
     const budget = this.#readBudget(options);
     const { readLogId, leaseUntilMs } = await reads.position(options.policy ?? 'read-index', budget.rest);
     await reads.whenReadable(readLogId.index, budget.rest);
-    if (leaseUntilMs !== null && host.clock.nowMs() >= leaseUntilMs) {
+    if (leaseUntilMs !== null && context.clock.nowMs() >= leaseUntilMs) {
       throw new LeaseExpiredError('the read lease expired before the read position was applied; retry');
     }
     return frozen(readLogId);
@@ -258,7 +258,7 @@ export class Raft<Request, Response> {
 
   /** The configuration in effect. */
   config(): ConsensusConfig {
-    return this.#runtime.host.config;
+    return this.#runtime.context.config;
   }
 
   /** The node at this moment, also after it stopped. */
@@ -268,7 +268,7 @@ export class Raft<Request, Response> {
 
   /** Should this node get traffic, and if not, why not? Costs next to nothing, and also answers when the node stopped. */
   health(): NodeHealth {
-    return this.#runtime.host.health.read();
+    return this.#runtime.context.health.read();
   }
 
   /** What the log and the state hold: openraft's part of the metrics. */
@@ -288,7 +288,7 @@ export class Raft<Request, Response> {
 
   /** What happens in the node from now on, in order. Ends after `stopped`. */
   events(): AsyncIterableIterator<NodeEvent> {
-    return this.#runtime.host.events.iterate();
+    return this.#runtime.context.events.iterate();
   }
 
   /** Conditions to wait for, each with this deadline. Default: `proposeTimeoutMs` of the configuration. */
@@ -307,7 +307,7 @@ export class Raft<Request, Response> {
   /** Opens the newest snapshot, `null` when there is none. The caller closes it. */
   async getSnapshot(): Promise<SnapshotReader | null> {
     this.#runtime.assertRunning();
-    return await this.#runtime.host.snapshotStore.latest();
+    return await this.#runtime.context.snapshotStore.latest();
   }
 
   /**
@@ -369,7 +369,7 @@ export class Raft<Request, Response> {
 
   #budget(options: CallOptions, names?: OptionNames<CallOptions>): CallBudget {
     this.#runtime.assertRunning();
-    const { clock, config } = this.#runtime.host;
+    const { clock, config } = this.#runtime.context;
     return new CallBudget(clock, options, config.proposeTimeoutMs, names);
   }
 }

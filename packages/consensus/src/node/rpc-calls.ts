@@ -16,7 +16,7 @@ import type {
   VoteRequest,
   VoteResponse,
 } from '../core/message.ts';
-import type { Awaited } from '../engine/call.ts';
+import type { CallKind } from '../engine/calls.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import type { SnapshotHeader } from '../ports/network.ts';
 import { decodeSnapshotHeader, encodeSnapshotHeader } from '../rpc/envelope-bytes.ts';
@@ -31,7 +31,7 @@ interface AnswerOf {
   readonly 'heartbeat-request': HeartbeatResponse;
 }
 
-const ANSWER: Awaited = Object.freeze({ what: 'answering a peer', outcome: 'the message may have taken effect' });
+const ANSWER: CallKind = Object.freeze({ what: 'answering a peer', outcome: 'the message may have taken effect' });
 
 export class RpcCalls {
   readonly #runtime: Runtime;
@@ -42,14 +42,14 @@ export class RpcCalls {
 
   /** Resolves with this node's answer, which leaves only after what it promises is durable. */
   async ask<Q extends Question>(type: Q['type'], from: NodeId, question: Q): Promise<AnswerOf[Q['type']]> {
-    const { inbound } = this.#runtime.loops;
-    const { group, host } = this.#runtime;
+    const { inbound } = this.#runtime;
+    const { group, context } = this.#runtime;
     const { calls } = group;
     checkNodeId(from);
     const checked = asRead(type, question);
     this.#runtime.assertRunning();
     // The core answers each question with the message that goes with it.
-    return await calls.wait(ANSWER, { timeoutMs: host.config.rpcTimeoutMs }, ({ id }) =>
+    return await calls.wait(ANSWER, { timeoutMs: context.config.rpcTimeoutMs }, ({ id }) =>
       inbound.receive(from, checked, (message) => calls.resolve(id, message)),
     );
   }
@@ -59,7 +59,7 @@ export class RpcCalls {
     checkNodeId(from);
     const checked = asRead('timeout-now', message);
     this.#runtime.assertRunning();
-    this.#runtime.loops.inbound.receive(from, checked, () => undefined);
+    this.#runtime.inbound.receive(from, checked, () => undefined);
   }
 
   /** Takes a whole snapshot; `chunks` starts at the offset that this node wants, after an earlier stream broke. */
@@ -73,9 +73,9 @@ export class RpcCalls {
     checkFunction('chunks', chunks);
     const checked = throughBytes('snapshot header', () => decodeSnapshotHeader(encodeSnapshotHeader(header)));
     this.#runtime.assertRunning();
-    const { snapshots } = this.#runtime.loops;
-    const { host } = this.#runtime;
-    const { snapshotTimeoutMs: timeoutMs, snapshotChunkBytes } = host.config;
+    const { snapshots } = this.#runtime;
+    const { context } = this.#runtime;
+    const { snapshotTimeoutMs: timeoutMs, snapshotChunkBytes } = context.config;
     try {
       return await streamSnapshot({
         header: checked,

@@ -32,6 +32,6 @@ export class RuntimeSwitches {
       throw new TypeError(`a switch is true or false, not ${describeValue(isOn)}`);
     }
     this.#runtime.assertRunning();
-    this.#runtime.host.switches.set(name, isOn);
+    this.#runtime.context.switches.set(name, isOn);
   }
 }

@@ -40,7 +40,7 @@ export class Trigger {
   async snapshot(): Promise<StoredSnapshot | null> {
     this.#runtime.assertRunning();
     try {
-      const { snapshots } = this.#runtime.loops;
+      const { snapshots } = this.#runtime;
       const { appliedLogId } = this.#runtime;
       const built = await snapshots.builder.build();
       if (built === null || built.meta.lastLogId.index >= appliedLogId.index) {
@@ -74,10 +74,10 @@ export class Trigger {
       checkNodeId(to);
     }
     this.#runtime.assertRunning();
-    const { group, host, loops } = this.#runtime;
+    const { group, context, drains } = this.#runtime;
     await group.changes.transfer(
-      to ?? loops.peers.drains.preferredSuccessor(),
-      pendingOptions(options, host.config.proposeTimeoutMs),
+      to ?? drains.preferredSuccessor(),
+      pendingOptions(options, context.config.proposeTimeoutMs),
     );
   }
 }

@@ -39,7 +39,7 @@ export class Wait {
       runtime.assertRunning();
       return false;
     };
-    await runtime.host.lookout.until(holds, timeoutMs, signal);
+    await runtime.context.waiters.until(holds, timeoutMs, signal);
     if (found === undefined) {
       throw new TimeoutError(`waiting for ${what} (${lastSeen(runtime.metrics())})`, timeoutMs);
     }

@@ -16,7 +16,7 @@ export interface BackedUpNode {
   readonly raft: {
     readonly shutdownSignal: AbortSignal;
     readonly runtime: {
-      readonly host: {
+      readonly context: {
         readonly nodeId: number;
         readonly logger: Logger;
         readonly identity: { readonly local: { readonly clusterId: string | null } };
@@ -73,7 +73,7 @@ export function startBackups(node: BackedUpNode, options: BackupsOptions): () =>
 
 async function repeat(node: BackedUpNode, options: BackupsOptions, signal: AbortSignal): Promise<void> {
   const { everyMs = DAY_MS, folder, send } = options;
-  const { nodeId, logger } = node.raft.runtime.host;
+  const { nodeId, logger } = node.raft.runtime.context;
   let failures = 0;
   // Kept, as a new one for each attempt would soon push out all older ones.
   let unsent: BackupIntoReport | null = null;
@@ -114,7 +114,7 @@ async function backUp(
   { send: _send, everyMs: _everyMs, ...options }: BackupsOptions,
   signal: AbortSignal,
 ): Promise<BackupIntoReport> {
-  const { nodeId, logger, identity } = node.raft.runtime.host;
+  const { nodeId, logger, identity } = node.raft.runtime.context;
   await node.read(() => null);
   const { ready, reasons } = node.health();
   if (!ready) {

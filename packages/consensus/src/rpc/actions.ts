@@ -106,7 +106,7 @@ export async function act(node: ConsensusNode<unknown, unknown>, name: string, f
   const request = await readRequest(from, action.fields);
   const remote = from.socket.remoteAddress ?? 'unknown';
   const message = `${remote} asked this node to ${action.words(request)}`;
-  node.raft.runtime.host.events.emit({ type: 'action-requested', action: name, message });
+  node.raft.runtime.context.events.emit({ type: 'action-requested', action: name, message });
   const gone = new AbortController();
   const giveUp = (): void => gone.abort();
   from.socket.once('close', giveUp);

@@ -1,6 +1,6 @@
 /** What a node does for those who use its cluster from elsewhere: clients, and members that do not lead. */
 
-import type { AppliedRequests } from '../apply/applied-requests.ts';
+import type { AppliedRequests } from '../apply/change-feed.ts';
 import { isWrapped } from '../apply/session-bytes.ts';
 import { checkFunction } from '../base/arguments.ts';
 import type { CallBudget } from '../base/call-options.ts';
@@ -93,12 +93,12 @@ export class ClusterCalls {
   /** Has the application of whoever leads answer, and asks again until the deadline when a leader is lost. */
   async ask(question: unknown, budget: CallBudget): Promise<unknown> {
     const runtime = this.#runtime;
-    const { codec, timers } = runtime.host;
+    const { codec, timers } = runtime.context;
     const payload = codec.encodeRequest(question);
     const request = (timeoutMs: number): CallRequest => ({ type: 'call', call: { type: 'ask' }, payload, timeoutMs });
     const answer = await retry({ runtime, budget, mayRetry: isLeaderLost }, async () => {
       if (!isCoreLeader(runtime)) {
-        return await runtime.loops.peers.forwarder.relay(request, budget.rest);
+        return await runtime.forwarder.relay(request, budget.rest);
       }
       const { signal, release } = deadlineSignal(timers, budget.rest);
       return await this.answer(request(budget.leftMs), signal).finally(release);
@@ -141,7 +141,7 @@ export class ClusterCalls {
   }
 
   async #traced<T>(carrier: TraceCarrier | undefined, work: () => Promise<T>): Promise<T> {
-    const { tracing } = this.#runtime.loops.peers.forwarder;
+    const { tracing } = this.#runtime.forwarder;
     // It comes from elsewhere, and may be anything.
     const isCarrier = typeof carrier === 'object' && carrier !== null;
     return await (tracing !== null && isCarrier ? tracing.trace('append', carrier, work) : work());
@@ -150,18 +150,18 @@ export class ClusterCalls {
   /** One attempt, here or on the leader. The bytes go on as they are, and so does the response. */
   async #propose(payload: Uint8Array, options: AnswerOptions): Promise<PeerResponse> {
     const runtime = this.#runtime;
-    if (isWrapped(payload) && !runtime.host.stateMachine.takesSessions) {
+    if (isWrapped(payload) && !runtime.context.stateMachine.supportsSessions) {
       const message = 'the state machine of this cluster survives restarts, but does not store `records`: see its port';
       throw new ProtocolError(`no client can use it: ${message}`);
     }
     const request = (timeoutMs: number): PeerRequest => ({ type: 'propose', payload, timeoutMs });
     const answer = isCoreLeader(runtime)
-      ? await runtime.loops.peers.forwarder.answer(
-          runtime.host.nodeId,
+      ? await runtime.forwarder.answer(
+          runtime.context.nodeId,
           { type: 'propose', payload, timeoutMs: options.timeoutMs },
           options.signal,
         )
-      : await runtime.loops.peers.forwarder.relay(request, options);
+      : await runtime.forwarder.relay(request, options);
     return answer.type === 'proposed' ? this.#told(answer.response, answer.logId) : answer;
   }
 
@@ -170,9 +170,9 @@ export class ClusterCalls {
     { signal }: AnswerOptions,
     answer: (question: unknown) => unknown,
   ): Promise<Uint8Array> {
-    const { codec, nodeId } = this.#runtime.host;
+    const { codec, nodeId } = this.#runtime.context;
     // Applications say how they answer when the start has resolved: until then, others are to be asked.
-    if (this.#runtime.host.identity.founding !== null) {
+    if (this.#runtime.context.identity.founding !== null) {
       throw new NotLeaderError(nodeId, null, null);
     }
     const question = codec.decode(payload);
@@ -218,7 +218,7 @@ export class ClusterCalls {
     if (isCoreLeader(runtime)) {
       const what = args.map((arg) => JSON.stringify(arg)).join(', ');
       const message = `this node was asked from elsewhere for ${name}(${what.slice(0, 200)})`;
-      runtime.host.events.emit({ type: 'action-requested', action: name, message });
+      runtime.context.events.emit({ type: 'action-requested', action: name, message });
     }
     await ofCaller(() => changes.answer(call, options));
   }

@@ -57,7 +57,7 @@ export class ClusterChanges {
       await this.#run(name, args, options);
       return;
     }
-    const { clock, config } = runtime.host;
+    const { clock, config } = runtime.context;
     const budget = new CallBudget(clock, options, config.proposeTimeoutMs, OPTIONS);
     const call = changeCall(name, args, options);
     await retry({ runtime, budget, mayRetry: isNotLeading }, () => this.answer(call, budget.rest));
@@ -71,7 +71,7 @@ export class ClusterChanges {
     }
     // A cast: it is JSON, which the compiler does not see of an interface.
     const asked = call as unknown as JsonValue;
-    await this.#runtime.loops.peers.forwarder.relay(
+    await this.#runtime.forwarder.relay(
       (timeoutMs: number) => ({ type: 'call', call: asked, payload: NOTHING, timeoutMs }),
       options,
     );

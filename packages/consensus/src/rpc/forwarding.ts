@@ -1,6 +1,6 @@
 /** Proposals and read positions across nodes: asked of the leader here, answered for others there. */
 
-import type { ResponseCarrier } from '../apply/result-codec.ts';
+import type { ResultCodec } from '../apply/result-codec.ts';
 import { isActivation } from '../apply/session-bytes.ts';
 import { type DeadlineSignal, deadlineSignal } from '../base/deadline-signal.ts';
 import {
@@ -53,7 +53,7 @@ interface Unreached {
 export interface ForwarderParts {
   readonly clock: Clock;
   readonly timers: Timers;
-  readonly responses: ResponseCarrier;
+  readonly responses: ResultCodec;
   readonly calls: Calls;
   readonly proposals: Proposals;
   readonly reads: Reads;
@@ -150,7 +150,7 @@ export class Forwarder {
     const { leaderId } = hint();
     this.#leaderlessSinceMs = leaderId === null ? (this.#leaderlessSinceMs ?? clock.nowMs()) : null;
     if (clock.nowMs() - (this.#leaderlessSinceMs ?? clock.nowMs()) >= 2 * config.electionTimeoutMaxMs) {
-      proposals.giveUp();
+      proposals.abandonAppended();
     }
     this.#batches.look();
     const isSettled = leaderId !== null && leaderId === this.#leaderId;
@@ -199,7 +199,7 @@ export class Forwarder {
       const refusal = toRemoteFailure(new UnreachableError(hint().leaderNode?.addr ?? 'the leader', reason));
       return { type: 'placed', places: payloads.map(() => refusal) };
     }
-    const placements = await proposals.place(payloads, options, (payload) => this.#check(payload));
+    const placements = await proposals.appendForPeer(payloads, options, (payload) => this.#check(payload));
     const [first] = placements;
     if (
       first !== undefined &&

@@ -1,13 +1,14 @@
 /** What a node offers to its peers, and to clients, through the network adapters. */
 
 import { PeerRefusedError, ProtocolError } from '../base/errors.ts';
+import type { CopiedStore } from '../cluster/copied-store.ts';
 import { callBack } from '../cluster/handshake.ts';
 import { checkEnvelope, isForEarlierStore } from '../cluster/identity.ts';
+import type { MovedMembers } from '../cluster/moved-members.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
 import type { Message } from '../core/message.ts';
-import type { Host } from '../engine/host.ts';
-import type { PeerLoop } from '../engine/peer-loop.ts';
+import type { NodeContext } from '../engine/context.ts';
 import {
   type Envelope,
   type InboundHandler,
@@ -22,8 +23,22 @@ import {
 /** A caller may name itself as it likes. */
 const TOLD_MAX = 100;
 
-export interface InboundParts extends Host {
-  readonly peers: Pick<PeerLoop, 'moved' | 'copiedStore'>;
+export interface InboundParts
+  extends Pick<
+    NodeContext,
+    | 'nodeId'
+    | 'config'
+    | 'timers'
+    | 'network'
+    | 'logger'
+    | 'identity'
+    | 'events'
+    | 'stopped'
+    | 'group'
+    | 'stateMachine'
+    | 'post'
+  > {
+  readonly peers: { readonly moved: MovedMembers; readonly copiedStore: CopiedStore };
   readonly request: (from: NodeId, request: PeerRequest, signal: AbortSignal) => Promise<PeerResponse>;
 }
 
@@ -90,7 +105,7 @@ export class Inbound implements InboundHandler {
       return;
     }
     const isQuestion = message.type.endsWith('-request');
-    const replyId = isQuestion ? this.#parts.group.calls.question(reply) : 0;
+    const replyId = isQuestion ? this.#parts.group.calls.registerPeerRequest(reply) : 0;
     this.#parts.post({ type: 'message', from, message, replyId });
   }
 

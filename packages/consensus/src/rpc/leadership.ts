@@ -12,7 +12,7 @@ export interface LeaderInfo {
 
 /** Does this node lead, and has it heard from a quorum within an election timeout? An isolated leader does not. @internal */
 export function isLiveLeader(runtime: Runtime): boolean {
-  const { clock, config } = runtime.host;
+  const { clock, config } = runtime.context;
   if (runtime.stopped !== null) {
     return false;
   }
@@ -48,7 +48,7 @@ export function notLeaderError(runtime: Runtime): NotLeaderError {
 
 /** No election helps a node that is no member: it is not told who wins. Other errors stay as they are. @internal */
 export function explained<Failure>(runtime: Runtime, error: Failure): Failure | NotLeaderError {
-  const { nodeId } = runtime.host;
+  const { nodeId } = runtime.context;
   if (!(error instanceof NotLeaderError) || error.leaderId !== null) {
     return error;
   }

@@ -46,7 +46,7 @@ export class LedCalls {
   }
 
   #checkLater(): TimerHandle {
-    const { timers, config } = this.#raft.runtime.host;
+    const { timers, config } = this.#raft.runtime.context;
     return timers.setTimer(config.heartbeatIntervalMs, () => this.#check());
   }
 
@@ -82,6 +82,6 @@ export class LedCalls {
   }
 
   #errorFor({ message }: HealthReason): NotLeaderError {
-    return Object.assign(new NotLeaderError(this.#raft.runtime.host.nodeId, null, null), { message });
+    return Object.assign(new NotLeaderError(this.#raft.runtime.context.nodeId, null, null), { message });
   }
 }

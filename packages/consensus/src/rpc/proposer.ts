@@ -1,6 +1,6 @@
 /** Brings a request to the leader, here or elsewhere. */
 
-import type { PayloadAnswer } from '../apply/result-codec.ts';
+import type { PayloadResultMapper } from '../apply/result-codec.ts';
 import { CALL_OPTIONS, CallBudget, type CallOptions } from '../base/call-options.ts';
 import { type ApplyFailedError, type BusyError, ConsensusError, IndeterminateError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
@@ -46,10 +46,10 @@ export class Proposer {
   propose<T>(
     payload: Uint8Array,
     options: ProposeOptions,
-    answer: PayloadAnswer<T>,
+    answer: PayloadResultMapper<T>,
     recover: Recover<T, ProposeOptions> = rethrow,
   ): Promise<T> {
-    const { tracing } = this.#runtime.loops.peers.forwarder;
+    const { tracing } = this.#runtime.forwarder;
     if (tracing !== null) {
       return tracing.trace('propose', null, () => this.#propose(payload, options, answer, recover));
     }
@@ -59,10 +59,10 @@ export class Proposer {
   #propose<T>(
     payload: Uint8Array,
     options: ProposeOptions,
-    answer: PayloadAnswer<T>,
+    answer: PayloadResultMapper<T>,
     recover: Recover<T, ProposeOptions>,
   ): Promise<T> {
-    const { clock, config } = this.#runtime.host;
+    const { clock, config } = this.#runtime.context;
     const pending = new CallBudget(clock, options, config.proposeTimeoutMs, PROPOSE_OPTIONS);
     const onFailure = (error: unknown): T | Promise<T> =>
       recover(explained(this.#runtime, error), payload, options, pending.deadlineMs);
@@ -85,7 +85,7 @@ export class Proposer {
       return;
     }
     await new Promise<void>((resolve) => {
-      const timer = this.#runtime.host.timers.setTimer(budget.leftMs, resolve);
+      const timer = this.#runtime.context.timers.setTimer(budget.leftMs, resolve);
       this.#onIdle = () => {
         timer.cancel();
         resolve();
@@ -93,8 +93,8 @@ export class Proposer {
     });
   }
 
-  #here<T>(payload: Uint8Array, options: ProposalOptions, answer: PayloadAnswer<T>): Promise<T> {
-    const { group, responses } = this.#runtime.host;
+  #here<T>(payload: Uint8Array, options: ProposalOptions, answer: PayloadResultMapper<T>): Promise<T> {
+    const { group, responses } = this.#runtime.context;
     return group.proposals.add(payload, options, responses.copying(answer, payload));
   }
 
@@ -105,11 +105,11 @@ export class Proposer {
   async #there<T>(
     payload: Uint8Array,
     pending: CallBudget,
-    answer: PayloadAnswer<T>,
+    answer: PayloadResultMapper<T>,
     isAwaitedHere: boolean,
   ): Promise<T> {
-    const { group, responses, clock } = this.#runtime.host;
-    const { forwarder } = this.#runtime.loops.peers;
+    const { group, responses, clock } = this.#runtime.context;
+    const { forwarder } = this.#runtime;
     if (isAwaitedHere && forwarder.tracing === null) {
       this.#following += 1;
       try {
@@ -138,24 +138,24 @@ export class Proposer {
   async #follow<T>(
     payload: Uint8Array,
     pending: PendingOptions,
-    answer: PayloadAnswer<T>,
+    answer: PayloadResultMapper<T>,
     isAwaitedHere: boolean,
   ): Promise<T> {
     const runtime = this.#runtime;
     const budget = new CallBudget(
-      runtime.host.clock,
+      runtime.context.clock,
       { signal: pending.signal, timeoutMs: pending.timeoutMs },
       pending.timeoutMs,
     );
-    const { backlog } = runtime.group;
-    const waiting = backlog.enter(payload, pending.timeoutMs, budget.startedMs, isAwaitedHere ? 'here' : 'passing');
+    const { admission } = runtime.group;
+    const waiting = admission.enter(payload, pending.timeoutMs, budget.startedMs, isAwaitedHere ? 'here' : 'passing');
     let isAnswered = false;
     this.#following += 1;
     try {
       const { logId, response } = await retry({ runtime, budget, mayRetry }, () =>
         isCoreLeader(runtime)
           ? this.#here(payload, { ...budget.rest, isCounted: true }, asProposed)
-          : runtime.loops.peers.forwarder.propose(payload, budget.rest),
+          : runtime.forwarder.propose(payload, budget.rest),
       );
       if (isAwaitedHere) {
         await this.#whenAppliedHere(logId, budget);
@@ -169,7 +169,7 @@ export class Proposer {
       }
       throw error;
     } finally {
-      backlog.leave(waiting, isAnswered ? runtime.host.clock.nowMs() : null);
+      admission.leave(waiting, isAnswered ? runtime.context.clock.nowMs() : null);
       this.#leave();
     }
   }

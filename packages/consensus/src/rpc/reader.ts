@@ -59,7 +59,7 @@ export class Reader {
   }
 
   async read<T>(query: Query<T>, options: ReadOptions): Promise<T> {
-    const { clock, config } = this.#runtime.host;
+    const { clock, config } = this.#runtime.context;
     const { reads } = this.#runtime.group;
     const budget = new CallBudget(clock, options, config.proposeTimeoutMs, READ_OPTIONS);
     const consistency = checkConsistency(options);
@@ -91,7 +91,7 @@ export class Reader {
       await reads.whenReadable(index, budget);
     }
     // Looked at in the very step that reads: on the way here the next entries may have come from the disk.
-    while (!reads.isWhole) {
+    while (!reads.isConsistent) {
       await reads.whenReadable(0, budget);
     }
     return this.#run(query);
@@ -115,29 +115,29 @@ export class Reader {
 
   /** Did the lease hold when the call began, and is all applied that was committed then? */
   #isLeased({ startedMs }: CallBudget): boolean {
-    const { host, group } = this.#runtime;
+    const { context, group } = this.#runtime;
     const { core, reads } = group;
     if (this.#leaseReads === 0) {
       this.#leaseReadsSinceMs = startedMs;
-      host.timers.nextTurn(() => {
+      context.timers.nextTurn(() => {
         this.#leaseReads = 0;
       });
     }
     this.#leaseReads += 1;
     const hasTime = this.#leaseReads <= LEASE_READS_PER_TURN && startedMs - this.#leaseReadsSinceMs < LEASE_READS_MS;
-    const mayHurry = host.config.leaseReads && hasTime;
+    const mayHurry = context.config.leaseReads && hasTime;
     return mayHurry && startedMs < core.leaseUntilMs() && reads.hasApplied(core.commitIndex);
   }
 
   async #confirmByLease(budget: CallBudget): Promise<void> {
-    const { host, group } = this.#runtime;
+    const { context, group } = this.#runtime;
     const { reads } = group;
-    if (host.config.leaseReads && isCoreLeader(this.#runtime)) {
+    if (context.config.leaseReads && isCoreLeader(this.#runtime)) {
       try {
         const { readLogId, leaseUntilMs } = await reads.position('lease', budget);
         await reads.whenReadable(readLogId.index, budget);
         // At the moment of use, in the same turn as the query: the node may have slept since the lease was granted.
-        if (leaseUntilMs !== null && host.clock.nowMs() < leaseUntilMs) {
+        if (leaseUntilMs !== null && context.clock.nowMs() < leaseUntilMs) {
           return;
         }
       } catch (error) {
@@ -163,11 +163,11 @@ export class Reader {
   }
 
   #isTooOld(maxAgeMs: number | undefined): boolean {
-    return maxAgeMs !== undefined && this.#runtime.host.clock.nowMs() - this.#freshAsOfMs > maxAgeMs;
+    return maxAgeMs !== undefined && this.#runtime.context.clock.nowMs() - this.#freshAsOfMs > maxAgeMs;
   }
 
   #run<T>(query: Query<T>): T {
-    const { stateMachine } = this.#runtime.host;
+    const { stateMachine } = this.#runtime.context;
     this.#runtime.assertRunning();
     const result = stateMachine.read === undefined ? query(undefined) : stateMachine.read(query);
     if (result instanceof Promise) {

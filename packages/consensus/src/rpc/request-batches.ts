@@ -41,7 +41,7 @@ export class RequestBatches {
   }
 
   add(proposal: Proposal): void {
-    proposal.call.obstacle = this.#obstacleNow();
+    proposal.call.lastError = this.#obstacleNow();
     this.#waiting.push(proposal);
     this.wake();
   }
@@ -88,7 +88,7 @@ export class RequestBatches {
       return;
     }
     const nowMs = clock.nowMs();
-    const wanted = next.filter(({ call }) => calls.handOver(call.id, nowMs));
+    const wanted = next.filter(({ call }) => calls.markSubmitted(call.id, nowMs));
     let batch: Proposal[] = [];
     let bytes = 0;
     for (const proposal of wanted) {
@@ -110,7 +110,7 @@ export class RequestBatches {
     const { clock, calls, proposals, hint, ask } = this.#parts;
     const payloads = batch.map(({ payload }) => payload);
     const deadlineMs = Math.max(...batch.map(({ call }) => call.deadlineMs));
-    const onAnswered = proposals.expectPlaces();
+    const onAnswered = proposals.expectLogIds();
     const { leaderId } = hint();
     this.#unplaced += batch.length;
     try {
@@ -124,7 +124,7 @@ export class RequestBatches {
         // A cast: there are as many.
         const proposal = batch[at] as Proposal;
         if ('index' in place) {
-          proposals.onPlaced(proposal, place);
+          proposals.onAppended(proposal, place);
         } else {
           // What it appended it would have placed.
           const context = { nodeId, peerAddr: leaderNode?.addr ?? 'the leader', mayHaveAppended: false };
@@ -143,8 +143,8 @@ export class RequestBatches {
   #onFailure(batch: readonly Proposal[], error: unknown, leaderId: NodeId | null): void {
     if (ConsensusError.is(error) && (error.code === 'NOT_LEADER' || error.code === 'UNREACHABLE')) {
       for (const { call } of batch) {
-        call.mayBeDone = false;
-        call.obstacle = error;
+        call.mayHaveEffect = false;
+        call.lastError = error;
       }
       this.#waiting.unshift(...batch);
       this.#obstacle = { leaderId, error };

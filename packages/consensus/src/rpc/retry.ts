@@ -21,7 +21,7 @@ export interface RetryOptions {
  */
 export async function retry<T>(options: RetryOptions, attempt: (nowMs: number) => Promise<T>): Promise<T> {
   const { runtime, budget, mayRetry } = options;
-  const { clock, config } = runtime.host;
+  const { clock, config } = runtime.context;
   const isLed = (): boolean => runtime.group.core.leaderId !== null;
   if (options.hasNews === undefined && !isLed()) {
     // An attempt would only make an error, with all that belongs to one, and ten thousand may call.
@@ -68,5 +68,5 @@ export function news(runtime: Runtime, { signal, ms, hasNews }: Pause): Promise<
     runtime.assertRunning();
     return hasNews();
   };
-  return runtime.host.lookout.until(holds, ms, signal);
+  return runtime.context.waiters.until(holds, ms, signal);
 }

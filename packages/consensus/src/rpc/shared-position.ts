@@ -2,11 +2,10 @@
 
 import { ConsensusError } from '../base/errors.ts';
 import type { LogId } from '../core/ids.ts';
-import type { Awaited } from '../engine/call.ts';
-import type { PendingOptions } from '../engine/calls.ts';
+import type { CallKind, PendingOptions } from '../engine/calls.ts';
 import type { Runtime } from '../engine/runtime.ts';
 
-const POSITION: Awaited = Object.freeze({ what: 'asking the leader for a read position', countedAs: 'read' });
+const POSITION: CallKind = Object.freeze({ what: 'asking the leader for a read position', countedAs: 'read' });
 
 /**
  * One question is under way at a time. Reads that arrive meanwhile share the next one: an answer is good only for reads
@@ -32,8 +31,8 @@ export class SharedPosition {
     if (this.#isAsking) {
       return;
     }
-    const { group, host } = this.#runtime;
-    const { forwarder } = this.#runtime.loops.peers;
+    const { group, context } = this.#runtime;
+    const { forwarder } = this.#runtime;
     const ids = this.#waiting.filter((id) => group.calls.isWaiting(id));
     this.#waiting = [];
     if (ids.length === 0) {
@@ -41,7 +40,7 @@ export class SharedPosition {
     }
     this.#isAsking = true;
     // A leader that does not answer for so long will be replaced.
-    forwarder.readPosition({ timeoutMs: host.config.electionTimeoutMinMs }).then(
+    forwarder.readPosition({ timeoutMs: context.config.electionTimeoutMinMs }).then(
       (readLogId) => this.#settle(() => this.#answer(ids, readLogId)),
       (error: unknown) => this.#settle(() => this.#fail(ids, error)),
     );

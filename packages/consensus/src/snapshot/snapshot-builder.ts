@@ -21,7 +21,7 @@ export interface SnapshotBuilderParts {
   /** What the entries after `afterIndex` count for, up to `index`. */
   readonly logBytes: (afterIndex: LogIndex, index: LogIndex) => number;
   /** `null` when nothing is being applied, or resolves when that is so. */
-  readonly whenWhole: () => Promise<void> | null;
+  readonly whenConsistent: () => Promise<void> | null;
   /** Resolves when everything up to `index` is applied and on the disk of this node's log. */
   readonly whenDurable: (index: LogIndex) => Promise<void>;
   /** May a snapshot be written now? Not while one of the leader's is about to be installed. */
@@ -220,7 +220,7 @@ export class SnapshotBuilder {
       await this.#requireRoom(inPlace);
       this.#isWanted = true;
     }
-    const isWhole = this.#parts.whenWhole();
+    const isWhole = this.#parts.whenConsistent();
     if (isWhole !== null) {
       await isWhole;
     }

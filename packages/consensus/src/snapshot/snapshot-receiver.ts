@@ -6,8 +6,7 @@ import type { InstallSnapshotEffect, SnapshotVerdict } from '../core/effect.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
 import type { Message, SnapshotMeta } from '../core/message.ts';
-import type { Awaited } from '../engine/call.ts';
-import type { Calls } from '../engine/calls.ts';
+import type { CallKind, Calls } from '../engine/calls.ts';
 import type { LogCache } from '../engine/log-cache.ts';
 import { type PatienceParts, restored } from '../engine/storage-timeout.ts';
 import type { LogStore } from '../ports/log-store.ts';
@@ -46,7 +45,7 @@ interface Received {
   readonly codecId: string;
 }
 
-const DECISION: Awaited = Object.freeze({ what: 'what becomes of a snapshot' });
+const DECISION: CallKind = Object.freeze({ what: 'what becomes of a snapshot' });
 
 export class SnapshotReceiver {
   readonly #parts: SnapshotReceiverParts;

@@ -31,7 +31,7 @@ export class SnapshotsOnTheWay {
         ...parts,
         ...onDemand,
         snapshotStore: failStop(parts.snapshotStore, fail),
-        whenWhole: () => null,
+        whenConsistent: () => null,
         whenDurable: async () => undefined,
         mayWrite: () => true,
         isStateWrong: () => false,

@@ -3,20 +3,42 @@
 import type { Applier } from '../apply/applier.ts';
 import type { SnapshotError } from '../base/errors.ts';
 import { StateCheck } from '../cluster/state-check.ts';
+import type { ConsensusConfig } from '../config.ts';
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
+import type { Input } from '../core/input.ts';
 import type { SnapshotMeta } from '../core/message.ts';
 import type { InitialState } from '../core/state.ts';
-import type { Host } from '../engine/host.ts';
+import type { Group } from '../engine/group.ts';
+import type { LogCache } from '../engine/log-cache.ts';
+import type { Clock, Timers } from '../ports/clock.ts';
+import type { LogStore } from '../ports/log-store.ts';
 import type { PeerConnection, SnapshotHeader } from '../ports/network.ts';
-import type { StoredSnapshot } from '../ports/snapshot-store.ts';
-import type { ContentChecksum } from '../ports/state-machine.ts';
+import type { Random } from '../ports/random.ts';
+import type { SnapshotStore, StoredSnapshot } from '../ports/snapshot-store.ts';
+import type { ContentChecksum, StateMachine } from '../ports/state-machine.ts';
+import type { Events } from '../telemetry/events.ts';
+import type { Health } from '../telemetry/health.ts';
 import { failStop } from './fail-stop-snapshots.ts';
 import { Rebuilds } from './rebuilds.ts';
 import { SnapshotBuilder } from './snapshot-builder.ts';
 import { SnapshotReceiver } from './snapshot-receiver.ts';
 import { SnapshotSender } from './snapshot-sender.ts';
 
-export interface SnapshotsParts extends Host {
+export interface SnapshotsParts {
+  readonly nodeId: NodeId;
+  readonly config: ConsensusConfig;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly random: Random;
+  readonly events: Events;
+  readonly health: Health;
+  readonly stopSignal: AbortSignal;
+  readonly fail: (error: unknown) => void;
+  readonly group: Group;
+  readonly stateMachine: StateMachine<unknown, unknown>;
+  readonly snapshotStore: SnapshotStore;
+  readonly logStore: LogStore;
+  readonly cache: LogCache;
   readonly applier: Applier;
   readonly connection: (peer: NodeId) => PeerConnection | null;
 }
@@ -44,7 +66,8 @@ export class Snapshots {
   #replacedIndex: LogIndex = 0;
 
   constructor(parts: SnapshotsParts, { snapshot, snapshotBytes, applied, replayedBytes }: FoundSnapshot) {
-    const { group, config, post } = parts;
+    const { group, config } = parts;
+    const post = (input: Input): void => group.post(input);
     this.#parts = parts;
     this.stateCheck = new StateCheck({ ...parts, sender: () => this.sender });
     const isStateWrong = (): boolean => group.applyQueue.isStateWrong;
@@ -56,7 +79,7 @@ export class Snapshots {
       {
         ...parts,
         snapshotStore,
-        whenWhole: () => group.reads.whenWhole(),
+        whenConsistent: () => group.reads.whenConsistent(),
         whenDurable: (index) => group.gate.pass(index),
         isLogDurable: parts.logStore.isDurable,
         logsSinceLast: config.snapshotLogsSinceLast,
@@ -82,6 +105,7 @@ export class Snapshots {
     });
     this.sender = new SnapshotSender({
       ...parts,
+      post,
       rebuild: () => this.#rebuilds.ask(),
       purgedIndex: () => group.status.purged.index,
       isStateWrong,
@@ -89,17 +113,14 @@ export class Snapshots {
     });
     this.receiver = new SnapshotReceiver({
       ...parts,
+      post,
       calls: group.calls,
       snapshotStore,
       onRefused: (header, error) => this.#onRefused(header, error),
       snapshotRoomBytes: roomBytes,
       onInstalled: (snapshot, from) => this.#onReplaced(snapshot, from),
       mayReplaceState: (lastLogId) => this.#mayReplaceState(lastLogId),
-      onStateReplaced: (snapshot, from) => {
-        // The core takes it for one that was built here.
-        post({ type: 'snapshot-built', meta: snapshot.meta });
-        this.#onReplaced(snapshot, from);
-      },
+      onStateReplaced: (snapshot, from) => this.#onStateReplaced(snapshot, from),
     });
   }
 
@@ -113,9 +134,9 @@ export class Snapshots {
    * behind it, the peer gets that, in pieces. To be called until it is so.
    */
   replaceEntry(index: LogIndex): void {
-    const { group, post } = this.#parts;
+    const { group } = this.#parts;
     if (group.status.snapshot.index >= index) {
-      post({ type: 'purge', upToIndex: index });
+      group.post({ type: 'purge', upToIndex: index });
       return;
     }
     if (group.applyQueue.applied.index < index || this.#replacedIndex === index) {
@@ -138,16 +159,16 @@ export class Snapshots {
 
   /** The log may be cut up to there. */
   #onSynced(meta: SnapshotMeta): void {
-    this.#parts.post({ type: 'snapshot-built', meta });
+    this.#parts.group.post({ type: 'snapshot-built', meta });
     if (!this.#rebuilds.isFailing) {
       this.#onSnapshot();
     }
   }
 
   #onBuilt({ meta, sizeBytes }: StoredSnapshot, checksum: ContentChecksum | null): void {
-    const { config, events, post, stateMachine } = this.#parts;
+    const { config, events, group, stateMachine } = this.#parts;
     const { lastLogId } = meta;
-    post({ type: 'snapshot-built', meta });
+    group.post({ type: 'snapshot-built', meta });
     this.#onSnapshot();
     events.emit({ type: 'snapshot-built', lastLogId, sizeBytes });
     // In place a state is never compared: a repair would take it back behind what was synced.
@@ -163,6 +184,12 @@ export class Snapshots {
     const isWithin =
       lastLogId.index >= group.status.snapshot.index && lastLogId.index <= group.applyQueue.applied.index;
     return group.applyQueue.isStateWrong && isWithin && group.core.hasEntry(lastLogId);
+  }
+
+  #onStateReplaced(snapshot: StoredSnapshot, from: NodeId): void {
+    // The log is unchanged, so the core treats the snapshot as one that was built locally.
+    this.#parts.group.post({ type: 'snapshot-built', meta: snapshot.meta });
+    this.#onReplaced(snapshot, from);
   }
 
   #onReplaced({ meta, sizeBytes }: StoredSnapshot, from: NodeId): void {

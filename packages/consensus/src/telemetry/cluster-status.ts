@@ -68,12 +68,12 @@ const SHOWN_DURATIONS = ['propose.ms', 'persist.ms', 'apply.ms', 'event-loop.lat
 export function clusterStatus(raft: Raft<unknown, unknown>): ClusterStatus {
   const { runtime } = raft;
   const metrics = raft.metrics();
-  const { clock, observer, config, address } = runtime.host;
+  const { clock, observer, config, address } = runtime.context;
   const { durations, leaderSinceMs } = observer;
   return {
     atMs: clock.wallMs(),
     clusterName: config.clusterName,
-    clusterId: runtime.host.identity.local.clusterId,
+    clusterId: runtime.context.identity.local.clusterId,
     nodeId: metrics.id,
     address,
     state: metrics.state,

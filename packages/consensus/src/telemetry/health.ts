@@ -1,7 +1,7 @@
 /** Why a node should get no traffic now, and what to do about it. */
 import type { ConsensusError } from '../base/errors.ts';
 import type { Group } from '../engine/group.ts';
-import { noClusterError } from '../engine/no-cluster.ts';
+import { noClusterError } from '../engine/group.ts';
 import type { RuntimeParts } from '../engine/runtime-parts.ts';
 import type { Events } from './events.ts';
 import { HEALTH_WARNINGS, type HealthCode, type HealthReason, type NodeHealth } from './health-reason.ts';

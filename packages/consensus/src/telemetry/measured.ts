@@ -7,7 +7,12 @@ export type Attributes = Readonly<Record<string, string>>;
 
 /** Works at once and in any condition of the node, also when it has stopped. */
 export function pictureOf<Request, Response>(raft: Raft<Request, Response>): NodePicture {
-  return { metrics: raft.metrics(), health: raft.health(), config: raft.config(), meter: raft.runtime.host.observer };
+  return {
+    metrics: raft.metrics(),
+    health: raft.health(),
+    config: raft.config(),
+    meter: raft.runtime.context.observer,
+  };
 }
 
 /** What tells the values of one metric apart, also from those of other nodes in one process. */

@@ -1,16 +1,16 @@
 /** Gathers the metrics of a node. */
 import { frozen } from '../core/frozen.ts';
 import { type LogId, logId, type NodeId } from '../core/ids.ts';
+import type { NodeContext } from '../engine/context.ts';
 import type { CoreView } from '../engine/group.ts';
-import type { Host } from '../engine/host.ts';
-import type { Loops } from '../engine/loops.ts';
 import type { Peers } from '../engine/peers.ts';
+import type { Components } from '../engine/wiring.ts';
 import type { RaftMetrics, ReplicationStatus } from './metrics.ts';
 
-export function readMetrics(host: Host, { peers, disk }: Loops): RaftMetrics {
-  const { group, cache } = host;
-  const [nowMs, identity, stopped] = [host.clock.nowMs(), host.identity.local, host.stopped()];
-  const { core, status, calls, backlog } = group;
+export function readMetrics(context: NodeContext, { peers, drains, diskRoom }: Components): RaftMetrics {
+  const { group, cache } = context;
+  const [nowMs, identity, stopped] = [context.clock.nowMs(), context.identity.local, context.stopped()];
+  const { core, status, calls, admission } = group;
   const contactMs = stopped === null ? core.quorumContactMs(nowMs) : null;
   return {
     stopped,
@@ -31,15 +31,15 @@ export function readMetrics(host: Host, { peers, disk }: Loops): RaftMetrics {
     membership: status.membership,
     committedMembership: status.committedMembership,
     millisSinceQuorumAck: contactMs === null ? null : Math.max(0, nowMs - contactMs),
-    clockSkewMs: stopped === null ? core.clockSkewMs({ nowMs, wallMs: host.clock.wallMs() }) : 0,
-    replication: stopped === null ? readReplication(core, peers.lines, nowMs) : null,
-    draining: peers.drains.granted,
+    clockSkewMs: stopped === null ? core.clockSkewMs({ nowMs, wallMs: context.clock.wallMs() }) : 0,
+    replication: stopped === null ? readReplication(core, peers, nowMs) : null,
+    draining: drains.granted,
     pendingProposals: calls.requestCount,
     pendingReads: calls.readCount,
-    uncommittedBytes: backlog.bytes,
+    uncommittedBytes: admission.bytes,
     logCacheBytes: cache.bytes,
-    freeDiskBytes: disk.room.freeBytes,
-    usedDiskBytes: disk.room.usedBytes,
+    freeDiskBytes: diskRoom.freeBytes,
+    usedDiskBytes: diskRoom.usedBytes,
   };
 }
 

@@ -21,7 +21,7 @@ export async function streamStatus(
   mayAct: boolean,
   response: ServerResponse,
 ): Promise<void> {
-  const { timers, observer } = node.raft.runtime.host;
+  const { timers, observer } = node.raft.runtime.context;
   const { promise: isClosed, resolve: onClosed } = Promise.withResolvers<void>();
   response.once('close', onClosed);
   response.writeHead(200, { 'content-type': 'application/x-ndjson', 'cache-control': 'no-store' });

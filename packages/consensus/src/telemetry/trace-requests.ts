@@ -53,7 +53,7 @@ export function traceRequests<Context>(
   target: ConsensusNode<unknown, unknown> | TracedClient,
   api: OpenTelemetryApi<Context>,
 ): () => void {
-  const traced = 'raft' in target ? target.raft.runtime.loops.peers.forwarder : target;
+  const traced = 'raft' in target ? target.raft.runtime.forwarder : target;
   const tracing = tracingOf(api, attributesOf(target));
   traced.tracing = tracing;
   return () => {
@@ -65,7 +65,7 @@ function attributesOf(target: ConsensusNode<unknown, unknown> | TracedClient): S
   if (!('raft' in target)) {
     return { 'zlayer.consensus.cluster': target.clusterName };
   }
-  const { config, nodeId } = target.raft.runtime.host;
+  const { config, nodeId } = target.raft.runtime.context;
   return { 'zlayer.consensus.cluster': config.clusterName, 'zlayer.consensus.node': nodeId };
 }
 

@@ -9,7 +9,7 @@ test('the answers of a session are kept as a map would, while its numbers move o
   const expected = new Map<number, number>();
   let newest = 0;
   for (let round = 0; round < 3000; round += 1) {
-    const from = answers.answeredUpTo;
+    const from = answers.acknowledgedUpTo;
     if (random.chance(0.2)) {
       const dropped: (readonly [number, unknown])[] = [];
       const upTo = random.integer(from, newest);

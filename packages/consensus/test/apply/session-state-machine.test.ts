@@ -4,7 +4,7 @@ import { buffer } from 'node:stream/consumers';
 import { describe, test } from 'node:test';
 import { CheckedCodec } from '../../src/apply/checked-codec.ts';
 import { KeptResponse, Refusal } from '../../src/apply/result-codec.ts';
-import { encodeForSession, encodeRegistration, putSessionHead } from '../../src/apply/session-bytes.ts';
+import { encodeForSession, encodeRegistration, putSessionHeader } from '../../src/apply/session-bytes.ts';
 import { SessionStateMachine } from '../../src/apply/session-state-machine.ts';
 import { ConsensusError } from '../../src/base/errors.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
@@ -55,14 +55,17 @@ const registration = (index: number, ttlMs = 1000, timeMs = 0): Entry =>
 interface Sent {
   readonly session: number;
   readonly number: number;
-  readonly answeredUpTo?: number;
+  readonly acknowledgedUpTo?: number;
   readonly request?: unknown;
   readonly timeMs?: number;
 }
 
-function sent(index: number, { session, number, answeredUpTo = 0, request = `r${number}`, timeMs = 0 }: Sent): Entry {
+function sent(
+  index: number,
+  { session, number, acknowledgedUpTo = 0, request = `r${number}`, timeMs = 0 }: Sent,
+): Entry {
   const bytes = encodeForSession(plainCodec, request);
-  putSessionHead(bytes, session, number, answeredUpTo);
+  putSessionHeader(bytes, session, number, acknowledgedUpTo);
   return normalEntry(logId(1, index), timeMs, bytes);
 }
 
@@ -112,7 +115,7 @@ describe('requests in client sessions', () => {
 
   test('are never applied once their caller has given them up', async () => {
     const applied = await new Applied().open();
-    await applied.apply(registration(1), sent(2, { session: 1, number: 2, answeredUpTo: 1 }));
+    await applied.apply(registration(1), sent(2, { session: 1, number: 2, acknowledgedUpTo: 1 }));
     assert.deepEqual(await applied.apply(sent(3, { session: 1, number: 1 })), ['SESSION_EXPIRED']);
     assert.deepEqual(applied.requests, ['r2']);
   });
@@ -209,7 +212,7 @@ describe('a snapshot', () => {
     const copy = await restored(one);
     assert.deepEqual(await checksumOf(copy), await checksumOf(other));
     await copy.apply(sent(4, { session: 1, number: 1 }));
-    await other.apply(sent(4, { session: 1, number: 2, answeredUpTo: 1 }));
+    await other.apply(sent(4, { session: 1, number: 2, acknowledgedUpTo: 1 }));
     assert.notDeepEqual(await checksumOf(copy), await checksumOf(other));
   });
 });

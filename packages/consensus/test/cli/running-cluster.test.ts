@@ -131,7 +131,7 @@ describe('the command line on a running cluster', () => {
       [1, 2, 3, 4].filter((id) => id !== dead).map((id) => `${id} voter`),
     );
     assert.ok(cluster.logged.some((line) => line.endsWith(`asked this node to remove node ${dead}`)));
-    const timelineOf = (node: Node): string => JSON.stringify(node.raft.runtime.host.observer.history);
+    const timelineOf = (node: Node): string => JSON.stringify(node.raft.runtime.context.observer.history);
     assert.match(timelineOf(cluster.node(follower)), /127.0.0.1 asked this node to remove node/);
     assert.match(timelineOf(leader), /asked from elsewhere for removeMember/);
   });

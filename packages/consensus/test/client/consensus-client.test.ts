@@ -208,6 +208,6 @@ test('a client goes on to another node than one whose start has not resolved yet
   const cluster = await startCluster(t, { ids: [1, 2] });
   cluster.node(1).answerQueries(() => 'answered');
   // As in the last moment of `bootstrapIfNeeded`: it is a member, and its application has not said how it answers.
-  cluster.node(2).raft.runtime.host.identity.founding = { peers: [], unreached: [], metadata: null };
+  cluster.node(2).raft.runtime.context.identity.founding = { peers: [], unreached: [], metadata: null };
   assert.equal(await clientOf(t, cluster, [2]).query('a'), 'answered');
 });

@@ -73,7 +73,8 @@ describe('a client leaves a node that cannot serve', () => {
     'was removed': (cluster) => cluster.node(1).removeMember(2),
     drains: (cluster) => cluster.node(2).drain(),
     'was shut down': (cluster) => cluster.node(2).shutdown(),
-    'has a diverged state': (cluster) => cluster.node(2).raft.runtime.host.health.state('STATE_DIVERGED', 'diverged'),
+    'has a diverged state': (cluster) =>
+      cluster.node(2).raft.runtime.context.health.state('STATE_DIVERGED', 'diverged'),
   };
   for (const [what, cause] of Object.entries(causes)) {
     test(`for a call that waits, if the node ${what}`, async (t) => {

@@ -51,7 +51,7 @@ class ManagedCluster extends FakeCluster {
 
 test('a change that keeps failing is logged once, and retried', async (t) => {
   const cluster = await ManagedCluster.start([1], [2, 3]);
-  const { logger, group } = cluster.leader.runtime.host;
+  const { logger, group } = cluster.leader.runtime.context;
   const warn = t.mock.method(logger, 'warn');
   const { mock } = t.mock.method(group.changes, 'changeMembership', () => Promise.reject(new Error('no luck')));
   await cluster.time.until(() => mock.callCount() >= 3);

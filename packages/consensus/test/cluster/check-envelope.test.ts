@@ -106,7 +106,7 @@ test('a node without a cluster adopts the first that means it, durably, and no o
   );
   await node.shutdown();
   await node.start();
-  assert.equal(node.runtime.host.identity.local.clusterId, 'first');
+  assert.equal(node.runtime.context.identity.local.clusterId, 'first');
 });
 
 test('a node without a cluster is not taken by a peer that does not know it', async () => {
@@ -145,13 +145,13 @@ test('a cluster id is joined once; the promise resolves when it is durable', asy
   await node.start();
   node.logStore.holdWrites();
   let isDurable = false;
-  const joined = node.runtime.host.identity.join('c1').then(() => {
+  const joined = node.runtime.context.identity.join('c1').then(() => {
     isDurable = true;
   });
   await time.runTurns();
   assert.equal(isDurable, false);
   node.logStore.gate.release();
   await drive(time, joined);
-  await node.runtime.host.identity.join('c2');
-  assert.equal(node.runtime.host.identity.local.clusterId, 'c1');
+  await node.runtime.context.identity.join('c2');
+  assert.equal(node.runtime.context.identity.local.clusterId, 'c1');
 });

@@ -5,18 +5,19 @@ import { PROTOCOL_MAX, PROTOCOL_MIN } from '../../src/ports/network.ts';
 import type { FakeNode } from '../support/fake-node.ts';
 import { ScriptedPeers } from '../support/scripted-peers.ts';
 
-const codes = ({ runtime }: FakeNode): readonly string[] => runtime.host.health.read().reasons.map(({ code }) => code);
+const codes = ({ runtime }: FakeNode): readonly string[] =>
+  runtime.context.health.read().reasons.map(({ code }) => code);
 
 test('a leader that finds its own store at its address steps down, tells it, and may lead again when it is gone', async () => {
   const { node, time, network } = await new ScriptedPeers().lead();
-  const { host, group } = node.runtime;
+  const { context, group } = node.runtime;
   const asked: string[] = [];
   network.onHandshake = async (addr) => {
     asked.push(addr);
     return { ...network.inbound.identity(), startId: 'another' };
   };
   await time.until(() => codes(node).includes('COPIED_STORE'));
-  await time.advance(3 * host.config.electionTimeoutMaxMs);
+  await time.advance(3 * context.config.electionTimeoutMaxMs);
   assert.equal(group.status.role, 'follower');
   assert.deepEqual([...new Set(asked)], ['n1:1']);
   const told = network.connections.find(({ peer }) => peer.nodeId === 1);
@@ -50,7 +51,7 @@ test('a node that got the address of another member meets itself there, and not 
 
 test('a node that finds itself at its address, or another store, says nothing', async () => {
   const { node, time, network } = await new ScriptedPeers().lead();
-  const { config } = node.runtime.host;
+  const { config } = node.runtime.context;
   for (const other of [{}, { instanceId: 'another store', startId: 'another' }]) {
     let answers = 0;
     network.onHandshake = async () => {

@@ -17,7 +17,7 @@ async function makeCluster(): Promise<{ readonly cluster: FakeCluster; readonly 
 }
 
 function healthOf(cluster: FakeCluster, id: NodeId): readonly unknown[] {
-  const { ready, reasons } = cluster.node(id).runtime.host.health.read();
+  const { ready, reasons } = cluster.node(id).runtime.context.health.read();
   return [ready, ...reasons.map(({ code }) => code)];
 }
 
@@ -59,10 +59,10 @@ for (const lateMs of [100, 3000]) {
     free.clear();
     await time.advance(lateMs);
     for (const { id } of cluster.followers) {
-      leader.runtime.loops.disk.room.onTold(id, { type: 'disk-room', hasRoom: false, timeoutMs: 1 });
+      leader.runtime.diskRoom.onTold(id, { type: 'disk-room', hasRoom: false, timeoutMs: 1 });
     }
     await assert.rejects(leader.propose('a'), { code: 'NO_SPACE' });
-    await time.advance(leader.runtime.host.config.electionTimeoutMaxMs);
+    await time.advance(leader.runtime.context.config.electionTimeoutMaxMs);
     await drive(time, leader.propose('b'));
   });
 }
@@ -79,7 +79,7 @@ test('a voter that does not answer has no room for anybody', async () => {
   await time.advance(1000);
   await assert.rejects(leader.propose('b'), { code: 'NO_SPACE' });
   // Without any quorum there is another reason why nothing is committed.
-  assert.deepEqual(leader.runtime.host.health.read().reasons.length, 1);
+  assert.deepEqual(leader.runtime.context.health.read().reasons.length, 1);
 });
 
 test('a new leader hears of full disks too', async () => {
@@ -122,12 +122,12 @@ test('logs once, and reports free space as unknown, while the disk cannot be mea
   const { cluster } = await makeCluster();
   const { time, leader } = cluster;
   await time.advance(1000);
-  const warn = mock.method(leader.runtime.host.logger, 'warn');
+  const warn = mock.method(leader.runtime.context.logger, 'warn');
   leader.logStore.freeBytes = () => Promise.reject(new Error('EIO'));
   await time.advance(1000);
   assert.deepEqual(
     warn.mock.calls.map((call) => call.arguments[1]),
     [`node ${leader.id} cannot measure its disk space: Error: EIO`],
   );
-  assert.equal(leader.runtime.loops.disk.room.freeBytes, null);
+  assert.equal(leader.runtime.diskRoom.freeBytes, null);
 });

@@ -67,11 +67,11 @@ test('a node that the others need goes on as before when its time is over', asyn
   for (const { runtime } of [leader, follower]) {
     const drained = watch(drain(runtime, new CallBudget(time, { timeoutMs: 5000 }, 0)));
     await time.advance(100);
-    assert.equal(runtime.host.health.read().ready, false);
+    assert.equal(runtime.context.health.read().ready, false);
     await time.advance(5000);
     assert.ok(drained.result?.status === 'rejected' && drained.result.reason instanceof TimeoutError);
     assert.match(drained.result.reason.message, /a majority of them must answer/);
-    assert.deepEqual(runtime.host.health.read(), { ready: true, reasons: [] });
+    assert.deepEqual(runtime.context.health.read(), { ready: true, reasons: [] });
   }
   await drive(time, leader.propose('a'));
   await cluster.close();

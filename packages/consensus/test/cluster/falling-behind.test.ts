@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { drive, FakeCluster, type FakeNode } from '../support/fake-node.ts';
 
 const codesOf = ({ runtime }: FakeNode): readonly string[] =>
-  runtime.host.health.read().reasons.map(({ code }) => code);
+  runtime.context.health.read().reasons.map(({ code }) => code);
 
 test('a follower whose state is old is not ready until it has caught up', async () => {
   const cluster = await new FakeCluster().form();
@@ -14,7 +14,7 @@ test('a follower whose state is old is not ready until it has caught up', async 
   await cluster.time.advance(300);
   assert.deepEqual(codesOf(follower), [], 'a busy moment');
   await cluster.time.advance(1000);
-  assert.deepEqual([follower.runtime.host.health.read().ready, codesOf(follower)], [false, ['CATCHING_UP']]);
+  assert.deepEqual([follower.runtime.context.health.read().ready, codesOf(follower)], [false, ['CATCHING_UP']]);
   follower.stateMachine.gate.release();
   await cluster.time.advance(200);
   assert.deepEqual(codesOf(follower), []);
@@ -39,7 +39,7 @@ for (const outage of ['a restart', 'a partition'] as const) {
   test(`a follower that needs a snapshot after ${outage} is not ready until it has installed it`, async () => {
     const cluster = await new FakeCluster({ config: { snapshotLogsSinceLast: 5, maxInSnapshotLogToKeep: 0 } }).form();
     const { time, leader, hub } = cluster;
-    hub.isolate(cluster.node(2).runtime.host.address);
+    hub.isolate(cluster.node(2).runtime.context.address);
     await time.advance(10_000);
     for (let count = 0; count < 20; count += 1) {
       await drive(time, leader.propose('a'));
@@ -59,7 +59,7 @@ for (const outage of ['a restart', 'a partition'] as const) {
       await time.advance(5);
     }
     assert.deepEqual([...seen], ['NO_LEADER', 'CATCHING_UP']);
-    await time.until(() => follower.runtime.host.health.read().ready);
+    await time.until(() => follower.runtime.context.health.read().ready);
     await cluster.close();
   });
 }
@@ -90,8 +90,8 @@ test('a disk that stays slow is a warning, until it is fast again', async () => 
   await cluster.time.advance(1000);
   assert.deepEqual(codesOf(follower), [], 'a busy moment');
   await cluster.time.advance(5000);
-  assert.deepEqual([follower.runtime.host.health.read().ready, codesOf(follower)], [true, ['DISK_SLOW']]);
-  const { history } = follower.runtime.host.observer;
+  assert.deepEqual([follower.runtime.context.health.read().ready, codesOf(follower)], [true, ['DISK_SLOW']]);
+  const { history } = follower.runtime.context.observer;
   assert.equal(history.filter(({ message }) => message.startsWith('a write to the log is slow')).length, 1);
   follower.logStore.gate.release();
   await cluster.time.advance(6000);

@@ -64,10 +64,10 @@ describe('health', () => {
 
   test('a follower misses its leader also when it can elect no other', async () => {
     const { node, time } = await new ScriptedPeers().follow();
-    const { health } = node.runtime.host;
+    const { health } = node.runtime.context;
     assert.ok(health.read().reasons.every(({ code }) => code !== 'NO_LEADER'));
     node.runtime.group.post({ type: 'switch', tick: false, heartbeat: true, elect: false });
-    await time.advance(node.runtime.host.config.electionTimeoutMaxMs + 1);
+    await time.advance(node.runtime.context.config.electionTimeoutMaxMs + 1);
     assert.deepEqual(
       health.read().reasons.map(({ code }) => code),
       ['NO_LEADER'],
@@ -76,7 +76,7 @@ describe('health', () => {
 
   test('a reason that a part of the node finds is an event, stays until it is withdrawn, and is told once', async () => {
     const { node } = await new ScriptedPeers().lead();
-    const { health, events } = node.runtime.host;
+    const { health, events } = node.runtime.context;
     const seen: NodeEvent[] = [];
     events.listen((event) => seen.push(event));
     health.state('NOT_MEMBER', 'as a part of the node found');

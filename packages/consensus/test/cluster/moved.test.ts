@@ -186,7 +186,7 @@ describe('members that moved', () => {
   test('are not looked for by a leader wherever they ever were', async () => {
     const { node, network, time } = await new ScriptedPeers().lead();
     // With this in somebody's list, the leader goes on looking.
-    node.runtime.loops.peers.moved.hint(['nobody:1']);
+    node.runtime.movedMembers.hint(['nobody:1']);
     const second = { ...network.inbound.identity(), nodeId: 2, instanceId: basicNode(2).instanceId, startId: 'any' };
     let answers = 0;
     let asked: string[] = [];

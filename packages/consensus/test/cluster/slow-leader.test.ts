@@ -27,7 +27,7 @@ async function load(
 
 test('a leader whose disk stays behind those of the others hands over, and a healthy one does not', async () => {
   const cluster = await new FakeCluster().form();
-  const { electionTimeoutMaxMs } = cluster.leader.runtime.host.config;
+  const { electionTimeoutMaxMs } = cluster.leader.runtime.context.config;
   assert.deepEqual(await load(cluster, 11 * electionTimeoutMaxMs), { leaderId: 1, lost: 0 });
   slowDown(cluster.leader, cluster, 120);
   assert.equal((await load(cluster, 5 * electionTimeoutMaxMs)).leaderId, 1, 'a busy moment');
@@ -37,7 +37,7 @@ test('a leader whose disk stays behind those of the others hands over, and a hea
 
 test('a leader whose disk catches up now and then, while requests are refused, hands over too', async () => {
   const cluster = await new FakeCluster().form();
-  const { electionTimeoutMaxMs } = cluster.leader.runtime.host.config;
+  const { electionTimeoutMaxMs } = cluster.leader.runtime.context.config;
   slowDown(cluster.leader, cluster, 120);
   for (let round = 0; round < 6 && cluster.leader.id === 1; round += 1) {
     await load(cluster, 6 * electionTimeoutMaxMs);
@@ -51,7 +51,7 @@ test('a leader whose disk is as slow as all others leads on', async () => {
   for (const node of cluster.nodes.values()) {
     slowDown(node, cluster, 120);
   }
-  const { electionTimeoutMaxMs } = cluster.leader.runtime.host.config;
+  const { electionTimeoutMaxMs } = cluster.leader.runtime.context.config;
   assert.equal((await load(cluster, 12 * electionTimeoutMaxMs)).leaderId, 1);
   await cluster.close();
 });
@@ -64,7 +64,7 @@ for (const { costsMs, leaderId, mayLead = true } of [
 ]) {
   test(`where the nodes apply for ${costsMs} of 10 ms${mayLead ? '' : ' and 3 must not lead'}, node ${leaderId} leads in the end`, async () => {
     const cluster = await new FakeCluster().form();
-    cluster.node(3).runtime.host.switches.set('elect', mayLead);
+    cluster.node(3).runtime.context.switches.set('elect', mayLead);
     for (const { id, stateMachine } of cluster.nodes.values()) {
       const apply = stateMachine.apply.bind(stateMachine);
       stateMachine.apply = async (entries) => {
@@ -72,7 +72,7 @@ for (const { costsMs, leaderId, mayLead = true } of [
         return await apply(entries);
       };
     }
-    const { electionTimeoutMaxMs } = cluster.leader.runtime.host.config;
+    const { electionTimeoutMaxMs } = cluster.leader.runtime.context.config;
     assert.equal((await load(cluster, 21 * electionTimeoutMaxMs)).leaderId, leaderId);
     await cluster.close();
   });

@@ -4,7 +4,8 @@ import { test } from 'node:test';
 import type { NodeId } from '../../src/core/ids.ts';
 import { drive, FakeCluster, type FakeNode } from '../support/fake-node.ts';
 
-const codes = ({ runtime }: FakeNode): readonly string[] => runtime.host.health.read().reasons.map(({ code }) => code);
+const codes = ({ runtime }: FakeNode): readonly string[] =>
+  runtime.context.health.read().reasons.map(({ code }) => code);
 
 async function formed(ids: readonly NodeId[]): Promise<FakeCluster> {
   return await new FakeCluster({ ids, config: { snapshotLogsSinceLast: 10, maxInSnapshotLogToKeep: 2 } }).form();
@@ -107,7 +108,7 @@ async function wrongBesideRestartedLeader({ ids, voters, hasSnapshot, isWrong }:
   const cluster = await formed(ids);
   const { time, leader } = cluster;
   for (const { runtime } of cluster.followers) {
-    runtime.host.switches.set('elect', false);
+    runtime.context.switches.set('elect', false);
   }
   cluster.node(2).stateMachine.state[0] = 'bit flip';
   if (isWrong === true) {
@@ -122,7 +123,7 @@ async function wrongBesideRestartedLeader({ ids, voters, hasSnapshot, isWrong }:
   }
   if (!hasSnapshot) {
     await drive(time, leader.propose('later'));
-    await drive(time, leader.runtime.loops.snapshots.builder.build());
+    await drive(time, leader.runtime.snapshots.builder.build());
   }
   await leader.shutdown();
   leader.snapshotStore.gate.release();
@@ -166,7 +167,7 @@ for (const [why, restart] of Object.entries({
 
 test('a leader that one wrong node has shown to be right repairs another, too (simulator seed 314867)', async (t) => {
   const cluster = await wrongBesideRestartedLeader({ ids: FIVE, hasSnapshot: false });
-  const { stateCheck } = cluster.leader.runtime.loops.snapshots;
+  const { stateCheck } = cluster.leader.runtime.snapshots;
   const asked = t.mock.method(stateCheck, 'answer');
   const late = [4, 5].map((id) => cluster.node(id).snapshotStore.gate);
   for (const gate of late) {

@@ -5,7 +5,7 @@ import {
   encodeForSession,
   encodeRegistration,
   isWrapped,
-  putSessionHead,
+  putSessionHeader,
   unwrap,
   wrapPlain,
 } from '../../src/apply/session-bytes.ts';
@@ -26,9 +26,9 @@ describe('the bytes of requests in client sessions', () => {
         const found = isWrapped(plain) ? unwrap(plain) : { type: 'plain', request: plain };
         assert.deepEqual(found, { type: 'plain', request });
         const number = sessionId + unanswered;
-        const numbers = { sessionId, number, answeredUpTo: sessionId };
+        const numbers = { sessionId, number, acknowledgedUpTo: sessionId };
         const bytes = encodeForSession({ encodeRequest: () => request }, null);
-        putSessionHead(bytes, sessionId, number, sessionId);
+        putSessionHeader(bytes, sessionId, number, sessionId);
         const wrapped = unwrap(bytes);
         assert.deepEqual(wrapped, { type: 'in-session', ...numbers, request });
       }),

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { BusyError } from '../../src/base/errors.ts';
-import { Backlog } from '../../src/engine/admission.ts';
+import { AdmissionControl } from '../../src/engine/admission.ts';
 import { Pace } from '../../src/engine/throughput-estimator.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
@@ -13,8 +13,8 @@ function makeKit(maxUncommittedBytes = 1000) {
   const kit = { time, unappliedBytes: 0, settledIndex: 0 };
   const config = { maxUncommittedBytes, maxQueueDelayMs: 500 };
   const log = { lastIndex: 0, logBytesBetween: () => kit.unappliedBytes };
-  const backlog = new Backlog({ clock: time, config, log, settledIndex: () => kit.settledIndex });
-  return Object.assign(kit, { backlog, log });
+  const admission = new AdmissionControl({ clock: time, config, log, settledIndex: () => kit.settledIndex });
+  return Object.assign(kit, { admission, log });
 }
 
 function busy(limit: string, retryAfterMs?: number): (error: BusyError) => boolean {
@@ -22,78 +22,78 @@ function busy(limit: string, retryAfterMs?: number): (error: BusyError) => boole
 }
 
 test('requests are counted from the call to the answer', () => {
-  const { time, backlog } = makeKit();
-  const waiting = Array.from({ length: 5 }, () => backlog.enter(SMALL, TIMEOUT_MS));
-  assert.throws(() => backlog.enter(SMALL, TIMEOUT_MS), busy('maxUncommittedBytes'));
+  const { time, admission } = makeKit();
+  const waiting = Array.from({ length: 5 }, () => admission.enter(SMALL, TIMEOUT_MS));
+  assert.throws(() => admission.enter(SMALL, TIMEOUT_MS), busy('maxUncommittedBytes'));
   for (const each of [waiting[2], waiting[0], waiting[4]]) {
     if (each !== undefined) {
-      backlog.leave(each, time.nowMs());
+      admission.leave(each, time.nowMs());
     }
   }
   for (let count = 0; count < 3; count += 1) {
-    backlog.enter(SMALL, TIMEOUT_MS);
+    admission.enter(SMALL, TIMEOUT_MS);
   }
-  assert.throws(() => backlog.enter(SMALL, TIMEOUT_MS), busy('maxUncommittedBytes'));
+  assert.throws(() => admission.enter(SMALL, TIMEOUT_MS), busy('maxUncommittedBytes'));
 });
 
 test('what is in the log and not applied takes room, though nobody waits for it', () => {
   const kit = makeKit();
   kit.unappliedBytes = 900;
-  assert.throws(() => kit.backlog.enter(SMALL, TIMEOUT_MS), busy('maxUncommittedBytes'));
+  assert.throws(() => kit.admission.enter(SMALL, TIMEOUT_MS), busy('maxUncommittedBytes'));
   kit.unappliedBytes = 100;
-  kit.backlog.enter(SMALL, TIMEOUT_MS);
+  kit.admission.enter(SMALL, TIMEOUT_MS);
 });
 
 test('a single request may be larger than the limit', () => {
-  const { time, backlog } = makeKit();
-  backlog.leave(backlog.enter(new Uint8Array(5000), TIMEOUT_MS), time.nowMs());
+  const { time, admission } = makeKit();
+  admission.leave(admission.enter(new Uint8Array(5000), TIMEOUT_MS), time.nowMs());
 });
 
 test('a call with less time than the queue takes is refused sooner', async () => {
-  const { time, backlog } = makeKit();
-  const waiting = [1, 2, 3, 4, 5].map(() => backlog.enter(SMALL, TIMEOUT_MS));
+  const { time, admission } = makeKit();
+  const waiting = [1, 2, 3, 4, 5].map(() => admission.enter(SMALL, TIMEOUT_MS));
   for (const each of waiting.slice(0, 4)) {
     await time.advance(300);
-    backlog.leave(each, time.nowMs());
+    admission.leave(each, time.nowMs());
   }
   await time.advance(50);
-  assert.throws(() => backlog.enter(SMALL, 100), busy('maxQueueDelayMs', 300));
-  backlog.enter(SMALL, 400);
-  assert.throws(() => backlog.enter(SMALL, 400), busy('maxQueueDelayMs', 600));
+  assert.throws(() => admission.enter(SMALL, 100), busy('maxQueueDelayMs', 300));
+  admission.enter(SMALL, 400);
+  assert.throws(() => admission.enter(SMALL, 400), busy('maxQueueDelayMs', 600));
 });
 
 test('small entries are limited by their number, and sooner when the oldest waits for long', () => {
-  const { time, backlog, log } = makeKit();
+  const { time, admission, log } = makeKit();
   log.lastIndex = 5000;
-  backlog.enter(SMALL, TIMEOUT_MS);
+  admission.enter(SMALL, TIMEOUT_MS);
   log.lastIndex = 65_536;
-  assert.throws(() => backlog.enter(SMALL, TIMEOUT_MS), busy('UNSETTLED_ENTRIES_MAX'));
+  assert.throws(() => admission.enter(SMALL, TIMEOUT_MS), busy('UNSETTLED_ENTRIES_MAX'));
   log.lastIndex = 5000;
   time.spend(501);
-  assert.throws(() => backlog.enter(SMALL, TIMEOUT_MS), busy('LATE_ENTRIES_MAX'));
+  assert.throws(() => admission.enter(SMALL, TIMEOUT_MS), busy('LATE_ENTRIES_MAX'));
 });
 
 test('a crowd is refused before any answer is late when the node falls behind what is committed', () => {
-  const { time, backlog } = makeKit(Number.MAX_SAFE_INTEGER);
+  const { time, admission } = makeKit(Number.MAX_SAFE_INTEGER);
   for (let ms = 1; ms <= 60; ms += 1) {
     time.spend(1);
-    backlog.onApplied(ms, 100 + 10 * ms);
+    admission.onApplied(ms, 100 + 10 * ms);
   }
-  Array.from({ length: 32 }, () => backlog.enter(SMALL, TIMEOUT_MS));
-  assert.throws(() => backlog.enter(SMALL, TIMEOUT_MS), busy('maxQueueDelayMs', 640));
-  assert.doesNotThrow(() => backlog.enter(SMALL, TIMEOUT_MS, time.nowMs(), 'passing'));
-  assert.doesNotThrow(() => backlog.enter(SMALL, TIMEOUT_MS, time.nowMs() + 501), 'as during an election');
-  backlog.onApplied(700, 700);
-  backlog.enter(SMALL, TIMEOUT_MS);
+  Array.from({ length: 32 }, () => admission.enter(SMALL, TIMEOUT_MS));
+  assert.throws(() => admission.enter(SMALL, TIMEOUT_MS), busy('maxQueueDelayMs', 640));
+  assert.doesNotThrow(() => admission.enter(SMALL, TIMEOUT_MS, time.nowMs(), 'passing'));
+  assert.doesNotThrow(() => admission.enter(SMALL, TIMEOUT_MS, time.nowMs() + 501), 'as during an election');
+  admission.onApplied(700, 700);
+  admission.enter(SMALL, TIMEOUT_MS);
 });
 
 test('a leader that falls behind refuses for other nodes, too, and counts what is not committed yet', () => {
-  const { time, backlog, log } = makeKit(Number.MAX_SAFE_INTEGER);
+  const { time, admission, log } = makeKit(Number.MAX_SAFE_INTEGER);
   for (let ms = 1; ms <= 60; ms += 1) {
     time.spend(1);
-    backlog.onApplied(ms, 100 + ms);
+    admission.onApplied(ms, 100 + ms);
   }
-  const enter = () => backlog.enter(SMALL, TIMEOUT_MS, time.nowMs(), 'elsewhere');
+  const enter = () => admission.enter(SMALL, TIMEOUT_MS, time.nowMs(), 'elsewhere');
   Array.from({ length: 100 }, enter);
   log.lastIndex = 660;
   assert.throws(enter, busy('maxQueueDelayMs', 600));
@@ -101,8 +101,8 @@ test('a leader that falls behind refuses for other nodes, too, and counts what i
 
 test('a disk that stays behind gets no new allowance whenever its oldest entry is written', () => {
   const kit = makeKit();
-  const { time, backlog, log } = kit;
-  const enter = (): void => backlog.leave(backlog.enter(SMALL, TIMEOUT_MS), null);
+  const { time, admission, log } = kit;
+  const enter = (): void => admission.leave(admission.enter(SMALL, TIMEOUT_MS), null);
   log.lastIndex = 5000;
   enter();
   time.spend(600);
@@ -114,126 +114,126 @@ test('a disk that stays behind gets no new allowance whenever its oldest entry i
 
 /** Refuses for 600 ms, while the first of a crowd waits. */
 function overload() {
-  const { time, backlog } = makeKit(100_000);
-  const first = backlog.enter(SMALL, TIMEOUT_MS);
-  const others = Array.from({ length: 99 }, () => backlog.enter(SMALL, TIMEOUT_MS));
+  const { time, admission } = makeKit(100_000);
+  const first = admission.enter(SMALL, TIMEOUT_MS);
+  const others = Array.from({ length: 99 }, () => admission.enter(SMALL, TIMEOUT_MS));
   for (let count = 0; count < 7; count += 1) {
-    assert.equal(backlog.overdue(first, time.nowMs()), null);
+    assert.equal(admission.overdue(first, time.nowMs()), null);
     time.spend(100);
-    assert.throws(() => backlog.enter(new Uint8Array(100_000), TIMEOUT_MS), busy('maxUncommittedBytes'));
+    assert.throws(() => admission.enter(new Uint8Array(100_000), TIMEOUT_MS), busy('maxUncommittedBytes'));
   }
-  return { time, backlog, first, others };
+  return { time, admission, first, others };
 }
 
 test('what has waited for too long is not sent on, but only under an overload that lasts', () => {
-  const { time, backlog, first } = overload();
-  assert.equal(backlog.overdue(first, time.nowMs())?.code, 'BUSY');
-  assert.equal(backlog.overdue(backlog.enter(SMALL, TIMEOUT_MS), time.nowMs()), null);
+  const { time, admission, first } = overload();
+  assert.equal(admission.overdue(first, time.nowMs())?.code, 'BUSY');
+  assert.equal(admission.overdue(admission.enter(SMALL, TIMEOUT_MS), time.nowMs()), null);
 });
 
 test('what waits here while the leader refuses is not sent on after a quarter of the time', () => {
-  const { time, backlog } = makeKit(1_000_000);
-  const [early] = Array.from({ length: 300 }, () => backlog.enter(SMALL, TIMEOUT_MS));
+  const { time, admission } = makeKit(1_000_000);
+  const [early] = Array.from({ length: 300 }, () => admission.enter(SMALL, TIMEOUT_MS));
   const refusal = new BusyError('maxQueueDelayMs', 'the leader is busy', 600);
-  backlog.onLeaderBusy(refusal);
+  admission.onLeaderBusy(refusal);
   time.spend(100);
-  const late = backlog.enter(SMALL, TIMEOUT_MS);
-  assert.ok(early !== undefined && backlog.overdue(early, time.nowMs()) === null);
+  const late = admission.enter(SMALL, TIMEOUT_MS);
+  assert.ok(early !== undefined && admission.overdue(early, time.nowMs()) === null);
   time.spend(150);
-  assert.deepEqual([backlog.overdue(early, time.nowMs()), backlog.overdue(late, time.nowMs())], [refusal, null]);
+  assert.deepEqual([admission.overdue(early, time.nowMs()), admission.overdue(late, time.nowMs())], [refusal, null]);
 });
 
 test('under an overload, a node that stays behind takes no request that waits for its own state', () => {
-  const { time, backlog } = makeKit();
+  const { time, admission } = makeKit();
   const enter = (caller: 'here' | 'passing'): void =>
-    backlog.leave(backlog.enter(SMALL, TIMEOUT_MS, time.nowMs(), caller), null);
-  backlog.onApplied(1, 100_000);
+    admission.leave(admission.enter(SMALL, TIMEOUT_MS, time.nowMs(), caller), null);
+  admission.onApplied(1, 100_000);
   time.spend(600);
   enter('here');
-  const held = backlog.enter(SMALL, TIMEOUT_MS);
+  const held = admission.enter(SMALL, TIMEOUT_MS);
   for (let count = 0; count < 7; count += 1) {
     time.spend(100);
-    assert.throws(() => backlog.enter(new Uint8Array(1000), TIMEOUT_MS), busy('maxUncommittedBytes'));
+    assert.throws(() => admission.enter(new Uint8Array(1000), TIMEOUT_MS), busy('maxUncommittedBytes'));
   }
-  backlog.leave(held, null);
+  admission.leave(held, null);
   assert.throws(() => enter('here'), busy('maxQueueDelayMs', 1300));
   enter('passing');
-  backlog.onApplied(100_000, 100_000);
+  admission.onApplied(100_000, 100_000);
   enter('here');
 });
 
 test('an overload is not over because the queue was short for a moment', () => {
-  const { time, backlog, first, others } = overload();
+  const { time, admission, first, others } = overload();
   for (const each of others) {
-    backlog.leave(each, time.nowMs());
+    admission.leave(each, time.nowMs());
   }
-  Array.from({ length: 30 }, () => backlog.enter(SMALL, TIMEOUT_MS));
+  Array.from({ length: 30 }, () => admission.enter(SMALL, TIMEOUT_MS));
   time.spend(300);
-  assert.equal(backlog.overdue(first, time.nowMs())?.code, 'BUSY');
+  assert.equal(admission.overdue(first, time.nowMs())?.code, 'BUSY');
 });
 
 test('after late answers under an overload only few are taken, until one is answered in time', () => {
-  const { time, backlog, others } = overload();
+  const { time, admission, others } = overload();
   for (const each of others) {
-    backlog.leave(each, time.nowMs());
+    admission.leave(each, time.nowMs());
   }
-  Array.from({ length: 30 }, () => backlog.enter(SMALL, TIMEOUT_MS));
-  const last = backlog.enter(SMALL, TIMEOUT_MS);
-  assert.throws(() => backlog.enter(SMALL, TIMEOUT_MS), busy('maxQueueDelayMs', 700));
-  backlog.leave(last, time.nowMs());
-  assert.doesNotThrow(() => Array.from({ length: 100 }, () => backlog.enter(SMALL, TIMEOUT_MS)));
+  Array.from({ length: 30 }, () => admission.enter(SMALL, TIMEOUT_MS));
+  const last = admission.enter(SMALL, TIMEOUT_MS);
+  assert.throws(() => admission.enter(SMALL, TIMEOUT_MS), busy('maxQueueDelayMs', 700));
+  admission.leave(last, time.nowMs());
+  assert.doesNotThrow(() => Array.from({ length: 100 }, () => admission.enter(SMALL, TIMEOUT_MS)));
 });
 
 test('one costly request does not make those behind it count as costly', () => {
-  const { time, backlog } = makeKit(Number.MAX_SAFE_INTEGER);
-  backlog.onApplied(1, 5000);
+  const { time, admission } = makeKit(Number.MAX_SAFE_INTEGER);
+  admission.onApplied(1, 5000);
   time.spend(400);
-  backlog.onApplied(2, 5000);
-  assert.doesNotThrow(() => Array.from({ length: 100 }, () => backlog.enter(SMALL, TIMEOUT_MS)));
+  admission.onApplied(2, 5000);
+  assert.doesNotThrow(() => Array.from({ length: 100 }, () => admission.enter(SMALL, TIMEOUT_MS)));
 });
 
 test('requests that wait for a leader are limited by their number', () => {
-  const { backlog } = makeKit(Number.MAX_SAFE_INTEGER);
-  Array.from({ length: 131_072 }, () => backlog.enter(SMALL, TIMEOUT_MS));
-  assert.throws(() => backlog.enter(SMALL, TIMEOUT_MS), busy('WAITING_REQUESTS_MAX'));
+  const { admission } = makeKit(Number.MAX_SAFE_INTEGER);
+  Array.from({ length: 131_072 }, () => admission.enter(SMALL, TIMEOUT_MS));
+  assert.throws(() => admission.enter(SMALL, TIMEOUT_MS), busy('WAITING_REQUESTS_MAX'));
 });
 
 test('a refusal stands for those that follow, until a request leaves or a moment has passed', () => {
-  const { time, backlog } = makeKit();
-  const large = backlog.enter(new Uint8Array(1000), TIMEOUT_MS);
-  for (const end of [() => time.spend(10), () => backlog.leave(large, null)]) {
+  const { time, admission } = makeKit();
+  const large = admission.enter(new Uint8Array(1000), TIMEOUT_MS);
+  for (const end of [() => time.spend(10), () => admission.leave(large, null)]) {
     assert.throws(
-      () => backlog.enter(SMALL, TIMEOUT_MS),
-      (error) => error === backlog.refusal,
+      () => admission.enter(SMALL, TIMEOUT_MS),
+      (error) => error === admission.refusal,
     );
     end();
-    assert.equal(backlog.refusal, null);
+    assert.equal(admission.refusal, null);
   }
 });
 
 test('a node with many callers refuses for a while in the place of a busy leader', () => {
-  const { time, backlog } = makeKit(Number.MAX_SAFE_INTEGER);
+  const { time, admission } = makeKit(Number.MAX_SAFE_INTEGER);
   const error = new BusyError('maxQueueDelayMs', 'too many wait', 400);
-  backlog.onLeaderBusy(error);
-  assert.equal(backlog.refusal, null);
-  const waiting = Array.from({ length: 256 }, () => backlog.enter(SMALL, TIMEOUT_MS));
-  backlog.onLeaderBusy(error);
+  admission.onLeaderBusy(error);
+  assert.equal(admission.refusal, null);
+  const waiting = Array.from({ length: 256 }, () => admission.enter(SMALL, TIMEOUT_MS));
+  admission.onLeaderBusy(error);
   for (const each of waiting) {
-    backlog.leave(each, null);
+    admission.leave(each, null);
   }
-  assert.equal(backlog.refusal, error);
+  assert.equal(admission.refusal, error);
   time.spend(100);
-  assert.equal(backlog.refusal, null);
+  assert.equal(admission.refusal, null);
 });
 
 test('a queue that ends before its pace was counted does not make the next one endless', () => {
-  const { time, backlog } = makeKit(Number.MAX_SAFE_INTEGER);
-  const enterMany = () => Array.from({ length: 300 }, () => backlog.enter(SMALL, TIMEOUT_MS));
-  backlog.leave(backlog.enter(SMALL, TIMEOUT_MS), time.nowMs());
+  const { time, admission } = makeKit(Number.MAX_SAFE_INTEGER);
+  const enterMany = () => Array.from({ length: 300 }, () => admission.enter(SMALL, TIMEOUT_MS));
+  admission.leave(admission.enter(SMALL, TIMEOUT_MS), time.nowMs());
   const first = enterMany();
   time.spend(100);
   for (const each of first) {
-    backlog.leave(each, time.nowMs());
+    admission.leave(each, time.nowMs());
   }
   time.spend(60);
   assert.doesNotThrow(enterMany);
@@ -252,20 +252,20 @@ test('crowds that are answered together do not make a longer queue count as shor
 
 test('slow answers to the few that get in beside a full log do not make a longer queue count as short', () => {
   const kit = makeKit(2 ** 25);
-  const { time, backlog } = kit;
+  const { time, admission } = kit;
   const large = new Uint8Array(2 ** 20);
   const serveOne = (ms: number): void => {
-    const waiting = backlog.enter(large, TIMEOUT_MS);
+    const waiting = admission.enter(large, TIMEOUT_MS);
     time.spend(ms);
     kit.unappliedBytes = 2 ** 25;
-    assert.throws(() => backlog.enter(large, TIMEOUT_MS), busy('maxUncommittedBytes'));
+    assert.throws(() => admission.enter(large, TIMEOUT_MS), busy('maxUncommittedBytes'));
     kit.unappliedBytes = 0;
-    backlog.leave(waiting, time.nowMs());
+    admission.leave(waiting, time.nowMs());
   };
-  const enter = (length: number) => Array.from({ length }, () => backlog.enter(large, TIMEOUT_MS));
+  const enter = (length: number) => Array.from({ length }, () => admission.enter(large, TIMEOUT_MS));
   for (const waiting of enter(30)) {
     time.spend(10);
-    backlog.leave(waiting, time.nowMs());
+    admission.leave(waiting, time.nowMs());
   }
   for (const ms of [150, 150, 150, 150, 150]) {
     serveOne(ms);

@@ -156,7 +156,7 @@ test('rule 4 a slow state machine and a blocked loop are reported', async () => 
 test('rule 4 writes that wait for a snapshot are not blamed on apply', async () => {
   const { time, node } = await new ScriptedPeers().lead();
   node.stateMachine.gate.hold('snapshot');
-  watch(node.runtime.loops.snapshots.builder.build());
+  watch(node.runtime.snapshots.builder.build());
   node.stateMachine.gate.hold('apply');
   watch(node.propose('a'));
   await time.advance(200);

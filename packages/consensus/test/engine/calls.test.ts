@@ -2,21 +2,20 @@ import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { test } from 'node:test';
 import { BusyError, IndeterminateError, TimeoutError } from '../../src/base/errors.ts';
-import type { Awaited } from '../../src/engine/call.ts';
-import type { PendingOptions } from '../../src/engine/calls.ts';
+import type { CallKind, PendingOptions } from '../../src/engine/calls.ts';
 import { watch } from '../support/fake-node.ts';
 import { FakeTime, settle } from '../support/fake-time.ts';
 import { makeCalls } from '../support/waiting-calls.ts';
 
-const LOOK: Awaited = { what: 'looking' };
-const CHANGE: Awaited = { what: 'the change', mayBeDone: true };
+const LOOK: CallKind = { what: 'looking' };
+const CHANGE: CallKind = { what: 'the change', mayHaveEffect: true };
 const ANSWER = { type: 'timeout-now', term: 1 } as const;
 
 function makeKit() {
   const time = new FakeTime();
   const calls = makeCalls(time, { maxPendingReads: 2, maxUncommittedBytes: 1000, maxRequestBytes: 1000 });
   const ids: number[] = [];
-  const wait = (awaited: Awaited, options: PendingOptions): Promise<string> =>
+  const wait = (awaited: CallKind, options: PendingOptions): Promise<string> =>
     calls.wait(awaited, options, ({ id }) => ids.push(id));
   return { time, calls, ids, wait };
 }
@@ -59,7 +58,7 @@ test('a call that stops waiting for what may be done has an unknown outcome', as
   const aborted = wait(CHANGE, { timeoutMs: 100, signal: abort.signal });
   const late = wait(CHANGE, { timeoutMs: 100 });
   const handedOver = wait(LOOK, { timeoutMs: 100 });
-  assert.equal(calls.handOver(ids[2] ?? 0, 0), true);
+  assert.equal(calls.markSubmitted(ids[2] ?? 0, 0), true);
   const reason = new Error('enough');
   abort.abort(reason);
   await assert.rejects(aborted, (error) => error instanceof IndeterminateError && error.cause === reason);
@@ -69,7 +68,7 @@ test('a call that stops waiting for what may be done has an unknown outcome', as
     assert.ok(outcome.status === 'rejected' && outcome.reason instanceof IndeterminateError);
     assert.equal(outcome.reason.leaderId, 2);
   }
-  assert.equal(calls.handOver(ids[2] ?? 0, 100), false);
+  assert.equal(calls.markSubmitted(ids[2] ?? 0, 100), false);
 });
 
 test('a signal that is aborted already rejects with its own reason, and nothing is started', async () => {
@@ -108,7 +107,7 @@ test('after the end every call, waiting or new, is rejected at once', async () =
 
 test('only so many reads may wait, and one that ended makes room', async () => {
   const { calls, ids, wait } = makeKit();
-  const read: Awaited = { ...LOOK, countedAs: 'read' };
+  const read: CallKind = { ...LOOK, countedAs: 'read' };
   for (const awaited of [read, read, LOOK]) {
     watch(wait(awaited, { timeoutMs: 100 }));
   }
@@ -120,9 +119,9 @@ test('only so many reads may wait, and one that ended makes room', async () => {
 test('each answer finds the question of a peer once', () => {
   const { calls } = makeKit();
   const answers: string[] = [];
-  const [first, second] = ['first', 'second'].map((name) => calls.question(() => answers.push(name)));
+  const [first, second] = ['first', 'second'].map((name) => calls.registerPeerRequest(() => answers.push(name)));
   assert.deepEqual(
-    [second, first, first].map((id = 0) => calls.answer(id, ANSWER)),
+    [second, first, first].map((id = 0) => calls.respond(id, ANSWER)),
     [true, true, false],
   );
   assert.deepEqual(answers, ['second', 'first']);
@@ -130,8 +129,8 @@ test('each answer finds the question of a peer once', () => {
 
 test('rule 5 questions that are never answered are forgotten, oldest first', () => {
   const { calls } = makeKit();
-  const ids = Array.from({ length: 16_384 + 10 }, () => calls.question(() => undefined));
-  const known = ids.map((id) => calls.answer(id, ANSWER));
+  const ids = Array.from({ length: 16_384 + 10 }, () => calls.registerPeerRequest(() => undefined));
+  const known = ids.map((id) => calls.respond(id, ANSWER));
   assert.equal(known.indexOf(true), 10);
   assert.equal(known.filter(Boolean).length, 16_384);
 });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Lookout } from '../../src/engine/condition-waiters.ts';
+import { ConditionWaiters } from '../../src/engine/condition-waiters.ts';
 import type { RaftMetrics } from '../../src/telemetry/metrics.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
@@ -13,46 +13,46 @@ function makeKit() {
     return {} as RaftMetrics;
   };
   const onFailure = (error: unknown): void => void kit.failures.push(error);
-  return { time, kit, lookout: new Lookout({ clock: time, timers: time, metrics, onFailure }) };
+  return { time, kit, waiters: new ConditionWaiters({ clock: time, timers: time, metrics, onFailure }) };
 }
 
 test('one picture of the node is made for all watchers, and none without any', () => {
-  const { kit, lookout } = makeKit();
-  lookout.onChange();
+  const { kit, waiters } = makeKit();
+  waiters.onChange();
   assert.equal(kit.pictures, 0);
   const seen = new Set<RaftMetrics>();
-  const stops = [1, 2, 3].map(() => lookout.add((metrics) => seen.add(metrics())));
-  lookout.onChange();
+  const stops = [1, 2, 3].map(() => waiters.add((metrics) => seen.add(metrics())));
+  waiters.onChange();
   assert.deepEqual([kit.pictures, seen.size], [1, 1]);
   for (const stop of stops) {
     stop();
   }
-  lookout.onChange();
+  waiters.onChange();
   assert.equal(kit.pictures, 1);
 });
 
 test('there is a limit on waiting calls, but none on those whose condition holds', async () => {
-  const { lookout } = makeKit();
-  Array.from({ length: 65_536 }, () => lookout.add(() => undefined));
+  const { waiters } = makeKit();
+  Array.from({ length: 65_536 }, () => waiters.add(() => undefined));
   await assert.rejects(
-    lookout.until(() => false, 1000),
+    waiters.until(() => false, 1000),
     { code: 'BUSY', limit: 'WAITS_MAX' },
   );
-  assert.equal(await lookout.until(() => true, 1000), true);
+  assert.equal(await waiters.until(() => true, 1000), true);
 });
 
 test('many slow conditions take a small part of the time, and miss no last change', async () => {
-  const { time, lookout } = makeKit();
+  const { time, waiters } = makeKit();
   const looks: number[] = [];
   let change = 0;
   const seen: number[] = [];
-  lookout.add(() => {
+  waiters.add(() => {
     looks.push(time.nowMs());
     seen.push(change);
     time.spend(5);
   });
   for (change = 1; change <= 10; change += 1) {
-    lookout.onChange();
+    waiters.onChange();
   }
   assert.deepEqual(looks, [0]);
   change = 11;
@@ -67,42 +67,42 @@ test('many slow conditions take a small part of the time, and miss no last chang
 });
 
 test('all learn at once that the node stopped', () => {
-  const { time, lookout } = makeKit();
+  const { time, waiters } = makeKit();
   let looks = 0;
-  lookout.add(() => {
+  waiters.add(() => {
     looks += 1;
     time.spend(5);
   });
-  lookout.onChange();
-  lookout.onChange();
-  lookout.stop();
+  waiters.onChange();
+  waiters.onChange();
+  waiters.stop();
   assert.deepEqual([looks, time.timerCount], [2, 0]);
 });
 
 test('a look that throws after a pause stops the node', async () => {
-  const { time, kit, lookout } = makeKit();
-  lookout.add(() => time.spend(1));
-  lookout.onChange();
-  lookout.add(() => {
+  const { time, kit, waiters } = makeKit();
+  waiters.add(() => time.spend(1));
+  waiters.onChange();
+  waiters.add(() => {
     throw new Error('broken');
   });
-  lookout.onChange();
+  waiters.onChange();
   await time.advance(100);
   assert.equal(kit.failures.length, 1);
 });
 
 test('one look during which the process stood still does not hold back the next change', async () => {
-  const { time, lookout } = makeKit();
+  const { time, waiters } = makeKit();
   const costsMs = [1, 200, 1];
   const looks: number[] = [];
-  lookout.add(() => {
+  waiters.add(() => {
     looks.push(time.nowMs());
     time.spend(costsMs.shift() ?? 0);
   });
-  lookout.onChange();
+  waiters.onChange();
   await time.advance(99);
-  lookout.onChange();
-  lookout.onChange();
+  waiters.onChange();
+  waiters.onChange();
   await time.advance(20_000);
   assert.deepEqual(looks, [0, 100, 350]);
 });

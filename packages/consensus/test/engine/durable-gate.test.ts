@@ -105,7 +105,7 @@ describe('what survives a restart by itself does not get ahead of the log', () =
         logBytesSinceLast: 0,
         logBytes: () => 0,
         isLogDurable: true,
-        whenWhole: () => null,
+        whenConsistent: () => null,
         whenDurable: async (index) => {
           const passing = gate.pass(index);
           waiting.resolve();

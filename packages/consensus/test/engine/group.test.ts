@@ -5,9 +5,9 @@ import { resolveConfig } from '../../src/config.ts';
 import type { Effect } from '../../src/core/effect.ts';
 import type { Input } from '../../src/core/input.ts';
 import type { InitialState } from '../../src/core/state.ts';
-import { Group, type HostEffect } from '../../src/engine/group.ts';
+import { type ExternalEffect, Group } from '../../src/engine/group.ts';
 import { loadInitialState } from '../../src/engine/recovery.ts';
-import { Turns } from '../../src/engine/step-scheduler.ts';
+import { StepScheduler } from '../../src/engine/step-scheduler.ts';
 import { RecordingObserver, START_PORTS } from '../support/fake-ports.ts';
 import { encodeText, FakeStateMachine } from '../support/fake-state-machine.ts';
 import { FakeLogStore, FakeSnapshotStore } from '../support/fake-stores.ts';
@@ -25,7 +25,7 @@ async function makeKit(found: Partial<InitialState> = {}) {
   const parts = { logStore, logState, snapshotStore: new FakeSnapshotStore(), snapshot: null, stateMachine };
   const ports = { ...START_PORTS, clock: time, timers: time };
   const initial = await loadInitialState({ ...parts, ...ports, applied: stateMachine.applied() });
-  const kit = { batches: [] as string[][], effects: [] as HostEffect[], turns: 0, failures: [] as unknown[] };
+  const kit = { batches: [] as string[][], effects: [] as ExternalEffect[], turns: 0, failures: [] as unknown[] };
   const control = { answer: (): Effect[] => [], onEffect: (): void => undefined };
   const group: Group = new Group(
     {
@@ -40,7 +40,7 @@ async function makeKit(found: Partial<InitialState> = {}) {
       forward: () => undefined,
       check: () => undefined,
       stateMachine,
-      onMail: () => turns.schedule(),
+      onInput: () => turns.schedule(),
     },
     { ...initial, ...found },
   );
@@ -48,7 +48,7 @@ async function makeKit(found: Partial<InitialState> = {}) {
     kit.batches.push(inputs.map(({ type }) => type));
     return control.answer();
   };
-  const turns: Turns = new Turns({
+  const turns: StepScheduler = new StepScheduler({
     group,
     clock: time,
     timers: time,

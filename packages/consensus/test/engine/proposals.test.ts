@@ -161,7 +161,7 @@ test('without a leader for long what was appended is unknown, and what is queued
   const sent = waiting.add(encodeText('a'), OPTIONS);
   appended(waiting, 7);
   const queued = watch(waiting.add(encodeText('b'), OPTIONS));
-  proposals.giveUp();
+  proposals.abandonAppended();
   await assert.rejects(sent, (error) => {
     assert.ok(error instanceof IndeterminateError);
     assert.deepEqual([error.leaderId, error.leaderNode?.addr, error.retry], [2, 'n2:1', 'unsafe']);
@@ -200,14 +200,14 @@ function placed({ waiting }: ReturnType<typeof makeKit>, text: string, at: LogId
   const answer = waiting.proposals.forward(encodeText(text), OPTIONS, (logId, response) => ({ logId, response }));
   const [proposal] = waiting.forwarded.splice(0);
   assert.ok(proposal !== undefined);
-  return { call: watch(answer), learn: () => waiting.proposals.onPlaced(proposal, at) };
+  return { call: watch(answer), learn: () => waiting.proposals.onAppended(proposal, at) };
 }
 
 test('a request that another node leads through its log has the response of this node', async () => {
   const kit = makeKit();
   const { proposals } = kit.waiting;
   const first = placed(kit, 'a', logId(3, 7));
-  const onAnswered = proposals.expectPlaces();
+  const onAnswered = proposals.expectLogIds();
   first.learn();
   assert.ok(proposals.isAwaited(7));
   proposals.settle(logId(3, 7), 'done a');
@@ -259,7 +259,7 @@ test('what a snapshot covers has no response: its outcome is unknown', async () 
 
 test('another node learns where its request stands as soon as it stands there', async () => {
   const { waiting, proposals, calls } = makeKit();
-  const place = proposals.place([encodeText('a')], OPTIONS, () => undefined);
+  const place = proposals.appendForPeer([encodeText('a')], OPTIONS, () => undefined);
   appended(waiting, 7);
   assert.deepEqual(await place, [logId(3, 7)]);
   assert.ok(!proposals.isAwaited(7), 'nobody here wants the response');

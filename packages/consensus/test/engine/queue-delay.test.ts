@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { BusyError } from '../../src/base/errors.ts';
-import { Backlog, type Waiting } from '../../src/engine/admission.ts';
+import { AdmissionControl, type Waiting } from '../../src/engine/admission.ts';
 import { FakeTime } from '../support/fake-time.ts';
 import { SETTLED_LOG } from '../support/waiting-calls.ts';
 
@@ -28,7 +28,7 @@ function serve({ durationMs, arrivals, turnMs = () => 1, latencyMs = 1, isStill 
   const { request = REQUEST, perMs = PER_MS } = rest;
   const time = new FakeTime();
   const config = { maxUncommittedBytes: Number.MAX_SAFE_INTEGER, maxQueueDelayMs: 500 };
-  const backlog = new Backlog({ clock: time, config, ...SETTLED_LOG });
+  const admission = new AdmissionControl({ clock: time, config, ...SETTLED_LOG });
   const taken: Waiting[] = [];
   const seen = { refused: 0, done: 0, longestMs: 0, lastMs: 0, refusedAtMs: 0 };
   let [room, nextMs] = [0, 0];
@@ -41,13 +41,13 @@ function serve({ durationMs, arrivals, turnMs = () => 1, latencyMs = 1, isStill 
       seen.lastMs = nowMs - next.sinceMs;
       seen.done += 1;
       room -= 1;
-      backlog.leave(next, nowMs);
+      admission.leave(next, nowMs);
     }
   };
   for (let nowMs = 0; nowMs < durationMs; nowMs += 1) {
     for (let count = arrivals(nowMs); count > 0; count -= 1) {
       try {
-        taken.push(backlog.enter(request, 10_000));
+        taken.push(admission.enter(request, 10_000));
       } catch (error) {
         assert.ok(error instanceof BusyError && error.limit === 'maxQueueDelayMs');
         assert.ok(Number.isFinite(error.retryAfterMs));

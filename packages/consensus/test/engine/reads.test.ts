@@ -12,16 +12,16 @@ const OPTIONS = { timeoutMs: 1000 };
 
 function makeKit() {
   const time = new FakeTime();
-  const kit = { time, posted: [] as Input[], wholeIndex: 5 };
+  const kit = { time, posted: [] as Input[], readableIndex: 5 };
   const calls = makeCalls(time, { maxPendingReads: 5000 });
   const reads = new Reads({
     nodeId: 1,
     calls,
     post: (input) => kit.posted.push(input),
-    wholeIndex: () => kit.wholeIndex,
+    readableIndex: () => kit.readableIndex,
   });
   const apply = (index: number): void => {
-    kit.wholeIndex = index;
+    kit.readableIndex = index;
     reads.onApplied(index);
   };
   const lastId = (): number => {

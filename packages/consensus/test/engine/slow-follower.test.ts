@@ -21,7 +21,7 @@ const SLOW: { readonly [what: string]: (node: FakeNode, cluster: FakeCluster) =>
     };
   },
   'a thin line': ({ runtime }, { time }) => {
-    const { inbound } = runtime.loops;
+    const { inbound } = runtime;
     const receive = inbound.receive.bind(inbound);
     let freeMs = 0;
     // A quarter of what is written gets through, and heartbeats wait behind it.

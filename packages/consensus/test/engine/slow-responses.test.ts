@@ -20,7 +20,7 @@ test('a snapshot of more than has been answered is published once it is, and the
   const { leader, time } = cluster;
   const { runtime, stateMachine } = leader;
   stateMachine.gate.hold('snapshot');
-  const building = watch(runtime.loops.snapshots.builder.build());
+  const building = watch(runtime.snapshots.builder.build());
   const answer = holdAnswers(leader);
   const proposal = watch(leader.propose('a'));
   await time.runTurns();

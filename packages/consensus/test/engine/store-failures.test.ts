@@ -158,7 +158,7 @@ test('a failed identity stops the node that forms a cluster too, and the caller 
   const cluster = new FakeCluster();
   const node = await cluster.add(1);
   node.logStore.gate.failNext('saveIdentity', BROKEN);
-  await assert.rejects(node.runtime.host.identity.join('cluster'), BROKEN);
+  await assert.rejects(node.runtime.context.identity.join('cluster'), BROKEN);
   await cluster.time.runTurns();
   assertFatal(node);
 });
@@ -292,7 +292,7 @@ test('a local snapshot that becomes due while one of the leader waits to be inst
   node.stateMachine.gate.hold('restore');
   cluster.hub.heal();
   await cluster.time.until(() => node.stateMachine.gate.heldCount === 1);
-  await node.runtime.loops.snapshots.builder.build();
+  await node.runtime.snapshots.builder.build();
   node.stateMachine.gate.release();
   await cluster.time.advance(2000);
   assert.equal(node.runtime.stopped, null);

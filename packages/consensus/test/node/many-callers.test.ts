@@ -23,7 +23,7 @@ test('writes, reads and waits share one listener of their signal, on leader and 
 test('a watch that is read once and dropped is not looked after', async (t) => {
   const cluster = await startCluster(t, { ids: [1] });
   const { raft } = cluster.node(1);
-  const add = t.mock.method(raft.runtime.host.lookout, 'add');
+  const add = t.mock.method(raft.runtime.context.waiters, 'add');
   await raft.watch().next();
   assert.equal(add.mock.callCount(), 0);
 });

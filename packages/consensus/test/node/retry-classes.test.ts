@@ -30,7 +30,7 @@ function errorOf(code: ErrorCode): ConsensusError {
 async function askLeader(error: ConsensusError, type: 'propose' | 'read'): Promise<{ asked: number; isDone: boolean }> {
   const { node, network, time } = await new ScriptedPeers().follow();
   const { runtime } = node;
-  const { codec } = runtime.host;
+  const { codec } = runtime.context;
   const answer: PeerResponse =
     type === 'read'
       ? { type: 'read-index', readLogId: NO_LOG_ID }
@@ -117,7 +117,7 @@ test('an unknown outcome names the leader that the node learned of by it', async
   for (const id of [2, 3]) {
     peers.silent.add(id);
   }
-  const { codec } = peers.node.runtime.host;
+  const { codec } = peers.node.runtime.context;
   const options = { timeoutMs: 100 };
   const watched = watch(new Proposer(peers.node.runtime).propose(codec.encodeRequest('x'), options, () => 'done'));
   await peers.time.runTurns();

@@ -77,7 +77,7 @@ async function pausesOf(
     read: async () => null,
     health: () => ({ ready: true, reasons: [] }),
     metrics: () => ({ lastApplied: { index: 1 } }),
-    raft: { shutdownSignal: new AbortController().signal, runtime: { host }, trigger: () => ({ snapshot }) },
+    raft: { shutdownSignal: new AbortController().signal, runtime: { context: host }, trigger: () => ({ snapshot }) },
   };
   const stop = startBackups(node, options);
   await done.promise;
@@ -171,7 +171,7 @@ async function failedBackup(ground: Ground, node: KvNode, directory: string): Pr
     metrics: () => node.metrics(),
     raft: {
       shutdownSignal: raft.shutdownSignal,
-      runtime: { host: { nodeId, logger, identity: raft.runtime.host.identity } },
+      runtime: { context: { nodeId, logger, identity: raft.runtime.context.identity } },
       trigger: () => raft.trigger(),
     },
   };
@@ -199,7 +199,7 @@ test('a removed node reports an error and deletes no backup', async (t) => {
 test('a node that is current but not ready reports an error and deletes no backup', async (t) => {
   const ground = await Ground.prepare(t);
   const { node } = await ground.single(1);
-  node.raft.runtime.host.health.state('STATE_DIVERGED', 'its state differs');
+  node.raft.runtime.context.health.state('STATE_DIVERGED', 'its state differs');
   assert.match(await failedBackup(ground, node, ground.directory(1)), /not ready: its state differs/);
 });
 
@@ -252,7 +252,7 @@ test('backup --into deletes nothing unless a ready node of the same cluster conf
   assert.deepEqual([confirmed > backupName(1000), others], [true, []]);
 
   await rename(join(folder, confirmed), join(folder, old));
-  node.raft.runtime.host.health.state('STATE_DIVERGED', 'its state differs');
+  node.raft.runtime.context.health.state('STATE_DIVERGED', 'its state differs');
   assert.equal(await backUp('--url', address), 1);
   assert.deepEqual(await readdir(folder), [old]);
 });

@@ -157,7 +157,7 @@ describe('bumpIndex', () => {
     const ground = await Ground.prepare(t);
     const { node } = await ground.single(1);
     const request = { type: 'propose', payload: encodeRecovery(5000), timeoutMs: 1000 } as const;
-    const answer = node.raft.runtime.loops.peers.forwarder.answer(2, request, new AbortController().signal);
+    const answer = node.raft.runtime.forwarder.answer(2, request, new AbortController().signal);
     assert.match(JSON.stringify(await answer), /"failed".*only an offline recovery/);
   });
 });

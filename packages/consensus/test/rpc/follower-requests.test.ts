@@ -32,12 +32,13 @@ test('a spare follower gets its own write at once', async () => {
 
 test('a spare follower gets what was held back as soon as it makes a call, as a traced write does', async () => {
   const cluster = await clusterWithSpare3();
-  const { group, loops } = cluster.node(3).runtime;
+  const { runtime } = cluster.node(3);
+  const { group } = runtime;
   const call = { type: 'call', call: null, payload: new Uint8Array(), ...CALL } as const;
   await assert.rejects(
     drive(
       cluster.time,
-      loops.peers.forwarder.relay(() => call, CALL),
+      runtime.forwarder.relay(() => call, CALL),
     ),
     /without clients/,
   );
@@ -47,15 +48,16 @@ test('a spare follower gets what was held back as soon as it makes a call, as a 
 
 test('a spare follower reads at once, without a round of heartbeats', async () => {
   const cluster = await clusterWithSpare3();
-  const { group, loops } = cluster.node(3).runtime;
-  const { inbound } = cluster.node(2).runtime.loops;
+  const { runtime } = cluster.node(3);
+  const { group } = runtime;
+  const { inbound } = cluster.node(2).runtime;
   const heard: string[] = [];
   const receive = inbound.receive.bind(inbound);
   inbound.receive = (from, message, reply) => {
     heard.push(message.type);
     receive(from, message, reply);
   };
-  const { index } = await drive(cluster.time, loops.peers.forwarder.readPosition(CALL));
+  const { index } = await drive(cluster.time, runtime.forwarder.readPosition(CALL));
   await drive(cluster.time, group.reads.whenApplied(index, CALL));
   assert.deepEqual([index, heard], [cluster.leader.runtime.appliedLogId.index, []]);
   await cluster.close();

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { test } from 'node:test';
-import { ResponseCarrier } from '../../src/apply/result-codec.ts';
+import { ResultCodec } from '../../src/apply/result-codec.ts';
 import {
   BusyError,
   IndeterminateError,
@@ -55,12 +55,12 @@ function makeKit() {
   const post = (input: Input): void => {
     kit.posted.push(input);
   };
-  const reads = new Reads({ nodeId: 1, calls, post, wholeIndex: () => 0 });
+  const reads = new Reads({ nodeId: 1, calls, post, readableIndex: () => 0 });
   const busy: BusyError[] = [];
   const forwarder = new Forwarder({
     clock: time,
     timers: time,
-    responses: new ResponseCarrier(kit.codec, () => true),
+    responses: new ResultCodec(kit.codec, () => true),
     calls,
     proposals,
     reads,

@@ -35,7 +35,7 @@ async function makeKit(options: KitOptions = {}) {
       logBytesSinceLast: options.logBytesSinceLast ?? 0,
       logBytes: (after, index) => 10 * (index - after),
       isLogDurable: options.isLogDurable ?? true,
-      whenWhole: () => null,
+      whenConsistent: () => null,
       whenDurable: async () => undefined,
       mayWrite: () => kit.mayWrite,
       hasGivenWay: () => stream.isBegun,

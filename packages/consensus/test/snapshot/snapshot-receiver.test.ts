@@ -258,7 +258,7 @@ test('a snapshot that the core does not want any more is not installed, and remo
   const kit = await makeKit();
   const header = await headerOf('s', 20);
   const { finished, replyId } = await streamed(kit, header);
-  kit.calls.answer(replyId, REFUSED);
+  kit.calls.respond(replyId, REFUSED);
   await settle();
   assert.deepEqual(finished.result, { status: 'fulfilled', value: REFUSED });
   assert.deepEqual([kit.snapshots.gate.count('publish'), kit.snapshots.openWriters], [0, 0]);

@@ -235,9 +235,9 @@ test('lost leadership ends all transfers', async () => {
     );
   sender.send(2, 3, 9);
   await time.runTurns();
-  sender.abortAll('this node does not lead any more');
+  sender.abortAll('this node is no longer the leader');
   await time.runTurns();
-  assert.match(String(reasons[0]), /does not lead any more/);
+  assert.match(String(reasons[0]), /is no longer the leader/);
   assert.deepEqual(posted, [FAILED]);
 });
 

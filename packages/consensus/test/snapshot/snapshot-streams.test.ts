@@ -40,7 +40,7 @@ test('rule 6 lost leadership ends the streams to peers, and lets go of the snaps
   assert.equal(node.snapshotStore.openReaders, 1);
   node.runtime.group.post({ type: 'step-down' });
   await time.runTurns();
-  assert.match(String(reasons[0]), /does not lead any more/);
+  assert.match(String(reasons[0]), /is no longer the leader/);
   assert.equal(node.snapshotStore.openReaders, 0);
 });
 

@@ -36,7 +36,7 @@ async function makeKit({ logBytesSinceLast = 0, startIndex = 0 } = {}) {
       logBytesSinceLast,
       logBytes: (after, index) => kit.entryBytes * Math.min(index - after, KNOWN_ENTRIES),
       isLogDurable: true,
-      whenWhole: () => null,
+      whenConsistent: () => null,
       whenDurable: async () => void (await gate.enter('log')),
       mayWrite: () => true,
       isStateWrong: () => false,

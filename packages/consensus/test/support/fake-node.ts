@@ -79,7 +79,7 @@ export class FakeNode {
       onStartProgress: () => undefined,
     });
     const runtime = await drive(time, starting);
-    runtime.host.events.listen((event) => this.events.push(event));
+    runtime.context.events.listen((event) => this.events.push(event));
     this.#runtime = runtime;
     return runtime;
   }
@@ -204,7 +204,7 @@ export class FakeCluster {
       await this.add(id);
     }
     const { runtime } = this.node(1);
-    await runtime.host.identity.join('cluster');
+    await runtime.context.identity.join('cluster');
     const nodes = new Map(ids.map((id) => [id, basicNode(id)]));
     await drive(this.time, runtime.group.changes.initialize(nodes, { timeoutMs: 5000 }));
     runtime.group.post({ type: 'elect' });

@@ -2,7 +2,7 @@
 
 import { type ConsensusConfig, resolveConfig } from '../../src/config.ts';
 import type { LogId } from '../../src/core/ids.ts';
-import { Backlog, type BacklogParts } from '../../src/engine/admission.ts';
+import { AdmissionControl, type AdmissionControlDeps } from '../../src/engine/admission.ts';
 import { Calls, type PendingOptions } from '../../src/engine/calls.ts';
 import { type Proposal, Proposals } from '../../src/engine/proposals.ts';
 import type { LeaderHint } from '../../src/engine/rejection-error.ts';
@@ -18,8 +18,8 @@ export function makeCalls(
   hint: () => LeaderHint = () => HINT,
 ): Calls {
   const resolved = resolveConfig(config);
-  const backlog = new Backlog({ clock: time, config: resolved, ...SETTLED_LOG });
-  return new Calls({ clock: time, timers: time, config: resolved, backlog, observer: new RecordingObserver(), hint });
+  const admission = new AdmissionControl({ clock: time, config: resolved, ...SETTLED_LOG });
+  return new Calls({ clock: time, timers: time, config: resolved, admission, observer: new RecordingObserver(), hint });
 }
 
 export class WaitingRequests {
@@ -49,7 +49,7 @@ export class WaitingRequests {
 }
 
 /** A log of which everything is applied and durable. */
-export const SETTLED_LOG: Pick<BacklogParts, 'log' | 'settledIndex'> = {
+export const SETTLED_LOG: Pick<AdmissionControlDeps, 'log' | 'settledIndex'> = {
   log: { lastIndex: 0, logBytesBetween: () => 0 },
   settledIndex: () => 0,
 };

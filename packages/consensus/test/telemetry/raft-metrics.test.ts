@@ -62,7 +62,7 @@ test('a watcher is told of changes until it leaves', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node } = peers;
   const seen: number[] = [];
-  const stop = node.runtime.host.lookout.add((metrics) => seen.push(metrics().lastApplied.index));
+  const stop = node.runtime.context.waiters.add((metrics) => seen.push(metrics().lastApplied.index));
   const answer = node.propose('a');
   await time.runTurns();
   await answer;

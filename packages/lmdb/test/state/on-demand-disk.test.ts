@@ -242,8 +242,8 @@ test('a scheduled backup is of its snapshot alone when the node is faster, and c
     return built;
   };
   const made = Promise.withResolvers<string>();
-  const logger = { ...raft.runtime.host.logger, info: () => undefined, error: made.reject };
-  const runtime = { host: { nodeId: 1, logger, identity: raft.runtime.host.identity } };
+  const logger = { ...raft.runtime.context.logger, info: () => undefined, error: made.reject };
+  const runtime = { context: { nodeId: 1, logger, identity: raft.runtime.context.identity } };
   const end = startBackups(
     {
       read: (query) => member.node.read(query),

@@ -1,8 +1,9 @@
 /** With `snapshotOnDemand`: peers that need more than the log has. */
+
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { test } from 'node:test';
-import { encodeRegistration, putSessionHead } from '../../../consensus/src/apply/session-bytes.ts';
+import { encodeRegistration, putSessionHeader } from '../../../consensus/src/apply/session-bytes.ts';
 import type { DurableStorage } from '../../../consensus/src/storage/data-directory.ts';
 import {
   addressOf,
@@ -89,8 +90,8 @@ test('when the leader is lost in the middle of a transfer, the next one builds i
 
 test('a repeated request is applied once, after a restart and on a node that got the state', async (context) => {
   const send = ({ node }: Member, sessionId: number): Promise<unknown> => {
-    const payload = node.raft.runtime.host.codec.encodeForSession(1);
-    putSessionHead(payload, sessionId, 1, 0);
+    const payload = node.raft.runtime.context.codec.encodeForSession(1);
+    putSessionHeader(payload, sessionId, 1, 0);
     return node.raft.write(payload, {}, (_logId, response) => response);
   };
   const cluster = new OnDemandCluster(context);
@@ -175,7 +176,7 @@ test('the option can be switched on and off, one node after the other', async (c
 test('a snapshot that is asked for where nodes compare their states is not compared', async (context) => {
   const cluster = new OnDemandCluster(context);
   const member = await cluster.single();
-  const onBuilt = context.mock.method(member.node.raft.runtime.loops.snapshots.stateCheck, 'onBuilt');
+  const onBuilt = context.mock.method(member.node.raft.runtime.snapshots.stateCheck, 'onBuilt');
   while (member.node.metrics().lastApplied.index < 20) {
     await count(member, 1);
   }

@@ -1,7 +1,7 @@
 /** Client sessions of a state on the disk: stored in the transaction that holds what their requests changed. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { encodeRegistration, putSessionHead } from '../../../consensus/src/apply/session-bytes.ts';
+import { encodeRegistration, putSessionHeader } from '../../../consensus/src/apply/session-bytes.ts';
 import { MemHub } from '../../../consensus/src/network/memory/index.ts';
 import type { ConsensusNode } from '../../../consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../consensus/src/node/consensus-node-builder.ts';
@@ -34,9 +34,9 @@ async function startNode(context: TestContext, directory: string): Promise<Node>
 }
 
 /** As a client does that did not hear the answer. */
-const send = (node: Node, sessionId: number, number: number, answeredUpTo = 0): Promise<unknown> => {
-  const payload = node.raft.runtime.host.codec.encodeForSession(5);
-  putSessionHead(payload, sessionId, number, answeredUpTo);
+const send = (node: Node, sessionId: number, number: number, acknowledgedUpTo = 0): Promise<unknown> => {
+  const payload = node.raft.runtime.context.codec.encodeForSession(5);
+  putSessionHeader(payload, sessionId, number, acknowledgedUpTo);
   return node.raft.write(payload, {}, (_logId, response) => response);
 };
 

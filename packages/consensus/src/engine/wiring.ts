@@ -1,0 +1,422 @@
+/**
+ * Constructs the components that perform I/O for a group, and connects them. Every constructor call lists what the
+ * component depends on.
+ *
+ * ```text
+ *              effects
+ *   Group ───> EffectRouter ──> Persister   writes entries and votes, then releases the messages that depend on them
+ *     ^                     ──> Peers       sends messages and entries to other nodes
+ *     │ inputs              ──> Applier     applies committed entries and resolves their proposals
+ *     │                     ──> Snapshots   builds, sends and installs snapshots
+ *   Inbound, Ticker and the four components above
+ * ```
+ *
+ * `StepScheduler` decides when the group processes its inputs. `Watchdog` runs the periodic checks.
+ */
+
+import { Applier } from '../apply/applier.ts';
+import { callAll } from '../base/call-all.ts';
+import { CopiedStore } from '../cluster/copied-store.ts';
+import { DiskRoom } from '../cluster/disk-space.ts';
+import { Drains } from '../cluster/drains.ts';
+import {
+  CatchingUp,
+  checkClockSkew,
+  checkLossMark,
+  LeaderConnectionCheck,
+  RejectedClaims,
+  reportDivergedLog,
+  SlowDisk,
+  StalledLog,
+} from '../cluster/health-checks.ts';
+import { MovedMembers } from '../cluster/moved-members.ts';
+import { SlowApply } from '../cluster/slow-apply.ts';
+import { SlowLeader } from '../cluster/slow-leader.ts';
+import { VersionSwitch } from '../cluster/version-switch.ts';
+import { Watchdog } from '../cluster/watchdog.ts';
+import type { NodeId } from '../core/ids.ts';
+import { FailedRequest } from '../ports/failed-request.ts';
+import type { InboundHandler, PeerConnection } from '../ports/network.ts';
+import { Forwarder } from '../rpc/forwarding.ts';
+import { Inbound } from '../rpc/inbound.ts';
+import { isFollowing } from '../rpc/is-following.ts';
+import { routeRequest } from '../rpc/request-router.ts';
+import { type FoundSnapshot, Snapshots } from '../snapshot/snapshots.ts';
+import { EventLog } from '../telemetry/event-log.ts';
+import type { NodeContext } from './context.ts';
+import { EffectRouter } from './effect-router.ts';
+import { Peers } from './peers.ts';
+import { Persister } from './persister.ts';
+import { StepScheduler } from './step-scheduler.ts';
+import { lostError } from './storage-timeout.ts';
+import { Ticker } from './ticker.ts';
+
+export interface Components {
+  // Per process: connections, the log writer, disk space and timers.
+  readonly peers: Peers;
+  readonly inbound: InboundHandler;
+  readonly movedMembers: MovedMembers;
+  readonly copiedStore: CopiedStore;
+  readonly drains: Drains;
+  readonly persister: Persister;
+  readonly diskRoom: DiskRoom;
+  readonly scheduler: StepScheduler;
+  readonly ticker: Ticker;
+  readonly watchdog: Watchdog;
+
+  // Per Raft group.
+  readonly router: EffectRouter;
+  readonly applier: Applier;
+  readonly snapshots: Snapshots;
+  readonly forwarder: Forwarder;
+}
+
+/** Constructs all components without starting them. Callbacks may refer to components that are constructed later. */
+export function createComponents(context: NodeContext, found: FoundSnapshot): Components {
+  const { clock, timers, group } = context;
+  const movedMembers = createMovedMembers(context, () => router.syncPeers());
+  const peers = createPeers(context, movedMembers, () => snapshots);
+  const connection = (peer: NodeId): PeerConnection | null => peers.connection(peer);
+  const applier = createApplier(context, () => snapshots);
+  const snapshots: Snapshots = createSnapshots(context, applier, connection, found);
+  const persister = createPersister(context, snapshots, () => router);
+  const router: EffectRouter = createRouter(context, { peers, persister, applier, snapshots });
+  const forwarder = createForwarder(context, movedMembers, connection);
+  const { diskRoom, drains, copiedStore } = createClusterServices(context, connection);
+  const inbound = createInbound(context, { movedMembers, copiedStore, snapshots, diskRoom, drains, forwarder });
+  const checks = createChecks(context, { peers, persister, movedMembers, diskRoom, drains, forwarder });
+  const watchdog = createWatchdog(context, checks, { persister, snapshots });
+  const ticker = new Ticker(clock, timers, () => group.post({ type: 'tick' }));
+  const scheduler = createScheduler(context, { router, ticker, applier, forwarder });
+  return {
+    peers,
+    inbound,
+    movedMembers,
+    copiedStore,
+    drains,
+    persister,
+    diskRoom,
+    scheduler,
+    ticker,
+    watchdog,
+    router,
+    applier,
+    snapshots,
+    forwarder,
+  };
+}
+
+type ConnectionLookup = (peer: NodeId) => PeerConnection | null;
+
+function createScheduler(
+  { group, clock, timers, waiters, fail }: NodeContext,
+  { router, ticker, applier, forwarder }: Pick<Components, 'router' | 'ticker' | 'applier' | 'forwarder'>,
+): StepScheduler {
+  return new StepScheduler({
+    group,
+    clock,
+    timers,
+    execute: (effect) => router.execute(effect),
+    onTurn: () => {
+      ticker.arm(group.core.deadlineMs);
+      applier.advance();
+      forwarder.onTurn();
+      waiters.onChange();
+    },
+    onFailure: fail,
+  });
+}
+
+function createRouter(
+  { nodeId, observer, group, cache, events, health, switches }: NodeContext,
+  { peers, persister, applier, snapshots }: Pick<Components, 'peers' | 'persister' | 'applier' | 'snapshots'>,
+): EffectRouter {
+  const rejectedClaims = new RejectedClaims({ nodeId, observer, events });
+  return new EffectRouter({
+    group,
+    cache,
+    events,
+    peers,
+    persister,
+    applier,
+    snapshots,
+    onDivergedLog: (effect) => reportDivergedLog({ nodeId, observer, health, switches }, effect),
+    onRejectedClaim: (effect) => rejectedClaims.report(effect),
+  });
+}
+
+function createPersister(
+  { logStore, clock, observer, fail }: NodeContext,
+  snapshots: Snapshots,
+  router: () => EffectRouter,
+): Persister {
+  return new Persister({
+    logStore,
+    clock,
+    observer,
+    install: (effect) => snapshots.receiver.install(effect),
+    onDurable: (seq, messages) => router().onDurable(seq, messages),
+    onFailure: fail,
+  });
+}
+
+function createPeers(context: NodeContext, movedMembers: MovedMembers, snapshots: () => Snapshots): Peers {
+  const { nodeId, config, clock, observer, network, logStore, cache, events, health, group, post, fail } = context;
+  return new Peers({
+    nodeId,
+    config,
+    clock,
+    observer,
+    network,
+    logStore,
+    cache,
+    events,
+    health,
+    configs: () => group.status.membership.membership.configs,
+    isCurrent: ({ term }) => group.core.isLeader && group.status.term === term,
+    locate: (id, node) => movedMembers.locate(id, node),
+    onMessage: (from, message) => post({ type: 'message', from, message, replyId: 0 }),
+    onSent: ({ to, epoch, fromIndex, isUnsized }, toIndex) => {
+      // The core does not know the sizes of entries written before it started, so it needs to learn where the append ended.
+      if (isUnsized) {
+        post({ type: 'replicated', to, epoch, fromIndex, toIndex });
+      }
+    },
+    onLost: (peer) => post({ type: 'peer-unreachable', peer }),
+    onTooLarge: (index) => snapshots().replaceEntry(index),
+    onReadFailure: fail,
+  });
+}
+
+function createApplier(context: NodeContext, snapshots: () => Snapshots): Applier {
+  const { stateMachine, logStore, cache, clock, timers, observer, group, responses, events, waiters, fail } = context;
+  return new Applier(
+    {
+      stateMachine,
+      logStore,
+      cache,
+      clock,
+      timers,
+      observer,
+      keep: (logId, response) => responses.keep(logId, response),
+      taker: () => snapshots().builder,
+      onResult: (logId, result, nowMs) => {
+        group.proposals.settle(logId, result, nowMs);
+        if (result instanceof FailedRequest) {
+          events.emit({ type: 'request-failed', logId, isUndone: result.isUndone, error: result.error });
+        }
+      },
+      onApplied: ({ index }) => {
+        group.onApplied();
+        snapshots().onApplied(index);
+        waiters.onChange();
+      },
+      onFailure: fail,
+    },
+    group.applyQueue,
+  );
+}
+
+function createSnapshots(
+  context: NodeContext,
+  applier: Applier,
+  connection: ConnectionLookup,
+  found: FoundSnapshot,
+): Snapshots {
+  const { nodeId, config, clock, timers, random, events, health, stopSignal, fail } = context;
+  const { group, stateMachine, snapshotStore, logStore, cache } = context;
+  return new Snapshots(
+    {
+      nodeId,
+      config,
+      clock,
+      timers,
+      random,
+      events,
+      health,
+      stopSignal,
+      fail,
+      group,
+      stateMachine,
+      snapshotStore,
+      logStore,
+      cache,
+      applier,
+      connection,
+    },
+    found,
+  );
+}
+
+function createForwarder(
+  { config, clock, timers, group, responses }: NodeContext,
+  movedMembers: MovedMembers,
+  connection: ConnectionLookup,
+): Forwarder {
+  const { calls, proposals, reads, admission } = group;
+  return new Forwarder({
+    config,
+    clock,
+    timers,
+    responses,
+    calls,
+    proposals,
+    reads,
+    connection,
+    hint: () => movedMembers.locateLeader(group.status),
+    isFollowing: (peer) => isFollowing(group.core, config, peer),
+    onLeaderBusy: (error) => admission.onLeaderBusy(error),
+  });
+}
+
+function createInbound(
+  context: NodeContext,
+  components: Pick<Components, 'movedMembers' | 'copiedStore' | 'snapshots' | 'diskRoom' | 'drains' | 'forwarder'>,
+): Inbound {
+  const { nodeId, config, timers, network, logger, observer, identity, events, stopped } = context;
+  const { group, stateMachine, switches, post } = context;
+  const { movedMembers, copiedStore, snapshots, diskRoom, drains, forwarder } = components;
+  const handlers = { group, observer, switches, snapshots, diskRoom, drains, forwarder };
+  return new Inbound({
+    nodeId,
+    config,
+    timers,
+    network,
+    logger,
+    identity,
+    events,
+    stopped,
+    group,
+    stateMachine,
+    post,
+    peers: { moved: movedMembers, copiedStore },
+    request: (from, request, signal) => routeRequest(handlers, from, request, signal),
+  });
+}
+
+function createMovedMembers(context: NodeContext, onMoved: () => void): MovedMembers {
+  const { nodeId, address, config, clock, timers, network, logger, identity, health, events, stopSignal, fail, group } =
+    context;
+  return new MovedMembers({
+    nodeId,
+    address,
+    config,
+    clock,
+    timers,
+    network,
+    logger,
+    identity,
+    health,
+    events,
+    stopSignal,
+    fail,
+    group,
+    onMoved,
+  });
+}
+
+function createClusterServices(
+  context: NodeContext,
+  connection: ConnectionLookup,
+): Pick<Components, 'diskRoom' | 'drains' | 'copiedStore'> {
+  const { nodeId, config, clock, timers, network, logger, logStore, identity, events, health, stopSignal } = context;
+  const { group, snapshotStore, switches, metrics } = context;
+  return {
+    diskRoom: new DiskRoom({
+      nodeId,
+      config,
+      clock,
+      timers,
+      logger,
+      logStore,
+      snapshotStore,
+      group,
+      health,
+      connection,
+      stopSignal,
+    }),
+    drains: new Drains({ nodeId, config, clock, timers, group, health, switches, connection, metrics, stopSignal }),
+    copiedStore: new CopiedStore({
+      nodeId,
+      config,
+      clock,
+      timers,
+      network,
+      identity,
+      group,
+      events,
+      health,
+      switches,
+      stopSignal,
+    }),
+  };
+}
+
+/** A check that the watchdog runs once per heartbeat interval. */
+interface PeriodicCheck {
+  look(): void;
+}
+
+function createChecks(
+  context: NodeContext,
+  components: Pick<Components, 'peers' | 'persister' | 'movedMembers' | 'diskRoom' | 'drains' | 'forwarder'>,
+): readonly PeriodicCheck[] {
+  const { nodeId, config, clock, timers, network, logger, observer, events, health, group, stateMachine } = context;
+  const { peers, persister, movedMembers, diskRoom, drains, forwarder } = components;
+  return [
+    new EventLog({ nodeId, clock, logger, events, health, electionMs: 2 * config.electionTimeoutMaxMs }),
+    new StalledLog({ config, clock, group, health, lastSendError: (peer) => peers.lastSendError(peer) }),
+    new SlowLeader({ config, group, events, successor: () => drains.preferredSuccessor() }),
+    new SlowApply({ nodeId, config, clock, timers, observer, group, events, connection: (id) => peers.connection(id) }),
+    new CatchingUp({ config, clock, group, health }),
+    { look: () => checkLossMark({ nodeId, clock, group, health }) },
+    { look: () => checkClockSkew({ nodeId, clock, group, health }) },
+    new SlowDisk({ nodeId, config, clock, health, oldestWriteMs: () => persister.oldestWriteMs }),
+    new VersionSwitch({ nodeId, config, clock, timers, network, logger, stateMachine, group }),
+    forwarder,
+    new LeaderConnectionCheck({ nodeId, config, clock, group, health, forwarder }),
+    movedMembers,
+    diskRoom,
+    createFilesCheck(context),
+    drains,
+  ];
+}
+
+/** Stops the node if its files were removed or replaced. At most one check is in flight. */
+function createFilesCheck({ logStore, snapshotStore, stateMachine, fail }: NodeContext): PeriodicCheck {
+  // A state that is synced in place restarts without a snapshot.
+  const snapshots = stateMachine.syncInPlace === undefined ? snapshotStore : null;
+  let isChecking = false;
+  return {
+    look: () => {
+      if (!isChecking) {
+        isChecking = true;
+        Promise.all([logStore.checkFiles?.(), snapshots?.checkFiles?.(), stateMachine.checkFiles()]).then(() => {
+          isChecking = false;
+        }, fail);
+      }
+    },
+  };
+}
+
+function createWatchdog(
+  { config, clock, timers, observer, group, events, waiters, fail }: NodeContext,
+  checks: readonly PeriodicCheck[],
+  { persister, snapshots }: Pick<Components, 'persister' | 'snapshots'>,
+): Watchdog {
+  return new Watchdog({
+    clock,
+    timers,
+    observer,
+    intervalMs: config.heartbeatIntervalMs,
+    diskHangMs: config.electionTimeoutMaxMs,
+    diskLostMs: config.storageTimeoutMs,
+    oldestWriteMs: () => persister.oldestWriteMs,
+    applyStartedMs: () => group.applyQueue.startedMs,
+    onLook: () => callAll([...checks.map((check) => () => check.look()), () => waiters.onChange()]),
+    onSlow: (what, ms) =>
+      events.emit({ type: 'slow', what: what === 'apply' && snapshots.builder.isBuilding ? 'snapshot' : what, ms }),
+    onDiskHang: () => group.stepDown(),
+    onDiskLost: (ms) => fail(lostError('write the log', ms)),
+  });
+}
