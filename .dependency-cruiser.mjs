@@ -33,10 +33,9 @@ const layers = [
   {
     name: 'offline',
     from: offline,
-    mayImport: [core, base, ports, codec, system, storage, offline, `${source}load-lmdb\\.ts$`],
+    mayImport: [core, base, ports, codec, system, storage, offline],
     coreTypesOnly: true,
   },
-  { name: 'cli', from: folder('cli'), mayImport: [entryPoints, system, folder('offline'), folder('cli')] },
   // The packages know one another by name, and of this one what it shows them.
   { name: 'lmdb', from: '^packages/lmdb/src/', mayImport: [entryPoints, internal, '^packages/lmdb/src/'] },
   { name: 'testing', from: '^packages/testing/src/', mayImport: [entryPoints, internal, '^packages/testing/src/'] },
@@ -80,8 +79,7 @@ export default {
       severity: 'error',
       comment: 'imports go one way, type imports included',
       from: {},
-      // The library loads the package for the disk when it is needed, and that is built on the library.
-      to: { circular: true, viaOnly: { pathNot: `${source}load-lmdb\\.ts$` } },
+      to: { circular: true },
     },
     {
       name: 'no-missing-file',
@@ -114,8 +112,8 @@ export default {
     {
       name: 'the-library-needs-no-packages',
       severity: 'error',
-      comment: 'zlayer-consensus is installed alone; what reads a state on the disk is loaded by load-lmdb.ts',
-      from: { path: source, pathNot: `${source}(load-lmdb\\.ts|cli/)` },
+      comment: 'zlayer-consensus is installed alone',
+      from: { path: source },
       to: { dependencyTypes: ['npm', 'npm-dev', 'npm-optional', 'npm-peer', 'npm-no-pkg', 'npm-unknown'] },
     },
     {

@@ -76,8 +76,12 @@ describe('the packed package', { timeout: DEADLINE_MS }, () => {
     assert.ok(existsSync(join(installed, 'docs/operations/running.md')));
   });
 
-  test('has a command line', () => {
-    assert.match(run(process.execPath, [join('node_modules/.bin', LIBRARY), '--help']), /inspect/);
+  test('works with zlayer-consensus-cli, installed as its README says', () => {
+    const [, tarballs = ''] = /npm install (PATH.*)/.exec(readRepositoryFile('packages/cli/README.md')) ?? [];
+    run('npm', ['pack', '--silent', '--pack-destination', folder, '-w', 'zlayer-consensus-cli'], ROOT);
+    run('npm', ['install', '--no-audit', '--no-fund', ...tarballs.replaceAll('PATH/TO', '.').split(' ')]);
+    assert.match(run('npx', ['--no', 'zlayer-consensus', 'help']), /inspect/);
+    assert.equal(existsSync(join(folder, 'node_modules/zlayer-consensus-lmdb')), false);
   });
 
   test('works with zlayer-sqlite, whose Express example keeps its rows after kill -9', async () => {

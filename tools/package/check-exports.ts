@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 
 const folder = mkdtempSync(join(tmpdir(), 'exports-'));
 try {
-  await Promise.all(globSync('packages/{consensus,coordination,etcd,lmdb,sqlite,testing}').map(checkPackage));
+  await Promise.all(globSync('packages/{cli,consensus,coordination,etcd,lmdb,sqlite,testing}').map(checkPackage));
 } finally {
   rmSync(folder, { recursive: true });
 }

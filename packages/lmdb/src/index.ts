@@ -7,6 +7,7 @@
 export type { LmdbStateMachineOptions } from './lmdb-state-machine.ts';
 export { LmdbStateMachine } from './lmdb-state-machine.ts';
 export type { KeyRange, StateKey } from './state-key.ts';
+export { openStateReader } from './state-reader.ts';
 export type {
   RangeOptions,
   StateReadTable,

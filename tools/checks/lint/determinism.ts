@@ -57,6 +57,10 @@ const bannedModules: ReadonlyMap<string, string> = new Map([
 type Zone = 'core' | 'system' | 'source' | 'other';
 
 function zoneOf(pathInRepository: string): Zone {
+  // The command line never runs in the simulator.
+  if (pathInRepository.startsWith('packages/cli/')) {
+    return 'other';
+  }
   const path = pathInRepository.replace(/^packages\/[^/]+\//, '');
   if (path.startsWith('src/core/')) {
     return 'core';

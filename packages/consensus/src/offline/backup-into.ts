@@ -10,13 +10,13 @@ import { systemClock, systemRandom } from '../system/system-ports.ts';
 import { type BackupReport, backupStorage } from './backup-storage.ts';
 import { findingText } from './finding.ts';
 import { type InspectBackupOptions, inspectBackup } from './inspect-backup.ts';
-import { backupName, type KeepRules, outdated } from './kept-backups.ts';
+import { backupName, outdated, type RetentionOptions } from './kept-backups.ts';
 import { restoreBackup } from './restore-backup.ts';
 import { verifyStorage } from './verify-storage.ts';
 import { type OfflineOptions, WORK_OPTIONS } from './work.ts';
 
 /** What to back up, where to, and what stays there. */
-export interface BackupIntoOptions extends OfflineOptions, KeepRules {
+export interface BackupIntoOptions extends OfflineOptions, RetentionOptions {
   /** As for `openDurableStorage`. */
   readonly directory: string;
   /** Of this node alone; made if it is not there. */
@@ -39,7 +39,7 @@ export interface BackupIntoOptions extends OfflineOptions, KeepRules {
 export interface BackupIntoReport extends BackupReport {
   readonly removed: readonly string[];
   /** Why it was read again, but not restored in `restoreIn`: there was no room, for instance. */
-  readonly untried: StorageError | null;
+  readonly restoreError: StorageError | null;
 }
 
 const OPTIONS: OptionNames<BackupIntoOptions> = {
@@ -61,25 +61,25 @@ const fileSystem = checkedFileSystem(systemFileSystem);
 
 /**
  * As `backupStorage`, into a file named after the time. When all of it was read again, or restored, and is sound, the
- * oldest go that need not stay; else the new one does, and this throws. One that could only be read stays: see `untried`.
+ * oldest go that need not stay; else the new one does, and this throws. One that could only be read stays: see `restoreError`.
  * Older backups are deleted only if `minIndex` is set.
  * @throws StorageError if the backup is stale (`minIndex`) or of another cluster (`clusterId`); it is discarded, and no other is deleted
  */
 export async function backupInto(options: BackupIntoOptions): Promise<BackupIntoReport> {
   checkOptionNames('backupInto', options, OPTIONS);
-  const { directory, minIndex, signal, onProgress } = options;
+  const { directory, minIndex, signal, onProgress, openStateReader } = options;
   const folder = resolve(options.folder);
   await fileSystem.makeDirectory(folder);
   const nowMs = systemClock.wallMs();
   await removeAbandoned(folder, nowMs);
   const file = join(folder, backupName(nowMs));
-  const report = await backupStorage({ directory, file, enoughIndex: minIndex, signal, onProgress });
-  let untried: StorageError | null = null;
+  const report = await backupStorage({ directory, file, enoughIndex: minIndex, signal, onProgress, openStateReader });
+  let restoreError: StorageError | null = null;
   try {
     checkFreshness(report, options);
     await inspectBackup({ file, signal, onProgress });
     if (options.restoreIn !== undefined) {
-      untried = await tryRestore(options.restoreIn, { file, signal, onProgress });
+      restoreError = await tryRestore(options.restoreIn, { file, signal, onProgress });
     }
   } catch (error) {
     await fileSystem.remove(file);
@@ -89,7 +89,7 @@ export async function backupInto(options: BackupIntoOptions): Promise<BackupInto
   for (const name of removed) {
     await fileSystem.remove(join(folder, name));
   }
-  return { ...report, removed, untried };
+  return { ...report, removed, restoreError };
 }
 
 /** Without this check, a stale node would replace every good backup by a copy of the same old state. */
@@ -126,9 +126,9 @@ async function tryRestore(parent: string, { file, ...work }: InspectBackupOption
     await fileSystem.makeDirectory(place);
     const directory = join(place, 'data');
     await restoreBackup({ file, directory, nodeId: 1, address: 'nowhere:1', bumpIndex: 0, ...work });
-    const { isSound, findings } = await verifyStorage({ directory, ...work });
-    if (!isSound) {
-      throw new CorruptionError(`${file} can't be restored: ${findings.map(findingText).join('; ')}`);
+    const { isIntact, issues } = await verifyStorage({ directory, ...work });
+    if (!isIntact) {
+      throw new CorruptionError(`${file} can't be restored: ${issues.map(findingText).join('; ')}`);
     }
     return null;
   } catch (error) {

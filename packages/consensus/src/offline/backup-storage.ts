@@ -16,7 +16,7 @@ import type { BackupHeader } from './backup-format.ts';
 import { BackupWriter, checkFree } from './backup-writer.ts';
 import { findingText } from './finding.ts';
 import { readSnapshot, type SnapshotStatus } from './snapshot-survey.ts';
-import { surveyState } from './state-survey.ts';
+import { findState, surveyState } from './state-survey.ts';
 import { findStorage, type StoragePaths } from './storage-paths.ts';
 import { recordsOf } from './stored-records.ts';
 import { conclude, readStorage, type StorageSurvey } from './survey.ts';
@@ -35,7 +35,7 @@ export interface BackupOptions extends OfflineOptions {
    */
   readonly toIndex?: LogIndex | undefined;
   /** Write nothing. Default `false`. */
-  readonly isDryRun?: boolean | undefined;
+  readonly dryRun?: boolean | undefined;
   /** A snapshot that reaches this entry will do alone, if the log is cut beyond that. @internal */
   readonly enoughIndex?: LogIndex | undefined;
 }
@@ -71,7 +71,7 @@ export async function backupStorage(options: BackupOptions): Promise<BackupRepor
     directory: 'text',
     file: 'text',
     toIndex: 'count?',
-    isDryRun: 'flag?',
+    dryRun: 'flag?',
     enoughIndex: 'count?',
   });
   const paths = await findStorage(options.directory);
@@ -134,7 +134,7 @@ class Backup {
       }
       const header = headerOf(survey, this.#snapshot?.snapshot ?? null);
       const { lastLogId } = survey;
-      if (this.#options.isDryRun === true) {
+      if (this.#options.dryRun === true) {
         const entriesBytes = await this.#copyEntries(view, survey, null);
         return { header, lastLogId, sizeBytes: entriesBytes + (header.snapshot?.sizeBytes ?? 0) };
       }
@@ -149,20 +149,28 @@ class Backup {
     }
   }
 
-  async #gapError({ paths, isInUse, records, covered, findings }: StorageSurvey): Promise<Error> {
-    const { identity, lastPurged } = records;
+  async #gapError({ paths, isInUse, records, covered, issues }: StorageSurvey): Promise<Error> {
+    const { lastPurged } = records;
     const gap = `no sound snapshot in ${paths.snapshots} covers entries ${covered.index + 1} to ${lastPurged.index}, which the log has no more`;
     const build = 'have the node build a snapshot (zlayer-consensus snapshot, or trigger().snapshot())';
     const isDamaged =
-      this.#damaged.size > 0 || findings.some(({ severity, file }) => severity === 'damage' && file !== paths.log);
-    const state = isDamaged ? null : await surveyState(paths.state, { identity, isInUse }, () => undefined);
-    if (state === null || state.applied.lastApplied.index < lastPurged.index) {
+      this.#damaged.size > 0 || issues.some(({ severity, file }) => severity === 'corruption' && file !== paths.log);
+    if (isDamaged || !(await this.#isInState(records, isInUse))) {
       return new CorruptionError(`${gap}: ${build}, or ${CURE}`);
     }
     const alone = `; if you just did, writes were faster: --to FILE --to-index ${covered.index} takes that one alone, as startBackups does`;
     return new StorageError(
       `${gap}. Only the state has them, as is usual with snapshotOnDemand: ${build} first${covered.index > 0 ? alone : ''}`,
     );
+  }
+
+  /** True if an on-disk state covers the purged entries. Without a reader, any state is assumed to: this only selects an error. */
+  async #isInState({ identity, lastPurged }: StorageSurvey['records'], isInUse: boolean): Promise<boolean> {
+    if (this.#work.openStateReader === undefined) {
+      return (await findState(this.#paths.state)) !== null;
+    }
+    const state = await surveyState(this.#paths.state, { identity, isInUse, work: this.#work }, () => undefined);
+    return state !== null && state.applied.lastApplied.index >= lastPurged.index;
   }
 
   /** Another snapshot may do, or the same one under another name. */
@@ -237,7 +245,7 @@ function aloneIfCut(survey: StorageSurvey, enoughIndex: LogIndex = Number.POSITI
   if (covered.index < enoughIndex || records.lastPurged.index <= enoughIndex) {
     return survey;
   }
-  return { ...survey, records: { ...records, lastPurged: covered }, committed: covered, findings: [] };
+  return { ...survey, records: { ...records, lastPurged: covered }, committed: covered, issues: [] };
 }
 
 /** @throws RangeError */
@@ -256,11 +264,11 @@ const CURE = 'back up another node of the cluster';
 
 /** @throws CorruptionError, StorageError when there is nothing that would make a whole backup */
 function headerOf(survey: StorageSurvey, snapshot: StoredSnapshot | null): BackupHeader {
-  const { paths, records, covered, committed, findings } = survey;
+  const { paths, records, covered, committed, issues } = survey;
   const { identity: source, hardState } = records;
-  const damage = findings.find(
+  const damage = issues.find(
     ({ severity, file, index }) =>
-      severity === 'damage' && file === paths.log && (index === null || index <= committed.index),
+      severity === 'corruption' && file === paths.log && (index === null || index <= committed.index),
   );
   if (damage !== undefined) {
     throw new CorruptionError(`the log is damaged: ${findingText(damage)}; ${CURE}`);

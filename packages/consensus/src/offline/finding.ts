@@ -2,12 +2,12 @@
 import type { LogIndex } from '../core/ids.ts';
 
 /** What a check found. */
-export interface Finding {
+export interface StorageIssue {
   /**
    * - `damage`: something that was stored is missing, changed, or contradicts the rest.
    * - `note`: nothing is lost, but somebody may want to know.
    */
-  readonly severity: 'damage' | 'note';
+  readonly severity: 'corruption' | 'note';
   /** The file or directory it is in. */
   readonly file: string;
   /** The first entry it concerns; `null` when it is not about entries. */
@@ -15,12 +15,12 @@ export interface Finding {
   readonly problem: string;
 }
 
-export function hasDamage(findings: readonly Finding[]): boolean {
-  return findings.some(({ severity }) => severity === 'damage');
+export function hasDamage(issues: readonly StorageIssue[]): boolean {
+  return issues.some(({ severity }) => severity === 'corruption');
 }
 
 /** On one line, for messages. */
-export function findingText({ file, index, problem }: Finding): string {
+export function findingText({ file, index, problem }: StorageIssue): string {
   return index === null ? `${file}: ${problem}` : `${file}, index ${index}: ${problem}`;
 }
 

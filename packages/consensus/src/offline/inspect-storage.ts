@@ -8,7 +8,7 @@ import type { Membership, StoredMembership } from '../core/membership/membership
 import type { StoreIdentity } from '../ports/log-store.ts';
 import { LogView } from '../storage/wal/log-view.ts';
 import { isDirectoryInUse } from '../system/directory-lock.ts';
-import type { Finding } from './finding.ts';
+import type { StorageIssue } from './finding.ts';
 import { type RecoveryNote, readRecoveryNote } from './recovery-note.ts';
 import type { SnapshotStatus } from './snapshot-survey.ts';
 import { findStorage } from './storage-paths.ts';
@@ -73,7 +73,7 @@ export interface StorageReport {
   /** Every one was checked. */
   readonly entries: readonly InspectedEntry[];
   /** Of what was looked at: the log behind the newest snapshot, the entries above, the ends of the snapshot files. */
-  readonly findings: readonly Finding[];
+  readonly issues: readonly StorageIssue[];
 }
 
 const DEFAULT_LIMIT = 10;
@@ -91,9 +91,9 @@ export async function inspectStorage(options: InspectOptions): Promise<StorageRe
   const work = new Work(options);
   return await LogView.use(paths.log, isInUse, async (view) => {
     const survey = conclude(await readStorage({ paths, view, work }));
-    const { entries, findings } = await readEntries(view, survey, options);
+    const { entries, issues } = await readEntries(view, survey, options);
     const recovery = await readRecoveryNote(paths.directory, survey.records.identity);
-    return reportOf(survey, { isInUse, recovery, entries, findings });
+    return reportOf(survey, { isInUse, recovery, entries, issues });
   });
 }
 
@@ -101,30 +101,30 @@ async function readEntries(
   view: LogView,
   { records, lastLogId }: StorageSurvey,
   options: InspectOptions,
-): Promise<Pick<StorageReport, 'entries' | 'findings'>> {
+): Promise<Pick<StorageReport, 'entries' | 'issues'>> {
   const { fromIndex, limit = DEFAULT_LIMIT } = options;
   const firstIndex = records.lastPurged.index + 1;
   const end = Math.min(options.toIndex ?? Number.MAX_SAFE_INTEGER, lastLogId.index + 1);
   const start = Math.max(firstIndex, fromIndex ?? end - limit);
   const toIndex = Math.min(end, start + limit);
   const entries: InspectedEntry[] = [];
-  const findings: Finding[] = [];
+  const issues: StorageIssue[] = [];
   if (toIndex <= start) {
-    return { entries, findings };
+    return { entries, issues };
   }
   const onEntry = ({ logId, kind, timeMs, payload, membership }: Entry, record: Uint8Array): void => {
     entries.push({ logId, kind, timeMs, sizeBytes: record.byteLength, payload, membership });
   };
   await walkLog(
     { view, fromIndex: start, toIndex, work: new Work({ signal: options.signal }) },
-    { onEntry, onFinding: (finding) => void findings.push(finding) },
+    { onEntry, onFinding: (finding) => void issues.push(finding) },
   );
-  return { entries, findings };
+  return { entries, issues };
 }
 
 function reportOf(
   survey: StorageSurvey,
-  found: Pick<StorageReport, 'isInUse' | 'recovery' | 'entries' | 'findings'>,
+  found: Pick<StorageReport, 'isInUse' | 'recovery' | 'entries' | 'issues'>,
 ): StorageReport {
   const { paths, records, committed, lastLogId, end } = survey;
   const { lastPurged } = records;
@@ -147,11 +147,11 @@ function reportOf(
     membership: survey.membership,
     recovery: found.recovery,
     entries: found.entries,
-    findings: withoutRepetitions([...survey.findings, ...found.findings]),
+    issues: withoutRepetitions([...survey.issues, ...found.issues]),
   };
 }
 
 /** Part of the log was read twice. */
-function withoutRepetitions(findings: readonly Finding[]): readonly Finding[] {
-  return [...new Map(findings.map((finding) => [JSON.stringify(finding), finding])).values()];
+function withoutRepetitions(issues: readonly StorageIssue[]): readonly StorageIssue[] {
+  return [...new Map(issues.map((finding) => [JSON.stringify(finding), finding])).values()];
 }

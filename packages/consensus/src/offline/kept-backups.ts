@@ -3,7 +3,7 @@
 /** When it was made, in UTC: so names sort by time. */
 const NAME = /^backup-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z$/;
 
-export interface KeepRules {
+export interface RetentionOptions {
   /** The newest so many stay, however old they are. Default 7. */
   readonly keepCount?: number | undefined;
   /** Those that are younger than this stay, too, ms. Default 0. */
@@ -28,7 +28,7 @@ function backupsIn(names: readonly string[], nowMs: number): readonly string[] {
 /** Which of these files may go. */
 export function outdated(
   names: readonly string[],
-  { keepCount = 7, keepMs = 0 }: KeepRules,
+  { keepCount = 7, keepMs = 0 }: RetentionOptions,
   nowMs: number,
 ): readonly string[] {
   const backups = backupsIn(names, nowMs);

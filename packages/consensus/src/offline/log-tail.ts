@@ -2,7 +2,7 @@
 import type { Entry } from '../core/entry.ts';
 import { type LogId, type LogIndex, logId } from '../core/ids.ts';
 import type { StoredMembership } from '../core/membership/membership.ts';
-import type { Finding } from './finding.ts';
+import type { StorageIssue } from './finding.ts';
 import type { LogVisitor } from './walk-log.ts';
 
 export class LogTail implements LogVisitor {
@@ -10,12 +10,12 @@ export class LogTail implements LogVisitor {
   /** Of the last entry. */
   lastTimeMs = 0;
   entryCount = 0;
-  readonly #onFinding: (finding: Finding) => void;
+  readonly #onFinding: (finding: StorageIssue) => void;
   #lastLogId: LogId;
   /** The first entry of each term. */
   readonly #boundaries: LogId[] = [];
 
-  constructor(lastPurged: LogId, onFinding: (finding: Finding) => void) {
+  constructor(lastPurged: LogId, onFinding: (finding: StorageIssue) => void) {
     this.#lastLogId = lastPurged;
     this.#onFinding = onFinding;
   }
@@ -37,7 +37,7 @@ export class LogTail implements LogVisitor {
     }
   }
 
-  onFinding(finding: Finding): void {
+  onFinding(finding: StorageIssue): void {
     this.#onFinding(finding);
   }
 

@@ -1,7 +1,7 @@
 /** How log, snapshot and state of a directory fit together: the rules by which a node starts. */
 import { compareLogIds, isSameLogId, type LogId, type LogIndex } from '../core/ids.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
-import type { Finding } from './finding.ts';
+import type { StorageIssue } from './finding.ts';
 import type { StoredRecords } from './stored-records.ts';
 
 export interface FoundPositions {
@@ -22,22 +22,22 @@ export interface Positions {
   readonly end: LogId;
   readonly committed: LogId;
   readonly isLogSuperseded: boolean;
-  readonly findings: readonly Finding[];
+  readonly issues: readonly StorageIssue[];
 }
 
 export function placePositions({ place, isInUse, records, newest, covered, tail }: FoundPositions): Positions {
   const { lastPurged, hardState } = records;
   const { lastLogId: last } = tail;
-  const findings: Finding[] = [];
-  const add = (severity: Finding['severity'], problem: string, index: LogIndex | null = null): void => {
-    findings.push({ severity, file: place, index, problem });
+  const issues: StorageIssue[] = [];
+  const add = (severity: StorageIssue['severity'], problem: string, index: LogIndex | null = null): void => {
+    issues.push({ severity, file: place, index, problem });
   };
   if (last.term > hardState.term && last.index > lastPurged.index) {
-    add('damage', `the entry is of term ${last.term}, but the hard state of term ${hardState.term}`, last.index);
+    add('corruption', `the entry is of term ${last.term}, but the hard state of term ${hardState.term}`, last.index);
   }
   if (lastPurged.index > covered.index) {
     add(
-      'damage',
+      'corruption',
       `missing: ${rangeText(covered.index, lastPurged.index)}: purged, but in no sound snapshot or state (link a state that is kept elsewhere as state/)`,
       covered.index + 1,
     );
@@ -52,9 +52,9 @@ export function placePositions({ place, isInUse, records, newest, covered, tail 
   // The snapshots of a running node are looked at after its log: it has gone on since.
   const isBehind = isShort && !isInUse;
   if (isConflict && !isLogOutdated) {
-    add('damage', `the log has ${text(found)} where snapshot or state have ${text(covered)}`, covered.index);
+    add('corruption', `the log has ${text(found)} where snapshot or state have ${text(covered)}`, covered.index);
   } else if (isBehind && !isLogOutdated) {
-    add('damage', `the log ends at ${text(last)}, but the state is at ${text(covered)}: the log is an older copy`);
+    add('corruption', `the log ends at ${text(last)}, but the state is at ${text(covered)}: the log is an older copy`);
   } else if (isConflict || isBehind) {
     add(
       'note',
@@ -74,7 +74,7 @@ export function placePositions({ place, isInUse, records, newest, covered, tail 
   if (saved.index > end.index) {
     add('note', `the saved committed position is ${text(saved)}, beyond the end of the log: a start learns it anew`);
   }
-  return { end, committed, isLogSuperseded, findings };
+  return { end, committed, isLogSuperseded, issues };
 }
 
 function rangeText(beforeIndex: number, lastIndex: number): string {

@@ -11,7 +11,7 @@ import { LogView } from '../storage/wal/log-view.ts';
 import type { LogWrite } from '../storage/wal/log-writer.ts';
 import { isDirectoryInUse, lockDirectory } from '../system/directory-lock.ts';
 import { systemClock } from '../system/system-ports.ts';
-import { type Finding, findingText } from './finding.ts';
+import { findingText, type StorageIssue } from './finding.ts';
 import { type BumpOptions, checkNode, membershipOf, newClusterId, recoveredEnd, recoveryEntries } from './new-owner.ts';
 import { writeRecoveryNote } from './recovery-note.ts';
 import { planSkip, type SkippedEntry } from './skipped-entry.ts';
@@ -34,9 +34,9 @@ export interface RecoverQuorumOptions extends OfflineOptions, BumpOptions {
    */
   readonly skipEntry?: LogIndex | undefined;
   /** Decides, with the plan at hand; the directory is locked meanwhile. Default: go on. */
-  readonly confirm?: ((plan: RecoveryPlan) => boolean | Promise<boolean>) | undefined;
+  readonly confirm?: ((plan: RecoverQuorumPlan) => boolean | Promise<boolean>) | undefined;
   /** Make the plan, and change nothing. Default `false`. */
-  readonly isDryRun?: boolean | undefined;
+  readonly dryRun?: boolean | undefined;
 }
 
 const RECOVER_OPTIONS: OptionNames<RecoverQuorumOptions> = {
@@ -47,11 +47,11 @@ const RECOVER_OPTIONS: OptionNames<RecoverQuorumOptions> = {
   skipEntry: 'count?',
   bumpIndex: 'count?',
   confirm: 'function?',
-  isDryRun: 'flag?',
+  dryRun: 'flag?',
 };
 
 /** What a recovery changes, and what that means. */
-export interface RecoveryPlan {
+export interface RecoverQuorumPlan {
   readonly directory: string;
   readonly nodeId: NodeId;
   readonly before: RecoveryState;
@@ -78,8 +78,8 @@ export interface RecoveryState {
 }
 
 /** What was done, or would be. */
-export interface RecoveryReport {
-  readonly plan: RecoveryPlan;
+export interface RecoverQuorumReport {
+  readonly plan: RecoverQuorumPlan;
   /** `false` after a dry run, or when it was not confirmed. */
   readonly isDone: boolean;
 }
@@ -98,10 +98,10 @@ export interface RecoveryReport {
  * @throws MembershipError when there is nothing to recover from
  * @throws RangeError when the entry that is to be left out is none that could be, or `bumpIndex` is out of range
  */
-export async function recoverQuorum(options: RecoverQuorumOptions): Promise<RecoveryReport> {
+export async function recoverQuorum(options: RecoverQuorumOptions): Promise<RecoverQuorumReport> {
   checkOptionNames('recoverQuorum', options, RECOVER_OPTIONS);
   const paths = await findStorage(options.directory);
-  if (options.isDryRun === true) {
+  if (options.dryRun === true) {
     const isInUse = await isDirectoryInUse(paths.directory);
     return { plan: (await prepare(paths, isInUse, options)).plan, isDone: false };
   }
@@ -119,7 +119,7 @@ export async function recoverQuorum(options: RecoverQuorumOptions): Promise<Reco
 }
 
 interface Prepared {
-  readonly plan: RecoveryPlan;
+  readonly plan: RecoverQuorumPlan;
   readonly writes: readonly LogWrite[];
 }
 
@@ -141,7 +141,7 @@ const NO_TERM = `the log has entries of terms up to ${COUNTER_MAX}, after which 
 export function chooseNewest(work: Work) {
   return async (
     found: readonly SnapshotStatus[],
-    onFinding: (finding: Finding) => void,
+    onFinding: (finding: StorageIssue) => void,
   ): Promise<readonly SnapshotStatus[]> => {
     for (const [i, { path }] of found.entries()) {
       if (await isSnapshotSound(path, work, onFinding)) {
@@ -152,7 +152,7 @@ export function chooseNewest(work: Work) {
   };
 }
 
-function planOf(survey: StorageSurvey, options: RecoverQuorumOptions): Omit<RecoveryPlan, 'skipped'> {
+function planOf(survey: StorageSurvey, options: RecoverQuorumOptions): Omit<RecoverQuorumPlan, 'skipped'> {
   const { nodeId } = options;
   const { paths, records, end, committed, isLogSuperseded } = survey;
   const identity = checkOwner(survey, options);
@@ -207,9 +207,9 @@ function checkOwner(survey: StorageSurvey, { nodeId, skipEntry }: RecoverQuorumO
 }
 
 /** Damage that keeps the node from starting keeps it from being recovered. @internal */
-export function checkStartable({ paths, findings, records, covered }: StorageSurvey): void {
+export function checkStartable({ paths, issues, records, covered }: StorageSurvey): void {
   const isHole = records.lastPurged.index > covered.index;
-  const damage = findings.filter(({ severity, file }) => severity === 'damage' && (isHole || file === paths.log));
+  const damage = issues.filter(({ severity, file }) => severity === 'corruption' && (isHole || file === paths.log));
   if (damage.length === 0) {
     return;
   }
@@ -219,7 +219,7 @@ export function checkStartable({ paths, findings, records, covered }: StorageSur
 }
 
 function writesOf(
-  { before, after, bumpIndex, isLogDiscarded }: RecoveryPlan,
+  { before, after, bumpIndex, isLogDiscarded }: RecoverQuorumPlan,
   { records, lastTimeMs }: StorageSurvey,
 ): readonly LogWrite[] {
   const entries = recoveryEntries({ lastLogId: after.lastLogId, bumpIndex }, after.membership, lastTimeMs);

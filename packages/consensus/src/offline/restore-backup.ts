@@ -41,7 +41,7 @@ export interface RestoreOptions extends OfflineOptions, BumpOptions {
   /** The last entry that is wanted: what came after it, as a request that deleted too much, is left out. Default: all. */
   readonly toIndex?: LogIndex | undefined;
   /** Read and check the backup, and write nothing. Default `false`. */
-  readonly isDryRun?: boolean | undefined;
+  readonly dryRun?: boolean | undefined;
 }
 
 const RESTORE_OPTIONS: OptionNames<RestoreOptions> = {
@@ -53,7 +53,7 @@ const RESTORE_OPTIONS: OptionNames<RestoreOptions> = {
   clusterName: 'text?',
   toIndex: 'count?',
   bumpIndex: 'count?',
-  isDryRun: 'flag?',
+  dryRun: 'flag?',
 };
 
 /** What was restored. */
@@ -102,7 +102,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRep
     const { lastLogId, hardState } = reader.header;
     const end = recoveredEnd({ ...ownLogId(lastLogId), index: lastIndex }, hardState.term, options);
     const restore = new Restore(reader, { identity, address, lastIndex, end, work: new Work(options) });
-    if (options.isDryRun === true) {
+    if (options.dryRun === true) {
       await restore.into(null);
     } else {
       await fillDirectory(directory, (aside) => restore.intoDirectory(aside));

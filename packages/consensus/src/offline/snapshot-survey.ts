@@ -1,5 +1,4 @@
 /** A look at the snapshot files. */
-
 import { CorruptionError } from '../base/errors.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
@@ -8,7 +7,7 @@ import { listSnapshotFiles } from '../storage/snapshots/snapshot-directory.ts';
 import { openSnapshotFile, readChecked, type SnapshotFile } from '../storage/snapshots/snapshot-file.ts';
 import { checkStoreOwner } from '../storage/store-identity.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
-import { type Finding, messageOf } from './finding.ts';
+import { messageOf, type StorageIssue } from './finding.ts';
 import type { Work } from './work.ts';
 
 /** A snapshot on the disk, and how far it was checked. */
@@ -26,13 +25,13 @@ const ATTEMPTS = 10;
 export async function surveySnapshots(
   directory: string,
   identity: StoreIdentity,
-  onFinding: (finding: Finding) => void,
+  onFinding: (finding: StorageIssue) => void,
 ): Promise<readonly SnapshotStatus[]> {
   const { snapshots, damaged, unfinished } = await listFiles(directory);
   for (const { path, problem } of damaged) {
     const isSetAside = path.endsWith('.damaged');
     onFinding({
-      severity: isSetAside ? 'note' : 'damage',
+      severity: isSetAside ? 'note' : 'corruption',
       file: path,
       index: null,
       problem: isSetAside ? 'a damaged snapshot that the node has set aside; it is not used' : problem,
@@ -51,13 +50,13 @@ export async function surveySnapshots(
 export function isKeptFor(
   identity: StoreIdentity,
   { path, owner }: { readonly path: string; readonly owner: string },
-  onFinding: (finding: Finding) => void,
+  onFinding: (finding: StorageIssue) => void,
 ): boolean {
   try {
     checkStoreOwner(owner, identity, path);
     return true;
   } catch (error) {
-    onFinding({ severity: 'damage', file: path, index: null, problem: messageOf(error) });
+    onFinding({ severity: 'corruption', file: path, index: null, problem: messageOf(error) });
     return false;
   }
 }
@@ -87,7 +86,7 @@ export async function* readSnapshot(opened: SnapshotFile, work: Work): AsyncGene
 export async function isSnapshotSound(
   path: string,
   work: Work,
-  onFinding: (finding: Finding) => void,
+  onFinding: (finding: StorageIssue) => void,
 ): Promise<boolean> {
   try {
     const opened = await openSnapshotFile(systemFileSystem, path);
@@ -100,7 +99,7 @@ export async function isSnapshotSound(
     if (!(error instanceof CorruptionError)) {
       throw error;
     }
-    onFinding({ severity: 'damage', file: path, index: null, problem: error.message });
+    onFinding({ severity: 'corruption', file: path, index: null, problem: error.message });
     return false;
   }
 }

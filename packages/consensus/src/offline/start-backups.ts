@@ -7,6 +7,7 @@ import { systemFileSystem } from '../system/system-file-system.ts';
 import { systemClock, systemTimers } from '../system/system-ports.ts';
 import { type BackupIntoOptions, type BackupIntoReport, backupInto } from './backup-into.ts';
 import { newestMs } from './kept-backups.ts';
+import type { OfflineOptions } from './work.ts';
 
 /** What is needed of a `ConsensusNode`. */
 export interface BackedUpNode {
@@ -27,7 +28,7 @@ export interface BackedUpNode {
 }
 
 /** Where the data is, where backups go, and how often. */
-export interface BackupsOptions extends Omit<BackupIntoOptions, 'signal' | 'onProgress' | 'minIndex' | 'clusterId'> {
+export interface StartBackupsOptions extends Omit<BackupIntoOptions, keyof OfflineOptions | 'minIndex' | 'clusterId'> {
   /** From one to the next, also over restarts, ms, at least 1000. Default 86,400,000: a day. */
   readonly everyMs?: number | undefined;
   /**
@@ -37,7 +38,7 @@ export interface BackupsOptions extends Omit<BackupIntoOptions, 'signal' | 'onPr
   readonly send?: ((report: BackupIntoReport, signal: AbortSignal) => Promise<void>) | undefined;
 }
 
-const OPTIONS: OptionNames<BackupsOptions> = {
+const OPTIONS: OptionNames<StartBackupsOptions> = {
   directory: 'text',
   folder: 'text',
   keepCount: 'count?',
@@ -63,7 +64,7 @@ const RETRY_MS = 1000;
  * startBackups(node, { directory: '/var/lib/orders', folder: '/backups/node-1', keepCount: 14 });
  * ```
  */
-export function startBackups(node: BackedUpNode, options: BackupsOptions): () => void {
+export function startBackups(node: BackedUpNode, options: StartBackupsOptions): () => void {
   checkOptionNames('startBackups', options, OPTIONS);
   const ending = new AbortController();
   const signal = AbortSignal.any([ending.signal, node.raft.shutdownSignal]);
@@ -71,7 +72,7 @@ export function startBackups(node: BackedUpNode, options: BackupsOptions): () =>
   return () => ending.abort(new Error('no more backups are wanted'));
 }
 
-async function repeat(node: BackedUpNode, options: BackupsOptions, signal: AbortSignal): Promise<void> {
+async function repeat(node: BackedUpNode, options: StartBackupsOptions, signal: AbortSignal): Promise<void> {
   const { everyMs = DAY_MS, folder, send } = options;
   const { nodeId, logger } = node.raft.runtime.context;
   let failures = 0;
@@ -111,7 +112,7 @@ async function repeat(node: BackedUpNode, options: BackupsOptions, signal: Abort
 
 async function backUp(
   node: BackedUpNode,
-  { send: _send, everyMs: _everyMs, ...options }: BackupsOptions,
+  { send: _send, everyMs: _everyMs, ...options }: StartBackupsOptions,
   signal: AbortSignal,
 ): Promise<BackupIntoReport> {
   const { nodeId, logger, identity } = node.raft.runtime.context;
@@ -123,9 +124,9 @@ async function backUp(
   const minIndex = node.metrics().lastApplied.index;
   await node.raft.trigger().snapshot();
   const report = await backupInto({ ...options, minIndex, clusterId: identity.local.clusterId, signal });
-  if (report.untried !== null) {
-    const reason = `the backup ${report.file} was read, but could not be restored as a proof: ${report.untried.message}`;
-    logger.error({ nodeId, file: report.file, error: report.untried }, reason);
+  if (report.restoreError !== null) {
+    const reason = `the backup ${report.file} was read, but could not be restored as a proof: ${report.restoreError.message}`;
+    logger.error({ nodeId, file: report.file, error: report.restoreError }, reason);
   }
   return report;
 }

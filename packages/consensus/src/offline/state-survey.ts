@@ -1,15 +1,14 @@
 /** A look at the state of an `LmdbStateMachine`, if there is one in the directory. */
 
 import { join } from 'node:path';
-import { CorruptionError } from '../base/errors.ts';
-import { loadStateReader } from '../load-lmdb.ts';
+import { CorruptionError, StorageError } from '../base/errors.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
 import type { AppliedState } from '../ports/state-machine.ts';
 import { storageFailure } from '../storage/file-io.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
-import type { Finding } from './finding.ts';
+import type { StorageIssue } from './finding.ts';
 import { isKeptFor } from './snapshot-survey.ts';
-import type { Work } from './work.ts';
+import type { StateReader, Work } from './work.ts';
 
 const STATE_NAME = /^state-(\d{1,15})$/;
 
@@ -20,27 +19,29 @@ export interface StateStatus {
   readonly applied: AppliedState;
 }
 
-type StateReader = Awaited<ReturnType<Awaited<ReturnType<typeof loadStateReader>>['openStateReader']>>;
-
 /** `null` when there is none, or its record can't be read. */
 export async function surveyState(
   directory: string,
-  { identity, isInUse }: { readonly identity: StoreIdentity; readonly isInUse: boolean },
-  onFinding: (finding: Finding) => void,
+  { identity, isInUse, work }: { readonly identity: StoreIdentity; readonly isInUse: boolean; readonly work: Work },
+  onFinding: (finding: StorageIssue) => void,
 ): Promise<StateStatus | null> {
   const path = await findState(directory);
   if (path === null) {
     return null;
   }
-  return await withState({ path, isInUse }, onFinding, async ({ owner, applied }) =>
+  return await withState({ path, isInUse, work }, onFinding, async ({ owner, applied }) =>
     isKeptFor(identity, { path, owner }, onFinding) ? { path, applied } : null,
   );
 }
 
 /** Reads every row. Resolves with how many there are. */
-export async function verifyState(path: string, work: Work, onFinding: (finding: Finding) => void): Promise<number> {
+export async function verifyState(
+  path: string,
+  work: Work,
+  onFinding: (finding: StorageIssue) => void,
+): Promise<number> {
   let count = 0;
-  await withState({ path, isInUse: true }, onFinding, async (reader) => {
+  await withState({ path, isInUse: true, work }, onFinding, async (reader) => {
     for (const bytes of reader.rowBytes()) {
       count += 1;
       const turn = work.advance(0, bytes);
@@ -53,7 +54,7 @@ export async function verifyState(path: string, work: Work, onFinding: (finding:
   return count;
 }
 
-async function findState(directory: string): Promise<string | null> {
+export async function findState(directory: string): Promise<string | null> {
   try {
     const numbers = (await systemFileSystem.list(directory)).flatMap((name) => Number(STATE_NAME.exec(name)?.[1] ?? 0));
     const newest = Math.max(0, ...numbers);
@@ -67,11 +68,14 @@ async function findState(directory: string): Promise<string | null> {
 }
 
 async function withState<T>(
-  { path, isInUse }: { readonly path: string; readonly isInUse: boolean },
-  onFinding: (finding: Finding) => void,
+  { path, isInUse, work }: { readonly path: string; readonly isInUse: boolean; readonly work: Work },
+  onFinding: (finding: StorageIssue) => void,
   read: (reader: StateReader) => Promise<T>,
 ): Promise<T | null> {
-  const { openStateReader } = await loadStateReader();
+  const { openStateReader } = work;
+  if (openStateReader === undefined) {
+    throw new StorageError(`cannot read the LMDB state in ${path}: pass openStateReader from zlayer-consensus-lmdb`);
+  }
   let reader: StateReader | null = null;
   try {
     reader = await openStateReader(path, { isInUse });
@@ -80,7 +84,7 @@ async function withState<T>(
     if (!(error instanceof CorruptionError)) {
       throw error;
     }
-    onFinding({ severity: 'damage', file: path, index: null, problem: error.message });
+    onFinding({ severity: 'corruption', file: path, index: null, problem: error.message });
     return null;
   } finally {
     await reader?.close();

@@ -3,7 +3,7 @@ import { type LogId, type LogIndex, NO_LOG_ID } from '../core/ids.ts';
 import { NO_MEMBERSHIP, type StoredMembership } from '../core/membership/membership.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { LogView } from '../storage/wal/log-view.ts';
-import type { Finding } from './finding.ts';
+import type { StorageIssue } from './finding.ts';
 import { LogTail } from './log-tail.ts';
 import { placePositions } from './positions.ts';
 import { type SnapshotStatus, surveySnapshots } from './snapshot-survey.ts';
@@ -22,7 +22,7 @@ export interface StorageContent {
   readonly snapshots: readonly SnapshotStatus[];
   readonly state: StateStatus | null;
   readonly tail: LogTail;
-  readonly findings: readonly Finding[];
+  readonly issues: readonly StorageIssue[];
 }
 
 /** What follows from it. */
@@ -49,7 +49,7 @@ export interface ReadStorageOptions {
   /** Which of the snapshots, newest first, to rely on. Default: all whose ends are sound. */
   readonly choose?: (
     snapshots: readonly SnapshotStatus[],
-    onFinding: (finding: Finding) => void,
+    onFinding: (finding: StorageIssue) => void,
   ) => Promise<readonly SnapshotStatus[]>;
   /** As if the state were not there: for what is to be made of snapshot and log only. */
   readonly isStateIgnored?: boolean;
@@ -60,8 +60,8 @@ export interface ReadStorageOptions {
 /** Reads everything that decides how the node would start. Changes nothing. */
 export async function readStorage(options: ReadStorageOptions): Promise<StorageContent> {
   const { paths, view, work, choose } = options;
-  const findings: Finding[] = [];
-  const onFinding = (finding: Finding): void => void findings.push(finding);
+  const issues: StorageIssue[] = [];
+  const onFinding = (finding: StorageIssue): void => void issues.push(finding);
   const records = recordsOf(view);
   // After the view: whatever it says was purged is in one of these.
   const found = await surveySnapshots(paths.snapshots, records.identity, onFinding);
@@ -69,7 +69,7 @@ export async function readStorage(options: ReadStorageOptions): Promise<StorageC
   const state =
     options.isStateIgnored === true
       ? null
-      : await surveyState(paths.state, { identity: records.identity, isInUse: view.isInUse }, onFinding);
+      : await surveyState(paths.state, { identity: records.identity, isInUse: view.isInUse, work }, onFinding);
 
   const tail = new LogTail(records.lastPurged, onFinding);
   const firstIndex = records.lastPurged.index + 1;
@@ -82,7 +82,7 @@ export async function readStorage(options: ReadStorageOptions): Promise<StorageC
   if (view.log.loss !== null && !view.isInUse) {
     onFinding({ severity: 'note', file: view.directory, index: null, problem: view.log.loss });
   }
-  return { paths, isInUse: view.isInUse, records, snapshots, state, tail, findings };
+  return { paths, isInUse: view.isInUse, records, snapshots, state, tail, issues };
 }
 
 /** Draws the conclusions a node would draw. */
@@ -91,7 +91,7 @@ export function conclude(content: StorageContent): StorageSurvey {
   const covered = coveredBy(snapshots, state);
   const newest = snapshots[0]?.snapshot ?? null;
   const place = paths.log;
-  const { findings, ...positions } = placePositions({
+  const { issues, ...positions } = placePositions({
     place,
     isInUse,
     records,
@@ -121,7 +121,7 @@ export function conclude(content: StorageContent): StorageSurvey {
       effective,
       committed: memberships.findLast(({ logId }) => logId.index <= committed.index) ?? covered.membership,
     },
-    findings: [...content.findings, ...findings],
+    issues: [...content.issues, ...issues],
   };
 }
 

@@ -5,7 +5,7 @@ import { checkOptionNames } from '../base/option-names.ts';
 import { isMissing } from '../storage/file-io.ts';
 import { LogView } from '../storage/wal/log-view.ts';
 import { isDirectoryInUse } from '../system/directory-lock.ts';
-import { type Finding, hasDamage } from './finding.ts';
+import { hasDamage, type StorageIssue } from './finding.ts';
 import { isSnapshotSound, type SnapshotStatus } from './snapshot-survey.ts';
 import { verifyState } from './state-survey.ts';
 import { findStorage, type StoragePaths } from './storage-paths.ts';
@@ -24,8 +24,8 @@ export interface VerifyReport {
   /** A node has it open: it may look different now. */
   readonly isInUse: boolean;
   /** Nothing is damaged, missing or contradictory; there may still be notes. */
-  readonly isSound: boolean;
-  readonly findings: readonly Finding[];
+  readonly isIntact: boolean;
+  readonly issues: readonly StorageIssue[];
   /** What was read and is sound. */
   readonly entryCount: number;
   readonly snapshotCount: number;
@@ -47,23 +47,23 @@ export async function verifyStorage(options: VerifyOptions): Promise<VerifyRepor
   const work = new Work(options);
   const content = await readLog(paths, isInUse, work);
   if ('problem' in content) {
-    const finding: Finding = { severity: 'damage', file: paths.log, index: null, problem: content.problem };
+    const finding: StorageIssue = { severity: 'corruption', file: paths.log, index: null, problem: content.problem };
     const nothing = { entryCount: 0, snapshotCount: 0, stateRowCount: null };
-    return { directory: paths.directory, isInUse, isSound: false, findings: [finding], ...nothing };
+    return { directory: paths.directory, isInUse, isIntact: false, issues: [finding], ...nothing };
   }
-  const found: Finding[] = [];
-  const onFinding = (finding: Finding): void => void found.push(finding);
+  const found: StorageIssue[] = [];
+  const onFinding = (finding: StorageIssue): void => void found.push(finding);
   const snapshots = await readSnapshots(content.snapshots, work, onFinding);
-  const { state, findings } = conclude({ ...content, snapshots, findings: [...content.findings, ...found] });
-  const rowFindings: Finding[] = [];
-  const onRowFinding = (finding: Finding): void => void rowFindings.push(finding);
+  const { state, issues } = conclude({ ...content, snapshots, issues: [...content.issues, ...found] });
+  const rowFindings: StorageIssue[] = [];
+  const onRowFinding = (finding: StorageIssue): void => void rowFindings.push(finding);
   const stateRowCount = state === null ? null : await verifyState(state.path, work, onRowFinding);
-  const all = [...findings, ...rowFindings];
+  const all = [...issues, ...rowFindings];
   return {
     directory: paths.directory,
     isInUse,
-    isSound: !hasDamage(all),
-    findings: all,
+    isIntact: !hasDamage(all),
+    issues: all,
     entryCount: content.tail.entryCount,
     snapshotCount: snapshots.length,
     stateRowCount,
@@ -90,17 +90,17 @@ async function readLog(
 async function readSnapshots(
   found: readonly SnapshotStatus[],
   work: Work,
-  onFinding: (finding: Finding) => void,
+  onFinding: (finding: StorageIssue) => void,
 ): Promise<readonly SnapshotStatus[]> {
   const sound: SnapshotStatus[] = [];
   for (const status of found) {
-    const isSound = await isSnapshotSound(status.path, work, onFinding).catch((error: unknown) => {
+    const isIntact = await isSnapshotSound(status.path, work, onFinding).catch((error: unknown) => {
       if (isMissing(error)) {
         return true;
       }
       throw error;
     });
-    if (isSound) {
+    if (isIntact) {
       sound.push({ ...status, checked: 'all' });
     }
   }

@@ -1,16 +1,17 @@
 /** Reads entry after entry, and goes on behind what is damaged. */
+
 import { decodeRecord } from '../codec/record.ts';
 import type { Entry } from '../core/entry.ts';
 import type { LogIndex } from '../core/ids.ts';
 import { segmentName } from '../storage/wal/log-format.ts';
 import type { LogView, ScannedRecord } from '../storage/wal/log-view.ts';
-import { type Finding, messageOf } from './finding.ts';
+import { messageOf, type StorageIssue } from './finding.ts';
 import type { Work } from './work.ts';
 
 export interface LogVisitor {
   /** Entries come in order; where some are damaged or missing, the indexes have a gap. */
   onEntry(entry: Entry, record: Uint8Array): void | Promise<void>;
-  onFinding(finding: Finding): void;
+  onFinding(finding: StorageIssue): void;
 }
 
 export interface WalkOptions {
@@ -47,7 +48,7 @@ function take(
 ): void | Promise<void> {
   const { index } = found;
   const report = (problem: string): void =>
-    visitor.onFinding({ severity: 'damage', file: view.directory, index, problem });
+    visitor.onFinding({ severity: 'corruption', file: view.directory, index, problem });
   if (found.type === 'corrupt') {
     const last = Math.min(found.toIndex, toIndex) - 1;
     report(`${found.problem}; lost: ${last === index ? `entry ${index}` : `entries ${index} to ${last}`}`);

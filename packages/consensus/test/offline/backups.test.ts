@@ -1,18 +1,18 @@
 /** Backups that are made again and again, and how many of them stay. */
+
 import assert from 'node:assert/strict';
 import { cp, mkdir, readdir, rename, unlink, utimes, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
-import { runCli } from '../../src/cli/run-cli.ts';
+import { runCommand } from '../../../cli/test/fake-terminal.ts';
 import { startNode } from '../../src/index.ts';
 import { type BackupIntoReport, backupInto } from '../../src/offline/backup-into.ts';
 import { inspectBackup } from '../../src/offline/inspect-backup.ts';
 import { backupName, newestMs, outdated } from '../../src/offline/kept-backups.ts';
-import { type BackedUpNode, type BackupsOptions, startBackups } from '../../src/offline/start-backups.ts';
-import { fakeTerminal } from '../cli/fake-terminal.ts';
+import { type BackedUpNode, type StartBackupsOptions, startBackups } from '../../src/offline/start-backups.ts';
 import { SILENT } from '../support/cluster.ts';
-import { addressOf, Ground, type KvNode, write } from './durable-cluster.ts';
+import { addressOf, type KvNode, Workspace, write } from './durable-cluster.ts';
 
 const DAY_MS = 86_400_000;
 const NOW_MS = Date.UTC(2026, 2, 1, 3, 30);
@@ -34,10 +34,10 @@ test('files that are dated ahead of the clock neither push out a new backup nor 
 });
 
 test('a running node is backed up with its newest writes, and the oldest backup goes', async (t) => {
-  const ground = await Ground.prepare(t);
-  const { node } = await ground.single(1);
+  const workspace = await Workspace.prepare(t);
+  const { node } = await workspace.single(1);
   await write(node, 7);
-  const [directory, folder] = [ground.directory(1), ground.at('backups')];
+  const [directory, folder] = [workspace.directory(1), workspace.at('backups')];
   await mkdir(folder);
   const old = [30, 20].map((days) => backupName(Date.now() - days * DAY_MS));
   for (const name of old) {
@@ -48,7 +48,7 @@ test('a running node is backed up with its newest writes, and the oldest backup 
     directory,
     folder,
     keepCount: 2,
-    restoreIn: ground.path,
+    restoreIn: workspace.path,
     send: async (report) => sent.resolve(report),
   });
   const report = await sent.promise;
@@ -56,13 +56,17 @@ test('a running node is backed up with its newest writes, and the oldest backup 
   assert.equal(report.header.lastLogId.index, node.metrics().lastLogIndex);
   assert.deepEqual([report.removed, (await readdir(folder)).length], [[old[0]], 2]);
   assert.deepEqual((await inspectBackup({ file: report.file })).header, report.header);
-  assert.deepEqual((await readdir(ground.path)).sort(), ['backups', 'node-1'], 'what was restored as a proof is gone');
+  assert.deepEqual(
+    (await readdir(workspace.path)).sort(),
+    ['backups', 'node-1'],
+    'what was restored as a proof is gone',
+  );
 });
 
 /** Of a node that has stopped, so that all timers are those of the backups: so many, each of which ends at once. */
 async function pausesOf(
   t: TestContext,
-  { count, snapshot, ...options }: BackupsOptions & { readonly count: number; snapshot(): Promise<null> },
+  { count, snapshot, ...options }: StartBackupsOptions & { readonly count: number; snapshot(): Promise<null> },
 ): Promise<readonly number[]> {
   const pauses: number[] = [];
   const done = Promise.withResolvers<void>();
@@ -87,9 +91,9 @@ async function pausesOf(
 }
 
 test('a backup that failed is tried again after a second, then ever later, up to an hour', async (t) => {
-  const ground = await Ground.prepare(t);
-  await ground.stop(await ground.single(1));
-  const [directory, folder] = [ground.directory(1), ground.at('backups')];
+  const workspace = await Workspace.prepare(t);
+  await workspace.stop(await workspace.single(1));
+  const [directory, folder] = [workspace.directory(1), workspace.at('backups')];
   let attempts = 0;
   const snapshot = async (): Promise<null> => (++attempts <= 13 ? assert.fail('not yet') : null);
   const pauses = await pausesOf(t, { directory, folder, snapshot, count: 15 });
@@ -98,9 +102,9 @@ test('a backup that failed is tried again after a second, then ever later, up to
 });
 
 test('a backup that could not be sent is sent again: new ones would push the old ones out', async (t) => {
-  const ground = await Ground.prepare(t);
-  await ground.stop(await ground.single(1));
-  const [directory, folder] = [ground.directory(1), ground.at('backups')];
+  const workspace = await Workspace.prepare(t);
+  await workspace.stop(await workspace.single(1));
+  const [directory, folder] = [workspace.directory(1), workspace.at('backups')];
   const snapshot = t.mock.fn(async () => null);
   let attempts = 0;
   const send = async (): Promise<void> => assert.ok(++attempts > 2);
@@ -109,8 +113,8 @@ test('a backup that could not be sent is sent again: new ones would push the old
 });
 
 test('what a killed backup left is removed, even by one that fails, but not what may still be written', async (t) => {
-  const ground = await Ground.prepare(t);
-  const folder = ground.at('backups');
+  const workspace = await Workspace.prepare(t);
+  const folder = workspace.at('backups');
   await mkdir(folder);
   const [dead, written, other] = [backupName(0), backupName(1000), 'mine'].map((name) => `${name}.1f-2e.partial`);
   for (const name of [dead, written, other, backupName(0)]) {
@@ -119,47 +123,47 @@ test('what a killed backup left is removed, even by one that fails, but not what
       await utimes(join(folder, `${name}`), 0, 0);
     }
   }
-  await assert.rejects(backupInto({ directory: ground.at('nothing'), folder }));
+  await assert.rejects(backupInto({ directory: workspace.at('nothing'), folder }));
   assert.deepEqual((await readdir(folder)).sort(), [backupName(0), written, other]);
 });
 
 test('backups that would follow on each other without a pause are refused', async (t) => {
-  const { node } = await (await Ground.prepare(t)).single(1);
+  const { node } = await (await Workspace.prepare(t)).single(1);
   const options = { directory: 'data', folder: 'backups', everyMs: 0 };
   assert.throws(() => startBackups(node, options), /everyMs must be a whole number of at least 1000, not 0/);
 });
 
 test('a backup that could not be made removes none', async (t) => {
-  const ground = await Ground.prepare(t);
-  const folder = ground.at('backups');
+  const workspace = await Workspace.prepare(t);
+  const folder = workspace.at('backups');
   await mkdir(folder);
   const old = backupName(0);
   await writeFile(join(folder, old), 'old');
-  await assert.rejects(backupInto({ directory: ground.at('nothing'), folder, keepCount: 1 }));
+  await assert.rejects(backupInto({ directory: workspace.at('nothing'), folder, keepCount: 1 }));
   assert.deepEqual(await readdir(folder), [old]);
 });
 
 test('the folder for backups is made', async (t) => {
-  const ground = await Ground.prepare(t);
-  await ground.stop(await ground.single(1));
-  const folder = ground.at('not/there/yet');
-  await backupInto({ directory: ground.directory(1), folder });
+  const workspace = await Workspace.prepare(t);
+  await workspace.stop(await workspace.single(1));
+  const folder = workspace.at('not/there/yet');
+  await backupInto({ directory: workspace.directory(1), folder });
   assert.equal((await readdir(folder)).length, 1);
   // So is the place to restore them in.
-  const options = { directory: ground.directory(1), folder: ground.at('others') };
-  const { file } = await backupInto({ ...options, restoreIn: ground.at('nor/this') });
+  const options = { directory: workspace.directory(1), folder: workspace.at('others') };
+  const { file } = await backupInto({ ...options, restoreIn: workspace.at('nor/this') });
   await unlink(file);
   // Where that is not possible the backup stays, as it was read, and the report names the place.
-  const restoreIn = join(ground.at('file'), 'below');
-  await writeFile(ground.at('file'), '');
-  const { untried, file: read } = await backupInto({ ...options, restoreIn });
-  assert.match(String(untried), /file/);
+  const restoreIn = join(workspace.at('file'), 'below');
+  await writeFile(workspace.at('file'), '');
+  const { restoreError, file: read } = await backupInto({ ...options, restoreIn });
+  assert.match(String(restoreError), /file/);
   assert.deepEqual(await readdir(options.folder), [basename(read)]);
 });
 
 /** Runs `startBackups` until it logs its first error, and checks that the folder is unchanged. Returns the message. */
-async function failedBackup(ground: Ground, node: KvNode, directory: string): Promise<string> {
-  const [folder, old] = [ground.at('backups'), backupName(0)];
+async function failedBackup(workspace: Workspace, node: KvNode, directory: string): Promise<string> {
+  const [folder, old] = [workspace.at('backups'), backupName(0)];
   await mkdir(folder);
   await writeFile(join(folder, old), 'old');
   const { promise, resolve } = Promise.withResolvers<string>();
@@ -182,47 +186,47 @@ async function failedBackup(ground: Ground, node: KvNode, directory: string): Pr
 }
 
 test('a partitioned node reports an error and deletes no backup', async (t) => {
-  const ground = await Ground.prepare(t);
-  const [, , { node }] = await ground.three();
-  ground.hub.isolate(addressOf(3));
-  assert.match(await failedBackup(ground, node, ground.directory(3)), /^no backup of node 3: /);
+  const workspace = await Workspace.prepare(t);
+  const [, , { node }] = await workspace.three();
+  workspace.hub.isolate(addressOf(3));
+  assert.match(await failedBackup(workspace, node, workspace.directory(3)), /^no backup of node 3: /);
 });
 
 test('a removed node reports an error and deletes no backup', async (t) => {
-  const ground = await Ground.prepare(t);
-  const [leader, , { node }] = await ground.three();
+  const workspace = await Workspace.prepare(t);
+  const [leader, , { node }] = await workspace.three();
   await leader.node.removeMember(3);
   await node.wait().voterIds([1, 2]);
-  assert.match(await failedBackup(ground, node, ground.directory(3)), /^no backup of node 3: /);
+  assert.match(await failedBackup(workspace, node, workspace.directory(3)), /^no backup of node 3: /);
 });
 
 test('a node that is current but not ready reports an error and deletes no backup', async (t) => {
-  const ground = await Ground.prepare(t);
-  const { node } = await ground.single(1);
+  const workspace = await Workspace.prepare(t);
+  const { node } = await workspace.single(1);
   node.raft.runtime.context.health.state('STATE_DIVERGED', 'its state differs');
-  assert.match(await failedBackup(ground, node, ground.directory(1)), /not ready: its state differs/);
+  assert.match(await failedBackup(workspace, node, workspace.directory(1)), /not ready: its state differs/);
 });
 
 test('a backup of an outdated copy of the directory is discarded', async (t) => {
-  const ground = await Ground.prepare(t);
-  const { node } = await ground.single(1);
+  const workspace = await Workspace.prepare(t);
+  const { node } = await workspace.single(1);
   await node.raft.trigger().snapshot();
   const filter = (path: string): boolean => !basename(path).startsWith('lock');
-  await cp(ground.directory(1), ground.at('copy'), { recursive: true, filter });
+  await cp(workspace.directory(1), workspace.at('copy'), { recursive: true, filter });
   await write(node, 5);
-  assert.match(await failedBackup(ground, node, ground.at('copy')), /but the cluster has committed index \d+/);
+  assert.match(await failedBackup(workspace, node, workspace.at('copy')), /but the cluster has committed index \d+/);
 });
 
 test('a backup of a directory of another cluster is discarded', async (t) => {
-  const ground = await Ground.prepare(t);
-  await ground.stop(await ground.single(9, { directory: ground.at('other') }));
-  const { node } = await ground.single(1);
-  assert.match(await failedBackup(ground, node, ground.at('other')), /belongs to cluster/);
+  const workspace = await Workspace.prepare(t);
+  await workspace.stop(await workspace.single(9, { directory: workspace.at('other') }));
+  const { node } = await workspace.single(1);
+  assert.match(await failedBackup(workspace, node, workspace.at('other')), /belongs to cluster/);
 });
 
 test('backup --into deletes nothing unless a ready node of the same cluster confirms the backup', async (t) => {
-  const ground = await Ground.prepare(t);
-  const [directory, folder] = [ground.directory(1), ground.at('backups')];
+  const workspace = await Workspace.prepare(t);
+  const [directory, folder] = [workspace.directory(1), workspace.at('backups')];
   const [address = '', otherAddress = ''] = await freeAddresses(2);
   const common = { id: 1, logger: SILENT, initialState: () => null, apply: () => 0 };
   const node = await startNode({ ...common, address, peers: [address], directory });
@@ -233,11 +237,8 @@ test('backup --into deletes nothing unless a ready node of the same cluster conf
   await writeFile(join(folder, old), 'old');
   await node.propose(null);
   await node.raft.trigger().snapshot();
-  const backUp = (...more: string[]) =>
-    runCli(['backup', directory, '--into', folder, '--keep', '1', ...more], {
-      terminal: fakeTerminal(),
-      signal: t.signal,
-    });
+  const backUp = async (...more: string[]): Promise<number> =>
+    (await runCommand(['backup', directory, '--into', folder, '--keep', '1', ...more])).code;
 
   assert.equal(await backUp('--url', otherAddress), 1);
   assert.deepEqual(await readdir(folder), [old]);

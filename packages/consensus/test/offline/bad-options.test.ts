@@ -35,7 +35,7 @@ const CASES: readonly (readonly [
   [
     backupStorage,
     { directory: '/nowhere', file: '/nowhere' },
-    { directory: NO_TEXTS, file: NO_TEXTS, isDryRun: NO_FLAGS },
+    { directory: NO_TEXTS, file: NO_TEXTS, dryRun: NO_FLAGS },
   ],
   [inspectBackup, { file: '/nowhere' }, { file: NO_TEXTS }],
   [
@@ -47,7 +47,7 @@ const CASES: readonly (readonly [
       nodeId: NO_IDS,
       address: [...NO_TEXTS, 'a b'],
       clusterName: [null, '', 5],
-      isDryRun: NO_FLAGS,
+      dryRun: NO_FLAGS,
     },
   ],
   [compareStorages, { directories: ['/nowhere'] }, { directories: [undefined, '/nowhere', [5], null] }],
@@ -60,7 +60,7 @@ const CASES: readonly (readonly [
       address: [null, '', 5],
       skipEntry: NO_COUNTS,
       confirm: NO_FUNCTIONS,
-      isDryRun: NO_FLAGS,
+      dryRun: NO_FLAGS,
     },
   ],
   [

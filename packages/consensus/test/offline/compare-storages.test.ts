@@ -1,37 +1,36 @@
 import assert from 'node:assert/strict';
 import { cp } from 'node:fs/promises';
 import { test } from 'node:test';
-import { runCli } from '../../src/cli/run-cli.ts';
+import { runCommand } from '../../../cli/test/fake-terminal.ts';
 import { compareStorages } from '../../src/offline/compare-storages.ts';
 import { inspectStorage } from '../../src/offline/inspect-storage.ts';
-import { fakeTerminal } from '../cli/fake-terminal.ts';
-import { compact, contentOf, Ground, receiveSnapshot, write } from './durable-cluster.ts';
+import { compact, contentOf, receiveSnapshot, Workspace, write } from './durable-cluster.ts';
 
 /** What survivors of one cluster may hold: copies of one node, made as it went on. */
-async function survivors(ground: Ground): Promise<Record<'short' | 'long' | 'damaged', string>> {
-  const [short, long, damaged] = [ground.at('short'), ground.at('long'), ground.at('damaged')];
-  const directory = ground.directory(1);
-  await ground.stop(await ground.single(5));
+async function survivors(workspace: Workspace): Promise<Record<'short' | 'long' | 'damaged', string>> {
+  const [short, long, damaged] = [workspace.at('short'), workspace.at('long'), workspace.at('damaged')];
+  const directory = workspace.directory(1);
+  await workspace.stop(await workspace.single(5));
   await cp(directory, short, { recursive: true });
   for (const copy of [long, damaged]) {
-    const running = await ground.start(1);
+    const running = await workspace.start(1);
     await running.node.wait(5000).state('leader');
     await write(running.node, 5);
     if (copy === damaged) {
       await compact(running.node);
     }
-    await ground.stop(running);
+    await workspace.stop(running);
     await cp(directory, copy, { recursive: true });
   }
   // Killed while it installed a snapshot: its log ends long before.
   await receiveSnapshot({ from: directory, to: short });
-  await ground.removeSnapshots(damaged);
+  await workspace.removeSnapshots(damaged);
   return { short, long, damaged };
 }
 
 test('the survivor to recover is the one that reaches furthest, by its log or by a snapshot that it received', async (t) => {
-  const ground = await Ground.prepare(t);
-  const { short, long, damaged } = await survivors(ground);
+  const workspace = await Workspace.prepare(t);
+  const { short, long, damaged } = await survivors(workspace);
   const before = await contentOf(short);
   const { storages, best } = await compareStorages({ directories: [long, short, damaged] });
   assert.equal(best?.directory, short);
@@ -45,29 +44,25 @@ test('the survivor to recover is the one that reaches furthest, by its log or by
 });
 
 test('the command names it, with what to do next, and leaves out damaged stores', async (t) => {
-  const ground = await Ground.prepare(t);
-  const { short, long, damaged } = await survivors(ground);
-  const run = async (...directories: string[]): Promise<{ readonly code: number; readonly output: string }> => {
-    const terminal = fakeTerminal({});
-    const code = await runCli(['compare', ...directories], { terminal, signal: new AbortController().signal });
-    return { code, output: terminal.output() + terminal.errors() };
-  };
+  const workspace = await Workspace.prepare(t);
+  const { short, long, damaged } = await survivors(workspace);
+  const run = (...directories: string[]) => runCommand(['compare', ...directories]);
   const sound = await run(long, short);
   assert.equal(sound.code, 0);
   assert.ok(sound.output.includes(`recover-quorum ${short} --node-id 1 --dry-run`), sound.output);
   const withDamage = await run(damaged, long);
   assert.equal(withDamage.code, 2);
-  assert.match(withDamage.output, /Left out, though it may hold more:\n- .*damaged: .*\n\nTake node 1/s);
+  assert.match(withDamage.output, /Excluded .*damaged, although it may have newer data: .*\n\nRecover node 1/s);
   assert.equal((await run(long)).code, 64);
 });
 
 test('nodes of different clusters are not compared', async (t) => {
-  const ground = await Ground.prepare(t);
-  const [first, second] = [await ground.start(1), await ground.start(2)];
+  const workspace = await Workspace.prepare(t);
+  const [first, second] = [await workspace.start(1), await workspace.start(2)];
   for (const running of [first, second]) {
     await running.node.bootstrap();
-    await ground.stop(running);
+    await workspace.stop(running);
   }
-  const comparison = compareStorages({ directories: [ground.directory(1), ground.directory(2)] });
+  const comparison = compareStorages({ directories: [workspace.directory(1), workspace.directory(2)] });
   await assert.rejects(comparison, { code: 'IDENTITY', message: /nodes of one cluster/ });
 });

@@ -38,7 +38,7 @@ export interface StartOptions {
 }
 
 /** A place for directories, gone after the test, and nodes that are stopped before that. */
-export class Ground {
+export class Workspace {
   readonly path: string;
   readonly hub: MemHub = new MemHub({ timers: systemTimers, random: systemRandom });
   readonly #nodes = new Set<KvNode>();
@@ -47,10 +47,10 @@ export class Ground {
     this.path = path;
   }
 
-  static async prepare(t: TestContext): Promise<Ground> {
-    const ground = new Ground(await mkdtemp(join(tmpdir(), 'zlayer-offline-')));
-    t.after(() => ground.#clear());
-    return ground;
+  static async prepare(t: TestContext): Promise<Workspace> {
+    const workspace = new Workspace(await mkdtemp(join(tmpdir(), 'zlayer-offline-')));
+    t.after(() => workspace.#clear());
+    return workspace;
   }
 
   at(name: string): string {
@@ -140,7 +140,7 @@ export interface DiskNode {
 
 /** A node whose state is on the disk too: with the rest, or elsewhere. */
 export async function startOnDisk(
-  ground: Ground,
+  workspace: Workspace,
   id: NodeId,
   directory: string,
   stateDirectory?: string,
@@ -155,8 +155,8 @@ export async function startOnDisk(
   });
   const node = await new ConsensusNodeBuilder<Put, number>(id, addressOf(id))
     .withConfig({ clusterName: 'test', heartbeatIntervalMs: 50, electionTimeoutMinMs: 300, electionTimeoutMaxMs: 600 })
-    .buildWith(storage, stateMachine, ground.hub.network(addressOf(id)));
-  ground.own(node);
+    .buildWith(storage, stateMachine, workspace.hub.network(addressOf(id)));
+  workspace.own(node);
   return { node, valueAt: (key) => stateMachine.read((view) => view.table<string, number>('values').get(key)) };
 }
 

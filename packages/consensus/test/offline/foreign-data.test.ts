@@ -3,94 +3,95 @@ import assert from 'node:assert/strict';
 import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { openStateReader } from '../../../lmdb/src/index.ts';
 import { backupStorage } from '../../src/offline/backup-storage.ts';
 import { restoreBackup } from '../../src/offline/restore-backup.ts';
 import { verifyStorage } from '../../src/offline/verify-storage.ts';
-import { addressOf, compact, Ground, startOnDisk, write } from './durable-cluster.ts';
+import { addressOf, compact, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 describe('a node whose log has lost all its files', () => {
   test('is refused, changes nothing, and has all its writes when they are put back', async (t) => {
-    const ground = await Ground.prepare(t);
-    const [directory, aside] = [ground.directory(1), ground.at('aside')];
+    const workspace = await Workspace.prepare(t);
+    const [directory, aside] = [workspace.directory(1), workspace.at('aside')];
     const log = join(directory, 'log');
-    await ground.stop(await ground.single(5));
+    await workspace.stop(await workspace.single(5));
     const refusal = { code: 'CORRUPTION', message: /all files in .*log are missing.*: put them back, or empty/ };
     await rename(log, aside);
-    await assert.rejects(ground.start(1), refusal);
+    await assert.rejects(workspace.start(1), refusal);
     await mkdir(log);
-    await assert.rejects(ground.start(1), refusal);
+    await assert.rejects(workspace.start(1), refusal);
     assert.deepEqual(await readdir(log), []);
     await rename(aside, log);
-    const { node, state } = await ground.start(1);
+    const { node, state } = await workspace.start(1);
     assert.equal(await node.read(() => state().get('k')), 5);
   });
 
   test('is damaged for the tools too, and not a wrong path or an empty log', async (t) => {
-    const ground = await Ground.prepare(t);
-    const directory = ground.directory(1);
-    await ground.stop(await ground.single(5));
+    const workspace = await Workspace.prepare(t);
+    const directory = workspace.directory(1);
+    await workspace.stop(await workspace.single(5));
     const refusal = { code: 'CORRUPTION', message: /all files in .*log are missing/ };
     await rename(join(directory, 'log', '0000000001.log'), join(directory, 'log', '0000000001.log.1'));
     await assert.rejects(verifyStorage({ directory }), refusal);
     await rm(join(directory, 'log'), { recursive: true });
     await assert.rejects(verifyStorage({ directory }), refusal);
-    await assert.rejects(backupStorage({ directory, file: ground.at('backup') }), refusal);
+    await assert.rejects(backupStorage({ directory, file: workspace.at('backup') }), refusal);
   });
 });
 
 describe('a node refuses data that was kept beside another log', () => {
   test('its own snapshots, when the log was emptied', async (t) => {
-    const ground = await Ground.prepare(t);
-    const directory = ground.directory(1);
-    const before = await ground.single(5);
+    const workspace = await Workspace.prepare(t);
+    const directory = workspace.directory(1);
+    const before = await workspace.single(5);
     await compact(before.node);
-    await ground.stop(before);
+    await workspace.stop(before);
     await rm(join(directory, 'log'), { recursive: true });
     await rm(join(directory, 'begun.json'));
-    await assert.rejects(ground.start(1), { code: 'IDENTITY', message: /remove all that this node has and add it/ });
-    const { findings } = await verifyStorage({ directory });
-    assert.match(findings[0]?.problem ?? '', /was kept for node 1 of cluster 'test', store/);
+    await assert.rejects(workspace.start(1), { code: 'IDENTITY', message: /remove all that this node has and add it/ });
+    const { issues } = await verifyStorage({ directory });
+    assert.match(issues[0]?.problem ?? '', /was kept for node 1 of cluster 'test', store/);
     // It does so again, and starts as a new node when it is told to.
-    await assert.rejects(ground.start(1), { code: 'IDENTITY' });
+    await assert.rejects(workspace.start(1), { code: 'IDENTITY' });
     await rm(directory, { recursive: true });
-    const { node } = await ground.start(1);
+    const { node } = await workspace.start(1);
     assert.equal(node.isInitialized(), false);
   });
 
   test('a state from before a restore, on the restored node and on one that joins it', async (t) => {
-    const ground = await Ground.prepare(t);
-    const [oldState, file, restored] = [ground.at('old-state'), ground.at('backup'), ground.at('restored')];
-    const old = await startOnDisk(ground, 1, ground.directory(1), oldState);
+    const workspace = await Workspace.prepare(t);
+    const [oldState, file, restored] = [workspace.at('old-state'), workspace.at('backup'), workspace.at('restored')];
+    const old = await startOnDisk(workspace, 1, workspace.directory(1), oldState);
     await old.node.bootstrap();
     await write(old.node, 5);
-    await backupStorage({ directory: ground.directory(1), file });
+    await backupStorage({ directory: workspace.directory(1), file });
     await write(old.node, 9);
     await old.node.shutdown();
     await restoreBackup({ file, directory: restored, nodeId: 1, address: addressOf(1) });
 
     const foreign = { code: 'IDENTITY', message: /old-state was kept for .* remove .*old-state/ };
-    await assert.rejects(startOnDisk(ground, 1, restored, oldState), foreign);
-    await assert.rejects(startOnDisk(ground, 2, ground.directory(2), oldState), foreign);
-    const { node, valueAt } = await startOnDisk(ground, 1, restored);
+    await assert.rejects(startOnDisk(workspace, 1, restored, oldState), foreign);
+    await assert.rejects(startOnDisk(workspace, 2, workspace.directory(2), oldState), foreign);
+    const { node, valueAt } = await startOnDisk(workspace, 1, restored);
     await node.wait(5000).state('leader');
     assert.equal(valueAt('k'), 5);
-    const second = await startOnDisk(ground, 2, ground.directory(2));
+    const second = await startOnDisk(workspace, 2, workspace.directory(2));
     await node.addVoter(2, addressOf(2));
     await second.node.wait(5000).appliedIndexAtLeast(node.metrics().lastLogIndex);
     assert.equal(second.valueAt('k'), 5);
   });
 
   test('but not its own that came from a peer as a snapshot', async (t) => {
-    const ground = await Ground.prepare(t);
-    const { node } = await startOnDisk(ground, 1, ground.directory(1));
+    const workspace = await Workspace.prepare(t);
+    const { node } = await startOnDisk(workspace, 1, workspace.directory(1));
     await node.bootstrap();
     await write(node, 5);
     await compact(node);
-    const joined = await startOnDisk(ground, 2, ground.directory(2));
+    const joined = await startOnDisk(workspace, 2, workspace.directory(2));
     await node.addLearner(2, addressOf(2), { blocking: true });
     await joined.node.shutdown();
-    const again = await startOnDisk(ground, 2, ground.directory(2));
+    const again = await startOnDisk(workspace, 2, workspace.directory(2));
     assert.equal(again.valueAt('k'), 5);
-    assert.deepEqual((await verifyStorage({ directory: ground.directory(2) })).findings, []);
+    assert.deepEqual((await verifyStorage({ directory: workspace.directory(2), openStateReader })).issues, []);
   });
 });

@@ -11,7 +11,7 @@ import { type VerifyReport, verifyStorage } from '../../src/offline/verify-stora
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { segmentName } from '../../src/storage/wal/log-format.ts';
 import { framesOf } from '../storage/wal/segment-file.ts';
-import { addressOf, compact, contentOf, Ground, receiveSnapshot, write } from './durable-cluster.ts';
+import { addressOf, compact, contentOf, receiveSnapshot, Workspace, write } from './durable-cluster.ts';
 
 /** A node that comes to rest notes what is committed: nothing is written after that. */
 async function untilNoted(directory: string, index: number): Promise<void> {
@@ -20,9 +20,9 @@ async function untilNoted(directory: string, index: number): Promise<void> {
 
 describe('inspectStorage', () => {
   test('shows a running node, says that it runs, and changes nothing', async (t) => {
-    const ground = await Ground.prepare(t);
-    const directory = ground.directory(1);
-    const running = await ground.single(30);
+    const workspace = await Workspace.prepare(t);
+    const directory = workspace.directory(1);
+    const running = await workspace.single(30);
     await compact(running.node);
     await write(running.node, 20);
     const { clusterId, instanceId, lastLogIndex, currentTerm } = running.node.metrics();
@@ -45,15 +45,15 @@ describe('inspectStorage', () => {
       report.entries.map((entry) => entry.logId.index),
       Array.from({ length: 10 }, (_, i) => lastLogIndex - 9 + i),
     );
-    assert.deepEqual(report.findings, []);
-    await ground.stop(running);
+    assert.deepEqual(report.issues, []);
+    await workspace.stop(running);
     assert.equal((await inspectStorage({ directory })).isInUse, false);
   });
 
   test('shows the entries of a range', async (t) => {
-    const ground = await Ground.prepare(t);
-    const directory = ground.directory(1);
-    await ground.stop(await ground.single(30));
+    const workspace = await Workspace.prepare(t);
+    const directory = workspace.directory(1);
+    await workspace.stop(await workspace.single(30));
     const indexesOf = async (range: object): Promise<readonly number[]> =>
       (await inspectStorage({ directory, ...range })).entries.map((entry) => entry.logId.index);
     assert.deepEqual(await indexesOf({ fromIndex: 3, limit: 3 }), [3, 4, 5]);
@@ -65,18 +65,18 @@ describe('inspectStorage', () => {
   });
 
   test('tells the committed membership from one that is not known to be committed', async (t) => {
-    const ground = await Ground.prepare(t);
-    const [first, ...others] = await ground.three();
+    const workspace = await Workspace.prepare(t);
+    const [first, ...others] = await workspace.three();
     await write(first.node, 40);
     for (const running of others) {
-      await ground.stop(running);
+      await workspace.stop(running);
     }
     const { lastLogIndex } = first.node.metrics();
     const change = first.node.addVoter(1, addressOf(1)).catch(() => null);
     const removal = first.node.removeMember(3, { timeoutMs: 500, force: true }).catch(() => null);
     await Promise.all([change, removal]);
-    await ground.stop(first);
-    const { membership, log } = await inspectStorage({ directory: ground.directory(1) });
+    await workspace.stop(first);
+    const { membership, log } = await inspectStorage({ directory: workspace.directory(1) });
     assert.deepEqual(membership.committed.membership.configs, [[1, 2, 3]]);
     assert.ok(log.committed.index <= lastLogIndex);
     assert.ok(membership.effective.logId.index > lastLogIndex);
@@ -84,35 +84,35 @@ describe('inspectStorage', () => {
   });
 
   test('refuses what is no data directory, and says what to name', async (t) => {
-    const ground = await Ground.prepare(t);
-    await ground.stop(await ground.single(1));
+    const workspace = await Workspace.prepare(t);
+    await workspace.stop(await workspace.single(1));
     const refuses = (directory: string, message: RegExp) =>
       assert.rejects(
         inspectStorage({ directory }),
         (error) => error instanceof StorageError && message.test(error.message),
       );
-    await refuses(ground.at('nowhere'), /does not exist/);
-    await refuses(ground.path, /has no log in it/);
-    await refuses(join(ground.directory(1), 'log'), /name the data directory it is in/);
+    await refuses(workspace.at('nowhere'), /does not exist/);
+    await refuses(workspace.path, /has no log in it/);
+    await refuses(join(workspace.directory(1), 'log'), /name the data directory it is in/);
   });
 });
 
 /** A stopped node with a snapshot up to 12, and entries from there to 32 in groups of one. */
-async function prepareStopped(ground: Ground): Promise<string> {
-  const running = await ground.single(10);
+async function prepareStopped(workspace: Workspace): Promise<string> {
+  const running = await workspace.single(10);
   await compact(running.node);
   await write(running.node, 20);
-  await ground.stop(running);
-  return ground.directory(1);
+  await workspace.stop(running);
+  return workspace.directory(1);
 }
 
 /** A stopped node with 30 entries of 100 kB, so that its log has several segments. Resolves with its directory. */
-async function prepareLong(ground: Ground): Promise<string> {
-  const running = await ground.start(1);
+async function prepareLong(workspace: Workspace): Promise<string> {
+  const running = await workspace.start(1);
   await running.node.bootstrap();
   await write(running.node, 30, 'x'.repeat(100_000));
-  await ground.stop(running);
-  return ground.directory(1);
+  await workspace.stop(running);
+  return workspace.directory(1);
 }
 
 /** Changes the entry in the first segment, by its distance from where its record begins. */
@@ -125,20 +125,20 @@ async function changeEntry(directory: string, index: number, offset: number): Pr
   await writeFile(path, bytes);
 }
 
-function damageOf({ findings }: VerifyReport): readonly (readonly [number | null, string])[] {
-  return findings.filter(({ severity }) => severity === 'damage').map(({ index, problem }) => [index, problem]);
+function damageOf({ issues }: VerifyReport): readonly (readonly [number | null, string])[] {
+  return issues.filter(({ severity }) => severity === 'corruption').map(({ index, problem }) => [index, problem]);
 }
 
 describe('verifyStorage', () => {
   test('finds nothing on a sound directory, also while a node writes to it', async (t) => {
-    const ground = await Ground.prepare(t);
+    const workspace = await Workspace.prepare(t);
     const config = { snapshotLogsSinceLast: 40, maxInSnapshotLogToKeep: 5 };
-    const { node } = await ground.single(10, { config });
+    const { node } = await workspace.single(10, { config });
     const writing = write(node, 300);
     let runs = 0;
     const isOver = writing.then(() => true);
     while (!(await Promise.race([isOver, Promise.resolve(false)]))) {
-      const report = await verifyStorage({ directory: ground.directory(1) });
+      const report = await verifyStorage({ directory: workspace.directory(1) });
       assert.deepEqual([damageOf(report), report.isInUse], [[], true]);
       runs += 1;
     }
@@ -146,34 +146,34 @@ describe('verifyStorage', () => {
   });
 
   test('finds a flipped bit in an entry, and reads on behind it', async (t) => {
-    const ground = await Ground.prepare(t);
-    const directory = await prepareLong(ground);
+    const workspace = await Workspace.prepare(t);
+    const directory = await prepareLong(workspace);
     await changeEntry(directory, 5, 1000);
     const report = await verifyStorage({ directory });
     const [[index, problem] = [], ...others] = damageOf(report);
-    assert.deepEqual([index, others, report.isSound, report.entryCount], [5, [], false, 31]);
+    assert.deepEqual([index, others, report.isIntact, report.entryCount], [5, [], false, 31]);
     assert.match(problem ?? '', /checksum/);
-    assert.equal(report.findings[0]?.file, join(directory, 'log'));
+    assert.equal(report.issues[0]?.file, join(directory, 'log'));
     const inspected = await inspectStorage({ directory, fromIndex: 4, limit: 3 });
     assert.deepEqual(
       inspected.entries.map((entry) => entry.logId.index),
       [4, 6],
     );
-    assert.ok(inspected.findings.length > 0);
+    assert.ok(inspected.issues.length > 0);
     await assert.rejects(recoverQuorum({ directory, nodeId: 1 }));
   });
 
   test('tells which entries are lost when it can not be said where they are', async (t) => {
-    const ground = await Ground.prepare(t);
-    const directory = await prepareLong(ground);
+    const workspace = await Workspace.prepare(t);
+    const directory = await prepareLong(workspace);
     await changeEntry(directory, 5, 11);
     const [[index, problem] = []] = damageOf(await verifyStorage({ directory }));
     assert.match(`${index}: ${problem}`, /^5: 0000000001[.]log, byte \d+: .*; lost: (entry 5|entries 5 to \d+)$/);
   });
 
   test('finds a term that the hard state does not know', async (t) => {
-    const ground = await Ground.prepare(t);
-    const directory = await prepareStopped(ground);
+    const workspace = await Workspace.prepare(t);
+    const directory = await prepareStopped(workspace);
     const { logStore, close } = await openDurableStorage({ directory });
     await logStore.open({ nodeId: 1, clusterName: 'test', newInstanceId: 'unused' });
     await logStore.append([blankEntry(logId(9, 33), 0)]);
@@ -184,8 +184,8 @@ describe('verifyStorage', () => {
   });
 
   test('finds a damaged snapshot, and that nothing else covers what was purged', async (t) => {
-    const ground = await Ground.prepare(t);
-    const directory = await prepareStopped(ground);
+    const workspace = await Workspace.prepare(t);
+    const directory = await prepareStopped(workspace);
     const [name = ''] = await readdir(join(directory, 'snapshots'));
     const path = join(directory, 'snapshots', name);
     const bytes = await readFile(path);
@@ -193,7 +193,7 @@ describe('verifyStorage', () => {
     bytes[at] = (bytes[at] ?? 0) ^ 1;
     await writeFile(path, bytes);
     const report = await verifyStorage({ directory });
-    const [[, snapshot = ''] = [], [index, hole = ''] = []] = report.findings.map((f) => [f.index, f.problem] as const);
+    const [[, snapshot = ''] = [], [index, hole = ''] = []] = report.issues.map((f) => [f.index, f.problem] as const);
     assert.deepEqual([damageOf(report).length, index, report.snapshotCount], [2, 1, 0]);
     const text = `${snapshot} ${hole}`;
     assert.match(text, /missing: entries 1 to 12: purged, but in no sound snapshot/);
@@ -201,17 +201,17 @@ describe('verifyStorage', () => {
   });
 
   test('finds that the snapshots are gone', async (t) => {
-    const ground = await Ground.prepare(t);
-    const directory = await prepareStopped(ground);
-    await ground.removeSnapshots(directory);
+    const workspace = await Workspace.prepare(t);
+    const directory = await prepareStopped(workspace);
+    await workspace.removeSnapshots(directory);
     const report = await verifyStorage({ directory });
     const problem = 'purged, but in no sound snapshot or state (link a state that is kept elsewhere as state/)';
     assert.deepEqual(damageOf(report), [[1, `missing: entries 1 to 12: ${problem}`]]);
   });
 
   test('finds a log that is damaged where it ends, cut, or no log', async (t) => {
-    const ground = await Ground.prepare(t);
-    const directory = await prepareStopped(ground);
+    const workspace = await Workspace.prepare(t);
+    const directory = await prepareStopped(workspace);
     const path = join(directory, 'log', segmentName(1));
     const bytes = await readFile(path);
     const [, frame] = framesOf(bytes).filter(({ type }) => type === 'entry');
@@ -220,13 +220,13 @@ describe('verifyStorage', () => {
     for (const damaged of [flipped, bytes.subarray(0, 50), Buffer.alloc(bytes.byteLength, 7)]) {
       await writeFile(path, damaged);
       const report = await verifyStorage({ directory });
-      assert.deepEqual([report.isSound, report.findings.length], [false, 1]);
+      assert.deepEqual([report.isIntact, report.issues.length], [false, 1]);
     }
   });
 
   test('notes what is not damage: an unfinished snapshot, one that was set aside, a write that was not finished', async (t) => {
-    const ground = await Ground.prepare(t);
-    const directory = await prepareStopped(ground);
+    const workspace = await Workspace.prepare(t);
+    const directory = await prepareStopped(workspace);
     const snapshots = join(directory, 'snapshots');
     await writeFile(join(snapshots, '0000000000000008.unfinished'), 'x');
     await writeFile(join(snapshots, '0000000000000007.snapshot.damaged'), 'x');
@@ -235,16 +235,16 @@ describe('verifyStorage', () => {
     bytes[framesOf(bytes).at(-1)?.end ?? 0] = 1;
     await writeFile(path, bytes);
     const report = await verifyStorage({ directory });
-    assert.equal(report.isSound, true);
+    assert.equal(report.isIntact, true);
     assert.deepEqual(
-      report.findings.map(({ severity }) => severity),
+      report.issues.map(({ severity }) => severity),
       Array(4).fill('note'),
     );
   });
 
   test('tells how far it is, and ends when it is aborted', async (t) => {
-    const ground = await Ground.prepare(t);
-    const directory = await prepareStopped(ground);
+    const workspace = await Workspace.prepare(t);
+    const directory = await prepareStopped(workspace);
     const steps: string[] = [];
     await verifyStorage({
       directory,
@@ -258,22 +258,22 @@ describe('verifyStorage', () => {
 
 describe('recoverQuorum of a node that was killed while it installed a snapshot', () => {
   test('goes on from the snapshot, as a start would', async (t) => {
-    const ground = await Ground.prepare(t);
-    const [first, second, third] = await ground.three();
-    await ground.stop(third);
+    const workspace = await Workspace.prepare(t);
+    const [first, second, third] = await workspace.three();
+    await workspace.stop(third);
     await write(first.node, 20);
     await compact(first.node);
     for (const running of [first, second]) {
-      await ground.stop(running);
+      await workspace.stop(running);
     }
-    const directory = ground.directory(3);
-    await receiveSnapshot({ from: ground.directory(1), to: directory });
-    const [{ severity, problem } = {}] = (await verifyStorage({ directory })).findings;
+    const directory = workspace.directory(3);
+    await receiveSnapshot({ from: workspace.directory(1), to: directory });
+    const [{ severity, problem } = {}] = (await verifyStorage({ directory })).issues;
     assert.match(`${severity}: ${problem}`, /^note: .*the next start discards it/);
     const { plan } = await recoverQuorum({ directory, nodeId: 3 });
     assert.equal(plan.isLogDiscarded, true);
-    assert.deepEqual((await verifyStorage({ directory })).findings, []);
-    const survivor = await ground.start(3);
+    assert.deepEqual((await verifyStorage({ directory })).issues, []);
+    const survivor = await workspace.start(3);
     await survivor.node.wait(5000).state('leader');
     assert.equal(survivor.state().get('k'), 20);
     await survivor.node.propose({ key: 'after', value: 1 });

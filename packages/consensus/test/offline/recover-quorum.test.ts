@@ -5,7 +5,7 @@ import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
 import { inspectStorage } from '../../src/offline/inspect-storage.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { verifyStorage } from '../../src/offline/verify-storage.ts';
-import { addressOf, compact, contentOf, Ground, type KvNode, write } from './durable-cluster.ts';
+import { addressOf, compact, contentOf, type KvNode, Workspace, write } from './durable-cluster.ts';
 
 /** The first time that the node refuses somebody. */
 async function refusalIn(node: KvNode): Promise<Error | null> {
@@ -19,30 +19,30 @@ async function refusalIn(node: KvNode): Promise<Error | null> {
 
 describe('recoverQuorum', () => {
   test('keeps every entry of the survivor, which serves alone and shuts the old members out', async (t) => {
-    const ground = await Ground.prepare(t);
-    const [first, second, third] = await ground.three();
+    const workspace = await Workspace.prepare(t);
+    const [first, second, third] = await workspace.three();
     await write(first.node, 100);
     const { lastLogIndex, clusterId } = first.node.metrics();
     await third.node.wait(5000).appliedIndexAtLeast(lastLogIndex);
     for (const running of [first, second, third]) {
-      await ground.stop(running);
+      await workspace.stop(running);
     }
-    const before = await inspectStorage({ directory: ground.directory(3), fromIndex: 1, limit: 1000 });
+    const before = await inspectStorage({ directory: workspace.directory(3), fromIndex: 1, limit: 1000 });
 
-    const { plan, isDone } = await recoverQuorum({ directory: ground.directory(3), nodeId: 3 });
+    const { plan, isDone } = await recoverQuorum({ directory: workspace.directory(3), nodeId: 3 });
     assert.equal(isDone, true);
     assert.deepEqual(plan.lostMembers, [1, 2]);
     assert.notEqual(plan.after.identity.clusterId, clusterId);
     assert.ok(plan.after.hardState.term > plan.before.hardState.term);
 
-    const after = await inspectStorage({ directory: ground.directory(3), fromIndex: 1, limit: 1000 });
+    const after = await inspectStorage({ directory: workspace.directory(3), fromIndex: 1, limit: 1000 });
     assert.deepEqual(after.entries.slice(0, -2), before.entries);
     assert.deepEqual(after.log.lastLogId, plan.after.lastLogId);
     assert.deepEqual(after.membership.committed, after.membership.effective);
     assert.equal(after.recovery?.clusterId, clusterId);
-    assert.deepEqual((await verifyStorage({ directory: ground.directory(3) })).findings, []);
+    assert.deepEqual((await verifyStorage({ directory: workspace.directory(3) })).issues, []);
 
-    const survivor = await ground.start(3);
+    const survivor = await workspace.start(3);
     await survivor.node.wait(5000).state('leader');
     assert.equal(survivor.state().get('k'), 100);
     await survivor.node.propose({ key: 'after', value: 1 });
@@ -51,8 +51,8 @@ describe('recoverQuorum', () => {
 
     // The lost ones come back with their data: a majority of the old cluster, and none of the new one.
     const refusal = refusalIn(survivor.node);
-    const revived = await ground.start(1);
-    const other = await ground.start(2);
+    const revived = await workspace.start(1);
+    const other = await workspace.start(2);
     await revived.node.wait(5000).metrics((m) => m.currentLeader !== null, 'a leader of the old cluster');
     await assert.rejects(survivor.node.addVoter(1, addressOf(1)), (error) => {
       return error instanceof PeerRefusedError && error.reason === 'cluster';
@@ -71,19 +71,19 @@ describe('recoverQuorum', () => {
   });
 
   test('the recovered node takes new members, from its log and from its snapshot', async (t) => {
-    const ground = await Ground.prepare(t);
-    const all = await ground.three({ config: { maxInSnapshotLogToKeep: 0 } });
+    const workspace = await Workspace.prepare(t);
+    const all = await workspace.three({ config: { maxInSnapshotLogToKeep: 0 } });
     await write(all[0].node, 40);
     await compact(all[0].node);
     await write(all[0].node, 5);
     for (const running of all) {
-      await ground.stop(running);
+      await workspace.stop(running);
     }
-    await recoverQuorum({ directory: ground.directory(1), nodeId: 1 });
-    const { node } = await ground.start(1);
+    await recoverQuorum({ directory: workspace.directory(1), nodeId: 1 });
+    const { node } = await workspace.start(1);
     await node.wait(5000).state('leader');
-    const fourth = await ground.start(4);
-    const fifth = await ground.start(5);
+    const fourth = await workspace.start(4);
+    const fifth = await workspace.start(5);
     await node.addVoter(4, addressOf(4));
     await node.addVoter(5, addressOf(5));
     await write(node, 7);
@@ -96,32 +96,32 @@ describe('recoverQuorum', () => {
   });
 
   test('entries that were never committed become committed, and the plan says which', async (t) => {
-    const ground = await Ground.prepare(t);
-    const [first, second, third] = await ground.three();
+    const workspace = await Workspace.prepare(t);
+    const [first, second, third] = await workspace.three();
     await write(first.node, 10);
-    await Promise.all([ground.stop(second), ground.stop(third)]);
+    await Promise.all([workspace.stop(second), workspace.stop(third)]);
     const { lastLogIndex } = first.node.metrics();
     const proposal = first.node.propose({ key: 'lonely', value: 1 }, { timeoutMs: 300 }).catch(() => null);
     await first.node.wait(5000).metrics((m) => m.lastLogIndex > lastLogIndex, 'the entry');
     await proposal;
-    await ground.stop(first);
-    const { plan } = await recoverQuorum({ directory: ground.directory(1), nodeId: 1 });
+    await workspace.stop(first);
+    const { plan } = await recoverQuorum({ directory: workspace.directory(1), nodeId: 1 });
     assert.equal(plan.resurrected?.toIndex, plan.before.lastLogId.index + 1);
     assert.ok((plan.resurrected?.fromIndex ?? Number.NaN) <= lastLogIndex + 1);
-    const survivor = await ground.start(1);
+    const survivor = await workspace.start(1);
     assert.equal(survivor.state().get('lonely'), 1);
   });
 
   test('a dry run, and a plan that is not confirmed, change nothing', async (t) => {
-    const ground = await Ground.prepare(t);
-    const all = await ground.three();
+    const workspace = await Workspace.prepare(t);
+    const all = await workspace.three();
     await write(all[0].node, 10);
     for (const running of all) {
-      await ground.stop(running);
+      await workspace.stop(running);
     }
-    const directory = ground.directory(2);
+    const directory = workspace.directory(2);
     const before = await contentOf(directory);
-    const dry = await recoverQuorum({ directory, nodeId: 2, isDryRun: true });
+    const dry = await recoverQuorum({ directory, nodeId: 2, dryRun: true });
     assert.deepEqual([dry.isDone, dry.plan.after.lastLogId.index], [false, dry.plan.before.lastLogId.index + 2]);
     const asked: unknown[] = [];
     const declined = await recoverQuorum({
@@ -138,14 +138,14 @@ describe('recoverQuorum', () => {
   });
 
   test('refuses a running node, another node, and a node that needs no recovery', async (t) => {
-    const ground = await Ground.prepare(t);
-    const [first, second, third] = await ground.three();
-    const directory = ground.directory(1);
+    const workspace = await Workspace.prepare(t);
+    const [first, second, third] = await workspace.three();
+    const directory = workspace.directory(1);
     await assert.rejects(recoverQuorum({ directory, nodeId: 1 }), (error) => {
       return error instanceof StorageError && /in use/.test(error.message);
     });
     for (const running of [first, second, third]) {
-      await ground.stop(running);
+      await workspace.stop(running);
     }
     await assert.rejects(recoverQuorum({ directory, nodeId: 2 }), IdentityError);
     await recoverQuorum({ directory, nodeId: 1, address: 'elsewhere:1' });
@@ -154,22 +154,22 @@ describe('recoverQuorum', () => {
     });
     const { membership } = await inspectStorage({ directory });
     assert.equal(membership.effective.membership.nodes.get(1)?.addr, 'elsewhere:1');
-    await assert.rejects(recoverQuorum({ directory: ground.at('nowhere'), nodeId: 1 }), StorageError);
+    await assert.rejects(recoverQuorum({ directory: workspace.at('nowhere'), nodeId: 1 }), StorageError);
   });
 
   test('refuses a node that belongs to no cluster', async (t) => {
-    const ground = await Ground.prepare(t);
-    await ground.stop(await ground.start(1));
-    await assert.rejects(recoverQuorum({ directory: ground.directory(1), nodeId: 1 }), MembershipError);
+    const workspace = await Workspace.prepare(t);
+    await workspace.stop(await workspace.start(1));
+    await assert.rejects(recoverQuorum({ directory: workspace.directory(1), nodeId: 1 }), MembershipError);
   });
 
   test('an aborted recovery changes nothing', async (t) => {
-    const ground = await Ground.prepare(t);
-    const all = await ground.three();
+    const workspace = await Workspace.prepare(t);
+    const all = await workspace.three();
     for (const running of all) {
-      await ground.stop(running);
+      await workspace.stop(running);
     }
-    const directory = ground.directory(1);
+    const directory = workspace.directory(1);
     const before = await contentOf(directory);
     const reason = new Error('enough');
     await assert.rejects(recoverQuorum({ directory, nodeId: 1, signal: AbortSignal.abort(reason) }), reason);
@@ -177,24 +177,24 @@ describe('recoverQuorum', () => {
   });
 
   test('leaves out an entry that no node can apply, and says what is lost with it', async (t) => {
-    const ground = await Ground.prepare(t);
+    const workspace = await Workspace.prepare(t);
     const onApply = ({ key }: { readonly key: string }): void => {
       if (key === 'poison') {
         throw new Error('nobody knows what this is');
       }
     };
-    const [first, second, third] = await ground.three({ onApply });
+    const [first, second, third] = await workspace.three({ onApply });
     await write(first.node, 10);
     await assert.rejects(first.node.propose({ key: 'poison', value: 7 }));
     // The next leader commits it again, and stops as well.
     await Promise.any([second, third].map(({ node }) => node.wait(5000).state('shutdown')));
     for (const running of [first, second, third]) {
-      await ground.stop(running);
+      await workspace.stop(running);
     }
-    const stopped: unknown = await ground.start(1, { onApply }).catch((error: unknown) => error);
+    const stopped: unknown = await workspace.start(1, { onApply }).catch((error: unknown) => error);
     const index = Number(/failed at entry \d+:(\d+): nobody knows/.exec(String(stopped))?.[1]);
 
-    const directory = ground.directory(1);
+    const directory = workspace.directory(1);
     for (const [wrong, reason] of [
       [1, /it is no request, but a membership entry/],
       [index + 100, /the log ends at/],
@@ -207,8 +207,8 @@ describe('recoverQuorum', () => {
     const { plan } = await recoverQuorum({ directory, nodeId: 1, skipEntry: index });
     assert.equal(plan.skipped?.logId.index, index);
     assert.deepEqual(msgpackCodec().decodeRequest(plan.skipped.payload), { key: 'poison', value: 7 });
-    assert.deepEqual((await verifyStorage({ directory })).findings, []);
-    const { node, state } = await ground.start(1, { onApply });
+    assert.deepEqual((await verifyStorage({ directory })).issues, []);
+    const { node, state } = await workspace.start(1, { onApply });
     await node.propose({ key: 'after', value: 1 });
     assert.deepEqual(
       [...state()],
@@ -218,7 +218,7 @@ describe('recoverQuorum', () => {
       ],
     );
     await compact(node);
-    await ground.stop({ node, state });
+    await workspace.stop({ node, state });
     await assert.rejects(
       recoverQuorum({ directory, nodeId: 1, skipEntry: index }),
       /snapshot or state hold what it did/,
@@ -226,15 +226,15 @@ describe('recoverQuorum', () => {
   });
 
   test('leaves out an entry of a node that is the only voter', async (t) => {
-    const ground = await Ground.prepare(t);
-    const { node } = await ground.single(3);
+    const workspace = await Workspace.prepare(t);
+    const { node } = await workspace.single(3);
     const { index } = node.metrics().lastApplied;
-    await ground.stop({ node, state: () => new Map() });
-    const directory = ground.directory(1);
+    await workspace.stop({ node, state: () => new Map() });
+    const directory = workspace.directory(1);
     await assert.rejects(recoverQuorum({ directory, nodeId: 1 }), MembershipError);
     const { plan } = await recoverQuorum({ directory, nodeId: 1, skipEntry: index });
     assert.deepEqual(plan.lostMembers, []);
-    const { state } = await ground.start(1);
+    const { state } = await workspace.start(1);
     assert.equal(state().get('k'), 2);
   });
 });

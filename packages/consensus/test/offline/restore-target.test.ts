@@ -10,23 +10,23 @@ import { restoreBackup } from '../../src/offline/restore-backup.ts';
 import { verifyStorage } from '../../src/offline/verify-storage.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { systemFileSystem } from '../../src/system/system-file-system.ts';
-import { addressOf, compact, Ground } from './durable-cluster.ts';
+import { addressOf, compact, Workspace } from './durable-cluster.ts';
 
 async function prepare(t: TestContext) {
-  const ground = await Ground.prepare(t);
-  const running = await ground.single(5);
+  const workspace = await Workspace.prepare(t);
+  const running = await workspace.single(5);
   await compact(running.node);
-  await ground.stop(running);
-  const file = ground.at('backup');
-  await backupStorage({ directory: ground.directory(1), file });
+  await workspace.stop(running);
+  const file = workspace.at('backup');
+  await backupStorage({ directory: workspace.directory(1), file });
   const restore = (directory: string, signal?: AbortSignal) =>
     restoreBackup({ file, directory, nodeId: 1, address: addressOf(1), signal });
-  return { ground, restore };
+  return { workspace, restore };
 }
 
 test('a directory that is there stays the same one, as a mount point and the target of a link must', async (t) => {
-  const { ground, restore } = await prepare(t);
-  const [volume, link] = [ground.at('volume'), ground.at('link')];
+  const { workspace, restore } = await prepare(t);
+  const [volume, link] = [workspace.at('volume'), workspace.at('link')];
   await mkdir(join(volume, 'lost+found'), { recursive: true, mode: 0o700 });
   await symlink(volume, link);
   const before = await stat(volume);
@@ -36,17 +36,17 @@ test('a directory that is there stays the same one, as a mount point and the tar
   const after = await stat(volume);
   assert.deepEqual([after.ino, after.mode, (await lstat(link)).isSymbolicLink()], [before.ino, before.mode, true]);
   assert.deepEqual((await readdir(volume)).sort(), ['log', 'lost+found', 'snapshots']);
-  assert.deepEqual((await verifyStorage({ directory: link })).findings, []);
+  assert.deepEqual((await verifyStorage({ directory: link })).issues, []);
 });
 
 test('what a killed restore leaves is complete, or no node starts on it and it can be restored into', async (t) => {
-  const { ground, restore } = await prepare(t);
-  const directory = ground.at('target');
+  const { workspace, restore } = await prepare(t);
+  const directory = workspace.at('target');
   const left: string[] = [];
   const copy = (from: string, to: string): void =>
     cpSync(from, to, { recursive: true, filter: (path) => !path.includes('/lock.') });
   const kill = (): void => {
-    const place = ground.at(`left-${left.length}`);
+    const place = workspace.at(`left-${left.length}`);
     copy(directory, place);
     left.push(place);
   };
@@ -55,7 +55,7 @@ test('what a killed restore leaves is complete, or no node starts on it and it c
     await systemFileSystem.rename(from, to);
     kill();
   };
-  await fillDirectory(directory, async (aside) => copy(ground.directory(1), aside), { ...systemFileSystem, rename });
+  await fillDirectory(directory, async (aside) => copy(workspace.directory(1), aside), { ...systemFileSystem, rename });
   const [early = '', , late = '', complete = ''] = left;
   for (const place of [early, late]) {
     await assert.rejects(openDurableStorage({ directory: place }), /restore .* did not finish: restore again/);
@@ -63,17 +63,17 @@ test('what a killed restore leaves is complete, or no node starts on it and it c
   }
   await assert.rejects(restore(complete), /not empty/);
   for (const place of [early, late, complete]) {
-    assert.deepEqual((await verifyStorage({ directory: place })).findings, []);
+    assert.deepEqual((await verifyStorage({ directory: place })).issues, []);
     await (await openDurableStorage({ directory: place })).close();
   }
 });
 
 test('snapshots that no restore left are not removed, and a directory in use is not touched', async (t) => {
-  const { ground, restore } = await prepare(t);
-  await mkdir(ground.at('other/snapshots'), { recursive: true });
-  await writeFile(ground.at('other/snapshots/kept'), '');
-  await assert.rejects(restore(ground.at('other')), /not empty/);
-  const storage = await openDurableStorage({ directory: ground.at('used') });
+  const { workspace, restore } = await prepare(t);
+  await mkdir(workspace.at('other/snapshots'), { recursive: true });
+  await writeFile(workspace.at('other/snapshots/kept'), '');
+  await assert.rejects(restore(workspace.at('other')), /not empty/);
+  const storage = await openDurableStorage({ directory: workspace.at('used') });
   t.after(() => storage.close());
   await assert.rejects(restore(storage.directory), /in use/);
 });

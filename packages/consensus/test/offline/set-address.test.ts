@@ -2,41 +2,40 @@ import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { runCommand } from '../../../cli/test/fake-terminal.ts';
 import { CorruptionError, MembershipError, StorageError } from '../../src/base/errors.ts';
-import { runCli } from '../../src/cli/run-cli.ts';
 import { setAddress } from '../../src/offline/set-address.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
-import { fakeTerminal } from '../cli/fake-terminal.ts';
-import { addressOf, contentOf, Ground, write } from './durable-cluster.ts';
+import { addressOf, contentOf, Workspace, write } from './durable-cluster.ts';
 
 const newAddress = (id: number): string => `moved-${id}:1`;
 
 describe('setAddress', () => {
   test('brings members together that all moved, and leaves the log as it is', async (t) => {
-    const ground = await Ground.prepare(t);
-    const running = await ground.three();
+    const workspace = await Workspace.prepare(t);
+    const running = await workspace.three();
     await write(running[0].node, 3);
     for (const member of running) {
-      await ground.stop(member);
+      await workspace.stop(member);
     }
-    const before = await contentOf(ground.directory(2));
-    const report = await setAddress({ directory: ground.directory(2), member: 1, address: newAddress(1) });
+    const before = await contentOf(workspace.directory(2));
+    const report = await setAddress({ directory: workspace.directory(2), member: 1, address: newAddress(1) });
     assert.deepEqual(report, {
-      directory: ground.directory(2),
+      directory: workspace.directory(2),
       member: 1,
       address: newAddress(1),
       loggedAddress: addressOf(1),
     });
-    const after = new Map(await contentOf(ground.directory(2)));
+    const after = new Map(await contentOf(workspace.directory(2)));
     assert.equal(after.delete('moved.json'), true);
     assert.deepEqual(after, before);
 
-    const terminal = fakeTerminal();
-    const args = ['set-address', ground.directory(3), '--member', '1', '--address', newAddress(1)];
-    assert.equal(await runCli(args, { terminal, signal: new AbortController().signal }), 0);
-    assert.match(terminal.output(), /node 1 will be looked for at moved-1:1, besides n1:1/);
+    const args = ['set-address', workspace.directory(3), '--member', '1', '--address', newAddress(1)];
+    const { code, output } = await runCommand(args);
+    assert.equal(code, 0);
+    assert.match(output, /will try moved-1:1 for node 1, in addition to n1:1/);
 
-    const [first] = await Promise.all([1, 2, 3].map((id) => ground.start(id, { address: newAddress(id) })));
+    const [first] = await Promise.all([1, 2, 3].map((id) => workspace.start(id, { address: newAddress(id) })));
     assert.ok(first !== undefined);
     assert.equal(await first.node.propose({ key: 'k', value: 4 }), 4);
     const isNoted = (addresses: readonly string[]): boolean => addresses.every((addr) => addr.startsWith('moved-'));
@@ -46,11 +45,11 @@ describe('setAddress', () => {
   });
 
   test('refuses an id that is not another member, and a directory in use', async (t) => {
-    const ground = await Ground.prepare(t);
-    const running = await ground.single(1);
-    const directory = ground.directory(1);
+    const workspace = await Workspace.prepare(t);
+    const running = await workspace.single(1);
+    const directory = workspace.directory(1);
     await assert.rejects(setAddress({ directory, member: 2, address: 'a:1' }), StorageError);
-    await ground.stop(running);
+    await workspace.stop(running);
     await assert.rejects(setAddress({ directory, member: 1, address: 'a:1' }), (error) => {
       return error instanceof MembershipError && /start it with its new address/.test(error.message);
     });

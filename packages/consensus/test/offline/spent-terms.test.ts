@@ -7,16 +7,16 @@ import { backupStorage } from '../../src/offline/backup-storage.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { restoreBackup } from '../../src/offline/restore-backup.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
-import { addressOf, Ground, type Running } from './durable-cluster.ts';
+import { addressOf, type Running, Workspace } from './durable-cluster.ts';
 
 const LAST_TERM = Number.MAX_SAFE_INTEGER;
 
 /** A node alone, stopped, whose store says that there were elections up to the end of all numbers. */
-async function spendTerms(ground: Ground, isLogToo: boolean): Promise<void> {
-  const running = await ground.single(5);
+async function spendTerms(workspace: Workspace, isLogToo: boolean): Promise<void> {
+  const running = await workspace.single(5);
   const { lastLogIndex } = running.node.metrics();
-  await ground.stop(running);
-  const { logStore, close } = await openDurableStorage({ directory: ground.directory(1) });
+  await workspace.stop(running);
+  const { logStore, close } = await openDurableStorage({ directory: workspace.directory(1) });
   await logStore.open({ nodeId: 1, clusterName: 'test', newInstanceId: 'unused' });
   await logStore.saveHardState({ term: LAST_TERM, votedFor: null, promiseMs: 0, lostUpTo: null });
   if (isLogToo) {
@@ -33,22 +33,22 @@ async function assertServes(running: Running): Promise<void> {
 }
 
 test('a node whose terms have come to an end says what to do, and that mends it', async (t) => {
-  const ground = await Ground.prepare(t);
-  await spendTerms(ground, false);
-  await assert.rejects(ground.start(1), (error) => {
+  const workspace = await Workspace.prepare(t);
+  await spendTerms(workspace, false);
+  await assert.rejects(workspace.start(1), (error) => {
     return error instanceof CorruptionError && /term 9007199254740991, after which.*recover-quorum/.test(error.message);
   });
-  const { plan } = await recoverQuorum({ directory: ground.directory(1), nodeId: 1 });
+  const { plan } = await recoverQuorum({ directory: workspace.directory(1), nodeId: 1 });
   assert.equal(plan.after.hardState.term, plan.bumpIndex / 1000 + 1);
-  await assertServes(await ground.start(1));
+  await assertServes(await workspace.start(1));
 });
 
 test('a log whose terms have come to an end is mended by a backup that is restored', async (t) => {
-  const ground = await Ground.prepare(t);
-  await spendTerms(ground, true);
-  await assert.rejects(recoverQuorum({ directory: ground.directory(1), nodeId: 1 }), /back it up and restore that/);
-  await backupStorage({ directory: ground.directory(1), file: ground.at('backup') });
-  const directory = ground.at('restored');
-  await restoreBackup({ file: ground.at('backup'), directory, nodeId: 1, address: addressOf(1) });
-  await assertServes(await ground.start(1, { directory }));
+  const workspace = await Workspace.prepare(t);
+  await spendTerms(workspace, true);
+  await assert.rejects(recoverQuorum({ directory: workspace.directory(1), nodeId: 1 }), /back it up and restore that/);
+  await backupStorage({ directory: workspace.directory(1), file: workspace.at('backup') });
+  const directory = workspace.at('restored');
+  await restoreBackup({ file: workspace.at('backup'), directory, nodeId: 1, address: addressOf(1) });
+  await assertServes(await workspace.start(1, { directory }));
 });

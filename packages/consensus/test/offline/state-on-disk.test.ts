@@ -1,50 +1,63 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { openStateReader } from '../../../lmdb/src/index.ts';
 import { backupStorage } from '../../src/offline/backup-storage.ts';
 import { inspectStorage } from '../../src/offline/inspect-storage.ts';
+import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { restoreBackup } from '../../src/offline/restore-backup.ts';
 import { verifyStorage } from '../../src/offline/verify-storage.ts';
-import { addressOf, compact, contentOf, Ground, startOnDisk, write } from './durable-cluster.ts';
+import { addressOf, compact, contentOf, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 describe('a state that is kept on the disk', () => {
   test('is inspected and verified with the rest, and comes back from a backup', async (t) => {
-    const ground = await Ground.prepare(t);
-    const [directory, file, restored] = [ground.directory(1), ground.at('backup'), ground.at('restored')];
-    const first = await startOnDisk(ground, 1, directory);
+    const workspace = await Workspace.prepare(t);
+    const [directory, file, restored] = [workspace.directory(1), workspace.at('backup'), workspace.at('restored')];
+    const first = await startOnDisk(workspace, 1, directory);
     await first.node.bootstrap();
     await write(first.node, 10);
     await compact(first.node);
     await write(first.node, 12);
     await first.node.shutdown();
     const content = await contentOf(directory);
-    const { stateApplied, log } = await inspectStorage({ directory });
+    const { stateApplied, log } = await inspectStorage({ directory, openStateReader });
     assert.deepEqual(stateApplied, log.lastLogId);
-    const report = await verifyStorage({ directory });
-    assert.deepEqual([report.findings, report.stateRowCount], [[], 1]);
+    const report = await verifyStorage({ directory, openStateReader });
+    assert.deepEqual([report.issues, report.stateRowCount], [[], 1]);
     assert.deepEqual(await contentOf(directory), content);
 
     await backupStorage({ directory, file });
     await restoreBackup({ file, directory: restored, nodeId: 7, address: addressOf(7) });
-    const { node, valueAt } = await startOnDisk(ground, 7, restored);
+    const { node, valueAt } = await startOnDisk(workspace, 7, restored);
     await node.wait(5000).state('leader');
     assert.equal(valueAt('k'), 12);
-    const second = await startOnDisk(ground, 1, ground.at('new'));
+    const second = await startOnDisk(workspace, 1, workspace.at('new'));
     await node.addVoter(1, addressOf(1));
     await write(node, 13);
     await second.node.wait(5000).appliedIndexAtLeast(node.metrics().lastLogIndex);
     assert.equal(second.valueAt('k'), 13);
   });
 
+  test('is never ignored: without openStateReader, verify and recoverQuorum reject', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const directory = workspace.directory(1);
+    const { node } = await startOnDisk(workspace, 1, directory);
+    await node.bootstrap();
+    await node.shutdown();
+    const expected = { code: 'STORAGE', message: /pass openStateReader from zlayer-consensus-lmdb/ };
+    await assert.rejects(verifyStorage({ directory }), expected);
+    await assert.rejects(recoverQuorum({ directory, nodeId: 1 }), expected);
+  });
+
   test('covers what was purged, when no snapshot does', async (t) => {
-    const ground = await Ground.prepare(t);
-    const directory = ground.directory(1);
-    const { node } = await startOnDisk(ground, 1, directory);
+    const workspace = await Workspace.prepare(t);
+    const directory = workspace.directory(1);
+    const { node } = await startOnDisk(workspace, 1, directory);
     await node.bootstrap();
     await write(node, 10);
     await compact(node);
     await node.shutdown();
-    await ground.removeSnapshots(directory);
-    assert.deepEqual((await verifyStorage({ directory })).findings, []);
-    await assert.rejects(backupStorage({ directory, file: ground.at('backup') }), /no sound snapshot .*trigger/);
+    await workspace.removeSnapshots(directory);
+    assert.deepEqual((await verifyStorage({ directory, openStateReader })).issues, []);
+    await assert.rejects(backupStorage({ directory, file: workspace.at('backup') }), /no sound snapshot .*trigger/);
   });
 });

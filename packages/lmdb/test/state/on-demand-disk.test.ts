@@ -1,10 +1,11 @@
 /** With `snapshotOnDemand`: what is on the disk, and what starts and tools make of it. */
+
 import assert from 'node:assert/strict';
 import { cpSync, rmSync, statSync, symlinkSync, truncateSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { runCli } from '../../../consensus/src/cli/run-cli.ts';
+import { runCommand } from '../../../cli/test/fake-terminal.ts';
 import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
 import { normalEntry } from '../../../consensus/src/core/entry.ts';
 import { logId } from '../../../consensus/src/core/ids.ts';
@@ -18,8 +19,7 @@ import {
   verifyStorage,
 } from '../../../consensus/src/offline/index.ts';
 import type { DurableStorage } from '../../../consensus/src/storage/data-directory.ts';
-import { fakeTerminal } from '../../../consensus/test/cli/fake-terminal.ts';
-import { openStateReader } from '../../src/internal.ts';
+import { openStateReader } from '../../src/index.ts';
 import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 import { addressOf, assertTotal, count, countUntilCut, OnDemandCluster, snapshotFiles } from './on-demand-cluster.ts';
 import { makeDirectory, namesIn, openMachine } from './state-kit.ts';
@@ -92,7 +92,7 @@ test('a node starts again from its state and the rest of its log', async (contex
   const cluster = new OnDemandCluster(context);
   const before = await cluster.single();
   const total = await countUntilCut(before);
-  assert.equal((await verifyStorage({ directory: before.storage.directory })).isSound, true);
+  assert.equal((await verifyStorage({ directory: before.storage.directory, openStateReader })).isIntact, true);
   await before.node.shutdown();
   await assertTotal(await cluster.single(), total);
 });
@@ -136,7 +136,7 @@ test('a state that is lost, or older than the log, is refused with the cure, and
   for (const replace of [() => undefined, () => cpSync(cluster.at('older'), state, { recursive: true })]) {
     rmSync(state, { recursive: true });
     replace();
-    assert.equal((await verifyStorage({ directory: cluster.at('node-1') })).isSound, false);
+    assert.equal((await verifyStorage({ directory: cluster.at('node-1'), openStateReader })).isIntact, false);
     await assert.rejects(cluster.single(), { code: 'CORRUPTION', message });
   }
   rmSync(state, { recursive: true });
@@ -184,9 +184,8 @@ test('a backup never falls back on a snapshot that the log does not reach', asyn
 });
 
 async function backUp(...args: readonly string[]): Promise<{ readonly code: number; readonly errors: string }> {
-  const terminal = fakeTerminal();
-  const code = await runCli(['backup', ...args], { terminal, signal: new AbortController().signal });
-  return { code, errors: terminal.errors() };
+  const { code, errors } = await runCommand(['backup', ...args]);
+  return { code, errors };
 }
 
 test('the want of a recent snapshot is no damage to `backup`; a lost state or a damaged snapshot is', async (context) => {
@@ -287,8 +286,10 @@ test('a survivor is recovered from its state; one that is kept elsewhere has to 
   const total = await countUntilCut(survivor);
   await Promise.all([survivor, lost].map(({ node }) => node.raft.shutdown()));
 
-  await assert.rejects(recoverQuorum({ directory, nodeId: 1 }), { message: /link a state that is kept elsewhere/ });
+  await assert.rejects(recoverQuorum({ directory, nodeId: 1, openStateReader }), {
+    message: /link a state that is kept elsewhere/,
+  });
   symlinkSync(stateDirectory, cluster.at('node-1/state'));
-  await recoverQuorum({ directory, nodeId: 1 });
+  await recoverQuorum({ directory, nodeId: 1, openStateReader });
   await assertTotal(await cluster.start(1, { stateDirectory }), total);
 });

@@ -1,28 +1,17 @@
-/**
- * Looks at the state of an `LmdbStateMachine` without owning it: for the tools of `zlayer-consensus/offline`.
- *
- * @module zlayer-consensus-lmdb/internal
- * @internal
- */
-import type { AppliedState } from 'zlayer-consensus';
+/** Read-only access to the state of an `LmdbStateMachine`, for the functions of `zlayer-consensus/offline`. */
+import type { StateReader } from 'zlayer-consensus/offline';
 import { checkDataFile } from './file-check.ts';
 import { readOwner } from './state-directory.ts';
 import { StateEnvironment } from './state-environment.ts';
 import { ALL_ROWS } from './state-key.ts';
 
-/** A state as it was when it was opened. */
-export interface StateReader {
-  /** Names the log store beside it; empty when nobody said whose the state is. */
-  readonly owner: string;
-  readonly applied: AppliedState;
-  /** The size of each row. */
-  rowBytes(): Generator<number, void>;
-  close(): Promise<void>;
-}
-
 /**
- * `isInUse`: a node has it open. Else every page is looked at before it is mapped: LMDB itself trusts them.
- * @throws CorruptionError, StorageError
+ * Opens a state for reading, without taking the directory lock. Pass this function as the `openStateReader` option of
+ * `verifyStorage`, `recoverQuorum` and the other functions of `zlayer-consensus/offline`.
+ *
+ * Unless a node is running on the state (`isInUse`), every page is checked before it is mapped, because LMDB trusts them.
+ * @throws CorruptionError if the state is corrupt
+ * @throws StorageError if it cannot be read
  */
 export async function openStateReader(path: string, { isInUse }: { readonly isInUse: boolean }): Promise<StateReader> {
   const owner = await readOwner(path);

@@ -1,10 +1,10 @@
-/** Runs the program, as a process of its own. */
+/** Runs the command line in a child process. */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 
-const MAIN = fileURLToPath(new URL('../../src/cli/main.ts', import.meta.url));
+const MAIN = fileURLToPath(new URL('../src/main.ts', import.meta.url));
 
 export interface Outcome {
   readonly code: number | null;
@@ -13,7 +13,7 @@ export interface Outcome {
   readonly stderr: string;
 }
 
-/** `onStart` gets the process while it runs. */
+/** `onStart` is called with the running process. */
 export async function runProgram(
   args: readonly string[],
   onStart: (child: ChildProcessWithoutNullStreams) => void = () => undefined,

@@ -1,17 +1,16 @@
-/** The command line on a cluster that runs, from the first look to a replaced machine. */
+/** The commands for running clusters, against real nodes on loopback. */
 import assert from 'node:assert/strict';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
-import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
-import { runCli } from '../../src/cli/run-cli.ts';
-import { type ConsensusNode, type Logger, startNode } from '../../src/index.ts';
-import { closeServer, listen } from '../network/http/http-world.ts';
-import { makeCertificate } from '../network/http/self-signed.ts';
-import { SILENT } from '../support/cluster.ts';
-import { fakeTerminal } from './fake-terminal.ts';
+import { type ConsensusNode, type Logger, startNode } from 'zlayer-consensus';
+import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { closeServer, listen } from '../../consensus/test/network/http/http-world.ts';
+import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
+import { SILENT } from '../../consensus/test/support/cluster.ts';
+import { type CommandResult, runCommand } from './fake-terminal.ts';
 
 type Node = ConsensusNode<string, number, string[]>;
 
@@ -26,7 +25,7 @@ class RunningCluster {
     this.tokenFile = tokenFile;
   }
 
-  /** Three members; there is an address for a fourth. */
+  /** Starts three members, and reserves an address for a fourth. */
   static async start(t: TestContext): Promise<RunningCluster> {
     const directory = await mkdtemp(join(tmpdir(), 'zlayer-cli-'));
     const tokenFile = join(directory, 'token');
@@ -75,20 +74,14 @@ class RunningCluster {
     return output;
   }
 
-  async tryRun(
-    words: string,
-    id = 1,
-    onOutput?: () => void,
-  ): Promise<{ code: number; output: string; errors: string }> {
-    const terminal = fakeTerminal({ ...(onOutput && { onOutput }) });
+  async tryRun(words: string, id = 1, onOutput?: () => void): Promise<CommandResult> {
     const argv = [...words.split(' '), '--url', this.addresses[id - 1] ?? '', '--token-file', this.tokenFile];
-    const code = await runCli(argv, { terminal, signal: new AbortController().signal });
-    return { code, output: terminal.output(), errors: terminal.errors() };
+    return await runCommand(argv, { ...(onOutput && { onOutput }) });
   }
 }
 
 describe('the command line on a running cluster', () => {
-  test('accepts a jump of the clocks, and rejects accepting a risk that does not exist', async (t) => {
+  test('accepts a clock jump, and rejects an override that is not needed', async (t) => {
     const cluster = await RunningCluster.start(t);
     assert.match((await cluster.tryRun('accept-log-loss')).errors, /node 1 has lost no entries/);
     assert.match((await cluster.tryRun('accept-clock-jump')).errors, /is not holding back a jump/);
@@ -101,27 +94,29 @@ describe('the command line on a running cluster', () => {
     assert.ok(Math.abs(leader.metrics().clockSkewMs) < 10_000);
   });
 
-  test('a dead machine is seen and replaced through any node that is left', async (t) => {
+  test('reports a dead node and replaces it through a follower', async (t) => {
     const cluster = await RunningCluster.start(t);
     const dead = cluster.leaderId() === 3 ? 2 : 3;
     const follower = [1, 2, 3].find((id) => id !== dead && id !== cluster.leaderId()) ?? 0;
-    assert.match(await cluster.run('status', follower), /node \d leads, term \d+; 1 more voter may fail/);
-    assert.equal(await cluster.run(`can-stop --id ${dead}`, follower), `node ${dead} may be stopped\n`);
+    assert.match(await cluster.run('status', follower), /node \d is the leader, term \d+; 1 more voter may fail/);
+    assert.equal(await cluster.run(`can-stop --id ${dead}`, follower), `node ${dead} can be stopped\n`);
 
     await cluster.node(dead).shutdown();
     const leader = cluster.node(cluster.leaderId());
-    await leader.wait().metrics(({ replication }) => replication?.get(dead)?.isReachable === false, 'it to be missed');
     await leader
       .wait()
-      .metrics(({ replication }) => (replication?.get(dead)?.contactAgeMs ?? 0) > 400, 'it to count as lost');
+      .metrics(({ replication }) => replication?.get(dead)?.isReachable === false, 'the node to be unreachable');
+    await leader
+      .wait()
+      .metrics(({ replication }) => (replication?.get(dead)?.contactAgeMs ?? 0) > 400, 'the election timeout');
     const seen = await cluster.run('status', follower);
     assert.match(seen, /NO further voter may fail/);
-    const refused = await cluster.tryRun(`can-stop --id ${follower}`, follower);
-    assert.deepEqual([refused.code, refused.output.includes('must go on')], [1, true]);
-    assert.match(seen, new RegExp(`^ +${dead} .* NOT for [\\d.]+ s$`, 'm'));
-    await drainAndHangUp(cluster, follower);
+    const rejected = await cluster.tryRun(`can-stop --id ${follower}`, follower);
+    assert.deepEqual([rejected.code, rejected.output.includes('must keep running')], [1, true]);
+    assert.match(seen, new RegExp(`^ +${dead} .* NO, last contact [\\d.]+ s ago$`, 'm'));
+    await drainAndDisconnect(cluster, follower);
 
-    assert.equal(await cluster.run(`remove --id ${dead}`, follower), `node ${dead} is no member any more\n`);
+    assert.equal(await cluster.run(`remove --id ${dead}`, follower), `node ${dead} was removed\n`);
     const joining = cluster.add(4);
     await cluster.run(`add --id 4 --address ${cluster.addresses[3]}`, follower);
     await joining;
@@ -136,14 +131,14 @@ describe('the command line on a running cluster', () => {
     assert.match(timelineOf(leader), /asked from elsewhere for removeMember/);
   });
 
-  test('leadership is handed over, a snapshot built, and both are in what is watched', async (t) => {
+  test('transfers leadership, drains, builds a snapshot, and watches events', async (t) => {
     const cluster = await RunningCluster.start(t);
     const next = (cluster.leaderId() % 3) + 1;
-    assert.equal(await cluster.run(`transfer --id ${next}`), `node ${next} leads\n`);
+    assert.equal(await cluster.run(`transfer --id ${next}`), `node ${next} is the leader\n`);
     const other = (next % 3) + 1;
-    assert.equal(await cluster.run('drain', other), 'the node may be stopped\n');
+    assert.equal(await cluster.run('drain', other), 'the node can be stopped\n');
     assert.equal(cluster.node(other).health().ready, false);
-    assert.match(await cluster.run('status', next), new RegExp(`^ +${other} .* it is drained: restart it$`, 'm'));
+    assert.match(await cluster.run('status', next), new RegExp(`^ +${other} .* drained: restart it$`, 'm'));
     await cluster.node(next).propose('x');
     await cluster.run('snapshot', next);
     await cluster
@@ -157,21 +152,24 @@ describe('the command line on a running cluster', () => {
     assert.match(await watched, new RegExp(`info {3}node ${next} leads in term`));
   });
 
-  test('errors say what to do, and the wrong token changes nothing', async (t) => {
+  test('reports errors with a remedy, and changes nothing with a wrong token', async (t) => {
     const cluster = await RunningCluster.start(t);
     const last = await cluster.tryRun('add --id 1 --address 127.0.0.1:1');
     assert.equal(last.code, 1);
     await writeFile(cluster.tokenFile, 'wrong\n');
-    const refused = await cluster.tryRun('remove --id 2');
-    assert.deepEqual([refused.code, refused.output], [1, '']);
-    assert.match(refused.errors, /does not know the token in --token-file/);
+    const rejected = await cluster.tryRun('remove --id 2');
+    assert.deepEqual([rejected.code, rejected.output], [1, '']);
+    assert.match(rejected.errors, /does not accept the token in --token-file/);
     assert.equal(cluster.node(1).voterCount(), 3);
     await cluster.node(2).shutdown();
-    assert.match((await cluster.tryRun('status', 2)).errors, /can't be asked \(.*ECONNREFUSED.*name a node that runs/);
+    assert.match(
+      (await cluster.tryRun('status', 2)).errors,
+      /cannot reach .*ECONNREFUSED.*use the URL of a running node/,
+    );
   });
 });
 
-test('nodes that ask for certificates are shown one, and nothing is done without', async (t) => {
+test('sends a client certificate, and fails without one if the node requires it', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'zlayer-cli-'));
   t.after(() => rm(directory, { recursive: true }));
   const [address = ''] = await freeAddresses(1);
@@ -192,74 +190,73 @@ test('nodes that ask for certificates are shown one, and nothing is done without
   const files = { ca, cert: operator.cert, key: operator.key };
   await Promise.all(Object.entries(files).map(([name, text]) => writeFile(join(directory, name), text)));
   const run = async (...words: readonly string[]): Promise<readonly [number, string]> => {
-    const terminal = fakeTerminal({});
     const argv = [...words, '--url', `https://${address}`, '--ca', join(directory, 'ca')];
-    const code = await runCli(argv, { terminal, signal: new AbortController().signal });
-    return [code, terminal.output() + terminal.errors()];
+    const { code, output, errors } = await runCommand(argv);
+    return [code, output + errors];
   };
   const shown = ['--cert', join(directory, 'cert'), '--key', join(directory, 'key')];
-  assert.match((await run('status', ...shown)).join(), /^0,.*node 1 leads/s);
+  assert.match((await run('status', ...shown)).join(), /^0,.*node 1 is the leader/s);
   assert.deepEqual(await run('snapshot', ...shown), [0, 'the snapshot is stored\n']);
-  assert.match((await run('status')).join(), /^1,.*can't be asked .*certificate/s);
-  assert.match((await run('status', ...shown.slice(0, 2))).join(), /^64,.*--cert and --key belong together/s);
+  assert.match((await run('status')).join(), /^1,.*cannot reach .*certificate/s);
+  assert.match((await run('status', ...shown.slice(0, 2))).join(), /^64,.*--cert and --key must be used together/s);
 });
 
-test('a node that stands still does not keep the command line waiting for ever', async (t) => {
+test('times out if a node accepts the connection but never responds', async (t) => {
   const server = createServer(() => undefined);
   t.after(() => closeServer(server));
-  const terminal = fakeTerminal({});
   const argv = ['status', '--url', await listen(server), '--timeout-ms', '20'];
-  assert.equal(await runCli(argv, { terminal, signal: t.signal }), 1);
-  assert.match(terminal.errors(), /no answer within 20 ms.*name a node that runs/);
+  const { code, errors } = await runCommand(argv);
+  assert.equal(code, 1);
+  assert.match(errors, /no response within 20 ms.*use the URL of a running node/);
 });
 
-test('when a node stands still after it was asked to act, the outcome is unknown', { timeout: 20_000 }, async (t) => {
-  t.mock.timers.enable({ apis: ['setTimeout'] });
+test('reports an unknown outcome if a node stalls after it received an action', { timeout: 20_000 }, async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout', 'setInterval'] });
   const cases = [
-    [['drain', '--timeout-ms', '500'], 2500, /outcome is unknown: .*no answer within 2500 ms.*status/],
-    [['snapshot'], 10_000, /outcome is unknown: .*it answers no more/],
+    [['drain', '--timeout-ms', '500'], 2500, /outcome is unknown: .*no response within 2500 ms.*status/],
+    [['snapshot'], 10_000, /outcome is unknown: .*the node stopped responding/],
   ] as const;
   for (const [words, passedMs, message] of cases) {
-    let isAsked = false;
+    let hasAction = false;
     const server = createServer((request, response) => {
       if (request.method === 'POST') {
-        isAsked = true;
+        hasAction = true;
         t.mock.timers.tick(passedMs);
-      } else if (isAsked) {
+      } else if (hasAction) {
         response.destroy();
       } else {
         response.end('{}');
       }
     });
     t.after(() => closeServer(server));
-    const terminal = fakeTerminal({});
-    assert.equal(await runCli([...words, '--url', await listen(server)], { terminal, signal: t.signal }), 1);
-    assert.match(terminal.errors(), message);
+    const { code, errors } = await runCommand([...words, '--url', await listen(server)]);
+    assert.equal(code, 1);
+    assert.match(errors, message);
   }
 });
 
-test('a caller without a token is told the cure, whether the node has one or not', async (t) => {
+test('explains a missing token, whether or not the node has an authToken', async (t) => {
   const cases = [
-    [{ authToken: 'secret' }, /give --token-file, or --cert and --key/],
-    [{}, /without a token one can only look; the nodes need an authToken, and --token-file/],
+    [{ authToken: 'secret' }, /pass --token-file, or --cert and --key/],
+    [{}, /read-only without a token; configure an authToken .* --token-file/],
   ] as const;
-  for (const [access, cure] of cases) {
+  for (const [access, remedy] of cases) {
     const [address = ''] = await freeAddresses(1);
     const state = { initialState: () => ({}), apply: () => null };
     const node = await startNode({ id: 1, address, peers: [address], logger: SILENT, ...state, ...access });
     t.after(() => node.shutdown());
-    const terminal = fakeTerminal({});
-    assert.equal(await runCli(['remove', '--id', '2', '--url', address], { terminal, signal: t.signal }), 1);
-    assert.match(terminal.errors(), cure);
+    const { code, errors } = await runCommand(['remove', '--id', '2', '--url', address]);
+    assert.equal(code, 1);
+    assert.match(errors, remedy);
   }
 });
 
-/** Resolves when the node, which the others need, goes on as before: long before the time of the drain is over. */
-async function drainAndHangUp(cluster: RunningCluster, id: number): Promise<void> {
+/** Starts a drain that cannot finish, disconnects, and waits for the node to resume normal operation. */
+async function drainAndDisconnect(cluster: RunningCluster, id: number): Promise<void> {
   const node = cluster.node(id);
   const isDraining = (): boolean => node.health().reasons.some(({ code }) => code === 'DRAINING');
   const interrupt = new AbortController();
-  const asked = fetch(`http://${cluster.addresses[id - 1]}/raft/actions/drain`, {
+  const request = fetch(`http://${cluster.addresses[id - 1]}/raft/actions/drain`, {
     method: 'POST',
     headers: { authorization: 'Bearer secret' },
     body: '{ "timeoutMs": 600000 }',
@@ -267,6 +264,6 @@ async function drainAndHangUp(cluster: RunningCluster, id: number): Promise<void
   });
   await node.wait().metrics(isDraining, 'the drain');
   interrupt.abort();
-  await assert.rejects(asked, { name: 'AbortError' });
+  await assert.rejects(request, { name: 'AbortError' });
   await node.wait().metrics(() => !isDraining(), 'the end of the drain');
 }

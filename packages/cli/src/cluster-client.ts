@@ -1,0 +1,202 @@
+/**
+ * A client for the HTTP operations endpoints of a running node. Unlike `zlayer-consensus/client`, it also works with a
+ * `readToken` and at an `operationsAddress`.
+ */
+import { readFile } from 'node:fs/promises';
+import { request as httpRequest, type IncomingMessage } from 'node:http';
+import { request as httpsRequest, type RequestOptions } from 'node:https';
+import { createInterface } from 'node:readline';
+import { json } from 'node:stream/consumers';
+import { type Command, Option } from 'commander';
+import { ConsensusError, ERROR_CODES, type ErrorCode, IndeterminateError } from 'zlayer-consensus';
+import type { ClusterStatus, StatusUpdate } from 'zlayer-consensus/operations';
+import { parseText, UsageError } from './options.ts';
+
+/** The default idle timeout. A paused process accepts connections but never responds. */
+export const IDLE_TIMEOUT_MS = 10_000;
+
+/** Added to an action's timeout, so that the node's own timeout error, which has more detail, arrives first. */
+const TIMEOUT_MARGIN_MS = 2000;
+
+/** The largest delay that `setTimeout` supports. */
+const MAX_DELAY_MS = 2 ** 31 - 1;
+
+/** The values of the options that `addConnectionOptions` defines. */
+export interface ConnectionOptions {
+  readonly url: string;
+  readonly tokenFile?: string;
+  readonly ca?: string;
+  readonly cert?: string;
+  readonly key?: string;
+}
+
+export function addConnectionOptions(
+  command: Command,
+  { isUrlRequired = true }: { isUrlRequired?: boolean } = {},
+): Command {
+  const url = new Option('--url <url>', 'the address of a node, such as http://10.0.0.1:9000');
+  return command
+    .addOption(url.argParser(parseText).makeOptionMandatory(isUrlRequired))
+    .option('--token-file <file>', "a file with the cluster's token on its first line", parseText)
+    .option('--ca <file>', 'for https: the certificate authority of the nodes (PEM)', parseText)
+    .option('--cert <file>', 'for https: a client certificate (PEM)', parseText)
+    .option('--key <file>', "for https: the client certificate's private key (PEM)", parseText);
+}
+
+interface NodeRequest {
+  /** If set, the request is a POST. */
+  readonly body?: string;
+  /** 0 disables the timeout. */
+  readonly idleTimeoutMs?: number;
+  readonly signal?: AbortSignal;
+}
+
+export class ClusterClient {
+  readonly #url: URL;
+  /** The token and the certificates. */
+  readonly #credentials: RequestOptions;
+  readonly #signal: AbortSignal;
+
+  private constructor(url: URL, credentials: RequestOptions, signal: AbortSignal) {
+    this.#url = url;
+    this.#credentials = credentials;
+    this.#signal = signal;
+  }
+
+  /**
+   * Reads the credential files. Does not connect yet.
+   * @throws UsageError if the options are inconsistent
+   */
+  static async open(options: ConnectionOptions, signal: AbortSignal): Promise<ClusterClient> {
+    const url = URL.parse(/^https?:\/\//.test(options.url) ? options.url : `http://${options.url}`);
+    if (url === null) {
+      throw new UsageError(`--url must be a URL such as http://10.0.0.1:9000, not '${options.url}'`);
+    }
+    const credentials = { ...(await readToken(options)), ...(await readCertificates(options, url)) };
+    return new ClusterClient(url, credentials, signal);
+  }
+
+  /** Returns the leader's status if the leader is reachable, because only it knows the followers' progress. */
+  async status(idleTimeoutMs: number = IDLE_TIMEOUT_MS): Promise<ClusterStatus> {
+    const status = await this.#statusAt(this.#url, { idleTimeoutMs });
+    if (status.leader === null || status.leader.id === status.nodeId) {
+      return status;
+    }
+    const leaderUrl = new URL(`${this.#url.protocol}//${status.leader.address}`);
+    return await this.#statusAt(leaderUrl, { idleTimeoutMs }).catch(() => status);
+  }
+
+  /**
+   * Runs an action on the node, which forwards it to the leader if necessary.
+   * @throws IndeterminateError if the request was sent but no response arrived
+   */
+  async runAction(name: string, request: object, timeoutMs?: number): Promise<void> {
+    const limitMs = Math.min((timeoutMs ?? Number.POSITIVE_INFINITY) + TIMEOUT_MARGIN_MS, MAX_DELAY_MS);
+    // Check that the node responds. A paused node would otherwise run the action when it resumes, possibly hours later.
+    await this.#statusAt(this.#url, { idleTimeoutMs: Math.min(limitMs, IDLE_TIMEOUT_MS) });
+    const controller = new AbortController();
+    const signal = AbortSignal.any([controller.signal, this.#signal]);
+    const abort = (reason: string): void => controller.abort(new Error(reason));
+    const deadline = setTimeout(() => abort(`no response within ${limitMs} ms`), limitMs);
+    // The default timeout of an action is the node's setting, so wait for as long as the node serves its status.
+    const livenessCheck = setInterval(() => {
+      this.#statusAt(this.#url, { signal }).catch(() => abort('the node stopped responding'));
+    }, IDLE_TIMEOUT_MS);
+    try {
+      const body = JSON.stringify({ ...request, timeoutMs });
+      await json(await this.#send(this.#url, `actions/${name}`, { body, idleTimeoutMs: 0, signal }));
+    } finally {
+      clearTimeout(deadline);
+      clearInterval(livenessCheck);
+      controller.abort();
+    }
+  }
+
+  /** Yields the node's status updates until the node stops. */
+  async *watch(): AsyncGenerator<StatusUpdate> {
+    const input = await this.#send(this.#url, 'watch', { idleTimeoutMs: 0 });
+    for await (const line of createInterface({ input })) {
+      yield JSON.parse(line);
+    }
+  }
+
+  async #statusAt(url: URL, request: NodeRequest): Promise<ClusterStatus> {
+    // Safe: the node serializes this type.
+    return (await json(await this.#send(url, 'status', request))) as ClusterStatus;
+  }
+
+  /** Resolves with the response if its status is 2xx, and otherwise throws the error that it contains. */
+  async #send(url: URL, path: string, request: NodeRequest): Promise<IncomingMessage> {
+    const response = await this.#request(new URL(`/raft/${path}`, url), request).catch((error: unknown) => {
+      const reason: unknown = request.signal?.reason ?? error;
+      const cause = reason instanceof Error ? reason.message : String(reason);
+      if (request.body !== undefined) {
+        throw new IndeterminateError(`${url.host} may still run the action (${cause}): check with the status command`);
+      }
+      throw new ConsensusError('UNREACHABLE', `cannot reach ${url.host} (${cause}): use the URL of a running node`);
+    });
+    const { statusCode = 500 } = response;
+    if (statusCode >= 200 && statusCode < 300) {
+      return response;
+    }
+    // Safe: every field is optional, for responses that come from another server.
+    const { error } = (await json(response).catch(() => ({}))) as { error?: { code?: string; message?: string } };
+    const message = error?.message ?? `HTTP status ${statusCode}; check that this is a zlayer-consensus node`;
+    const text = `${url.host}: ${message}${authorizationHint(statusCode, this.#credentials.headers !== undefined)}`;
+    throw isErrorCode(error?.code) ? new ConsensusError(error.code, text) : new Error(text);
+  }
+
+  /** Uses `node:http`, because `fetch` cannot send a client certificate. */
+  #request(url: URL, request: NodeRequest): Promise<IncomingMessage> {
+    const { body, idleTimeoutMs = IDLE_TIMEOUT_MS, signal = this.#signal } = request;
+    const method = body === undefined ? 'GET' : 'POST';
+    const send = url.protocol === 'https:' ? httpsRequest : httpRequest;
+    return new Promise((resolve, reject) => {
+      const call = send(url, { ...this.#credentials, method, signal, agent: false, timeout: idleTimeoutMs }, resolve);
+      call.on('timeout', () => call.destroy(new Error(`no response within ${idleTimeoutMs} ms`)));
+      call.on('error', reject);
+      call.end(body);
+    });
+  }
+}
+
+/** Nodes do not reveal why they reject a credential, so the hint is derived from what was sent. */
+function authorizationHint(statusCode: number, hasToken: boolean): string {
+  if (statusCode === 401) {
+    return hasToken
+      ? ': the node does not accept the token in --token-file'
+      : ': pass --token-file, or --cert and --key';
+  }
+  if (statusCode === 403) {
+    const credential = hasToken ? 'with this token' : 'without a token';
+    return `: access is read-only ${credential}; configure an authToken on the nodes and pass it with --token-file`;
+  }
+  return '';
+}
+
+async function readToken({ tokenFile }: ConnectionOptions): Promise<RequestOptions> {
+  if (tokenFile === undefined) {
+    return {};
+  }
+  const token = (await readFile(tokenFile, 'utf8')).split('\n')[0]?.trim() ?? '';
+  if (token === '') {
+    throw new UsageError(`--token-file ${tokenFile} has no token on its first line`);
+  }
+  return { headers: { authorization: `Bearer ${token}` } };
+}
+
+async function readCertificates(options: ConnectionOptions, url: URL): Promise<RequestOptions> {
+  const names = (['ca', 'cert', 'key'] as const).filter((name) => options[name] !== undefined);
+  if (names.length > 0 && url.protocol !== 'https:') {
+    throw new UsageError(`--${names[0]} requires a --url that starts with https://`);
+  }
+  if (names.includes('cert') !== names.includes('key')) {
+    throw new UsageError('--cert and --key must be used together');
+  }
+  const read = names.map(async (name) => [name, await readFile(options[name] ?? '', 'utf8')] as const);
+  return Object.fromEntries(await Promise.all(read));
+}
+
+function isErrorCode(code: string | undefined): code is ErrorCode {
+  return code !== undefined && Object.hasOwn(ERROR_CODES, code);
+}

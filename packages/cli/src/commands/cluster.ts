@@ -1,0 +1,236 @@
+/** Commands that query or change a running cluster over HTTP. */
+import type { Command } from 'commander';
+import { clearLossMark } from 'zlayer-consensus/offline';
+import type { ClusterStatus, MemberStatus } from 'zlayer-consensus/operations';
+import { addConnectionOptions, ClusterClient, type ConnectionOptions, IDLE_TIMEOUT_MS } from '../cluster-client.ts';
+import { type Context, EXIT_CODES } from '../context.ts';
+import { formatCount, formatNumber, formatTable, formatTime } from '../format.ts';
+import { parseAddress, parsePositive, parseText, UsageError } from '../options.ts';
+
+interface ClusterOptions extends ConnectionOptions {
+  readonly timeoutMs?: number;
+}
+
+export function addClusterCommands(program: Command, context: Context): void {
+  addQueryCommands(program, context);
+  addMembershipCommands(program, context);
+  addMaintenanceCommands(program, context);
+  addOverrideCommands(program, context);
+}
+
+function addQueryCommands(program: Command, context: Context): void {
+  const timeoutHelp = `the time to wait for a response (default: ${IDLE_TIMEOUT_MS})`;
+  clusterCommand(program, 'status')
+    .summary("show the leader, each member's lag, and how many more voters may fail")
+    .description(
+      "Works with any node. If the node knows the leader, the command shows the leader's view, because only the leader knows the progress of the other members.",
+    )
+    .option('--timeout-ms <ms>', timeoutHelp, parsePositive)
+    .action(async (options: ClusterOptions) => {
+      const status = await fetchStatus(context, options);
+      context.finish(status, () => formatStatus(status));
+    });
+  clusterCommand(program, 'members')
+    .summary('list the members')
+    .description('Prints only the member table of the status command.')
+    .option('--timeout-ms <ms>', timeoutHelp, parsePositive)
+    .action(async (options: ClusterOptions) => {
+      const status = await fetchStatus(context, options);
+      context.finish(status.members, () => formatMembers(status));
+    });
+  clusterCommand(program, 'can-stop')
+    .summary('check whether a node can be stopped without interrupting writes')
+    .description(
+      'For rolling restarts. Exits with 0 if the other voters that respond form a majority and have caught up, and with 1 otherwise. A leader transfers its leadership when it is shut down.',
+    )
+    .requiredOption('--id <id>', 'the ID of the node to stop', parsePositive)
+    .action((options: ClusterOptions & { id: number }) => canStop(context, options));
+  clusterCommand(program, 'watch')
+    .summary("print a node's events until it stops")
+    .description(
+      "Starts with the node's recent history. With --json, prints one line per second with the status and the new events.",
+    )
+    .action((options: ClusterOptions) => watch(context, options));
+}
+
+function addMembershipCommands(program: Command, context: Context): void {
+  actionCommand(program, 'add')
+    .summary('add a node')
+    .description(
+      'The node must be running and must not belong to a cluster. It joins as a learner, catches up, and is then promoted to voter. After a timeout it remains a learner and keeps catching up: run the command again later.\n\nTo replace a node that has lost its data, remove that node first.',
+    )
+    .requiredOption('--id <id>', 'the ID of the new node', parsePositive)
+    .requiredOption('--address <host:port>', 'the address at which other nodes reach it', parseAddress)
+    .option('--learner', 'do not promote the node to voter')
+    .action((options: ClusterOptions & { id: number; address: string; learner?: boolean }) => {
+      const { id, address, learner: isLearner = false } = options;
+      const done = `node ${id} is a ${isLearner ? 'learner' : 'voter'}`;
+      return runAction(context, options, { name: 'add', request: { id, address, isLearner }, done });
+    });
+  actionCommand(program, 'remove')
+    .summary('remove a node')
+    .description(
+      'Removes a voter or a learner, whether or not it is running. Fails if the remaining voters that respond would not form a majority. Stop the removed node afterwards.',
+    )
+    .requiredOption('--id <id>', 'the ID of the node to remove', parsePositive)
+    .option('--force', 'remove it even then; writes stop until a majority of the remaining voters responds')
+    .action((options: ClusterOptions & { id: number; force?: boolean }) => {
+      const { id, force = false } = options;
+      return runAction(context, options, { name: 'remove', request: { id, force }, done: `node ${id} was removed` });
+    });
+}
+
+function addMaintenanceCommands(program: Command, context: Context): void {
+  actionCommand(program, 'transfer')
+    .summary('transfer the leadership to another voter')
+    .description('Writes are delayed briefly but do not fail.')
+    .option('--id <id>', 'the ID of the new leader (default: the most up-to-date voter)', parsePositive)
+    .action((options: ClusterOptions & { id?: number }) => {
+      const { id } = options;
+      const done = id === undefined ? 'the leadership was transferred' : `node ${id} is the leader`;
+      return runAction(context, options, { name: 'transfer', request: { id }, done });
+    });
+  clusterCommand(program, 'snapshot')
+    .summary('build a snapshot now')
+    .description('Builds a snapshot on the node at --url, so that a backup of that node includes the newest writes.')
+    .action((options: ClusterOptions) =>
+      runAction(context, options, { name: 'snapshot', done: 'the snapshot is stored' }),
+    );
+  actionCommand(program, 'drain')
+    .summary('prepare a node to be stopped, and wait until that is safe')
+    .description(
+      'The node at --url starts to fail its readiness probe, transfers its leadership, and waits until a majority of the other voters has caught up. Restart its process afterwards. If several nodes are drained at the same time, they finish one at a time.\n\nAfter a timeout the node resumes normal operation.',
+    )
+    .action((options: ClusterOptions) =>
+      runAction(context, options, { name: 'drain', done: 'the node can be stopped' }),
+    );
+}
+
+/** Commands with which an operator overrides a safety check. */
+function addOverrideCommands(program: Command, context: Context): void {
+  actionCommand(program, 'accept-log-loss', { isUrlRequired: false })
+    .summary('let a node that may have lost entries vote normally; can lose writes')
+    .usage('[options] --url <url>\n       zlayer-consensus accept-log-loss <directory>')
+    .description(
+      'For a node that reports LOG_INCOMPLETE and has no leader. Pass its URL, or stop it and pass its data directory. Such a node recovers by itself once all voters are running, so use this only if a voter is permanently lost, or if the node is the only voter.\n\nAcknowledged writes that only this node and the lost voter had are lost.',
+    )
+    .argument('[directory]', 'the data directory of the stopped node', parseText)
+    .action(async (directory: string | undefined, { url, ...options }: Partial<ClusterOptions>) => {
+      const done = 'the node votes normally again';
+      if (url !== undefined && directory === undefined) {
+        return await runAction(context, { url, ...options }, { name: 'accept-log-loss', done });
+      }
+      if (url !== undefined || directory === undefined) {
+        throw new UsageError('pass either --url or a data directory');
+      }
+      await clearLossMark(directory);
+      context.finish({ done }, () => done);
+    });
+  actionCommand(program, 'accept-clock-jump')
+    .summary("let log timestamps follow a jump of the voters' wall clocks")
+    .description(
+      'For a cluster whose leader reports CLOCK_SKEW. Check the clocks first: log timestamps never decrease, so a jump forward cannot be undone.',
+    )
+    .action((options: ClusterOptions) =>
+      runAction(context, options, { name: 'accept-clock-jump', done: 'log timestamps follow the wall clocks again' }),
+    );
+}
+
+function clusterCommand(program: Command, name: string, options?: { isUrlRequired: boolean }): Command {
+  return addConnectionOptions(program.command(name).usage('[options] --url <url>'), options);
+}
+
+function actionCommand(program: Command, name: string, options?: { isUrlRequired: boolean }): Command {
+  const timeoutHelp = "the time to wait for the result (default: the node's proposeTimeoutMs)";
+  return clusterCommand(program, name, options).option('--timeout-ms <ms>', timeoutHelp, parsePositive);
+}
+
+/** Runs an action on the node and prints `done`. */
+async function runAction(
+  context: Context,
+  options: ClusterOptions,
+  { name, request = {}, done }: { readonly name: string; readonly request?: object; readonly done: string },
+): Promise<void> {
+  const client = await ClusterClient.open(options, context.signal);
+  await client.runAction(name, request, options.timeoutMs);
+  context.finish({ done }, () => done);
+}
+
+async function fetchStatus({ signal }: Context, options: ClusterOptions): Promise<ClusterStatus> {
+  const client = await ClusterClient.open(options, signal);
+  return await client.status(options.timeoutMs);
+}
+
+async function canStop(context: Context, options: ClusterOptions & { id: number }): Promise<void> {
+  const { members } = await fetchStatus(context, options);
+  const member = members.find(({ id }) => id === options.id);
+  if (member === undefined) {
+    throw new UsageError(
+      `node ${options.id} is not a member; the members are ${members.map(({ id }) => id).join(', ')}`,
+    );
+  }
+  if (member.canStop === true) {
+    context.finish({ canStop: true }, () => `node ${member.id} can be stopped`);
+  } else {
+    const text = `node ${member.id} must keep running: wait until the other voters respond and have caught up`;
+    context.finish({ canStop: false }, () => text, EXIT_CODES.failed);
+  }
+}
+
+async function watch({ terminal, signal, json }: Context, options: ClusterOptions): Promise<void> {
+  const client = await ClusterClient.open(options, signal);
+  for await (const update of client.watch()) {
+    const lines = json
+      ? [JSON.stringify(update)]
+      : update.history.map(({ atMs, level, message }) => `${formatTime(atMs)}  ${level.padEnd(5)}  ${message}`);
+    for (const line of lines) {
+      terminal.stdout.write(`${line}\n`);
+    }
+  }
+}
+
+function formatStatus(status: ClusterStatus): string {
+  const { clusterName, nodeId, term, leader, health } = status;
+  return [
+    `${clusterName}: ${leader === null ? 'no leader' : `node ${leader.id} is the leader`}, term ${term}${formatFaultTolerance(status)}`,
+    ...health.reasons.map(({ code, message }) => `node ${nodeId} reports ${code}: ${message}`),
+    '',
+    formatMembers(status),
+  ].join('\n');
+}
+
+function formatFaultTolerance({ faultTolerance }: ClusterStatus): string {
+  if (faultTolerance === null) {
+    return '';
+  }
+  if (faultTolerance < 0) {
+    return '; NO QUORUM, writes are blocked';
+  }
+  return faultTolerance === 0
+    ? '; NO further voter may fail'
+    : `; ${formatCount(faultTolerance, 'more voter')} may fail`;
+}
+
+function formatMembers({ members, leader }: ClusterStatus): string {
+  const rows = members.map((member) => [
+    String(member.id),
+    member.id === leader?.id ? `${member.role}, leader` : member.role,
+    member.address,
+    member.lag === null ? '?' : formatNumber(member.lag),
+    formatContact(member),
+  ]);
+  return formatTable(rows, ['node', 'role', 'address', 'entries behind', 'reachable']);
+}
+
+function formatContact({ contactAgeMs, isReachable, isRecovering, isDrained }: MemberStatus): string {
+  if (contactAgeMs === null) {
+    return '? (known only to the leader)';
+  }
+  if (isReachable !== true) {
+    return `NO, last contact ${(contactAgeMs / 1000).toFixed(1)} s ago`;
+  }
+  if (isRecovering) {
+    return 'yes, recovering lost entries';
+  }
+  return isDrained ? 'yes, drained: restart it' : 'yes';
+}

@@ -1,0 +1,272 @@
+/** `inspect` and `verify`: read-only commands for data directories and backups. */
+import { stat } from 'node:fs/promises';
+import type { Command } from 'commander';
+import type { Membership } from 'zlayer-consensus';
+import {
+  type BackupHeader,
+  type InspectedEntry,
+  inspectBackup,
+  inspectStorage,
+  type StorageIssue,
+  type StorageReport,
+  type VerifyReport,
+  verifyStorage,
+} from 'zlayer-consensus/offline';
+import { type Context, EXIT_CODES } from '../context.ts';
+import {
+  formatChecksum,
+  formatCount,
+  formatLogId,
+  formatNumber,
+  formatPayload,
+  formatRole,
+  formatSize,
+  formatTable,
+  formatTime,
+  formatVoters,
+  type Row,
+} from '../format.ts';
+import { parseNonNegative, parsePositive, parseText, UsageError } from '../options.ts';
+
+const MAX_LISTED_ISSUES = 50;
+const MAX_PAYLOAD_LENGTH = 100;
+
+const INSPECT_HELP = `Shows the node's identity, term and vote, the log bounds, the members, the snapshots and some log entries. Checks the entries that it shows and all entries after the newest snapshot, but only the header and trailer of each snapshot (see verify). A backup is read and checked completely.
+
+Changes nothing. If a node is running on the directory, the output is a point-in-time view.`;
+
+const VERIFY_HELP = `Reads every log entry, every snapshot and every row of an on-disk state, and checks them against their checksums and against each other. Lists each issue with its file and index. Exits with 2 if it finds corruption; notes do not affect the exit code.
+
+Changes nothing, and works while a node is running on the directory. Long steps show their progress on stderr.`;
+
+interface InspectOptions {
+  readonly from?: number;
+  readonly to?: number;
+  readonly limit?: number;
+  readonly payloads?: boolean;
+}
+
+export function addInspectCommands(program: Command, context: Context): void {
+  program
+    .command('inspect')
+    .summary('show the contents of a data directory or a backup')
+    .description(INSPECT_HELP)
+    .argument('<path>', 'a data directory or a backup file', parseText)
+    .option('--from <index>', 'the first entry to show', parsePositive)
+    .option('--to <index>', 'the last entry to show', parsePositive)
+    .option(
+      '--limit <count>',
+      'the maximum number of entries; without --from, the last ones (default: 10)',
+      parseNonNegative,
+    )
+    .option('--payloads', 'show the payloads of the entries')
+    .action((path: string, options: InspectOptions) => inspect(context, path, options));
+  program
+    .command('verify')
+    .summary('check a data directory or a backup for corruption')
+    .description(VERIFY_HELP)
+    .argument('<path>', 'a data directory or a backup file', parseText)
+    .action((path: string) => verify(context, path));
+}
+
+async function inspect(context: Context, path: string, { from, to, limit, payloads }: InspectOptions): Promise<void> {
+  if (await isFile(path)) {
+    if ([from, to, limit, payloads].some((value) => value !== undefined)) {
+      throw new UsageError('--from, --to, --limit and --payloads apply to data directories, not to backups');
+    }
+    return await verifyBackup(context, path);
+  }
+  const toIndex = to === undefined ? undefined : to + 1;
+  const report = await inspectStorage({ directory: path, fromIndex: from, toIndex, limit, ...context.offline });
+  const entries = report.entries.map(({ payload, ...entry }) =>
+    payloads && entry.kind === 'normal'
+      ? { ...entry, payload, text: formatPayload(payload, Number.POSITIVE_INFINITY) }
+      : entry,
+  );
+  const exitCode = report.issues.some(isCorruption) ? EXIT_CODES.corrupt : EXIT_CODES.ok;
+  context.finish({ ...report, entries }, () => formatStorage(report, payloads === true), exitCode);
+}
+
+async function verify(context: Context, path: string): Promise<void> {
+  if (await isFile(path)) {
+    return await verifyBackup(context, path);
+  }
+  const report = await verifyStorage({ directory: path, ...context.offline });
+  context.finish(report, () => formatVerifyReport(report), report.isIntact ? EXIT_CODES.ok : EXIT_CODES.corrupt);
+}
+
+/** Checks a backup file and prints its description. */
+export async function verifyBackup(context: Context, path: string): Promise<void> {
+  const content = await inspectBackup({ file: path, ...context.offline });
+  const { file, sizeBytes, header, membership } = content;
+  context.finish(content, () =>
+    [
+      `Backup ${file}, ${formatSize(sizeBytes)}, intact`,
+      formatBackupHeader(header),
+      `Members at ${formatLogId(membership.logId)}\n${formatMembership(membership.membership)}`,
+    ].join('\n\n'),
+  );
+}
+
+/** Returns false for a missing path, so that the data directory code reports it. */
+async function isFile(path: string): Promise<boolean> {
+  return (await stat(path).catch(() => null))?.isFile() === true;
+}
+
+export function formatBackupHeader(header: BackupHeader): string {
+  const { createdMs, source, hardState, lastLogId, snapshot, entryCount } = header;
+  const snapshotText =
+    snapshot === null
+      ? 'none: the backup has the complete log'
+      : `${formatLogId(snapshot.meta.lastLogId)}, ${formatSize(snapshot.sizeBytes)}, checksum ${formatChecksum(snapshot.checksum)}, ${snapshot.codecId}`;
+  return formatTable([
+    ['created', formatTime(createdMs)],
+    ['source', `node ${source.nodeId} of cluster '${source.clusterName}'`],
+    ['cluster ID', source.clusterId ?? 'none'],
+    ['instance', source.instanceId],
+    ['term', String(hardState.term)],
+    ['last entry', formatLogId(lastLogId)],
+    ['snapshot', snapshotText],
+    ['entries', formatNumber(entryCount)],
+  ]);
+}
+
+function formatVerifyReport(report: VerifyReport): string {
+  const { directory, isInUse, isIntact, issues, entryCount, snapshotCount, stateRowCount } = report;
+  const counts = [
+    formatCount(entryCount, 'entry', 'entries'),
+    formatCount(snapshotCount, 'snapshot'),
+    ...(stateRowCount === null ? [] : [formatCount(stateRowCount, 'state row')]),
+  ];
+  return [
+    `${directory} is ${isIntact ? 'intact' : 'CORRUPT'}${isInUse ? ' (in use: this is a point-in-time view)' : ''}`,
+    `verified: ${counts.join(', ')}`,
+    ...formatIssues(issues),
+  ].join('\n');
+}
+
+function isCorruption({ severity }: StorageIssue): boolean {
+  return severity === 'corruption';
+}
+
+/** Returns one line for each issue, corruption first. */
+function formatIssues(issues: readonly StorageIssue[]): readonly string[] {
+  const sorted = issues.toSorted((a, b) => Number(isCorruption(b)) - Number(isCorruption(a)));
+  const lines = sorted.slice(0, MAX_LISTED_ISSUES).map((issue) => {
+    const { file, index, problem } = issue;
+    const location = index === null ? file : `${file}, index ${index}`;
+    // Many descriptions already include the path.
+    return `${isCorruption(issue) ? 'CORRUPT' : 'note   '}  ${problem.includes(file) ? '' : `${location}: `}${problem}`;
+  });
+  const omitted = issues.length - lines.length;
+  return omitted > 0 ? [...lines, `... and ${formatNumber(omitted)} more; --json lists all`] : lines;
+}
+
+function formatStorage(report: StorageReport, withPayloads: boolean): string {
+  const sections = [
+    formatIdentity(report),
+    formatLog(report),
+    formatMembers(report),
+    formatSnapshots(report),
+    formatEntries(report, withPayloads),
+    formatIssues(report.issues).join('\n'),
+  ];
+  return sections.filter((section) => section !== '').join('\n\n');
+}
+
+function formatIdentity({ directory, isInUse, identity, hardState, recovery }: StorageReport): string {
+  const { term, votedFor } = hardState;
+  const rows: Row[] = [
+    ['node', String(identity.nodeId)],
+    ['cluster', `'${identity.clusterName}', ID ${identity.clusterId ?? 'not assigned yet'}`],
+    ['instance', identity.instanceId],
+    ['term', votedFor === null ? `${term}, has not voted` : `${term}, voted for node ${votedFor}`],
+  ];
+  if (recovery !== null) {
+    const { timeMs, clusterId, lastLogId } = recovery;
+    rows.push([
+      'recovered',
+      `${formatTime(timeMs)} from cluster ID ${clusterId ?? 'none'}, at ${formatLogId(lastLogId)}`,
+    ]);
+  }
+  return `${directory} (${isInUse ? 'in use: this is a point-in-time view' : 'not in use'})\n${formatTable(rows)}`;
+}
+
+function formatLog({ log, stateApplied, isInUse }: StorageReport): string {
+  const { firstIndex, lastLogId, end, committed, savedCommitted, lastPurged } = log;
+  const saved = savedCommitted.index === committed.index ? '' : ` (saved: ${formatLogId(savedCommitted)})`;
+  const rows: Row[] = [
+    ['purged', formatLogId(lastPurged)],
+    ['committed', `${formatLogId(committed)}${saved}`],
+    ['last', formatLogId(lastLogId)],
+  ];
+  if (end.index !== lastLogId.index) {
+    rows.push([
+      'data ends',
+      `${formatLogId(end)}, in a ${isInUse ? 'newer snapshot' : 'snapshot that replaces the log'}`,
+    ]);
+  }
+  if (stateApplied !== null) {
+    rows.push(['state on disk', formatLogId(stateApplied)]);
+  }
+  return `Log: ${formatCount(lastLogId.index - firstIndex + 1, 'entry', 'entries')}\n${formatTable(rows)}`;
+}
+
+function formatMembers({ membership: { effective, committed } }: StorageReport): string {
+  if (effective.membership.configs.length === 0) {
+    return 'Members: none, this node has not joined a cluster';
+  }
+  const state =
+    effective.logId.index === committed.logId.index
+      ? 'committed'
+      : `not known to be committed; committed at ${formatLogId(committed.logId)}: voters ${formatVoters(committed.membership)}`;
+  return `Members since ${formatLogId(effective.logId)}, ${state}\n${formatMembership(effective.membership)}`;
+}
+
+function formatMembership(membership: Membership): string {
+  const rows = [...membership.nodes].map(([id, { addr, instanceId, metadata }]) => [
+    String(id),
+    formatRole(membership, id),
+    addr,
+    instanceId,
+    metadata === null ? '' : JSON.stringify(metadata),
+  ]);
+  return formatTable(rows, ['node', 'role', 'address', 'instance', 'metadata']);
+}
+
+function formatSnapshots({ snapshots }: StorageReport): string {
+  if (snapshots.length === 0) {
+    return 'Snapshots: none';
+  }
+  const rows = snapshots.map(({ path, snapshot: { meta, sizeBytes, checksum, codecId } }) => [
+    formatLogId(meta.lastLogId),
+    formatSize(sizeBytes),
+    formatVoters(meta.membership.membership),
+    formatChecksum(checksum),
+    codecId,
+    path.slice(path.lastIndexOf('snapshots')),
+  ]);
+  return `Snapshots\n${formatTable(rows, ['last entry', 'size', 'voters', 'checksum', 'format', 'file'])}`;
+}
+
+function formatEntries({ entries, log }: StorageReport, withPayloads: boolean): string {
+  const [first, last] = [entries[0], entries.at(-1)];
+  if (first === undefined || last === undefined) {
+    return '';
+  }
+  const shown = `${formatNumber(first.logId.index)} to ${formatNumber(last.logId.index)}`;
+  const available = `${formatNumber(log.firstIndex)} to ${formatNumber(log.lastLogId.index)}`;
+  const rows = entries.map((entry) => entryRow(entry, withPayloads));
+  const table = formatTable(rows, ['index', 'term', 'kind', 'time', 'size', withPayloads ? 'content' : '']);
+  return `Entries ${shown} (of ${available}; select others with --from, --to, --limit)\n${table}`;
+}
+
+function entryRow({ logId, kind, timeMs, sizeBytes, payload, membership }: InspectedEntry, withPayload: boolean): Row {
+  let content = '';
+  if (membership !== null) {
+    content = `voters ${formatVoters(membership)}`;
+  } else if (withPayload && kind === 'normal') {
+    content = formatPayload(payload, MAX_PAYLOAD_LENGTH);
+  }
+  return [logId.index, logId.term, kind, formatTime(timeMs), formatSize(sizeBytes), content];
+}

@@ -1,0 +1,110 @@
+/** The environment of a running command: its output, progress bar, abort signal and exit code. */
+import { createInterface } from 'node:readline';
+import { SingleBar } from 'cli-progress';
+import { StorageError } from 'zlayer-consensus';
+import type { OfflineOptions, OfflineProgress, OpenStateReader } from 'zlayer-consensus/offline';
+import { formatCount, formatSize, toJson } from './format.ts';
+
+export const EXIT_CODES = { ok: 0, failed: 1, corrupt: 2, usage: 64, interrupted: 130, terminated: 143 } as const;
+
+/** Steps up to this size finish too quickly to need a progress bar. */
+const PROGRESS_THRESHOLDS = { bytes: 32 * 1024 * 1024, entries: 500_000 };
+
+/** The standard streams. `process` implements this. */
+export interface Terminal {
+  readonly stdin: NodeJS.ReadableStream & { readonly isTTY?: boolean };
+  readonly stdout: NodeJS.WritableStream & { readonly columns?: number };
+  readonly stderr: NodeJS.WritableStream & { readonly isTTY?: boolean };
+}
+
+export class Context {
+  readonly terminal: Terminal;
+  readonly signal: AbortSignal;
+  /** True if `--json` was given. */
+  readonly json: boolean;
+  /** The options that every function of `zlayer-consensus/offline` is called with. */
+  readonly offline: OfflineOptions;
+  exitCode: number = EXIT_CODES.ok;
+  readonly #bar: SingleBar;
+
+  constructor({ terminal, signal, json }: Pick<Context, 'terminal' | 'signal' | 'json'>) {
+    this.terminal = terminal;
+    this.signal = signal;
+    this.json = json;
+    this.offline = { signal, onProgress: (progress) => this.#showProgress(progress), openStateReader };
+    this.#bar = new SingleBar({
+      stream: terminal.stderr,
+      format: '{step} [{bar}] {percentage} % of {amount}',
+      clearOnComplete: true,
+      // If stderr is not a terminal, print a line every two seconds instead of redrawing.
+      noTTYOutput: true,
+      // `main.ts` handles signals.
+      gracefulExit: false,
+    });
+  }
+
+  /** True if a user can respond to `prompt`. */
+  get isInteractive(): boolean {
+    return this.terminal.stdin.isTTY === true && this.terminal.stderr.isTTY === true;
+  }
+
+  /** Prints the command's result, as JSON or as the text that `format` returns, and sets the exit code. */
+  finish(result: object, format: () => string, exitCode: number = EXIT_CODES.ok): void {
+    this.stopProgress();
+    this.exitCode = exitCode;
+    if (this.json) {
+      this.printJson(result);
+    } else {
+      this.terminal.stdout.write(`${format()}\n`);
+    }
+  }
+
+  printJson(value: object): void {
+    this.terminal.stdout.write(`${JSON.stringify(toJson(value), null, 2)}\n`);
+  }
+
+  /** Writes `question` to stderr and reads one line from stdin. Resolves with an empty string at the end of the input. */
+  async prompt(question: string): Promise<string> {
+    this.stopProgress();
+    this.terminal.stderr.write(question);
+    const lines = createInterface({ input: this.terminal.stdin, signal: this.signal });
+    try {
+      const { value = '' } = await lines[Symbol.asyncIterator]().next();
+      this.signal.throwIfAborted();
+      return value;
+    } finally {
+      lines.close();
+    }
+  }
+
+  stopProgress(): void {
+    this.#bar.stop();
+  }
+
+  #showProgress({ step, done, total, unit }: OfflineProgress): void {
+    if (total <= PROGRESS_THRESHOLDS[unit]) {
+      return;
+    }
+    const labels = { step, amount: unit === 'bytes' ? formatSize(total) : formatCount(total, 'entry', 'entries') };
+    if (this.#bar.isActive) {
+      this.#bar.setTotal(total);
+      this.#bar.update(done, labels);
+    } else {
+      this.#bar.start(total, done, labels);
+    }
+    if (done >= total) {
+      this.stopProgress();
+    }
+  }
+}
+
+/** Loads `zlayer-consensus-lmdb` on first use. It has a native addon, so it is installed only where a node needs it. */
+const openStateReader: OpenStateReader = async (path, options) => {
+  const lmdb = await import('zlayer-consensus-lmdb').catch((error: NodeJS.ErrnoException) => {
+    if (error.code !== 'ERR_MODULE_NOT_FOUND') {
+      throw error;
+    }
+    throw new StorageError(`cannot read the LMDB state in ${path}: install zlayer-consensus-lmdb`, error);
+  });
+  return await lmdb.openStateReader(path, options);
+};

@@ -1,0 +1,50 @@
+/** Value parsers for commander, and options that several commands share. */
+import { InvalidArgumentError, Option } from 'commander';
+
+/** An invalid command line that commander cannot detect, such as a missing combination of options. */
+export class UsageError extends Error {
+  constructor(message: string) {
+    super(message);
+    this.name = 'UsageError';
+  }
+}
+
+/**
+ * Parses a path or a name. commander takes whatever follows an option as its value, so without the check for a dash
+ * `--to --dry-run` would silently drop `--dry-run`.
+ */
+export function parseText(value: string): string {
+  if (value === '' || value.startsWith('-')) {
+    throw new InvalidArgumentError('It must not be empty or start with a dash.');
+  }
+  return value;
+}
+
+export function parseAddress(value: string): string {
+  if (/\s/.test(value)) {
+    throw new InvalidArgumentError('It must not contain white space.');
+  }
+  return parseText(value);
+}
+
+export function parseNonNegative(value: string): number {
+  return parseInteger(value, 0);
+}
+
+export function parsePositive(value: string): number {
+  return parseInteger(value, 1);
+}
+
+function parseInteger(value: string, min: number): number {
+  const number = Number(value);
+  if (!/^\d+$/.test(value) || !Number.isSafeInteger(number) || number < min) {
+    throw new InvalidArgumentError(`It must be an integer of at least ${min}.`);
+  }
+  return number;
+}
+
+/** `--bump-index` of `restore` and `recover-quorum`. */
+export function bumpIndexOption(): Option {
+  const description = 'continue the log after this index (default: the current time in microseconds)';
+  return new Option('--bump-index <index>', description).argParser(parseNonNegative);
+}

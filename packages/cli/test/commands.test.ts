@@ -1,0 +1,226 @@
+import assert from 'node:assert/strict';
+import { readdir, readFile, writeFile } from 'node:fs/promises';
+import { describe, test } from 'node:test';
+import { addressOf, compact, contentOf, Workspace, write } from '../../consensus/test/offline/durable-cluster.ts';
+import { InterruptedError, runCli } from '../src/run-cli.ts';
+import { fakeTerminal, runCommand } from './fake-terminal.ts';
+import { runProgram } from './program.ts';
+
+async function prepareStopped(workspace: Workspace): Promise<string> {
+  const running = await workspace.single(10);
+  await compact(running.node);
+  await write(running.node, 5);
+  await workspace.stop(running);
+  return workspace.directory(1);
+}
+
+describe('inspect', () => {
+  test('shows the directory of a running node as text and as JSON', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const { node } = await workspace.single(12);
+    const { instanceId, clusterId } = node.metrics();
+    const { code, stdout, stderr } = await runProgram(['inspect', workspace.directory(1), '--payloads']);
+    assert.deepEqual([code, stderr], [0, '']);
+    for (const part of [
+      `${workspace.directory(1)} (in use: this is a point-in-time view)`,
+      `  cluster   'test', ID ${clusterId}`,
+      'Log: 14 entries',
+      '  committed  1:14',
+      `  1     voter  n1:1     ${instanceId}`,
+      'Snapshots: none',
+      'Entries 5 to 14 (of 1 to 14; select others with --from, --to, --limit)',
+      "{ key: 'k', value: 12 }",
+    ]) {
+      assert.ok(stdout.includes(part), `${part}\n${stdout}`);
+    }
+    const json = JSON.parse((await runProgram(['inspect', workspace.directory(1), '--json', '--limit', '1'])).stdout);
+    assert.deepEqual([json.identity.instanceId, json.isInUse, json.entries.length], [instanceId, true, 1]);
+    assert.deepEqual(json.membership.effective.membership.nodes, [
+      { id: 1, addr: addressOf(1), instanceId, metadata: null },
+    ]);
+    assert.equal('payload' in json.entries[0], false);
+  });
+
+  test('includes payloads and snapshots in the JSON output', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const directory = await prepareStopped(workspace);
+    const { output } = await runCommand(['inspect', directory, '--from', '13', '--to', '14', '--payloads', '--json']);
+    const { entries, snapshots } = JSON.parse(output);
+    assert.deepEqual(
+      entries.map((entry: { logId: { index: number } }) => entry.logId.index),
+      [13, 14],
+    );
+    assert.match(entries[0].payload, /^01[0-9a-f]+$/);
+    assert.equal(entries[0].text, "{ key: 'k', value: 1 }");
+    assert.equal(snapshots[0].snapshot.meta.lastLogId.index, 12);
+  });
+
+  test('shows and checks a backup', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const [directory, file] = [await prepareStopped(workspace), workspace.at('backup')];
+    await runCommand(['backup', directory, '--to', file]);
+    for (const args of [
+      ['inspect', file],
+      ['verify', file],
+      ['backup', '--verify', file],
+    ]) {
+      const { code, output, errors } = await runCommand(args);
+      assert.equal(code, 0, errors);
+      assert.match(output, /intact\n.*last entry {2}1:17\n.*snapshot {4}1:12.*Members at 0:1/s);
+    }
+    assert.equal((await runCommand(['inspect', file, '--from', '3'])).code, 64);
+    const bytes = await readFile(file);
+    await writeFile(file, bytes.subarray(0, -3));
+    const { code, errors } = await runCommand(['verify', file]);
+    assert.equal(code, 2);
+    assert.match(errors, /is damaged at byte/);
+  });
+});
+
+describe('verify', () => {
+  test('exits 0 for intact data, and 2 with a list of issues for corrupt data', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const directory = await prepareStopped(workspace);
+    const intact = await runProgram(['verify', directory]);
+    assert.deepEqual(intact, {
+      code: 0,
+      signal: null,
+      stdout: `${directory} is intact\nverified: 5 entries, 1 snapshot\n`,
+      stderr: '',
+    });
+    await workspace.removeSnapshots(directory);
+    const corrupt = await runProgram(['verify', directory]);
+    assert.equal(corrupt.code, 2);
+    assert.match(corrupt.stdout, /is CORRUPT\n.*\nCORRUPT {2}.*\/log, index 1: missing: entries 1 to 12/);
+    const json = JSON.parse((await runProgram(['verify', directory, '--json'])).stdout);
+    assert.deepEqual([json.isIntact, json.issues[0].index], [false, 1]);
+  });
+});
+
+describe('backup and restore', () => {
+  test('print a report, and write nothing with --dry-run', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const [directory, file, restored] = [
+      await prepareStopped(workspace),
+      workspace.at('backup'),
+      workspace.at('restored'),
+    ];
+    const restore = ['restore', file, '--to', restored, '--node-id', '4', '--address', 'd:1', '--bump-index', '500'];
+    const dryBackup = await runCommand(['backup', directory, '--to', file, '--dry-run']);
+    assert.match(dryBackup.output, /^Would write .*backup, about \d/);
+    assert.deepEqual(await readdir(workspace.path), ['node-1']);
+    const made = await runProgram(['backup', directory, '--to', file, '--json']);
+    assert.equal(JSON.parse(made.stdout).header.lastLogId.index, 17);
+    assert.match((await runCommand([...restore, '--dry-run'])).output, /^Would create .*with a new ID/s);
+    assert.deepEqual((await readdir(workspace.path)).sort(), ['backup', 'node-1']);
+    const { code, stdout } = await runProgram(restore);
+    assert.equal(code, 0);
+    assert.match(stdout, /^Created .*restored\n {2}node .* 4 at d:1, the only voter\n.*bumped to 500 .*start node 4/s);
+    const { output } = await runCommand(['inspect', restored]);
+    assert.match(output, /Members since 2:18, committed\n.*\n {2}4 {5}voter {2}d:1 /);
+    assert.equal((await runCommand(restore)).code, 1);
+  });
+
+  test('leave no file behind when a backup is interrupted', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const { node } = await workspace.single(1);
+    // Enough data for a progress bar, whose first output triggers the interruption.
+    for (let i = 0; i < 40; i++) {
+      await node.raft.clientWrite({ key: 'x'.repeat(1024 * 1024), value: i });
+    }
+    const directory = workspace.directory(1);
+    const controller = new AbortController();
+    const terminal = fakeTerminal({ input: '', onError: () => controller.abort(new InterruptedError('SIGINT')) });
+    await node.raft.trigger().snapshot();
+    for (let i = 0; i < 40; i++) {
+      await node.raft.clientWrite({ key: String(i).repeat(1024 * 1024), value: i });
+    }
+    await node.raft.trigger().snapshot();
+    const code = await runCli(['backup', directory, '--to', workspace.at('backup')], {
+      terminal,
+      signal: controller.signal,
+    });
+    assert.equal(code, 130);
+    assert.match(terminal.errors(), /snapshot \[.*\] \d+ % of \d.*interrupted by SIGINT/s);
+    assert.deepEqual(await readdir(workspace.path), ['node-1']);
+
+    // A real signal may arrive too late, in which case the backup must be complete.
+    const outcome = await runProgram(['backup', directory, '--to', workspace.at('backup')], (child) => {
+      child.stderr.once('data', () => child.kill('SIGINT'));
+    });
+    const names = (await readdir(workspace.path)).sort();
+    assert.deepEqual([outcome.code, names], outcome.code === 130 ? [130, ['node-1']] : [0, ['backup', 'node-1']]);
+  });
+
+  test('exit with 143 after SIGTERM', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const directory = await prepareStopped(workspace);
+    const terminal = fakeTerminal();
+    const signal = AbortSignal.abort(new InterruptedError('SIGTERM'));
+    assert.equal(await runCli(['verify', directory, '--json'], { terminal, signal }), 143);
+    assert.match(JSON.parse(terminal.output()).error.message, /SIGTERM/);
+  });
+});
+
+describe('recover-quorum', () => {
+  test('proceeds only if the user types the cluster name', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const all = await workspace.three();
+    await write(all[0].node, 5);
+    for (const running of all) {
+      await workspace.stop(running);
+    }
+    const directory = workspace.directory(2);
+    const command = ['recover-quorum', directory, '--node-id', '2'];
+    const before = await contentOf(directory);
+    const dry = await runProgram([...command, '--dry-run']);
+    assert.equal(dry.code, 0);
+    assert.match(
+      dry.stdout,
+      /^Would make node 2 .*not assigned yet\n\n- Lost: writes that nodes 1 and 3 acknowledged/s,
+    );
+    assert.equal((await runProgram(command)).code, 64);
+    const declined = await runCommand(command, { input: 'yes\n' });
+    assert.equal(declined.code, 1);
+    assert.match(declined.errors, /^Would make node 2 .*Type the cluster name, test, to continue: $/s);
+    assert.match(declined.output, /^Nothing was changed/);
+    assert.equal((await runCommand(command, { input: '' })).code, 1, 'end of input declines');
+    assert.deepEqual(await contentOf(directory), before);
+    const done = await runCommand([...command, '--json'], { input: ' test \n' });
+    const { outcome, plan } = JSON.parse(done.output);
+    assert.deepEqual([done.code, outcome, plan.after.membership.configs], [0, 'done', [[2]]]);
+    const { output } = await runCommand(['inspect', directory]);
+    assert.match(output, /recovered {2}\d+.* from cluster ID .*voter {2}n2:1/s);
+  });
+
+  test('prints the request that --skip-entry discards', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const running = await workspace.single(3);
+    const { term, index } = running.node.metrics().lastApplied;
+    await workspace.stop(running);
+    const command = ['recover-quorum', workspace.directory(1), '--node-id', '1', '--yes', '--skip-entry'];
+    const { code, stdout } = await runProgram([...command, String(index)]);
+    assert.equal(code, 0);
+    const text = stdout.replaceAll(/\s+/g, ' ');
+    assert.match(text, new RegExp(`- Discarded: the request in entry ${term}:${index}, .*{ key: 'k', value: 3 }`));
+    assert.doesNotMatch(text, /- (Lost|Excluded):/);
+    const again = await runProgram([...command, String(index + 1)]);
+    assert.equal(again.code, 1);
+    assert.match(again.stderr, /it is no request, but a membership entry/);
+  });
+
+  test('does not prompt with --yes, and rejects a directory that is in use', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const all = await workspace.three();
+    const command = ['recover-quorum', workspace.directory(1), '--node-id', '1', '--yes', '--address', 'new:1'];
+    const rejected = await runProgram(command);
+    assert.equal(rejected.code, 1);
+    assert.match(rejected.stderr, /is in use by another process/);
+    for (const running of all) {
+      await workspace.stop(running);
+    }
+    const { code, stdout } = await runProgram(command);
+    assert.equal(code, 0);
+    assert.match(stdout, /^Made node 1 .*address {5}n1:1 {5}new:1/s);
+  });
+});

@@ -1,0 +1,74 @@
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { findCodeBlocks, findSections, readRepositoryFile } from '../../../test/docs/markdown.ts';
+import manifest from '../package.json' with { type: 'json' };
+import { Context } from '../src/context.ts';
+import { createProgram } from '../src/run-cli.ts';
+import { fakeTerminal, runCommand } from './fake-terminal.ts';
+import { runProgram } from './program.ts';
+
+const document = readRepositoryFile('docs/reference/cli.md');
+const context = new Context({ terminal: fakeTerminal(), signal: new AbortController().signal, json: false });
+const NAMES = createProgram(context).commands.map((command) => command.name());
+
+async function helpOf(...words: readonly string[]): Promise<string> {
+  const { code, output, errors } = await runCommand([...words, '--help']);
+  assert.deepEqual([code, errors], [0, '']);
+  return output;
+}
+
+describe('docs/reference/cli.md', () => {
+  test('contains the help of the program and of every command', async () => {
+    const shown = findCodeBlocks(document).filter(({ code }) => code.startsWith('Usage: '));
+    const actual = await Promise.all([helpOf(), ...NAMES.map((name) => helpOf(name))]);
+    assert.deepEqual(shown.map(({ code }) => code).sort(), actual.sort());
+  });
+
+  test('has a section for every command', () => {
+    const headings = findSections(document, 2).map(({ heading }) => heading);
+    assert.deepEqual(
+      NAMES.filter((name) => !headings.includes(name)),
+      [],
+    );
+  });
+
+  test('shows every section of the output of inspect and recover-quorum', () => {
+    const shown = findCodeBlocks(document).map(({ code }) => code);
+    const inspection = shown.find((code) => code.includes('Members since')) ?? '';
+    for (const part of ['  cluster  ', '\nLog: ', '  committed  ', '\nSnapshots\n', '\nEntries ']) {
+      assert.ok(inspection.includes(part), part);
+    }
+    const recovery = shown.find((code) => code.startsWith('Would make node')) ?? '';
+    for (const part of ['- Lost: ', '- Excluded: ', '- Newly committed: ', '- Written atomically: ', '- Next: ']) {
+      assert.ok(recovery.includes(part), part);
+    }
+  });
+});
+
+describe('--help', () => {
+  test('fits in 100 columns for every command', async () => {
+    const lines = (await Promise.all(NAMES.map((name) => helpOf(name)))).join('').split('\n');
+    assert.deepEqual(
+      lines.filter((line) => line.length > 100),
+      [],
+    );
+  });
+
+  test('prints the same text as -h and the help command', async () => {
+    for (const words of [[], ['verify']]) {
+      const expected = { code: 0, output: await helpOf(...words), errors: '' };
+      assert.deepEqual(await runCommand([...words, '-h']), expected);
+      assert.deepEqual(await runCommand(['help', ...words]), expected);
+    }
+  });
+});
+
+test('--version prints the version of the package', async () => {
+  const { code, stdout } = await runProgram(['--version']);
+  assert.deepEqual([code, stdout], [0, `${manifest.version}\n`]);
+});
+
+test('the package installs the command as zlayer-consensus', () => {
+  assert.deepEqual(manifest.bin, { 'zlayer-consensus': './dist/main.js' });
+  assert.ok(readRepositoryFile('packages/cli/src/main.ts').startsWith('#!/usr/bin/env node\n'));
+});

@@ -1,0 +1,70 @@
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { runCommand } from './fake-terminal.ts';
+import { runProgram } from './program.ts';
+
+/** Command lines and the errors that they cause. */
+const INVALID: readonly (readonly [string, RegExp])[] = [
+  ['', /^Usage: zlayer-consensus/],
+  ['bogus', /unknown command 'bogus'/],
+  ['inspect', /^zlayer-consensus inspect: missing required argument 'path'/],
+  ['inspect a b', /too many arguments/],
+  ['inspect a --unknown', /unknown option '--unknown'/],
+  ['inspect a --from', /'--from <index>' argument missing/],
+  ['inspect a --from x', /--from .* 'x' is invalid. It must be an integer of at least 1/],
+  ['inspect a --from 0', /--from .* integer of at least 1/],
+  ['inspect a --limit 1e3', /--limit .* integer of at least 0/],
+  ['verify', /missing required argument/],
+  ['backup a', /either --to or --into is required/],
+  ['backup --to b', /missing required argument 'directory'/],
+  ['backup --verify a --to b', /'--verify <file>' cannot be used with option '--to <file>'/],
+  ['backup a --into b --dry-run', /'--into <folder>' cannot be used with option '--dry-run'/],
+  ['backup a --to b --url c:1', /--url and its credentials require --into/],
+  ['restore a', /required option '--to /],
+  ['restore a --to b', /required option '--node-id /],
+  ['restore a --to b --node-id 0 --address c:1', /--node-id .* integer of at least 1/],
+  ['restore a --to b --node-id 1', /required option '--address /],
+  ['restore a --to b --node-id 1 --address=', /--address .* must not be empty/],
+  ['restore a --to b --node-id 1 --address c:1 --cluster-name=', /--cluster-name .* must not be empty/],
+  ['transfer 3 --url http://a:1', /too many arguments/],
+  ['status a:1', /required option '--url /],
+  ['accept-log-loss a --url b:1', /either --url or a data directory/],
+  ['recover-quorum a', /required option '--node-id /],
+  ['recover-quorum a --node-id 1', /cannot ask for confirmation without a terminal/],
+  ['recover-quorum a --node-id 1 --yes --address --dry-run', /--address .* start with a dash/],
+];
+
+describe('an invalid command line', () => {
+  for (const [words, message] of INVALID) {
+    test(`is rejected: '${words}'`, async () => {
+      const { code, output, errors } = await runCommand(words === '' ? [] : words.split(' '));
+      assert.deepEqual([code, output], [64, '']);
+      assert.match(errors, message);
+      assert.match(errors, /--help/);
+    });
+  }
+
+  test('is reported as JSON with --json', async () => {
+    assert.equal(JSON.parse((await runCommand(['inspect', '--json'])).output).error.code, 'USAGE');
+  });
+
+  test('makes the process exit with 64', async () => {
+    assert.equal((await runProgram(['inspect'])).code, 64);
+    assert.equal((await runProgram([])).code, 64);
+  });
+});
+
+describe('errors', () => {
+  test('are printed to stderr with a remedy, and the exit code is 1', async () => {
+    const { code, stdout, stderr } = await runProgram(['verify', '/nowhere/at/all']);
+    assert.deepEqual([code, stdout], [1, '']);
+    assert.match(stderr, /^zlayer-consensus verify: \/nowhere\/at\/all does not exist: name a directory/);
+  });
+
+  test('are also printed as JSON with --json', async () => {
+    const { code, stdout } = await runProgram(['inspect', '/nowhere', '--json']);
+    const { error } = JSON.parse(stdout);
+    assert.deepEqual([code, error.code], [1, 'STORAGE']);
+    assert.match(error.message, /does not exist/);
+  });
+});
