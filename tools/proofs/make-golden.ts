@@ -6,7 +6,7 @@
  */
 import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { SEALED_FORMATS } from '../../packages/consensus/src/codec/checksummed-bytes.ts';
+import { CHECKSUMMED_FORMATS } from '../../packages/consensus/src/codec/checksummed-bytes.ts';
 import { dataPath, expectedPath, GOLDEN_STORES } from '../../packages/consensus/test/golden/golden-stores.ts';
 
 /** Of a running process; made anew whenever it is needed. */
@@ -23,7 +23,7 @@ if (missing.length === 0) {
 }
 
 mkdirSync(place, { recursive: true });
-writeJson(join(place, 'formats.json'), SEALED_FORMATS);
+writeJson(join(place, 'formats.json'), CHECKSUMMED_FORMATS);
 for (const store of missing) {
   const directory = dataPath(place, store);
   await store.make(directory);

@@ -104,7 +104,7 @@ function drawLimits(random: SeededRandom, electionTimeoutMinMs: number): Partial
     maxPayloadBytes: random.pick([100, 1000, 1_048_576]),
     maxInflightAppends: random.pick([1, 2, 4, 64]),
     maxInflightBytes: random.pick([200, 2000, 16_777_216]),
-    spareAppendIntervalMs: random.fork('spare peers').pick([0, 2, 20]),
+    deferredAppendIntervalMs: random.fork('spare peers').pick([0, 2, 20]),
     maxUncommittedBytes: random.pick([5000, 67_108_864]),
     maxRequestBytes: 4000,
     maxPendingReads: random.pick([3, 65_536]),

@@ -38,7 +38,7 @@ export interface ConsensusConfig {
    * leader for writes or reads itself. It lags by as much, and so does one write when another follower fails. 0 = every
    * follower gets every write at once. Default 2.
    */
-  readonly spareAppendIntervalMs: number;
+  readonly deferredAppendIntervalMs: number;
   /** Maximum bytes proposed but not yet applied; beyond it `propose` fails with `BUSY`. Default 32 MiB. */
   readonly maxUncommittedBytes: number;
   /** Requests that would queue for longer than this fail with `BUSY`. Default 500. */
@@ -94,7 +94,7 @@ export const DEFAULT_CONFIG: ConsensusConfig = Object.freeze({
   maxPayloadBytes: 1024 * 1024,
   maxInflightAppends: 32,
   maxInflightBytes: 16 * 1024 * 1024,
-  spareAppendIntervalMs: 2,
+  deferredAppendIntervalMs: 2,
   maxUncommittedBytes: 32 * 1024 * 1024,
   maxQueueDelayMs: 500,
   maxRequestBytes: 8 * 1024 * 1024,
@@ -134,7 +134,7 @@ const CHECKS: { readonly [Field in keyof ConsensusConfig]: Check } = {
   maxPayloadBytes: positiveInteger,
   maxInflightAppends: positiveInteger,
   maxInflightBytes: positiveInteger,
-  spareAppendIntervalMs: counter,
+  deferredAppendIntervalMs: counter,
   maxUncommittedBytes: positiveInteger,
   maxQueueDelayMs: positiveInteger,
   maxRequestBytes: positiveInteger,

@@ -56,7 +56,7 @@ export type { ProgressState } from './core/leader/progress.ts';
 export type { MembershipChange } from './core/membership/change.ts';
 export type { BasicNode, JsonValue, Membership, StoredMembership } from './core/membership/membership.ts';
 export type { Message, SnapshotMeta, SnapshotOffer } from './core/message.ts';
-export type { MembershipRefusal, TransferInProgress } from './core/rejection.ts';
+export type { MembershipRejection, TransferInProgress } from './core/rejection.ts';
 export type { RoleName } from './core/role/role.ts';
 export type { StartProgress } from './engine/start-progress.ts';
 export type { BootstrapOptions, QueryFunction } from './node/consensus-node.ts';
@@ -97,7 +97,7 @@ export type { NodeStorage } from './ports/node-storage.ts';
 export type { Observer } from './ports/observer.ts';
 export type { Random } from './ports/random.ts';
 export type {
-  DamagedSnapshot,
+  CorruptSnapshot,
   SnapshotReader,
   SnapshotStore,
   SnapshotWriter,

@@ -42,7 +42,7 @@ export {
 export { LogView } from './storage/wal/log-view.ts';
 export type { DirectoryLock } from './system/directory-lock.ts';
 export { LOCK_OPTIONS, lockDirectory } from './system/directory-lock.ts';
-export { freeBytes } from './system/free-bytes.ts';
+export { releaseBuffer } from './system/free-bytes.ts';
 export type { Retry } from './system/retry-transient.ts';
 export { retryTransient } from './system/retry-transient.ts';
 export { fileId } from './system/system-file.ts';

@@ -57,7 +57,7 @@ class SnapshotChecker implements CrashChecker {
         number >= acknowledged && number <= called,
         `the newest snapshot is ${number}; ${acknowledged} was published, ${called} was about to be`,
       );
-      assert.deepEqual(snapshotStore.damaged?.() ?? [], []);
+      assert.deepEqual(snapshotStore.listCorrupt?.() ?? [], []);
       if (number > 0) {
         await checkSnapshot(snapshotStore, number);
       }

@@ -1,17 +1,17 @@
 /** Puts checksums right, in place, so that what was damaged is looked at and not only refused. */
 import { crc32 } from 'node:zlib';
-import { SEAL_BYTES } from '../../../packages/consensus/src/codec/checksummed-bytes.ts';
+import { CHECKSUM_HEADER_BYTES } from '../../../packages/consensus/src/codec/checksummed-bytes.ts';
 import { RECORD_HEADER_BYTES } from '../../../packages/consensus/src/codec/record.ts';
 
 const CRC_BYTES = 4;
 
 /** The type of an append request, and what precedes its entries: these have checksums of their own. */
 const APPEND_REQUEST = 5;
-const APPEND_HEADER_BYTES = SEAL_BYTES + 1 + 6 * 8 + 4 + 4;
+const APPEND_HEADER_BYTES = CHECKSUM_HEADER_BYTES + 1 + 6 * 8 + 4 + 4;
 
 /** The type of a response that holds a message, and where that begins. */
 const SNAPSHOT_SETTLED = 7;
-const SETTLED_MESSAGE_AT = SEAL_BYTES + 1 + 4;
+const SETTLED_MESSAGE_AT = CHECKSUM_HEADER_BYTES + 1 + 4;
 
 /** What is sealed as a whole. */
 export function repairSealed(bytes: Uint8Array): void {
@@ -19,7 +19,7 @@ export function repairSealed(bytes: Uint8Array): void {
 }
 
 export function repairMessage(bytes: Uint8Array): void {
-  if (bytes[SEAL_BYTES] !== APPEND_REQUEST) {
+  if (bytes[CHECKSUM_HEADER_BYTES] !== APPEND_REQUEST) {
     repairSealed(bytes);
     return;
   }
@@ -28,7 +28,7 @@ export function repairMessage(bytes: Uint8Array): void {
 }
 
 export function repairResponse(bytes: Uint8Array): void {
-  if (bytes[SEAL_BYTES] === SNAPSHOT_SETTLED) {
+  if (bytes[CHECKSUM_HEADER_BYTES] === SNAPSHOT_SETTLED) {
     repairMessage(bytes.subarray(SETTLED_MESSAGE_AT));
   }
   repairSealed(bytes);

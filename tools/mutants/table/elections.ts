@@ -3,7 +3,7 @@ import type { Mutant } from '../mutant.ts';
 import { repeatedFaults } from '../repeated-faults.ts';
 
 const VOTE = 'packages/consensus/src/core/handler/vote.ts';
-const LIFT_TERM = 'packages/consensus/src/core/role/bump-term.ts';
+const BUMP_TERM = 'packages/consensus/src/core/role/bump-term.ts';
 
 export const ELECTION_MUTANTS: readonly Mutant[] = [
   {
@@ -105,7 +105,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
         file: 'packages/consensus/src/core/handler/pre-vote.ts',
         search: '  const { hardState, log } = core.state;\n  const isLive',
         replace:
-          '  if (request.term > core.state.hardState.term) liftTerm(core, from, request.term);\n' +
+          '  if (request.term > core.state.hardState.term) bumpTerm(core, from, request.term);\n' +
           '  const { hardState, log } = core.state;\n  const isLive',
       },
     ],
@@ -117,7 +117,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
     origin: '§5.1 as it is written; this library, until a heartbeat with such a term stopped all nodes for good',
     patches: [
       {
-        file: LIFT_TERM,
+        file: BUMP_TERM,
         search: 'becomeFollower(core, Math.min(term, reachable), null);\n  return term <= reachable;',
         replace: 'becomeFollower(core, term, null);\n  return reachable > 0;',
       },

@@ -85,8 +85,8 @@ export const READ_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/core/role/own-role.ts',
-        search: 'return time.nowMs < state.quietUntilMs;',
-        replace: 'return time.nowMs < Math.min(state.quietUntilMs, 0);',
+        search: 'return time.nowMs < state.promisedUntilMs;',
+        replace: 'return time.nowMs < Math.min(state.promisedUntilMs, 0);',
       },
     ],
     options: {
@@ -148,7 +148,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/core/handler/transfer.ts',
-        search: '  leader.isLeaseForfeit = true;\n',
+        search: '  leader.isLeaseRevoked = true;\n',
         replace: '',
       },
     ],

@@ -133,7 +133,7 @@ export class SimNode implements NodeView {
   }
 
   get quietMs(): number {
-    return (this.#core?.quietUntilMs ?? 0) - (this.#process?.nowMs() ?? 0);
+    return (this.#core?.promisedUntilMs ?? 0) - (this.#process?.nowMs() ?? 0);
   }
 
   /** The newest membership that it knows, or knew when it was last up: it may act by that again. */

@@ -9,7 +9,7 @@
 
 import { SnapshotError } from '../base/errors.ts';
 import { ByteWriter } from '../codec/byte-writer.ts';
-import { beginSealed, hex, openSealed, seal } from '../codec/checksummed-bytes.ts';
+import { beginChecksummed, hex, openChecksummed, finishChecksummed } from '../codec/checksummed-bytes.ts';
 import { crcOf } from '../codec/crc.ts';
 import type { Codec } from '../ports/codec.ts';
 import type { AppliedState, ContentChecksum, StateRecord, StateSnapshot } from '../ports/state-machine.ts';
@@ -61,7 +61,7 @@ export class SnapshotWithSessions implements StateSnapshot {
   }
 
   async *chunks(): AsyncGenerator<Uint8Array, void> {
-    let block = beginSealed('client sessions');
+    let block = beginChecksummed('client sessions');
     for (const record of this.#others) {
       put(block, record);
     }
@@ -71,7 +71,7 @@ export class SnapshotWithSessions implements StateSnapshot {
       }
       if (block.length >= BLOCK_BYTES) {
         yield* this.#end(block);
-        block = beginSealed('client sessions');
+        block = beginChecksummed('client sessions');
       }
     }
     yield* this.#end(block);
@@ -88,7 +88,7 @@ export class SnapshotWithSessions implements StateSnapshot {
   }
 
   *#end(block: ByteWriter): Generator<Uint8Array, void> {
-    const bytes = seal(block);
+    const bytes = finishChecksummed(block);
     this.#sessionsCrc = crcOf([bytes], this.#sessionsCrc);
     const length = new ByteWriter(LENGTH_BYTES);
     length.u32(bytes.byteLength);
@@ -135,7 +135,7 @@ async function readRecords(bytes: ChunkReader): Promise<Pick<OpenedSnapshot, 're
     }
     const sealed = await bytes.take(length);
     sessionsCrc = crcOf([sealed], sessionsCrc);
-    const block = openSealed('client sessions', sealed, damaged);
+    const block = openChecksummed('client sessions', sealed, damaged);
     while (block.remaining > 0) {
       records.push([block.string(), block.bytes()]);
     }

@@ -1,7 +1,7 @@
 /** All errors of the library. Match on `code`; messages may change. */
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import type { BasicNode, JsonValue } from '../core/membership/membership.ts';
-import type { MembershipRefusal } from '../core/rejection.ts';
+import type { MembershipRejection } from '../core/rejection.ts';
 import { ERROR_CODES, type ErrorCode, type Retry } from './error-codes.ts';
 
 const BRAND: unique symbol = Symbol.for('zlayer-consensus.ConsensusError') as never;
@@ -273,9 +273,9 @@ export class IndeterminateError extends ConsensusError {
 
 /** The membership change is not possible; nothing was appended. */
 export class MembershipError extends ConsensusError {
-  readonly refusal: MembershipRefusal | null;
+  readonly refusal: MembershipRejection | null;
 
-  constructor(message: string, refusal: MembershipRefusal | null = null, cause?: unknown) {
+  constructor(message: string, refusal: MembershipRejection | null = null, cause?: unknown) {
     super('MEMBERSHIP', message, cause);
     this.refusal = refusal;
   }

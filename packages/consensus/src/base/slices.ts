@@ -9,10 +9,10 @@ const SLICE_MAX_MS = 10;
 
 export class Slices {
   readonly #clock: Pick<Clock, 'nowMs'>;
-  readonly #timers: Pick<Timers, 'nextTurn'>;
+  readonly #timers: Pick<Timers, 'scheduleImmediate'>;
   #endMs: number;
 
-  constructor(clock: Pick<Clock, 'nowMs'>, timers: Pick<Timers, 'nextTurn'>) {
+  constructor(clock: Pick<Clock, 'nowMs'>, timers: Pick<Timers, 'scheduleImmediate'>) {
     this.#clock = clock;
     this.#timers = timers;
     this.#endMs = clock.nowMs() + SLICE_MS;
@@ -36,7 +36,7 @@ export class Slices {
   /** Goes on with `work` in the next turn. */
   nextTurn(work: () => void): void {
     const leftMs = this.#clock.nowMs();
-    this.#timers.nextTurn(() => {
+    this.#timers.scheduleImmediate(() => {
       const nowMs = this.#clock.nowMs();
       this.#endMs = nowMs + Math.min(Math.max(nowMs - leftMs - SLICE_MS, SLICE_MS), SLICE_MAX_MS);
       work();

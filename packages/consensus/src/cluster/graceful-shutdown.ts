@@ -1,13 +1,13 @@
 /** What a node does before it leaves: finish what it began, and hand over what others need. */
 import { CallBudget, NO_OPTIONS } from '../base/call-options.ts';
 import { ConsensusError, MembershipError } from '../base/errors.ts';
-import { voterIds } from '../core/membership/membership.ts';
-import type { Runtime } from '../engine/runtime.ts';
+import { type Proposer } from '../rpc/proposer.ts';
+import { type RaftMetrics } from '../telemetry/metrics.ts';
+import { type Runtime } from '../engine/runtime.ts';
 import { Wait } from '../node/wait.ts';
 import { isCoreLeader, isLiveLeader } from '../rpc/leadership.ts';
-import type { Proposer } from '../rpc/proposer.ts';
 import { news } from '../rpc/retry.ts';
-import type { RaftMetrics } from '../telemetry/metrics.ts';
+import { voterIds } from '../core/membership/membership.ts';
 
 /**
  * Brings to an end what was begun, and hands leadership to another voter, so that nobody has to wait for an election.
@@ -32,7 +32,7 @@ export async function prepareShutdown(runtime: Runtime, proposer: Proposer): Pro
 
 async function handOver(runtime: Runtime, budget: CallBudget): Promise<void> {
   // What was proposed before is appended in this turn; a transfer would refuse it.
-  await new Promise<void>((resolve) => runtime.context.timers.nextTurn(resolve));
+  await new Promise<void>((resolve) => runtime.context.timers.scheduleImmediate(resolve));
   runtime.assertRunning();
   if (runtime.status.isTransferring) {
     await transferred(runtime, budget);

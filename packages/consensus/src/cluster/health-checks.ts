@@ -1,20 +1,20 @@
 /** Notices a follower whose state is old. By time, not by entries: under load, thousands are always on their way. */
-
-import { PeerRefusedError } from '../base/errors.ts';
+import { CLOCK_TOLERANCE_MS } from '../core/role/log-time.ts';
+import { type Clock } from '../ports/clock.ts';
+import { type ConsensusConfig } from '../config.ts';
+import { type Effect } from '../core/effect.ts';
+import { type Events } from '../telemetry/events.ts';
+import { type Forwarder } from '../rpc/forwarding.ts';
+import { type Group } from '../engine/group.ts';
+import { type Health, catchingUpMessage } from '../telemetry/health.ts';
 import { Lag } from '../base/lag.ts';
-import type { ConsensusConfig } from '../config.ts';
-import type { Effect } from '../core/effect.ts';
-import type { NodeId } from '../core/ids.ts';
+import { type NodeContext } from '../engine/context.ts';
+import { type NodeId } from '../core/ids.ts';
+import { PeerRefusedError } from '../base/errors.ts';
+import { type RuntimeParts } from '../engine/runtime-parts.ts';
+import { type Switches } from '../engine/switches.ts';
 import { voterIds } from '../core/membership/membership.ts';
-import { FAR_OFF_MS } from '../core/role/log-time.ts';
-import type { NodeContext } from '../engine/context.ts';
-import type { Group } from '../engine/group.ts';
-import type { RuntimeParts } from '../engine/runtime-parts.ts';
-import type { Switches } from '../engine/switches.ts';
-import type { Clock } from '../ports/clock.ts';
-import type { Forwarder } from '../rpc/forwarding.ts';
-import type { Events } from '../telemetry/events.ts';
-import { catchingUpMessage, type Health } from '../telemetry/health.ts';
+
 
 export interface CatchingUpParts extends Pick<RuntimeParts, 'clock' | 'config'> {
   readonly group: Group;
@@ -225,13 +225,13 @@ export function checkClockSkew({ nodeId, clock, group, health }: Dependencies): 
   if (heldClockJumpMs !== 0) {
     health.state(
       'CLOCK_SKEW',
-      `the voters' wall clocks jumped ${heldClockJumpMs > 0 ? 'forward' : 'back'} by more than ${FAR_OFF_MS} ms, and ` +
+      `the voters' wall clocks jumped ${heldClockJumpMs > 0 ? 'forward' : 'back'} by more than ${CLOCK_TOLERANCE_MS} ms, and ` +
         'timeMs has not followed: correct the clocks, or run `zlayer-consensus accept-clock-jump` if they are right',
     );
-  } else if (Math.abs(skewMs) > FAR_OFF_MS) {
+  } else if (Math.abs(skewMs) > CLOCK_TOLERANCE_MS) {
     health.state(
       'CLOCK_SKEW',
-      `timeMs is more than ${FAR_OFF_MS} ms ${skewMs > 0 ? 'ahead of' : 'behind'} the wall clock of node ${nodeId}: ` +
+      `timeMs is more than ${CLOCK_TOLERANCE_MS} ms ${skewMs > 0 ? 'ahead of' : 'behind'} the wall clock of node ${nodeId}: ` +
         "check this node's clock and the leader's health",
     );
   } else {
@@ -263,7 +263,7 @@ export function reportDivergedLog(
 
 /** Tells of nodes that claim to lead a term which another one leads. */
 
-type RejectedClaim = Extract<Effect, { type: 'claim-refused' }>;
+type RejectedClaim = Extract<Effect, { type: 'claim-rejected' }>;
 
 export interface RejectedClaimsDeps extends Pick<RuntimeParts, 'nodeId' | 'observer'> {
   readonly events: Events;

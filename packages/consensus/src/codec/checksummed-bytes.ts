@@ -14,7 +14,7 @@ import { crcIn, crcOf } from './crc.ts';
 import type { MakeError } from './make-error.ts';
 
 /** What can be sealed, and the version of its format. A number is never reused. */
-export const SEALED_FORMATS = {
+export const CHECKSUMMED_FORMATS = {
   message: { number: 1, version: 1 },
   envelope: { number: 2, version: 1 },
   'local identity': { number: 3, version: 1 },
@@ -32,32 +32,32 @@ export const SEALED_FORMATS = {
   'backup end': { number: 23, version: 1 },
 } as const;
 
-export type SealedKind = keyof typeof SEALED_FORMATS;
+export type ChecksummedKind = keyof typeof CHECKSUMMED_FORMATS;
 
 const CRC_BYTES = 4;
-export const SEAL_BYTES = 6;
+export const CHECKSUM_HEADER_BYTES = 6;
 
 /** Begins something sealed: write the content, then call `seal`. */
-export function beginSealed(kind: SealedKind, capacity = 256): ByteWriter {
+export function beginChecksummed(kind: ChecksummedKind, capacity = 256): ByteWriter {
   const writer = new ByteWriter(capacity);
   writer.u32(0);
-  writer.u8(SEALED_FORMATS[kind].number);
-  writer.u8(SEALED_FORMATS[kind].version);
+  writer.u8(CHECKSUMMED_FORMATS[kind].number);
+  writer.u8(CHECKSUMMED_FORMATS[kind].version);
   return writer;
 }
 
 /** Fills in the checksum over what was written and over `tail`, which follows it but is not copied. */
-export function seal(writer: ByteWriter, tail: readonly Uint8Array[] = []): Uint8Array {
+export function finishChecksummed(writer: ByteWriter, tail: readonly Uint8Array[] = []): Uint8Array {
   const head = writer.finish();
   putU32(head, 0, crcOf(tail, crcIn(head, CRC_BYTES, head.length)));
   return head;
 }
 
 /** Checks everything about the wrapping; the reader stands at the content. `counterMax`: as for `ByteReader`. */
-export function openSealed(kind: SealedKind, bytes: Uint8Array, makeError: MakeError, counterMax?: number): ByteReader {
+export function openChecksummed(kind: ChecksummedKind, bytes: Uint8Array, makeError: MakeError, counterMax?: number): ByteReader {
   const reader = new ByteReader(bytes, makeError, counterMax);
   const expectedCrc = reader.u32();
-  const { number, version } = SEALED_FORMATS[kind];
+  const { number, version } = CHECKSUMMED_FORMATS[kind];
   const foundNumber = reader.u8();
   const foundVersion = reader.u8();
   const crc = crcIn(bytes, CRC_BYTES, bytes.length);

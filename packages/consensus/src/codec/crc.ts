@@ -40,13 +40,13 @@ export function crcOf(pieces: readonly Piece[], previous = 0): number {
   let crc = previous;
   for (const piece of pieces) {
     const own = piece.length < NOTED_BYTES_MIN ? undefined : piece[NOTED];
-    crc = own === undefined ? crcIn(piece, 0, piece.length, crc) : joinCrcs(crc, own(), piece.length);
+    crc = own === undefined ? crcIn(piece, 0, piece.length, crc) : combineCrcs(crc, own(), piece.length);
   }
   return crc;
 }
 
 /** Bytes that never change are read no more by `crcOf`, however often they are sent: `find` is asked once instead. */
-export function noteCrc(bytes: Uint8Array, find: (bytes: Uint8Array) => number): void {
+export function cacheCrc(bytes: Uint8Array, find: (bytes: Uint8Array) => number): void {
   if (bytes.length >= NOTED_BYTES_MIN) {
     let crc: number | null = null;
     const value = (): number => {
@@ -58,7 +58,7 @@ export function noteCrc(bytes: Uint8Array, find: (bytes: Uint8Array) => number):
 }
 
 /** The checksum of two pieces as if they were one, from that of each (zlib's `crc32_combine`). */
-export function joinCrcs(first: number, second: number, secondBytes: number): number {
+export function combineCrcs(first: number, second: number, secondBytes: number): number {
   let moved = first;
   for (let rest = secondBytes, bit = 0; rest > 0; rest >>>= 1, bit += 1) {
     moved = (rest & 1) === 0 ? moved : multiply(SHIFTS[bit] ?? 0, moved);

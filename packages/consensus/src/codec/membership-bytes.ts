@@ -39,7 +39,7 @@ export function decodeMembership(bytes: Uint8Array, makeError: MakeError): Membe
  * The nodes as they come back from the bytes.
  * @throws SerializationError when they don't
  */
-export function nodesAsRead(nodes: ReadonlyMap<NodeId, BasicNode>): ReadonlyMap<NodeId, BasicNode> {
+export function roundTripNodes(nodes: ReadonlyMap<NodeId, BasicNode>): ReadonlyMap<NodeId, BasicNode> {
   const unreadable = (problem: string, cause?: unknown): SerializationError =>
     new SerializationError(`what is said of the members can't be stored: ${problem}`, cause);
   return decodeMembership(encodeMembership({ configs: [], nodes, retainRemoved: false }), unreadable).nodes;

@@ -8,7 +8,7 @@ import { COUNTER_MAX, type LogId } from '../core/ids.ts';
 import type { AppendRequest, AppendResponse, HeartbeatRequest, Message, PreVoteResponse } from '../core/message.ts';
 import { type ByteReader, u32At } from './byte-reader.ts';
 import type { ByteWriter } from './byte-writer.ts';
-import { beginSealed, openSealed, SEAL_BYTES, seal } from './checksummed-bytes.ts';
+import { beginChecksummed, openChecksummed, CHECKSUM_HEADER_BYTES, finishChecksummed } from './checksummed-bytes.ts';
 import { crcIn } from './crc.ts';
 import { type MakeError, protocolErrorIn } from './make-error.ts';
 import { crcOfRecords, decodeEntries, encodeEntries } from './record.ts';
@@ -28,7 +28,7 @@ export const MESSAGE_TYPES: Readonly<Record<Message['type'], number>> = {
 };
 
 /** The fields of an append request before its entries: type, six counters, how many entries, in how many bytes. */
-const APPEND_HEADER_BYTES = SEAL_BYTES + 1 + 6 * 8 + 4 + 4;
+const APPEND_HEADER_BYTES = CHECKSUM_HEADER_BYTES + 1 + 6 * 8 + 4 + 4;
 
 /** No message without entries is longer. */
 const MESSAGE_BYTES_MAX = 96;
@@ -40,11 +40,11 @@ const invalid = protocolErrorIn('message');
  * and not copied (`encodeEntries`). The chunks must not be changed.
  */
 export function encodeMessage(message: Message): Uint8Array[] {
-  const writer = beginSealed('message', MESSAGE_BYTES_MAX);
+  const writer = beginChecksummed('message', MESSAGE_BYTES_MAX);
   writer.u8(MESSAGE_TYPES[message.type]);
   writer.counter(message.term);
   writeFields(writer, message);
-  const head = seal(writer);
+  const head = finishChecksummed(writer);
   const hasEntries = message.type === 'append-request' && message.entries.length > 0;
   return hasEntries ? [head, encodeEntries(message.entries)] : [head];
 }
@@ -54,9 +54,9 @@ export function encodeMessage(message: Message): Uint8Array[] {
  * @throws ProtocolError for anything but a whole, undamaged message whose fields fit together
  */
 export function decodeMessage(bytes: Uint8Array): Message {
-  const isAppend = bytes[SEAL_BYTES] === MESSAGE_TYPES['append-request'];
+  const isAppend = bytes[CHECKSUM_HEADER_BYTES] === MESSAGE_TYPES['append-request'];
   const sealed = isAppend ? bytes.subarray(0, APPEND_HEADER_BYTES) : bytes;
-  const reader = openSealed('message', sealed, invalid, COUNTER_MAX);
+  const reader = openChecksummed('message', sealed, invalid, COUNTER_MAX);
   const type = reader.u8();
   const message = isAppend ? readAppendRequest(reader, bytes) : readOther(type, reader);
   reader.end();
@@ -65,7 +65,7 @@ export function decodeMessage(bytes: Uint8Array): Message {
 
 /** As `crcIn`, for bytes that `decodeMessage` accepts. */
 export function crcOfMessage(bytes: Uint8Array, previous: number): number {
-  if (bytes[SEAL_BYTES] !== MESSAGE_TYPES['append-request'] || bytes.length <= APPEND_HEADER_BYTES) {
+  if (bytes[CHECKSUM_HEADER_BYTES] !== MESSAGE_TYPES['append-request'] || bytes.length <= APPEND_HEADER_BYTES) {
     return crcIn(bytes, 0, bytes.length, previous);
   }
   const crc = crcIn(bytes, 0, APPEND_HEADER_BYTES, previous);

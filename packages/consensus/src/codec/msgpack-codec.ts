@@ -104,8 +104,8 @@ export class ValueCodec {
       if (!(error instanceof ValueFault)) {
         throw new SerializationError(`the ${this.#what} can't be encoded`, error);
       }
-      const { place, message } = error;
-      throw new SerializationError(`${this.#what}${place} can't be encoded: ${message}; use plain data`);
+      const { path, message } = error;
+      throw new SerializationError(`${this.#what}${path} can't be encoded: ${message}; use plain data`);
     } finally {
       this.#writer = writer;
     }

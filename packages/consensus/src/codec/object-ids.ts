@@ -15,7 +15,7 @@ export class ObjectIds {
   }
 
   /** The number of an object that was met before, or `null` when it is new. */
-  meet(object: object): number | null {
+  register(object: object): number | null {
     const listed = this.#listed.indexOf(object);
     if (listed !== -1) {
       return listed;

@@ -154,7 +154,7 @@ export class FrameReader {
   }
 
   /** The memory that an incomplete frame will need, as far as is known. */
-  get keptBytes(): number {
+  get bufferedBytes(): number {
     return this.#pieces.length === 0 ? this.#keptBytes : FRAME_HEADER_BYTES + u32At(this.#header, 8);
   }
 

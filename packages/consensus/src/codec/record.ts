@@ -12,12 +12,12 @@
  * The first five bytes mean this in all versions, for ever. The checksum comes first so that it is one call over one
  * range.
  */
-import { blankEntry, type Entry, type EntryKind, membershipEntry, normalEntry, partsOf } from '../core/entry.ts';
+import { blankEntry, type Entry, type EntryKind, membershipEntry, normalEntry, sourceListsOf } from '../core/entry.ts';
 import { logId } from '../core/ids.ts';
 import { u32At } from './byte-reader.ts';
 import { putCounter, putU32 } from './byte-writer.ts';
 import { hex } from './checksummed-bytes.ts';
-import { crcIn, joinCrcs, noteCrc } from './crc.ts';
+import { crcIn, combineCrcs, cacheCrc } from './crc.ts';
 import { corruptionErrorIn, type MakeError } from './make-error.ts';
 import { decodeMembership, encodeMembership } from './membership-bytes.ts';
 
@@ -90,8 +90,8 @@ export function encodeEntries(entries: readonly Entry[]): Uint8Array {
 }
 
 /** As `encodeEntries`, in pieces: lists that were joined after they were encoded are not even copied. */
-export function encodeInPieces(entries: readonly Entry[]): readonly Uint8Array[] {
-  const pieces = partsOf(entries).map(knownBytes);
+export function encodeEntryChunks(entries: readonly Entry[]): readonly Uint8Array[] {
+  const pieces = sourceListsOf(entries).map(knownBytes);
   return pieces.every((piece) => piece !== undefined) ? pieces : [encodeEntries(entries)];
 }
 
@@ -124,7 +124,7 @@ export function crcOfRecords(bytes: Uint8Array, count: number, previous = 0): nu
     if (at + size > bytes.length) {
       break;
     }
-    crc = joinCrcs(crcIn(bytes, at, at + CRC_BYTES, crc), u32At(bytes, at), size - CRC_BYTES);
+    crc = combineCrcs(crcIn(bytes, at, at + CRC_BYTES, crc), u32At(bytes, at), size - CRC_BYTES);
     at += size;
   }
   return crcIn(bytes, at, bytes.length, crc);
@@ -137,7 +137,7 @@ function knownBytes(entries: Entries): Uint8Array | undefined {
 function remember(entries: Entries, bytes: Uint8Array): void {
   Reflect.defineProperty(entries, ENCODED, { value: bytes });
   const count = entries.length;
-  noteCrc(bytes, (records) => crcOfRecords(records, count));
+  cacheCrc(bytes, (records) => crcOfRecords(records, count));
 }
 
 /** Memory that lives as long as a batch is on its way; small pieces come from Node's pool. */

@@ -3,7 +3,7 @@ import type { SnapshotMeta } from '../core/message.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { ByteReader } from './byte-reader.ts';
 import type { ByteWriter } from './byte-writer.ts';
-import { beginSealed, openSealed, seal } from './checksummed-bytes.ts';
+import { beginChecksummed, openChecksummed, finishChecksummed } from './checksummed-bytes.ts';
 import { corruptionErrorIn } from './make-error.ts';
 import { readStoredMembership, writeStoredMembership } from './membership-bytes.ts';
 
@@ -11,14 +11,14 @@ const damaged = corruptionErrorIn('snapshot description');
 
 /** For the disk. The bytes belong to the caller. */
 export function encodeStoredSnapshot(snapshot: StoredSnapshot): Uint8Array {
-  const writer = beginSealed('stored snapshot');
+  const writer = beginChecksummed('stored snapshot');
   writeStoredSnapshot(writer, snapshot);
-  return seal(writer);
+  return finishChecksummed(writer);
 }
 
 /** @throws CorruptionError for anything but a whole, undamaged description */
 export function decodeStoredSnapshot(bytes: Uint8Array): StoredSnapshot {
-  const reader = openSealed('stored snapshot', bytes, damaged);
+  const reader = openChecksummed('stored snapshot', bytes, damaged);
   const snapshot = readStoredSnapshot(reader);
   reader.end();
   return snapshot;

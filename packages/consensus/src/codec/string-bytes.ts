@@ -13,7 +13,7 @@ type Utf8Slice = (this: Uint8Array, start: number, end: number) => string;
 const utf8Slice: Utf8Slice = Buffer.prototype.utf8Slice ?? sliceOfView;
 
 /** Decodes `[start, end)`, which must be in range. Invalid UTF-8 becomes U+FFFD. */
-export function textIn(bytes: Uint8Array, start: number, end: number): string {
+export function decodeUtf8(bytes: Uint8Array, start: number, end: number): string {
   const codes = end - start <= SHORT_BYTES ? CODES[end - start] : undefined;
   if (codes !== undefined) {
     let bits = 0;

@@ -1,7 +1,7 @@
 /** Reads what `ValueWriter` wrote, and trusts nothing: what could not be written again is refused. */
 import { Buffer, isUtf8 } from 'node:buffer';
 import { SerializationError } from '../base/errors.ts';
-import { textIn } from './string-bytes.ts';
+import { decodeUtf8 } from './string-bytes.ts';
 import { EXT, MEMORY_TYPES, type ValueRules } from './value-format.ts';
 
 /** Names of fields up to this length are kept: most are met again and again. */
@@ -37,7 +37,7 @@ export class ValueReader {
     try {
       const value = this.read(0);
       if (this.at !== bytes.byteLength) {
-        throw this.damage(`${bytes.byteLength - this.at} bytes too many`);
+        throw this.corrupt(`${bytes.byteLength - this.at} bytes too many`);
       }
       return value;
     } finally {
@@ -54,7 +54,7 @@ export class ValueReader {
     this.at = start;
   }
 
-  protected damage(what: string): SerializationError {
+  protected corrupt(what: string): SerializationError {
     return new SerializationError(`${what}, at byte ${this.at}`);
   }
 
@@ -84,7 +84,7 @@ export class ValueReader {
       case 0xc3:
         return true;
       case 0xc6:
-        return this.meet(new Uint8Array(this.#take(this.u32())));
+        return this.register(new Uint8Array(this.#take(this.u32())));
       case 0xc9: {
         const length = this.u32();
         return this.readExt(this.byte(), this.#endOf(length), depth);
@@ -106,7 +106,7 @@ export class ValueReader {
       case 0xdf:
         return this.#object(this.u32(), depth);
       default:
-        throw this.damage(`a value that begins with 0x${tag.toString(16)}`);
+        throw this.corrupt(`a value that begins with 0x${tag.toString(16)}`);
     }
   }
 
@@ -114,7 +114,7 @@ export class ValueReader {
   protected readExt(type: number, end: number, depth: number): unknown {
     const value = this.#readKnownExt(type, end, depth);
     if (this.at !== end) {
-      throw this.damage(`an extension of type ${type} that ends at ${end}`);
+      throw this.corrupt(`an extension of type ${type} that ends at ${end}`);
     }
     return value;
   }
@@ -129,13 +129,13 @@ export class ValueReader {
         return BigInt.asIntN(8 * bytes.length, BigInt(`0x${bytes.toString('hex')}`));
       }
       case EXT.date:
-        return this.meet(new Date(this.#float()));
+        return this.register(new Date(this.#float()));
       case EXT.utf16:
         return Buffer.from(this.#take(end - this.at)).toString('utf16le');
       case EXT.reference:
         return this.#reference();
       case EXT.memory:
-        return this.meet(this.#memory(this.byte(), this.#take(end - this.at)));
+        return this.register(this.#memory(this.byte(), this.#take(end - this.at)));
       default:
         return this.#container(type, end, depth);
     }
@@ -145,7 +145,7 @@ export class ValueReader {
     this.#enter(depth);
     switch (type) {
       case EXT.map: {
-        const map = this.meet(new Map<unknown, unknown>());
+        const map = this.register(new Map<unknown, unknown>());
         while (this.at < end) {
           const key = this.read(depth + 1);
           map.set(key, this.read(depth + 1));
@@ -153,14 +153,14 @@ export class ValueReader {
         return map;
       }
       case EXT.set: {
-        const set = this.meet(new Set<unknown>());
+        const set = this.register(new Set<unknown>());
         while (this.at < end) {
           set.add(this.read(depth + 1));
         }
         return set;
       }
       case EXT.dictionary: {
-        const dictionary: Record<string, unknown> = this.meet(Object.create(null));
+        const dictionary: Record<string, unknown> = this.register(Object.create(null));
         while (this.at < end) {
           const name = this.name();
           this.setField(dictionary, name, this.read(depth + 1));
@@ -168,14 +168,14 @@ export class ValueReader {
         return dictionary;
       }
       case EXT.sparse: {
-        const items: unknown[] = this.meet([]);
+        const items: unknown[] = this.register([]);
         while (this.at < end) {
           this.readItem(items, depth + 1);
         }
         return items;
       }
       default:
-        throw this.damage(`an extension of type ${type}`);
+        throw this.corrupt(`an extension of type ${type}`);
     }
   }
 
@@ -188,7 +188,7 @@ export class ValueReader {
     this.at += 2;
     const length = items.length + this.u32();
     if (length > ARRAY_LENGTH_MAX) {
-      throw this.damage(`an array of ${length} items`);
+      throw this.corrupt(`an array of ${length} items`);
     }
     if (length - items.length > MANY_HOLES) {
       items.length = ARRAY_LENGTH_MAX;
@@ -198,7 +198,7 @@ export class ValueReader {
 
   #object(count: number, depth: number): object {
     this.#enter(depth);
-    const object: Record<string, unknown> = this.meet({});
+    const object: Record<string, unknown> = this.register({});
     for (let i = 0; i < count; i += 1) {
       const name = this.name();
       this.setField(object, name, this.read(depth + 1));
@@ -212,14 +212,14 @@ export class ValueReader {
       return;
     }
     if (!this.#rules.allowsProto) {
-      throw this.damage('a field named "__proto__"');
+      throw this.corrupt('a field named "__proto__"');
     }
     Object.defineProperty(object, name, { value, writable: true, enumerable: true, configurable: true });
   }
 
   #array(count: number, depth: number): unknown[] {
     this.#enter(depth);
-    const items: unknown[] = this.meet([]);
+    const items: unknown[] = this.register([]);
     for (let i = 0; i < count; i += 1) {
       items.push(this.read(depth + 1));
     }
@@ -230,7 +230,7 @@ export class ValueReader {
     const id = this.u32();
     const object = this.objects[id];
     if (object === undefined) {
-      throw this.damage(`a reference to object ${id}`);
+      throw this.corrupt(`a reference to object ${id}`);
     }
     return object;
   }
@@ -238,7 +238,7 @@ export class ValueReader {
   #memory(type: number, bytes: Uint8Array): object {
     const Type = MEMORY_TYPES[type];
     if (Type === undefined) {
-      throw this.damage(`binary data of type ${type}`);
+      throw this.corrupt(`binary data of type ${type}`);
     }
     if (Type === Buffer) {
       // Small ones lie in the heap, which is several times cheaper, until somebody asks for their `buffer`.
@@ -254,7 +254,7 @@ export class ValueReader {
   }
 
   /** Registers the object, so that later values, including its members, can refer to it. */
-  protected meet<T extends object>(object: T): T {
+  protected register<T extends object>(object: T): T {
     this.objects.push(object);
     return object;
   }
@@ -262,7 +262,7 @@ export class ValueReader {
   #enter(depth: number): void {
     const { depthMax } = this.#rules;
     if (depth > depthMax) {
-      throw this.damage(`nested deeper than ${depthMax} levels`);
+      throw this.corrupt(`nested deeper than ${depthMax} levels`);
     }
   }
 
@@ -273,7 +273,7 @@ export class ValueReader {
       // This depth rules out a container.
       const name = this.read(this.#rules.depthMax + 1);
       if (typeof name !== 'string') {
-        throw this.damage('a field without a name');
+        throw this.corrupt('a field without a name');
       }
       return name;
     }
@@ -311,9 +311,9 @@ export class ValueReader {
     const start = this.at;
     const end = this.#endOf(length);
     this.at = end;
-    const text = textIn(this.bytes, start, end);
+    const text = decodeUtf8(this.bytes, start, end);
     if (text.length !== length && !isUtf8(this.bytes.subarray(start, end))) {
-      throw this.damage('text that is not UTF-8');
+      throw this.corrupt('text that is not UTF-8');
     }
     return text;
   }
@@ -331,7 +331,7 @@ export class ValueReader {
   protected byte(): number {
     const byte = this.bytes[this.at];
     if (byte === undefined) {
-      throw this.damage('the end');
+      throw this.corrupt('the end');
     }
     this.at += 1;
     return byte;
@@ -340,7 +340,7 @@ export class ValueReader {
   #endOf(length: number): number {
     const end = this.at + length;
     if (end > this.bytes.length) {
-      throw this.damage(`${length} bytes announced, but only ${this.bytes.length - this.at} follow`);
+      throw this.corrupt(`${length} bytes announced, but only ${this.bytes.length - this.at} follow`);
     }
     return end;
   }

@@ -19,11 +19,11 @@ const MEMORY_PROTOTYPES: readonly unknown[] = MEMORY_TYPES.map(({ prototype }) =
 export class ValueFault extends Error {
   override readonly name = 'ValueFault';
   /** From the whole value to the fault, as in `.rows[3]`. */
-  readonly place: string;
+  readonly path: string;
 
-  constructor(reason: string, place: string) {
+  constructor(reason: string, path: string) {
     super(reason);
-    this.place = place;
+    this.path = path;
   }
 }
 
@@ -91,11 +91,11 @@ export class ValueWriter {
     if (depth > depthMax) {
       throw this.fault(`nested deeper than ${depthMax} levels`, depth);
     }
-    this.refuseExtraField(value, type, depth);
+    this.rejectExtraField(value, type, depth);
     this.writeMembers(value, type, depth);
   }
 
-  protected refuseExtraField(value: object, type: ContainerType | null, depth: number): void {
+  protected rejectExtraField(value: object, type: ContainerType | null, depth: number): void {
     const extra = extraFieldOf(value, type);
     if (extra !== null) {
       throw this.fault(`${nameOfClass(value)} with a field '${extra}' of its own`, depth);
@@ -105,7 +105,7 @@ export class ValueWriter {
   /** A date or binary data. */
   protected writeLeaf(value: object, depth: number): void {
     if (Object.getPrototypeOf(value) === Date.prototype) {
-      this.refuseExtraField(value, null, depth);
+      this.rejectExtraField(value, null, depth);
       this.reserve(10);
       this.byte(0xd7);
       this.byte(EXT.date);
@@ -140,7 +140,7 @@ export class ValueWriter {
   }
 
   #object(value: object, depth: number): void {
-    const id = this.ids.meet(value);
+    const id = this.ids.register(value);
     if (id === null) {
       this.writeObject(value, depth);
     } else {

@@ -4,7 +4,7 @@ import type { HardState } from './hard-state.ts';
 import type { LogId, LogIndex, NodeId, Term } from './ids.ts';
 import type { StoredMembership } from './membership/membership.ts';
 import type { Message, SnapshotMeta } from './message.ts';
-import type { MembershipRefusal, ProposalRefusal, ReadRefusal, TransferRefusal } from './rejection.ts';
+import type { MembershipRejection, ProposalRejection, ReadRejection, TransferRejection } from './rejection.ts';
 import type { RoleName } from './role/role.ts';
 
 /** A message and its target. `replyId` is that of the request it answers, or 0. */
@@ -67,7 +67,7 @@ export type Effect =
       readonly type: 'proposed';
       readonly accepted: number;
       readonly firstLogId: LogId;
-      readonly refusal: ProposalRefusal | null;
+      readonly rejection: ProposalRejection | null;
     }
   /** `leaseUntilMs`: how long a lease read stays true (monotonic ms); `null` for a read index. */
   | {
@@ -76,14 +76,14 @@ export type Effect =
       readonly readLogId: LogId;
       readonly leaseUntilMs: number | null;
     }
-  | { readonly type: 'read-refused'; readonly id: number; readonly refusal: ReadRefusal }
+  | { readonly type: 'read-rejected'; readonly id: number; readonly rejection: ReadRejection }
   | { readonly type: 'membership-changed'; readonly id: number; readonly result: StoredMembership }
-  | { readonly type: 'membership-refused'; readonly id: number; readonly refusal: MembershipRefusal }
+  | { readonly type: 'membership-rejected'; readonly id: number; readonly rejection: MembershipRejection }
   | { readonly type: 'transfer-done'; readonly id: number }
-  | { readonly type: 'transfer-refused'; readonly id: number; readonly refusal: TransferRefusal }
+  | { readonly type: 'transfer-rejected'; readonly id: number; readonly rejection: TransferRejection }
   /** Stream the newest snapshot to this peer. */
   | { readonly type: 'send-snapshot'; readonly to: NodeId; readonly term: Term; readonly epoch: number }
-  | { readonly type: 'snapshot-verdict'; readonly replyId: number; readonly verdict: SnapshotVerdict }
+  | { readonly type: 'snapshot-decision'; readonly replyId: number; readonly decision: SnapshotDecision }
   /** Entries up to here are no longer needed. */
   | { readonly type: 'purge'; readonly upTo: LogId }
   | { readonly type: 'role-changed'; readonly role: RoleName; readonly term: Term; readonly leaderId: NodeId | null }
@@ -96,11 +96,11 @@ export type Effect =
       readonly received: LogId;
     }
   /** A node that is not a known voter claims a term that already has a leader. It was ignored. */
-  | { readonly type: 'claim-refused'; readonly by: NodeId; readonly leaderId: NodeId; readonly term: Term }
+  | { readonly type: 'claim-rejected'; readonly by: NodeId; readonly leaderId: NodeId; readonly term: Term }
   /** A voter's wall clock, perhaps this node's, is far from the median of all; it is not used for time in the log. */
   | { readonly type: 'clock-wrong'; readonly nodeId: NodeId; readonly aheadMs: number }
   /** A follower may have lost entries that it acknowledged. This leader replicates to it again. */
   | { readonly type: 'peer-recovering'; readonly peer: NodeId };
 
 /** Accepts an offered snapshot, or refuses it with this response. */
-export type SnapshotVerdict = { readonly accept: true } | { readonly accept: false; readonly response: Message };
+export type SnapshotDecision = { readonly accept: true } | { readonly accept: false; readonly response: Message };

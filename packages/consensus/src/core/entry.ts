@@ -66,11 +66,11 @@ export function joinEntries(lists: readonly (readonly Entry[])[]): readonly Entr
     return lists[0] ?? [];
   }
   const entries = lists.flat();
-  Reflect.defineProperty(entries, PARTS, { value: lists.flatMap(partsOf) });
+  Reflect.defineProperty(entries, PARTS, { value: lists.flatMap(sourceListsOf) });
   return entries;
 }
 
 /** The lists that it was joined from, or else itself. */
-export function partsOf(entries: Entries): readonly (readonly Entry[])[] {
+export function sourceListsOf(entries: Entries): readonly (readonly Entry[])[] {
   return entries[PARTS] ?? [entries];
 }

@@ -10,7 +10,7 @@ export type {
   OutgoingMessage,
   PersistEffect,
   ReplicateEffect,
-  SnapshotVerdict,
+  SnapshotDecision,
 } from './effect.ts';
 export type { Entry, EntryKind } from './entry.ts';
 export { blankEntry, membershipEntry, normalEntry } from './entry.ts';
@@ -41,6 +41,6 @@ export type {
 } from './message.ts';
 export type { CoreOptions } from './options.ts';
 export { RaftCore } from './raft.ts';
-export type { MembershipRefusal, NotLeader, ProposalRefusal, ReadRefusal, TransferRefusal } from './rejection.ts';
+export type { MembershipRejection, NotLeader, ProposalRejection, ReadRejection, TransferRejection } from './rejection.ts';
 export type { Role, RoleName } from './role/role.ts';
 export type { CoreState, InitialState } from './state.ts';

@@ -51,7 +51,7 @@ export function createState(options: CoreOptions, init: InitialState, nowMs: num
     lastTimeMs: init.lastTimeMs,
     clusterOffsetMs: null,
     membership,
-    quietUntilMs: mayHavePromised(init.hardState, membership, nodeId)
+    promisedUntilMs: mayHavePromised(init.hardState, membership, nodeId)
       ? nowMs + init.hardState.promiseMs
       : Number.NEGATIVE_INFINITY,
     electionResetMs: nowMs,

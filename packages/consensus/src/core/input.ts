@@ -24,11 +24,11 @@ export type Input =
   /** Requests to append, in order. Answered by exactly one `proposed` effect. */
   | { readonly type: 'propose'; readonly payloads: readonly Uint8Array[] }
   /**
-   * A read position is wanted; answered by `read-granted` or `read-refused` with this id. `askedBy`: the peer that wants
+   * A read position is wanted; answered by `read-granted` or `read-rejected` with this id. `requestedBy`: the peer that wants
    * it, which knew this node as the leader of its current term when its reads had begun.
    */
-  | { readonly type: 'read'; readonly id: number; readonly policy: ReadPolicy; readonly askedBy?: NodeId | undefined }
-  /** Answered by `membership-changed` or `membership-refused` with this id. */
+  | { readonly type: 'read'; readonly id: number; readonly policy: ReadPolicy; readonly requestedBy?: NodeId | undefined }
+  /** Answered by `membership-changed` or `membership-rejected` with this id. */
   | {
       readonly type: 'change-membership';
       readonly id: number;
@@ -39,7 +39,7 @@ export type Input =
     }
   /** Forms a cluster (openraft's `initialize`). Answered like `change-membership`. */
   | { readonly type: 'initialize'; readonly id: number; readonly nodes: ReadonlyMap<NodeId, BasicNode> }
-  /** Hands leadership over; `to: null` lets the leader choose. Answered by `transfer-done` or `transfer-refused`. */
+  /** Hands leadership over; `to: null` lets the leader choose. Answered by `transfer-done` or `transfer-rejected`. */
   | { readonly type: 'transfer'; readonly id: number; readonly to: NodeId | null }
   /** All writes up to `seq` are durable. */
   | { readonly type: 'persisted'; readonly seq: number }
@@ -47,7 +47,7 @@ export type Input =
   | { readonly type: 'applied'; readonly logId: LogId }
   /** A snapshot of this node's state machine is stored. */
   | { readonly type: 'snapshot-built'; readonly meta: SnapshotMeta }
-  /** A peer wants to stream a snapshot; answered at once by one `snapshot-verdict`. */
+  /** A peer wants to stream a snapshot; answered at once by one `snapshot-decision`. */
   | {
       readonly type: 'snapshot-offered';
       readonly from: NodeId;

@@ -34,7 +34,7 @@ export interface VoteRequest {
   readonly transfer: boolean;
 }
 
-/** The vote, or a refusal. */
+/** The vote, or a rejection. */
 export interface VoteResponse {
   readonly type: 'vote-response';
   readonly term: Term;
@@ -67,7 +67,7 @@ export interface AppendResponse {
   readonly term: Term;
   readonly epoch: number;
   readonly round: number;
-  /** The `prevLogId.index` of the request: tells a stale refusal from a current one. */
+  /** The `prevLogId.index` of the request: tells a stale rejection from a current one. */
   readonly prevIndex: LogIndex;
   readonly success: boolean;
   /** On success: everything up to here equals the leader's log and is durable. 0 otherwise. */

@@ -22,7 +22,7 @@ export interface CoreOptions {
   /** Maximum unanswered bytes per peer. */
   readonly maxInflightBytes: number;
   /** The least time between small appends to a peer that commits do not wait for; 0 = none. */
-  readonly spareAppendIntervalMs: number;
+  readonly deferredAppendIntervalMs: number;
   /** Maximum bytes appended by this leader and not yet committed. */
   readonly maxUncommittedBytes: number;
   /** Entries before the snapshot that stay in the log, so that a slow follower needs no snapshot. */

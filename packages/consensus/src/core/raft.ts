@@ -30,7 +30,7 @@ import { sendAppends } from './leader/send-appends.ts';
 import type { SnapshotOffer } from './message.ts';
 import type { CoreOptions } from './options.ts';
 import { Outbox } from './outbox.ts';
-import { liftTerm } from './role/bump-term.ts';
+import { bumpTerm } from './role/bump-term.ts';
 import { campaign } from './role/candidate.ts';
 import { commitAcknowledged } from './role/commit.ts';
 import { becomeFollower } from './role/follower.ts';
@@ -111,7 +111,7 @@ export class RaftCore {
   }
 
   /** The last index that is durable here and sent to all peers lagging by less than `entriesMax`. */
-  handedOnIndex(entriesMax: number): LogIndex {
+  dispatchedIndex(entriesMax: number): LogIndex {
     let index = this.durableIndex;
     for (const { nextIndex } of this.#leader()?.progress.values() ?? []) {
       index = this.durableIndex - nextIndex < entriesMax ? Math.min(index, nextIndex - 1) : index;
@@ -363,7 +363,7 @@ export class RaftCore {
   #acceptsFrom(from: NodeId, { term }: SnapshotOffer): boolean {
     const core = this.#core;
     const own = core.state.hardState.term;
-    if (term < own || (term > own && !liftTerm(core, from, term))) {
+    if (term < own || (term > own && !bumpTerm(core, from, term))) {
       return false;
     }
     return isOnlyLeader(core, from);
@@ -376,7 +376,7 @@ function pausePeer(leader: Leader, peer: NodeId): void {
   if (progress === undefined) {
     return;
   }
-  progress.isLost = true;
+  progress.isUnreachable = true;
   if (progress.state === 'snapshot') {
     return;
   }

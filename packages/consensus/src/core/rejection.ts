@@ -18,13 +18,13 @@ export interface TransferInProgress {
 }
 
 /** Why a request was not appended. */
-export type ProposalRefusal =
+export type ProposalRejection =
   | NotLeader
   | TransferInProgress
   | { readonly code: 'too-many-uncommitted-bytes'; readonly limitBytes: number; readonly uncommittedBytes: number };
 
 /** Why a read got no position. */
-export type ReadRefusal =
+export type ReadRejection =
   | NotLeader
   /** Too few voters confirmed the leadership in time. `confirmed` includes the leader itself. */
   | { readonly code: 'quorum-not-enough'; readonly voters: readonly NodeId[]; readonly confirmed: readonly NodeId[] }
@@ -33,20 +33,20 @@ export type ReadRefusal =
   | { readonly code: 'too-many-reads'; readonly limit: number };
 
 /** Why a membership change was not appended. */
-export type MembershipRefusal =
+export type MembershipRejection =
   | NotLeader
   | TransferInProgress
   | { readonly code: 'change-in-progress'; readonly committed: LogId; readonly pending: LogId }
   | { readonly code: 'empty-membership' }
   | { readonly code: 'learner-not-found'; readonly nodeId: NodeId }
   /** Of the voters after the change only these answer. */
-  | { readonly code: 'no-majority'; readonly voters: readonly NodeId[]; readonly answering: readonly NodeId[] }
+  | { readonly code: 'no-majority'; readonly voters: readonly NodeId[]; readonly responsive: readonly NodeId[] }
   | { readonly code: 'invalid-node'; readonly nodeId: NodeId; readonly reason: string }
   | { readonly code: 'already-initialized'; readonly lastLogId: LogId; readonly hardState: HardState }
   | { readonly code: 'not-in-members'; readonly nodeId: NodeId; readonly membership: Membership };
 
 /** Why leadership was not handed over. */
-export type TransferRefusal =
+export type TransferRejection =
   | NotLeader
   | TransferInProgress
   | { readonly code: 'not-a-voter'; readonly to: NodeId }

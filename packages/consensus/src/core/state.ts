@@ -83,7 +83,7 @@ export interface CoreState {
   /** The effective one is the newest in the log or snapshot; the committed one is at most `commitIndex`. */
   readonly membership: MembershipState;
   /** This node has promised not to vote or campaign until then, unless its leader asks. Never decreases. */
-  quietUntilMs: number;
+  promisedUntilMs: number;
   /** When the election timer was last reset; never in the future. */
   electionResetMs: number;
   /** Drawn from [`electionTimeoutMinMs`, `electionTimeoutMaxMs`) (§5.2). */

@@ -1,13 +1,13 @@
 /** Membership changes and leadership transfers that wait for their outcome. */
-import { nodesAsRead } from '../codec/membership-bytes.ts';
-import type { Effect } from '../core/effect.ts';
+import { type BasicNode, type StoredMembership } from '../core/membership/membership.ts';
+import { type CallKind, type Calls, type PendingOptions } from './calls.ts';
+import { type Effect } from '../core/effect.ts';
+import { type Input } from '../core/input.ts';
+import { type MembershipChange } from '../core/membership/change.ts';
+import { type NodeId } from '../core/ids.ts';
 import { frozen } from '../core/frozen.ts';
-import type { NodeId } from '../core/ids.ts';
-import type { Input } from '../core/input.ts';
-import type { MembershipChange } from '../core/membership/change.ts';
-import type { BasicNode, StoredMembership } from '../core/membership/membership.ts';
-import type { CallKind, Calls, PendingOptions } from './calls.ts';
 import { rejectionError } from './rejection-error.ts';
+import { roundTripNodes } from '../codec/membership-bytes.ts';
 
 export interface ChangesParts {
   readonly nodeId: NodeId;
@@ -47,7 +47,7 @@ export class Changes {
   }
 
   initialize(nodes: ReadonlyMap<NodeId, BasicNode>, options: PendingOptions): Promise<StoredMembership> {
-    const members = frozen(nodesAsRead(nodes));
+    const members = frozen(roundTripNodes(nodes));
     return this.#ask(MEMBERSHIP, options, (id) => ({ type: 'initialize', id, nodes: members }));
   }
 
@@ -58,7 +58,7 @@ export class Changes {
   onEffect(
     effect: Extract<
       Effect,
-      { type: 'membership-changed' | 'membership-refused' | 'transfer-done' | 'transfer-refused' }
+      { type: 'membership-changed' | 'membership-rejected' | 'transfer-done' | 'transfer-rejected' }
     >,
   ): void {
     const { calls, nodeId } = this.#parts;
@@ -67,7 +67,7 @@ export class Changes {
     } else if (effect.type === 'transfer-done') {
       calls.resolve(effect.id, undefined);
     } else {
-      calls.reject(effect.id, rejectionError(effect.refusal, nodeId));
+      calls.reject(effect.id, rejectionError(effect.rejection, nodeId));
     }
   }
 
@@ -86,7 +86,7 @@ export class Changes {
 /** With what a disk or a peer makes of its nodes: an entry that can't be read again would end the cluster. */
 function changeAsRead(change: MembershipChange): MembershipChange {
   if ('nodes' in change) {
-    return { ...change, nodes: frozen(nodesAsRead(change.nodes)) };
+    return { ...change, nodes: frozen(roundTripNodes(change.nodes)) };
   }
   return 'changes' in change ? { ...change, changes: change.changes.map(changeAsRead) } : change;
 }

@@ -53,12 +53,12 @@ type Answer = Extract<
     type:
       | 'proposed'
       | 'read-granted'
-      | 'read-refused'
+      | 'read-rejected'
       | 'membership-changed'
-      | 'membership-refused'
+      | 'membership-rejected'
       | 'transfer-done'
-      | 'transfer-refused'
-      | 'snapshot-verdict';
+      | 'transfer-rejected'
+      | 'snapshot-decision';
   }
 >;
 
@@ -191,17 +191,17 @@ export class Group {
       case 'read-granted':
         this.reads.onGranted(effect);
         break;
-      case 'read-refused':
+      case 'read-rejected':
         this.reads.onRefused(effect);
         break;
       case 'membership-changed':
-      case 'membership-refused':
+      case 'membership-rejected':
       case 'transfer-done':
-      case 'transfer-refused':
+      case 'transfer-rejected':
         this.changes.onEffect(effect);
         break;
-      case 'snapshot-verdict':
-        this.calls.resolve(effect.replyId, effect.verdict);
+      case 'snapshot-decision':
+        this.calls.resolve(effect.replyId, effect.decision);
         break;
       case 'role-changed':
         if (this.#role === 'leader' && effect.role !== 'leader') {

@@ -2,14 +2,14 @@
  * From a request to its answer: into the log with the next turn, here or on the leader, then a promise under its LogId,
  * until this node applies what stands there.
  */
-
+import { type Call, type CallKind, type Calls, type PendingOptions } from './calls.ts';
+import { type Effect } from '../core/effect.ts';
+import { type LeaderHint, rejectionError } from './rejection-error.ts';
+import { type LogId, type LogIndex, NO_LOG_ID, logId } from '../core/ids.ts';
 import { NotLeaderError } from '../base/errors.ts';
 import { SerialMap } from '../base/serial-map.ts';
-import type { Effect } from '../core/effect.ts';
-import { type LogId, type LogIndex, logId, NO_LOG_ID } from '../core/ids.ts';
 import { UnclaimedResults } from '../rpc/unclaimed-results.ts';
-import type { Call, CallKind, Calls, PendingOptions } from './calls.ts';
-import { type LeaderHint, rejectionError } from './rejection-error.ts';
+
 
 /**
  * Makes what the caller gets from what became of its proposal, before anything else is applied: it must keep nothing of
@@ -189,7 +189,7 @@ export class Proposals {
     return wanted.map(({ payload }) => payload);
   }
 
-  onProposed({ accepted, firstLogId, refusal }: Extract<Effect, { type: 'proposed' }>): void {
+  onProposed({ accepted, firstLogId, rejection }: Extract<Effect, { type: 'proposed' }>): void {
     const { calls, hint } = this.#parts;
     let { index } = firstLogId;
     const endIndex = index + accepted;
@@ -198,8 +198,8 @@ export class Proposals {
         proposal.call.logId = logId(firstLogId.term, index);
         proposal.onAppended?.(proposal.call.logId);
         this.#await(proposal, index);
-      } else if (refusal !== null) {
-        calls.reject(proposal.call.id, rejectionError(refusal, hint().nodeId));
+      } else if (rejection !== null) {
+        calls.reject(proposal.call.id, rejectionError(rejection, hint().nodeId));
       }
       index += 1;
     }

@@ -1,12 +1,12 @@
 /** Linearizable reads: a position confirmed by the leader, then a wait until it is applied here. */
-
+import { type CallKind, type Calls, type PendingOptions } from './calls.ts';
+import { type Effect } from '../core/effect.ts';
 import { IndexQueue } from '../base/index-queue.ts';
+import { type Input, type ReadPolicy } from '../core/input.ts';
+import { type LogId, type LogIndex, type NodeId } from '../core/ids.ts';
 import { SerialMap } from '../base/serial-map.ts';
-import type { Effect } from '../core/effect.ts';
-import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
-import type { Input, ReadPolicy } from '../core/input.ts';
-import type { CallKind, Calls, PendingOptions } from './calls.ts';
 import { rejectionError } from './rejection-error.ts';
+
 
 /** A position from which on reading is linearizable. */
 export interface ReadPosition {
@@ -50,7 +50,7 @@ export class Reads {
   positionFor(peer: NodeId, options: PendingOptions): Promise<ReadPosition> {
     return this.#parts.calls.wait(POSITION, options, ({ id }) => {
       this.#asked.set(id, [id]);
-      this.#parts.post({ type: 'read', id, policy: 'read-index', askedBy: peer });
+      this.#parts.post({ type: 'read', id, policy: 'read-index', requestedBy: peer });
     });
   }
 
@@ -105,8 +105,8 @@ export class Reads {
     }
   }
 
-  onRefused({ id, refusal }: Extract<Effect, { type: 'read-refused' }>): void {
-    const error = rejectionError(refusal, this.#parts.nodeId);
+  onRefused({ id, rejection }: Extract<Effect, { type: 'read-rejected' }>): void {
+    const error = rejectionError(rejection, this.#parts.nodeId);
     for (const each of this.#asked.take(id) ?? []) {
       this.#parts.calls.reject(each, error);
     }

@@ -197,7 +197,7 @@ function missingEntries(
   purged: LogId,
   { snapshotStore, damage }: { readonly snapshotStore: SnapshotStore; readonly damage: unknown },
 ): CorruptionError {
-  const damaged = (snapshotStore.damaged?.() ?? []).map(({ place, problem }) => `${place} (${problem})`);
+  const damaged = (snapshotStore.listCorrupt?.() ?? []).map(({ location, problem }) => `${location} (${problem})`);
   const why = damaged.length === 0 ? '' : `; snapshots that are damaged: ${damaged.join(', ')}`;
   return new CorruptionError(
     `the log starts at index ${purged.index + 1}, but the state machine holds entries only up to ${lastApplied.index}, ` +

@@ -14,7 +14,7 @@ import {
 import type { NodeId } from '../core/ids.ts';
 import { assertNever } from '../core/invariants.ts';
 import type { BasicNode } from '../core/membership/membership.ts';
-import type { MembershipRefusal, ProposalRefusal, ReadRefusal, TransferRefusal } from '../core/rejection.ts';
+import type { MembershipRejection, ProposalRejection, ReadRejection, TransferRejection } from '../core/rejection.ts';
 
 /** The node to ask instead. */
 export interface LeaderHint {
@@ -23,7 +23,7 @@ export interface LeaderHint {
   readonly leaderNode: BasicNode | null;
 }
 
-type Refusal = ProposalRefusal | ReadRefusal | MembershipRefusal | TransferRefusal;
+type Refusal = ProposalRejection | ReadRejection | MembershipRejection | TransferRejection;
 
 export function rejectionError(refusal: Refusal, nodeId: NodeId): ConsensusError {
   switch (refusal.code) {
@@ -53,7 +53,7 @@ export function rejectionError(refusal: Refusal, nodeId: NodeId): ConsensusError
   }
 }
 
-type ChangeRefusal = Exclude<MembershipRefusal | TransferRefusal, { code: 'not-leader' | 'transfer-in-progress' }>;
+type ChangeRefusal = Exclude<MembershipRejection | TransferRejection, { code: 'not-leader' | 'transfer-in-progress' }>;
 
 function changeError(refusal: ChangeRefusal, nodeId: NodeId): ConsensusError {
   switch (refusal.code) {
@@ -69,10 +69,10 @@ function changeError(refusal: ChangeRefusal, nodeId: NodeId): ConsensusError {
     case 'learner-not-found':
       return new MembershipError(`learner not found: ${refusal.nodeId}; add it with addLearner first`, refusal);
     case 'no-majority': {
-      const { voters, answering } = refusal;
-      const silent = voters.filter((id) => !answering.includes(id)).join(', ');
+      const { voters, responsive } = refusal;
+      const silent = voters.filter((id) => !responsive.includes(id)).join(', ');
       return new MembershipError(
-        `the voters would be ${voters.join(', ')}, of which only ${answering.join(', ') || 'none'} answer: without a majority ` +
+        `the voters would be ${voters.join(', ')}, of which only ${responsive.join(', ') || 'none'} answer: without a majority ` +
           `nothing could be written or changed any more. First remove or repair ${silent}; with 'force' it is done all the same`,
         refusal,
       );

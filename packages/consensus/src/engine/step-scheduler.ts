@@ -32,7 +32,7 @@ export class StepScheduler {
       return;
     }
     this.#isScheduled = true;
-    this.#parts.timers.nextTurn(this.#turn);
+    this.#parts.timers.scheduleImmediate(this.#turn);
   }
 
   stop(): void {

@@ -42,7 +42,7 @@ export class Ticker {
   #fire(): void {
     this.#timer = null;
     this.#armedMs = Number.POSITIVE_INFINITY;
-    this.#timers.nextTurn(() => {
+    this.#timers.scheduleImmediate(() => {
       if (!this.#isStopped) {
         this.#onDue();
       }

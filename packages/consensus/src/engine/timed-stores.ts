@@ -43,7 +43,7 @@ function patientSnapshots(store: SnapshotStore, parts: PatienceParts): SnapshotS
     ...(discardLatest !== undefined && {
       discardLatest: (reason) => answered(parts, 'set a snapshot aside', discardLatest.call(store, reason)),
     }),
-    damaged: () => store.damaged?.() ?? [],
+    listCorrupt: () => store.listCorrupt?.() ?? [],
     checkFiles: async () => await store.checkFiles?.(),
     freeBytes: async () => (await store.freeBytes?.()) ?? Number.POSITIVE_INFINITY,
     ...(store.usedBytes !== undefined && { usedBytes: store.usedBytes.bind(store) }),

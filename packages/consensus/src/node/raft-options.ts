@@ -141,7 +141,7 @@ const METHODS = {
   logger: ['debug', 'info', 'warn', 'error'],
   observer: ['count', 'record'],
   clock: ['nowMs', 'wallMs'],
-  timers: ['setTimer', 'nextTurn'],
+  timers: ['setTimer', 'scheduleImmediate'],
   random: ['next', 'uniqueId'],
 } as const;
 

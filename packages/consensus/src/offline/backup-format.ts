@@ -14,7 +14,7 @@
  * The frames come in this order. A file that ends without `end` was not finished.
  */
 
-import { beginSealed, openSealed, seal } from '../codec/checksummed-bytes.ts';
+import { beginChecksummed, openChecksummed, finishChecksummed } from '../codec/checksummed-bytes.ts';
 import type { MakeError } from '../codec/make-error.ts';
 import { MAX_RECORD_BYTES } from '../codec/record.ts';
 import { readStoredSnapshot, writeStoredSnapshot } from '../codec/snapshot-meta-bytes.ts';
@@ -69,22 +69,22 @@ export function encodeFrame(frame: BackupFrame): readonly Uint8Array[] {
     case 'header':
       return [encodeHeader(frame.header)];
     case 'entries': {
-      const writer = beginSealed('backup entries');
+      const writer = beginChecksummed('backup entries');
       writer.counter(frame.firstIndex);
       writer.u32(frame.count);
-      return [seal(writer, [frame.bytes]), frame.bytes];
+      return [finishChecksummed(writer, [frame.bytes]), frame.bytes];
     }
     case 'piece': {
-      const writer = beginSealed('backup piece');
+      const writer = beginChecksummed('backup piece');
       writer.counter(frame.offset);
-      return [seal(writer, [frame.bytes]), frame.bytes];
+      return [finishChecksummed(writer, [frame.bytes]), frame.bytes];
     }
     case 'end': {
-      const writer = beginSealed('backup end');
+      const writer = beginChecksummed('backup end');
       writer.counter(frame.end.entryCount);
       writer.counter(frame.end.snapshotBytes);
       writer.u32(frame.end.checksum);
-      return [seal(writer)];
+      return [finishChecksummed(writer)];
     }
   }
 }
@@ -97,16 +97,16 @@ export function decodeFrame(bytes: Uint8Array, makeError: MakeError): BackupFram
     case 'header':
       return { type, header: decodeHeader(bytes, makeError) };
     case 'entries': {
-      const reader = openSealed('backup entries', bytes, makeError);
+      const reader = openChecksummed('backup entries', bytes, makeError);
       const [firstIndex, count] = [reader.counter(), reader.u32()];
       return { type, firstIndex, count, bytes: reader.raw(reader.remaining) };
     }
     case 'piece': {
-      const reader = openSealed('backup piece', bytes, makeError);
+      const reader = openChecksummed('backup piece', bytes, makeError);
       return { type, offset: reader.counter(), bytes: reader.raw(reader.remaining) };
     }
     case 'end': {
-      const reader = openSealed('backup end', bytes, makeError);
+      const reader = openChecksummed('backup end', bytes, makeError);
       const end = { entryCount: reader.counter(), snapshotBytes: reader.counter(), checksum: reader.u32() };
       reader.end();
       return { type, end };
@@ -117,18 +117,18 @@ export function decodeFrame(bytes: Uint8Array, makeError: MakeError): BackupFram
 }
 
 function encodeHeader({ createdMs, source, hardState, lastLogId, snapshot, entryCount }: BackupHeader): Uint8Array {
-  const writer = beginSealed('backup header');
+  const writer = beginChecksummed('backup header');
   writer.counter(createdMs);
   writeStoreIdentity(writer, source);
   writeHardState(writer, hardState);
   writer.logId(lastLogId);
   writer.optional(snapshot, (stored) => writeStoredSnapshot(writer, stored));
   writer.counter(entryCount);
-  return seal(writer);
+  return finishChecksummed(writer);
 }
 
 function decodeHeader(bytes: Uint8Array, makeError: MakeError): BackupHeader {
-  const reader = openSealed('backup header', bytes, makeError);
+  const reader = openChecksummed('backup header', bytes, makeError);
   const header: BackupHeader = {
     createdMs: reader.counter(),
     source: readStoreIdentity(reader),

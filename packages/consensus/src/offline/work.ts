@@ -87,7 +87,7 @@ export class Work {
 
   async #takeTurn(): Promise<void> {
     this.#onProgress?.(this.#step);
-    await new Promise<void>((resolve) => systemTimers.nextTurn(resolve));
+    await new Promise<void>((resolve) => systemTimers.scheduleImmediate(resolve));
     this.#signal?.throwIfAborted();
   }
 }

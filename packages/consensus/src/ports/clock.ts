@@ -18,5 +18,5 @@ export interface Timers {
   /** Runs `callback` once, `delayMs` or more from now. */
   setTimer(delayMs: number, callback: () => void): TimerHandle;
   /** Runs `callback` in this turn of the event loop, after the waiting I/O has been read; in order of the calls. */
-  nextTurn(callback: () => void): void;
+  scheduleImmediate(callback: () => void): void;
 }

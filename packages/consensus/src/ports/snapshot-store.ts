@@ -38,9 +38,9 @@ export interface SnapshotReader {
 }
 
 /** A snapshot that can't be used, kept aside for somebody to look at. */
-export interface DamagedSnapshot {
+export interface CorruptSnapshot {
   /** Where it is. */
-  readonly place: string;
+  readonly location: string;
   readonly problem: string;
 }
 
@@ -64,7 +64,7 @@ export interface SnapshotStore {
    */
   discardLatest?(reason: unknown): Promise<StoredSnapshot | null>;
   /** The damaged snapshots that the store has kept, oldest first, for error messages. */
-  damaged?(): readonly DamagedSnapshot[];
+  listCorrupt?(): readonly CorruptSnapshot[];
   /** Rejects if the newest snapshot was removed, which stops the node. See `LogStore.checkFiles`. */
   checkFiles?(): Promise<void>;
   /** See `LogStore.freeBytes`. */

@@ -6,7 +6,7 @@
 
 import type { ByteReader } from '../codec/byte-reader.ts';
 import type { ByteWriter } from '../codec/byte-writer.ts';
-import { beginSealed, openSealed, type SealedKind, seal } from '../codec/checksummed-bytes.ts';
+import { beginChecksummed, openChecksummed, type ChecksummedKind, finishChecksummed } from '../codec/checksummed-bytes.ts';
 import { protocolErrorIn } from '../codec/make-error.ts';
 import { readJson, writeJson } from '../codec/membership-bytes.ts';
 import { decodeMessage, encodeMessage } from '../codec/message-bytes.ts';
@@ -56,7 +56,7 @@ const RESPONSE_TYPES = {
 
 /** Its format never changes: a peer of another protocol version must be able to read it, to say what does not fit. */
 export function encodeEnvelope(envelope: Envelope): Uint8Array {
-  const writer = beginSealed('envelope');
+  const writer = beginChecksummed('envelope');
   writer.u16(envelope.protocolMin);
   writer.u16(envelope.protocolMax);
   writer.optional(envelope.clusterId, (id) => writer.string(id));
@@ -64,7 +64,7 @@ export function encodeEnvelope(envelope: Envelope): Uint8Array {
   writer.string(envelope.fromInstanceId);
   writer.nodeId(envelope.to);
   writer.string(envelope.toInstanceId);
-  return seal(writer);
+  return finishChecksummed(writer);
 }
 
 export function decodeEnvelope(bytes: Uint8Array): Envelope {
@@ -80,13 +80,13 @@ export function decodeEnvelope(bytes: Uint8Array): Envelope {
 }
 
 export function encodeLocalIdentity(identity: LocalIdentity): Uint8Array {
-  const writer = beginSealed('local identity');
+  const writer = beginChecksummed('local identity');
   writer.nodeId(identity.nodeId);
   writer.string(identity.instanceId);
   writer.optional(identity.clusterId, (id) => writer.string(id));
   writer.string(identity.clusterName);
   writer.string(identity.startId);
-  return seal(writer);
+  return finishChecksummed(writer);
 }
 
 export function decodeLocalIdentity(bytes: Uint8Array): LocalIdentity {
@@ -100,9 +100,9 @@ export function decodeLocalIdentity(bytes: Uint8Array): LocalIdentity {
 }
 
 export function encodeSnapshotHeader(header: SnapshotHeader): Uint8Array {
-  const writer = beginSealed('snapshot header', 512);
+  const writer = beginChecksummed('snapshot header', 512);
   writeSnapshotHeader(writer, header);
-  return seal(writer);
+  return finishChecksummed(writer);
 }
 
 export function decodeSnapshotHeader(bytes: Uint8Array): SnapshotHeader {
@@ -125,7 +125,7 @@ function readSnapshotHeader(reader: ByteReader): SnapshotHeader {
 
 /** The chunks of the request, in order; payloads and pieces are not copied. */
 export function encodePeerRequest(request: PeerRequest): Uint8Array[] {
-  const writer = beginSealed('peer request', 64);
+  const writer = beginChecksummed('peer request', 64);
   writer.u8(REQUEST_TYPES[request.type]);
   writer.duration(request.timeoutMs);
   if (request.type === 'propose') {
@@ -138,7 +138,7 @@ export function encodePeerRequest(request: PeerRequest): Uint8Array[] {
     }
     // Most are small, and one chunk is cheaper to send than many.
     const together = Buffer.concat(request.payloads);
-    return [seal(writer, [together]), together];
+    return [finishChecksummed(writer, [together]), together];
   }
   if (request.type === 'snapshot') {
     writeSnapshotHeader(writer, request.piece.header);
@@ -154,7 +154,7 @@ export function encodePeerRequest(request: PeerRequest): Uint8Array[] {
   } else if ('checksum' in request) {
     writeStateChecksum(writer, request.checksum);
   }
-  return [seal(writer)];
+  return [finishChecksummed(writer)];
 }
 
 /** Payloads and pieces are views of `bytes`. */
@@ -199,7 +199,7 @@ export function decodePeerRequest(bytes: Uint8Array): PeerRequest {
 
 /** The chunks of the answer, in order; the application's response is not copied. */
 export function encodePeerResponse(response: PeerResponse): Uint8Array[] {
-  const writer = beginSealed('peer response', 64);
+  const writer = beginChecksummed('peer response', 64);
   writer.u8(RESPONSE_TYPES[response.type]);
   switch (response.type) {
     case 'proposed':
@@ -210,21 +210,21 @@ export function encodePeerResponse(response: PeerResponse): Uint8Array[] {
       for (const place of response.places) {
         writePlace(writer, place);
       }
-      return [seal(writer)];
+      return [finishChecksummed(writer)];
     case 'read-index':
       writer.logId(response.readLogId);
-      return [seal(writer)];
+      return [finishChecksummed(writer)];
     case 'state-compared':
       writer.optional(response.majority, (checksum) => writeStateChecksum(writer, checksum));
-      return [seal(writer)];
+      return [finishChecksummed(writer)];
     case 'noted':
-      return [seal(writer)];
+      return [finishChecksummed(writer)];
     case 'drain':
       writer.boolean(response.isSafe);
-      return [seal(writer)];
+      return [finishChecksummed(writer)];
     case 'snapshot-arrived':
       writer.counter(response.offsetBytes);
-      return [seal(writer)];
+      return [finishChecksummed(writer)];
     case 'snapshot-settled':
       return sealBefore(writer, Buffer.concat(encodeMessage(response.message)));
     case 'answered':
@@ -233,7 +233,7 @@ export function encodePeerResponse(response: PeerResponse): Uint8Array[] {
       return sealBefore(writer, response.payload);
     case 'failed':
       writeRemoteFailure(writer, response.error);
-      return [seal(writer)];
+      return [finishChecksummed(writer)];
   }
 }
 
@@ -295,9 +295,9 @@ function readStateChecksum(reader: ByteReader): StateChecksum {
 }
 
 export function encodeRemoteFailure(failure: RemoteFailure): Uint8Array {
-  const writer = beginSealed('remote failure');
+  const writer = beginChecksummed('remote failure');
   writeRemoteFailure(writer, failure);
-  return seal(writer);
+  return finishChecksummed(writer);
 }
 
 export function decodeRemoteFailure(bytes: Uint8Array): RemoteFailure {
@@ -327,11 +327,11 @@ function readRemoteFailure(reader: ByteReader): RemoteFailure {
 
 function sealBefore(writer: ByteWriter, tail: Uint8Array): Uint8Array[] {
   writer.u32(tail.byteLength);
-  return [seal(writer, [tail]), tail];
+  return [finishChecksummed(writer, [tail]), tail];
 }
 
-function decodeWhole<T>(kind: SealedKind, bytes: Uint8Array, read: (reader: ByteReader) => T): T {
-  const reader = openSealed(kind, bytes, protocolErrorIn(kind), COUNTER_MAX);
+function decodeWhole<T>(kind: ChecksummedKind, bytes: Uint8Array, read: (reader: ByteReader) => T): T {
+  const reader = openChecksummed(kind, bytes, protocolErrorIn(kind), COUNTER_MAX);
   const value = read(reader);
   reader.end();
   return value;

@@ -2,7 +2,7 @@
 
 import type { ByteReader } from '../codec/byte-reader.ts';
 import type { ByteWriter } from '../codec/byte-writer.ts';
-import { beginSealed, openSealed, seal } from '../codec/checksummed-bytes.ts';
+import { beginChecksummed, openChecksummed, finishChecksummed } from '../codec/checksummed-bytes.ts';
 import { protocolErrorIn } from '../codec/make-error.ts';
 import { readJson, writeJson } from '../codec/membership-bytes.ts';
 import type { NodeId } from '../core/ids.ts';
@@ -16,7 +16,7 @@ const MEMBER_BYTES_MIN = 8 + TEXT_BYTES_MIN;
 
 export function encodeIntroduction(introduction: Introduction): Uint8Array {
   const { nodeId, instanceId, clusterId, clusterName, startId, members, addresses, founding } = introduction;
-  const writer = beginSealed('introduction');
+  const writer = beginChecksummed('introduction');
   writer.nodeId(nodeId);
   writer.string(instanceId);
   writer.optional(clusterId, (id) => writer.string(id));
@@ -31,12 +31,12 @@ export function encodeIntroduction(introduction: Introduction): Uint8Array {
   writer.optional(founding, (value) => writeFounding(writer, value));
   writer.u32(introduction.versions.min);
   writer.u32(introduction.versions.max);
-  return seal(writer);
+  return finishChecksummed(writer);
 }
 
 /** @throws ProtocolError for anything but whole, undamaged bytes */
 export function decodeIntroduction(bytes: Uint8Array): Introduction {
-  const reader = openSealed('introduction', bytes, protocolErrorIn('introduction'));
+  const reader = openChecksummed('introduction', bytes, protocolErrorIn('introduction'));
   const introduction = {
     nodeId: reader.nodeId(),
     instanceId: reader.string(),

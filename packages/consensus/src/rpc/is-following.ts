@@ -1,6 +1,6 @@
 /** A peer learns responses by applying entries, and none from a snapshot: may it count on getting the entries? */
 import type { ConsensusConfig } from '../config.ts';
-import { followedEntries } from '../core/handler/install-snapshot.ts';
+import { extendedTailEntries } from '../core/handler/install-snapshot.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { CoreView } from '../engine/group.ts';
 
@@ -13,7 +13,7 @@ export function isFollowing(core: CoreView, config: ConsensusConfig, peer: NodeI
   const progress = core.peers().get(peer);
   return (
     progress?.state === 'replicate' &&
-    Math.max(0, core.status.committed.index - progress.matchIndex) < USED_SHARE * followedEntries(tailEntries) &&
+    Math.max(0, core.status.committed.index - progress.matchIndex) < USED_SHARE * extendedTailEntries(tailEntries) &&
     (tailBytes === 0 || core.logBytesBetween(progress.matchIndex + 1) + SPARE_BYTES < tailBytes)
   );
 }

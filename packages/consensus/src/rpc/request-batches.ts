@@ -59,7 +59,7 @@ export class RequestBatches {
       return;
     }
     this.#isScheduled = true;
-    this.#parts.timers.nextTurn(() => {
+    this.#parts.timers.scheduleImmediate(() => {
       this.#isScheduled = false;
       if (this.#maySend) {
         this.#send(this.#waiting.splice(0, UNPLACED_MAX - this.#unplaced));

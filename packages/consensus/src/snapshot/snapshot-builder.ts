@@ -339,6 +339,6 @@ export class SnapshotBuilder {
 
   /** Heartbeats and requests go between two chunks. */
   #breathe(): Promise<void> {
-    return new Promise((resolve) => this.#parts.timers.nextTurn(resolve));
+    return new Promise((resolve) => this.#parts.timers.scheduleImmediate(resolve));
   }
 }

@@ -2,7 +2,7 @@
 
 import type { Applier } from '../apply/applier.ts';
 import { SnapshotError } from '../base/errors.ts';
-import type { InstallSnapshotEffect, SnapshotVerdict } from '../core/effect.ts';
+import type { InstallSnapshotEffect, SnapshotDecision } from '../core/effect.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
 import type { Message, SnapshotMeta } from '../core/message.ts';
@@ -84,7 +84,7 @@ export class SnapshotReceiver {
     if (header.offer.epoch === STATE_ONLY) {
       return await this.#receiveState(from, header);
     }
-    const verdict = await this.#ask<SnapshotVerdict>((replyId) => ({
+    const verdict = await this.#ask<SnapshotDecision>((replyId) => ({
       type: 'snapshot-offered',
       from,
       offer: header.offer,

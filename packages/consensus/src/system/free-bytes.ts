@@ -7,7 +7,7 @@
 const FREED_BYTES_MIN = 8 * 1024;
 
 /** For bytes that nothing refers to any more. Does nothing if they share their memory with others. */
-export function freeBytes({ buffer, byteLength }: Uint8Array): void {
+export function releaseBuffer({ buffer, byteLength }: Uint8Array): void {
   if (byteLength >= FREED_BYTES_MIN && byteLength === buffer.byteLength && buffer instanceof ArrayBuffer) {
     buffer.transfer(0);
   }

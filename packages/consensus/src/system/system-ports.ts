@@ -16,7 +16,7 @@ export const systemTimers: Timers = Object.freeze({
     const timer = startTimer(delayMs, callback);
     return { cancel: () => clearTimeout(timer) };
   },
-  nextTurn(callback: () => void): void {
+  scheduleImmediate(callback: () => void): void {
     setImmediate(callback);
   },
 });
@@ -27,7 +27,7 @@ export const backgroundTimers: Timers = Object.freeze({
     const timer = startTimer(delayMs, callback).unref();
     return { cancel: () => clearTimeout(timer) };
   },
-  nextTurn: systemTimers.nextTurn,
+  scheduleImmediate: systemTimers.scheduleImmediate,
 });
 
 export const systemRandom: Random = Object.freeze({

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { crc32 } from 'node:zlib';
-import { crcIn, crcOf, joinCrcs, noteCrc } from '../../src/codec/crc.ts';
+import { crcIn, crcOf, combineCrcs, cacheCrc } from '../../src/codec/crc.ts';
 import { decodeEntries, encodeEntries } from '../../src/codec/record.ts';
 import { joinEntries, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
@@ -21,14 +21,14 @@ test('two checksums are joined to that of both pieces', () => {
   const bytes = bytesOf(2 ** 21 + 7);
   for (const length of [0, 1, 2, 255, 256, 4097, 65_535, 2 ** 20 - 1, 2 ** 21]) {
     const [first, second] = [bytes.subarray(0, 7), bytes.subarray(7, 7 + length)];
-    assert.equal(joinCrcs(crc32(first), crc32(second), length), crc32(bytes.subarray(0, 7 + length)));
+    assert.equal(combineCrcs(crc32(first), crc32(second), length), crc32(bytes.subarray(0, 7 + length)));
   }
 });
 
 test('bytes with a noted checksum are read once, whatever comes before them', () => {
   const bytes = bytesOf(5000);
   let readCount = 0;
-  noteCrc(bytes, (noted) => {
+  cacheCrc(bytes, (noted) => {
     readCount += 1;
     return crc32(noted);
   });

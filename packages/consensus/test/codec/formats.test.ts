@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { beginSealed, SEALED_FORMATS, type SealedKind, seal } from '../../src/codec/checksummed-bytes.ts';
+import { beginChecksummed, CHECKSUMMED_FORMATS, type ChecksummedKind, finishChecksummed } from '../../src/codec/checksummed-bytes.ts';
 import {
   assertDamageIsRefused,
   assertForgeryIsRefusedOrWhole,
@@ -76,9 +76,9 @@ for (const format of formats) {
     });
 
     test('refuses the bytes of every other kind', () => {
-      for (const kind of Object.keys(SEALED_FORMATS) as SealedKind[]) {
+      for (const kind of Object.keys(CHECKSUMMED_FORMATS) as ChecksummedKind[]) {
         if (kind !== format.name) {
-          assertRefused(seal(beginSealed(kind)), format, kind);
+          assertRefused(finishChecksummed(beginChecksummed(kind)), format, kind);
         }
       }
     });

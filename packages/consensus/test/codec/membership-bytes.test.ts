@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { ProtocolError } from '../../src/base/errors.ts';
 import { ByteWriter } from '../../src/codec/byte-writer.ts';
 import { protocolErrorIn } from '../../src/codec/make-error.ts';
-import { decodeMembership, encodeMembership, nodesAsRead } from '../../src/codec/membership-bytes.ts';
+import { decodeMembership, encodeMembership, roundTripNodes } from '../../src/codec/membership-bytes.ts';
 import {
   type BasicNode,
   EMPTY_MEMBERSHIP,
@@ -110,8 +110,8 @@ describe('membership bytes', () => {
 
   test('are tried before they count: what would come back as an error is refused, and the rest is as it comes back', () => {
     const infinite = new Map([[1, node('a', Number.POSITIVE_INFINITY)]]);
-    assert.throws(() => nodesAsRead(infinite), { code: 'SERIALIZATION', message: /marked as present, but is null/ });
+    assert.throws(() => roundTripNodes(infinite), { code: 'SERIALIZATION', message: /marked as present, but is null/ });
     const given = new Map([[1, node('a', { zones: ['b', null] })]]);
-    assert.deepStrictEqual(nodesAsRead(given), given);
+    assert.deepStrictEqual(roundTripNodes(given), given);
   });
 });

@@ -6,7 +6,7 @@ import {
   decodeEntries,
   decodeRecord,
   encodeEntries,
-  encodeInPieces,
+  encodeEntryChunks,
   encodeRecord,
   MAX_RECORD_BYTES,
   RECORD_HEADER_BYTES,
@@ -193,7 +193,7 @@ describe('joined lists of entries', () => {
     const joined = joinEntries([joinEntries(lists.slice(0, 2)), ...lists.slice(2)]);
     assert.deepEqual(joined, lists.flat());
     assert.deepEqual(
-      encodeInPieces(joined).map((piece) => encoded.indexOf(piece)),
+      encodeEntryChunks(joined).map((piece) => encoded.indexOf(piece)),
       [0, 1, 2],
     );
     assert.deepEqual(Buffer.from(encodeEntries(joined)), Buffer.concat(encoded));
@@ -203,7 +203,7 @@ describe('joined lists of entries', () => {
     const fresh = [entriesAt(1, 2), entriesAt(3, 2)];
     encodeEntries(fresh[0] ?? []);
     assert.deepEqual(
-      encodeInPieces(joinEntries(fresh)).map((piece) => decodeEntries(piece, 4)),
+      encodeEntryChunks(joinEntries(fresh)).map((piece) => decodeEntries(piece, 4)),
       [fresh.flat()],
     );
   });

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { textIn } from '../../src/codec/string-bytes.ts';
+import { decodeUtf8 } from '../../src/codec/string-bytes.ts';
 
 test('any part of plain bytes is read as a Buffer reads it', () => {
   const buffer = Buffer.from('a text that is long enough, and then größer');
   const bytes = Uint8Array.of(0, ...buffer).subarray(1);
   for (let start = 0; start <= bytes.length; start += 1) {
     for (let end = start; end <= bytes.length; end += 1) {
-      assert.equal(textIn(bytes, start, end), buffer.toString('utf8', start, end));
+      assert.equal(decodeUtf8(bytes, start, end), buffer.toString('utf8', start, end));
     }
   }
 });

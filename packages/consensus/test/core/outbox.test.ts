@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type Entry, partsOf } from '../../src/core/entry.ts';
+import { type Entry, sourceListsOf } from '../../src/core/entry.ts';
 import { DurableLog } from '../../src/core/log/durable-log.ts';
 import { Outbox } from '../../src/core/outbox.ts';
 import { entries } from '../support/fake-node.ts';
@@ -15,7 +15,7 @@ test('the write of a batch knows the appends that it was made of, so that none i
   assert.ok(write?.type === 'persist');
   assert.deepEqual(write.entries, received.flat());
   assert.deepEqual(
-    partsOf(write.entries).map((part) => received.indexOf(part)),
+    sourceListsOf(write.entries).map((part) => received.indexOf(part)),
     [0, 1],
   );
 });

@@ -203,7 +203,7 @@ describe('leaders and their surroundings', () => {
     node.acknowledge(4);
     assert.equal(node.core.state.role.name, 'learner');
     const effects = node.tickAt(ELECTION_MAX_MS);
-    assert.equal(onlyEffect(effects, 'transfer-refused').id, 2);
+    assert.equal(onlyEffect(effects, 'transfer-rejected').id, 2);
   });
 
   test('a leader again before its transfer is over accepts proposals', () => {

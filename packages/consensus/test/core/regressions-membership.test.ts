@@ -33,8 +33,8 @@ describe('features 3.7 a snapshot that fails is sent again, but not without paus
     const node = new SoloCore({ voters: [1, 2, 3], purged: logId(1, 6), snapshot: 6 });
     node.becomeLeader();
     node.acknowledge(2);
-    const refusal = appendResponse(2, { epoch: node.progressOf(3).epoch, success: false, prevIndex: 6 });
-    const effects = node.receive(3, { ...refusal, conflictHint: logId(0, 0) });
+    const rejection = appendResponse(2, { epoch: node.progressOf(3).epoch, success: false, prevIndex: 6 });
+    const effects = node.receive(3, { ...rejection, conflictHint: logId(0, 0) });
     assert.equal(onlyEffect(effects, 'send-snapshot').to, 3);
     return node;
   }
@@ -114,7 +114,7 @@ describe('features 3.10 what waits for a quorum is limited', () => {
       cluster.isolate(id);
     }
     assert.equal(limited(again), 2);
-    assert.equal(again.propose('y'.repeat(50)).refusal?.code, 'too-many-uncommitted-bytes');
+    assert.equal(again.propose('y'.repeat(50)).rejection?.code, 'too-many-uncommitted-bytes');
   });
 });
 
@@ -163,11 +163,11 @@ describe('features 3.17 no answer to an earlier stream moves the one of a member
     return { node, oldEpoch: epoch };
   }
 
-  test('features 3.17 neither a refusal nor the end of a stream', () => {
+  test('features 3.17 neither a rejection nor the end of a stream', () => {
     const { node, oldEpoch } = readdedMember();
     const before = { ...node.progressOf(3) };
-    const refusal = appendResponse(1, { epoch: oldEpoch, success: false, prevIndex: before.nextIndex - 1 });
-    const effects = node.receive(3, { ...refusal, conflictHint: logId(0, 0) });
+    const rejection = appendResponse(1, { epoch: oldEpoch, success: false, prevIndex: before.nextIndex - 1 });
+    const effects = node.receive(3, { ...rejection, conflictHint: logId(0, 0) });
     effects.push(...node.step({ type: 'snapshot-send-failed', to: 3, epoch: oldEpoch }));
     assert.deepEqual([appendsTo(effects, 3), effectsOf(effects, 'send-snapshot')], [[], []]);
     assert.deepEqual({ ...node.progressOf(3) }, before);
@@ -179,8 +179,8 @@ describe('features 3.17 no answer to an earlier stream moves the one of a member
     node.applyAll();
     node.buildSnapshot();
     const { epoch, nextIndex } = node.progressOf(3);
-    const refusal = appendResponse(1, { epoch, success: false, prevIndex: nextIndex - 1 });
-    const effects = node.receive(3, { ...refusal, conflictHint: logId(0, 0) });
+    const rejection = appendResponse(1, { epoch, success: false, prevIndex: nextIndex - 1 });
+    const effects = node.receive(3, { ...rejection, conflictHint: logId(0, 0) });
     assert.equal(onlyEffect(effects, 'send-snapshot').epoch, epoch);
     node.step({ type: 'snapshot-send-failed', to: 3, epoch: oldEpoch });
     node.receive(3, { type: 'snapshot-response', term: 1, epoch: oldEpoch, matchIndex: 0 });
@@ -259,7 +259,7 @@ describe('features 3.19 the first commit of a leader comes before its first chan
     node.becomeLeader();
     const change = { type: 'add-nodes', nodes: nodesOf([5]) } as const;
     assert.deepEqual(
-      effectsOf(node.step({ type: 'change-membership', id: 1, change, retain: false }), 'membership-refused'),
+      effectsOf(node.step({ type: 'change-membership', id: 1, change, retain: false }), 'membership-rejected'),
       [],
     );
     node.acknowledge(2);
@@ -271,8 +271,8 @@ describe('features 3.19 the first commit of a leader comes before its first chan
     const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1] });
     node.becomeLeader();
     change(node, 1, { type: 'add-nodes', nodes: nodesOf([4]) });
-    const { id, refusal } = onlyEffect(node.step({ type: 'step-down' }), 'membership-refused');
-    assert.deepEqual([id, refusal.code], [1, 'not-leader']);
+    const { id, rejection } = onlyEffect(node.step({ type: 'step-down' }), 'membership-rejected');
+    assert.deepEqual([id, rejection.code], [1, 'not-leader']);
   });
 });
 
@@ -282,7 +282,7 @@ describe('features 3.19 a change waits for the first commit of the leader', () =
     node.becomeLeader();
     const change = { type: 'add-nodes', nodes: nodesOf([4]) } as const;
     const asked = node.step({ type: 'change-membership', id: 1, change, retain: false });
-    assert.deepEqual(effectsOf(asked, 'membership-refused'), []);
+    assert.deepEqual(effectsOf(asked, 'membership-rejected'), []);
     assert.equal(node.core.state.log.lastIndex, 2, 'nothing but the blank entry');
     const committed = node.acknowledge(2);
     assert.equal(onlyEffect(committed, 'membership-effective').isCommitted, false);
@@ -301,7 +301,7 @@ describe('features 3.19 a change waits for the first commit of the leader', () =
     }
     const effects = node.acknowledge(2);
     assert.deepEqual(
-      effectsOf(effects, 'membership-refused').map(({ id, refusal }) => [id, refusal.code]),
+      effectsOf(effects, 'membership-rejected').map(({ id, rejection }) => [id, rejection.code]),
       [[5, 'change-in-progress']],
     );
   });
@@ -311,7 +311,7 @@ describe('features 3.19 a change waits for the first commit of the leader', () =
     node.becomeLeader();
     const refused = Array.from({ length: 20 }, (_, id) => {
       const change = { type: 'add-nodes', nodes: nodesOf([10 + id]) } as const;
-      return effectsOf(node.step({ type: 'change-membership', id, change, retain: false }), 'membership-refused');
+      return effectsOf(node.step({ type: 'change-membership', id, change, retain: false }), 'membership-rejected');
     }).flat();
     assert.deepEqual(
       refused.map(({ id }) => id),

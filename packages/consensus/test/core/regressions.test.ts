@@ -160,14 +160,14 @@ describe('features 3.11 nothing that was asked for is forgotten', () => {
     node.step({ type: 'transfer', id: 4, to: 2 });
     const effects = node.step({ type: 'step-down' });
     assert.deepEqual(
-      effectsOf(effects, 'read-refused').map(({ id, refusal }) => [id, refusal.code]),
+      effectsOf(effects, 'read-rejected').map(({ id, rejection }) => [id, rejection.code]),
       [
         [1, 'not-leader'],
         [2, 'not-leader'],
       ],
     );
-    assert.equal(onlyEffect(effects, 'membership-refused').id, 3);
-    assert.equal(onlyEffect(effects, 'transfer-refused').id, 4);
+    assert.equal(onlyEffect(effects, 'membership-rejected').id, 3);
+    assert.equal(onlyEffect(effects, 'transfer-rejected').id, 4);
   });
 
   test('acknowledgements in the very batch that ends the leadership still commit', () => {
@@ -188,7 +188,7 @@ describe('features 3.11 nothing that was asked for is forgotten', () => {
     const payloads = ['a', 'b', 'c', 'd', 'e'].map(bytesOf);
     const answer = onlyEffect(node.step({ type: 'propose', payloads }), 'proposed');
     assert.equal(answer.accepted, 4, '49 bytes each');
-    assert.deepEqual(answer.refusal, { code: 'too-many-uncommitted-bytes', limitBytes: 200, uncommittedBytes: 196 });
+    assert.deepEqual(answer.rejection, { code: 'too-many-uncommitted-bytes', limitBytes: 200, uncommittedBytes: 196 });
     assert.equal(onlyEffect(node.propose('f'), 'proposed').accepted, 0);
     node.acknowledge(2);
     assert.equal(onlyEffect(node.propose('f'), 'proposed').accepted, 1, 'room again');

@@ -58,10 +58,10 @@ test('refusals are typed errors', async () => {
   const { changes, lastId } = makeKit();
   const change = changes.changeMembership(CHANGE, {}, OPTIONS);
   const refusal = { code: 'change-in-progress', committed: logId(1, 1), pending: logId(1, 2) } as const;
-  changes.onEffect({ type: 'membership-refused', id: lastId(), refusal });
+  changes.onEffect({ type: 'membership-rejected', id: lastId(), rejection });
   await assert.rejects(change, ChangeInProgressError);
   const transfer = changes.transfer(9, OPTIONS);
-  changes.onEffect({ type: 'transfer-refused', id: lastId(), refusal: { code: 'not-a-voter', to: 9 } });
+  changes.onEffect({ type: 'transfer-rejected', id: lastId(), rejection: { code: 'not-a-voter', to: 9 } });
   await assert.rejects(transfer, TransferError);
 });
 

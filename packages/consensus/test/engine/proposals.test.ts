@@ -24,7 +24,7 @@ function appended(waiting: WaitingRequests, firstIndex: number): string[] {
     type: 'proposed',
     accepted: texts.length,
     firstLogId: logId(3, firstIndex),
-    refusal: null,
+    rejection: null,
   });
   return texts;
 }
@@ -50,7 +50,7 @@ test('what the core refuses of a batch was not applied, the rest goes on', async
   const [first, second] = ['a', 'b'].map((text) => waiting.add(encodeText(text), OPTIONS));
   waiting.submit();
   const refusal = { code: 'not-leader', leaderId: 2, leaderNode: basicNode(2) } as const;
-  proposals.onProposed({ type: 'proposed', accepted: 1, firstLogId: logId(3, 7), refusal });
+  proposals.onProposed({ type: 'proposed', accepted: 1, firstLogId: logId(3, 7), rejection });
   await assert.rejects(second ?? Promise.resolve(), (error) => {
     assert.ok(error instanceof NotLeaderError);
     assert.deepEqual([error.leaderId, error.retry], [2, 'safe']);

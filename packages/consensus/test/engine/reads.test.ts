@@ -67,12 +67,12 @@ test('a refusal is a typed error', async () => {
   const { reads, lastId } = makeKit();
   const first = reads.position('read-index', OPTIONS);
   const refusal = { code: 'quorum-not-enough', voters: [1, 2, 3], confirmed: [1] } as const;
-  reads.onRefused({ type: 'read-refused', id: lastId(), refusal });
+  reads.onRefused({ type: 'read-rejected', id: lastId(), rejection });
   await assert.rejects(first, QuorumNotEnoughError);
   reads.onTurn();
   const second = reads.position('read-index', OPTIONS);
   const notLeader = { code: 'not-leader', leaderId: null, leaderNode: null } as const;
-  reads.onRefused({ type: 'read-refused', id: lastId(), refusal: notLeader });
+  reads.onRefused({ type: 'read-rejected', id: lastId(), rejection: notLeader });
   await assert.rejects(second, NotLeaderError);
 });
 

@@ -3,7 +3,7 @@ import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, sta
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
-import { SEALED_FORMATS } from '../../src/codec/checksummed-bytes.ts';
+import { CHECKSUMMED_FORMATS } from '../../src/codec/checksummed-bytes.ts';
 import { dataPath, expectedPath, GOLDEN_STORES } from './golden-stores.ts';
 
 const PLACE = new URL('.', import.meta.url).pathname;
@@ -52,7 +52,7 @@ for (const version of VERSIONS) {
 }
 
 test('the newest of these directories is of the present formats: else make the next one with tools/proofs/make-golden.ts', () => {
-  assert.deepEqual(readJson(join(PLACE, VERSIONS.at(-1) ?? '', 'formats.json')), SEALED_FORMATS);
+  assert.deepEqual(readJson(join(PLACE, VERSIONS.at(-1) ?? '', 'formats.json')), CHECKSUMMED_FORMATS);
   for (const store of GOLDEN_STORES) {
     assert.ok(existsSync(dataPath(join(PLACE, VERSIONS.at(-1) ?? ''), store)), `${store.name} is missing`);
   }

@@ -69,8 +69,8 @@ describe('§5.1 a server refuses requests of an older term, and names its own', 
   test('§5.1 an append request; its sender is not followed', () => {
     const core = makeCore({ voters: [1, 2, 3], hardState: { term: 5, votedFor: null } });
     const effects = core.step({ type: 'message', from: 2, message: appendRequest(4), replyId: 0 }, at(0));
-    const refusal = appendResponse(5, { success: false, lastIndex: 0, promiseMs: 0 });
-    assert.deepEqual(sentMessages(effects), [{ to: 2, message: refusal }]);
+    const rejection = appendResponse(5, { success: false, lastIndex: 0, promiseMs: 0 });
+    assert.deepEqual(sentMessages(effects), [{ to: 2, message: rejection }]);
     assert.equal(core.state.leaderId, null);
     assert.deepEqual(effectsOf(effects, 'persist'), []);
   });

@@ -137,7 +137,7 @@ test('§5.3 a faulty leader can not make a hole, nor terms that decrease', () =>
   assert.deepEqual(node.outbox, []);
 });
 
-test('§5.3 one refusal is enough to skip all conflicting entries of a term', () => {
+test('§5.3 one rejection is enough to skip all conflicting entries of a term', () => {
   const nodes = {
     1: { logTerms: [1, ...new Array<number>(50).fill(4)] },
     2: { logTerms: [1, ...new Array<number>(99).fill(2)] },

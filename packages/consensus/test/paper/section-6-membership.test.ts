@@ -196,8 +196,8 @@ test('§6 one change at a time: another one is refused meanwhile', () => {
   const leader = cluster.elect(1);
   leader.change(1, { type: 'add-voter-ids', ids: [4] });
   leader.change(2, { type: 'remove-voters', ids: [2] });
-  const refused = onlyEffect(leader.history, 'membership-refused');
-  assert.deepEqual([refused.id, refused.refusal.code], [2, 'change-in-progress']);
+  const refused = onlyEffect(leader.history, 'membership-rejected');
+  assert.deepEqual([refused.id, refused.rejection.code], [2, 'change-in-progress']);
 });
 
 test('§6 removed servers can not disrupt: votes are refused while a leader is heard of', () => {

@@ -8,9 +8,9 @@ import { effectsOf, nodesOf } from '../support/core-kit.ts';
 test('§8 a node that does not lead refuses a request, and names the leader', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
-  const { accepted, refusal } = cluster.node(2).propose('x');
+  const { accepted, rejection } = cluster.node(2).propose('x');
   assert.equal(accepted, 0);
-  assert.deepEqual(refusal, { code: 'not-leader', leaderId: 1, leaderNode: nodesOf([1]).get(1) });
+  assert.deepEqual(rejection, { code: 'not-leader', leaderId: 1, leaderNode: nodesOf([1]).get(1) });
   assert.deepEqual(cluster.node(2).logTerms, [1]);
 });
 
@@ -55,5 +55,5 @@ test('§8 a deposed leader never answers a read', () => {
   cluster.heal();
   cluster.advance(1000);
   assert.deepEqual(effectsOf(old.history, 'read-granted'), []);
-  assert.equal(effectsOf(old.history, 'read-refused').length, 1);
+  assert.equal(effectsOf(old.history, 'read-rejected').length, 1);
 });

@@ -11,9 +11,9 @@ test('thesis §3.10 the prior leader stops accepting requests', () => {
   cluster.isolate(2);
   leader.propose('before');
   leader.step({ type: 'transfer', id: 1, to: 2 });
-  assert.deepEqual(leader.propose('x').refusal, { code: 'transfer-in-progress', to: 2 });
+  assert.deepEqual(leader.propose('x').rejection, { code: 'transfer-in-progress', to: 2 });
   leader.change(2, { type: 'remove-voters', ids: [3] });
-  assert.equal(onlyEffect(leader.history, 'membership-refused').refusal.code, 'transfer-in-progress');
+  assert.equal(onlyEffect(leader.history, 'membership-rejected').rejection.code, 'transfer-in-progress');
 });
 
 test('thesis §3.10 the target is told only once it holds the whole log', () => {
@@ -56,8 +56,8 @@ test('thesis §3.10 after an election timeout it is given up, and the prior lead
   cluster.deliver();
   leader.step({ type: 'transfer', id: 9, to: 2 });
   cluster.advance(ELECTION_MAX_MS);
-  const { id, refusal } = onlyEffect(leader.history, 'transfer-refused');
-  assert.deepEqual([id, refusal], [9, { code: 'transfer-timed-out', to: 2 }]);
+  const { id, rejection } = onlyEffect(leader.history, 'transfer-rejected');
+  assert.deepEqual([id, rejection], [9, { code: 'transfer-timed-out', to: 2 }]);
   assert.equal(leader.propose('x').accepted, 1);
   cluster.deliver();
   assert.deepEqual(cluster.node(3).appliedTexts, ['missed by 2', 'x']);

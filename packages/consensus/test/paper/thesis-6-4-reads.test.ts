@@ -11,8 +11,8 @@ function grants(node: TestNode): Extract<Effect, { type: 'read-granted' }>[] {
   return effectsOf(node.history, 'read-granted');
 }
 
-function refusals(node: TestNode): [number, string][] {
-  return effectsOf(node.history, 'read-refused').map(({ id, refusal }) => [id, refusal.code]);
+function rejections(node: TestNode): [number, string][] {
+  return effectsOf(node.history, 'read-rejected').map(({ id, rejection }) => [id, rejection.code]);
 }
 
 describe('thesis §6.4 read index', () => {
@@ -88,7 +88,7 @@ describe('thesis §6.4 read index', () => {
     cluster.isolate(1);
     leader.step({ type: 'read', id: 1, policy: 'read-index' });
     cluster.advance(HEARTBEAT_MS);
-    assert.deepEqual(refusals(leader), [[1, 'quorum-not-enough']]);
+    assert.deepEqual(rejections(leader), [[1, 'quorum-not-enough']]);
   });
 
   test('thesis §6.4 a leader that is deposed refuses the reads that wait', () => {
@@ -97,7 +97,7 @@ describe('thesis §6.4 read index', () => {
     leader.step({ type: 'read', id: 1, policy: 'read-index' });
     leader.step({ type: 'read', id: 2, policy: 'read-index' });
     leader.receive(2, heartbeatRequest(7));
-    assert.deepEqual(refusals(leader), [
+    assert.deepEqual(rejections(leader), [
       [1, 'not-leader'],
       [2, 'not-leader'],
     ]);
@@ -133,7 +133,7 @@ describe('thesis §6.4.1 leases', () => {
     assert.equal(grants(leader).length, 1);
     cluster.skip(1);
     leader.step({ type: 'read', id: 2, policy: 'lease' });
-    assert.deepEqual(refusals(leader), [[2, 'lease-expired']]);
+    assert.deepEqual(rejections(leader), [[2, 'lease-expired']]);
   });
 
   test('thesis §6.4.1 nobody else can be elected while the lease holds', () => {
@@ -156,7 +156,7 @@ describe('thesis §6.4.1 leases', () => {
     cluster.deliver();
     leader.step({ type: 'transfer', id: 1, to: 2 });
     leader.step({ type: 'read', id: 1, policy: 'lease' });
-    assert.deepEqual(refusals(leader), [[1, 'lease-expired']]);
+    assert.deepEqual(rejections(leader), [[1, 'lease-expired']]);
   });
 
   test('thesis §6.4.1 a new leader has none before its first commit', () => {
@@ -165,7 +165,7 @@ describe('thesis §6.4.1 leases', () => {
     const leader = cluster.elect(1);
     cluster.advance(500);
     leader.step({ type: 'read', id: 1, policy: 'lease' });
-    assert.deepEqual(refusals(leader), [[1, 'lease-expired']]);
+    assert.deepEqual(rejections(leader), [[1, 'lease-expired']]);
   });
 
   test('thesis §6.4.1 a follower confirms nothing in a term that it could forget', () => {
@@ -187,6 +187,6 @@ describe('thesis §6.4.1 leases', () => {
     const leader = cluster.elect(1);
     cluster.deliver();
     leader.step({ type: 'read', id: 1, policy: 'lease' });
-    assert.deepEqual(refusals(leader), [[1, 'lease-reads-disabled']]);
+    assert.deepEqual(rejections(leader), [[1, 'lease-reads-disabled']]);
   });
 });

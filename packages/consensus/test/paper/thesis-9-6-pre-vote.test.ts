@@ -46,7 +46,7 @@ test('thesis §9.6 only with a majority of pre-votes its term grows and it campa
   assert.deepEqual(core.state.hardState, { term: 1, votedFor: 1, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
 });
 
-test('thesis §9.6 a majority of refusals ends it', () => {
+test('thesis §9.6 a majority of rejections ends it', () => {
   const core = makeCore({ voters: [1, 2, 3] });
   core.step({ type: 'elect' }, at(0));
   answer(core, 2, { granted: false, term: 0 });
@@ -55,7 +55,7 @@ test('thesis §9.6 a majority of refusals ends it', () => {
   assert.equal(core.state.hardState.term, 0);
 });
 
-test('thesis §9.6 a refusal that names a newer term is believed', () => {
+test('thesis §9.6 a rejection that names a newer term is believed', () => {
   const core = makeCore({ voters: [1, 2, 3] });
   core.step({ type: 'elect' }, at(0));
   answer(core, 2, { granted: false, term: 7 });

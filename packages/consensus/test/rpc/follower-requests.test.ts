@@ -7,7 +7,7 @@ const CALL = { timeoutMs: 5000 };
 
 /** Node 3 has answered a write late, and lacks the next one. */
 async function clusterWithSpare3(): Promise<FakeCluster> {
-  const cluster = await new FakeCluster({ config: { spareAppendIntervalMs: 20 } }).form();
+  const cluster = await new FakeCluster({ config: { deferredAppendIntervalMs: 20 } }).form();
   const { time, leader } = cluster;
   const { logStore, runtime } = cluster.node(3);
   await time.advance(20);

@@ -254,7 +254,7 @@ test('the leader answers with the encoded response of its state machine', async 
     new AbortController().signal,
   );
   assert.deepEqual(waiting.submit(), [PAYLOAD]);
-  proposals.onProposed({ type: 'proposed', accepted: 1, firstLogId: logId(3, 7), refusal: null });
+  proposals.onProposed({ type: 'proposed', accepted: 1, firstLogId: logId(3, 7), rejection: null });
   proposals.settle(logId(3, 7), 'done a');
   assert.deepEqual(await answer, PROPOSED);
 });
@@ -331,7 +331,7 @@ test('a leader tells where requests stand, unless the other node would not learn
   const request = { type: 'place', payloads: [PAYLOAD, new Uint8Array(101), PAYLOAD], timeoutMs: 1000 } as const;
   const answer = forwarder.answer(3, request, signal);
   assert.equal(waiting.submit().length, 2);
-  waiting.proposals.onProposed({ type: 'proposed', accepted: 2, firstLogId: logId(3, 7), refusal: null });
+  waiting.proposals.onProposed({ type: 'proposed', accepted: 2, firstLogId: logId(3, 7), rejection: null });
   const placed = await answer;
   assert.ok(placed.type === 'placed');
   assert.deepEqual(
@@ -346,7 +346,7 @@ test('a leader tells where requests stand, unless the other node would not learn
   const elsewhere = forwarder.answer(3, request, signal);
   waiting.submit();
   const refusal = { code: 'not-leader', leaderId: 2, leaderNode: basicNode(2) } as const;
-  waiting.proposals.onProposed({ type: 'proposed', accepted: 0, firstLogId: logId(3, 9), refusal });
+  waiting.proposals.onProposed({ type: 'proposed', accepted: 0, firstLogId: logId(3, 9), rejection });
   const moved = await elsewhere;
   assert.ok(moved.type === 'failed' && moved.error.code === 'NOT_LEADER');
 });

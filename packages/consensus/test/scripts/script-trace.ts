@@ -61,11 +61,11 @@ export function traceEffect(id: NodeId, effect: Effect): string | null {
     case 'membership-changed':
       return `${id} answers: changed to ${membershipText(effect.result.membership)}`;
     case 'proposed':
-      return effect.refusal === null ? null : `${id} answers: ${effect.refusal.code}`;
-    case 'membership-refused':
-    case 'read-refused':
-    case 'transfer-refused':
-      return `${id} answers: ${effect.refusal.code}`;
+      return effect.rejection === null ? null : `${id} answers: ${effect.rejection.code}`;
+    case 'membership-rejected':
+    case 'read-rejected':
+    case 'transfer-rejected':
+      return `${id} answers: ${effect.rejection.code}`;
     case 'read-granted':
       return `${id} answers: read at ${idText(effect.readLogId)}`;
     case 'transfer-done':

@@ -42,7 +42,7 @@ export function coreOptions(overrides: Partial<CoreOptions> = {}): CoreOptions {
     maxPayloadBytes: 1_000_000,
     maxInflightAppends: 16,
     maxInflightBytes: 16_000_000,
-    spareAppendIntervalMs: 0,
+    deferredAppendIntervalMs: 0,
     maxUncommittedBytes: 64_000_000,
     maxInSnapshotLogToKeep: 0,
     snapshotLogBytesSinceLast: 0,

@@ -201,11 +201,11 @@ export class TestNode {
   /** A peer offers a snapshot; returns whether it wants to be streamed. A refusal goes to the outbox. */
   receiveOffer(from: NodeId, offer: SnapshotOffer): boolean {
     const effects = this.step({ type: 'snapshot-offered', from, offer, replyId: 0 });
-    const { verdict } = onlyEffect(effects, 'snapshot-verdict');
-    if (!verdict.accept) {
-      this.#send(from, { type: 'message', message: verdict.response });
+    const { decision } = onlyEffect(effects, 'snapshot-decision');
+    if (!decision.accept) {
+      this.#send(from, { type: 'message', message: decision.response });
     }
-    return verdict.accept;
+    return decision.accept;
   }
 
   receiveSnapshot(from: NodeId, offer: SnapshotOffer, snapshot: TestSnapshot): Effect[] {

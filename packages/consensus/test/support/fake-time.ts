@@ -43,7 +43,7 @@ export class FakeTime implements Clock, Timers {
     };
   }
 
-  nextTurn(callback: () => void): void {
+  scheduleImmediate(callback: () => void): void {
     this.#turns.push(callback);
   }
 

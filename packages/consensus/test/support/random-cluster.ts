@@ -102,7 +102,7 @@ export class RandomCluster {
       maxUncommittedBytes: this.pick([300, 1_000_000]),
       maxInSnapshotLogToKeep: this.pick([0, 2, 10]),
       maxPendingReads: this.pick([2, 1000]),
-      spareAppendIntervalMs: this.pick([0, 2, 30]),
+      deferredAppendIntervalMs: this.pick([0, 2, 30]),
     };
   }
 

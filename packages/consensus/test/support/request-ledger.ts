@@ -26,8 +26,8 @@ export class RequestLedger {
   }
 
   propose(node: TestNode, ...texts: string[]): void {
-    const { accepted, refusal } = node.propose(...texts);
-    assert.equal(refusal === null, accepted === texts.length, 'what is not accepted is refused');
+    const { accepted, rejection } = node.propose(...texts);
+    assert.equal(rejection === null, accepted === texts.length, 'what is not accepted is refused');
   }
 
   read(node: TestNode, policy: ReadPolicy): void {
@@ -50,11 +50,11 @@ export class RequestLedger {
       case 'read-granted':
         this.#granted(node, effect.id, effect.readLogId.index);
         break;
-      case 'read-refused':
+      case 'read-rejected':
       case 'transfer-done':
-      case 'transfer-refused':
+      case 'transfer-rejected':
       case 'membership-changed':
-      case 'membership-refused':
+      case 'membership-rejected':
         // 0 is the initialisation.
         if (effect.id !== 0) {
           this.#close(effect.id);
@@ -69,7 +69,7 @@ export class RequestLedger {
         throw new SafetyViolation('durable appends', `${node.id} thinks that ${effect.peer} lost its log`);
       case 'committed-contradicted':
         throw new SafetyViolation('leader completeness', `${node.id} has committed another entry than ${effect.by}`);
-      case 'claim-refused':
+      case 'claim-rejected':
         throw new SafetyViolation('election safety', `${effect.by} and ${effect.leaderId} lead term ${effect.term}`);
       default:
         break;

@@ -42,7 +42,7 @@ export class Batches<Request, Response> {
     if (count === this.#parts.requestsMax) {
       this.flush();
     } else if (count === 1 || (count === this.#requestsUnderWay && this.#gathering !== null)) {
-      this.#parts.timers.nextTurn(() => this.#flushOrGather());
+      this.#parts.timers.scheduleImmediate(() => this.#flushOrGather());
     }
     return promise;
   }
@@ -93,7 +93,7 @@ export class Batches<Request, Response> {
       this.#underWay -= 1;
       this.#requestsUnderWay -= batch.length;
       if (this.#gathering !== null) {
-        this.#parts.timers.nextTurn(() => this.#flushOrGather());
+        this.#parts.timers.scheduleImmediate(() => this.#flushOrGather());
       }
     }
   }

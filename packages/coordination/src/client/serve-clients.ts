@@ -130,5 +130,5 @@ async function watchOn(
 }
 
 function nextTurn(timers: Ports['timers']): Promise<null> {
-  return new Promise((resolve) => timers.nextTurn(() => resolve(null)));
+  return new Promise((resolve) => timers.scheduleImmediate(() => resolve(null)));
 }

@@ -24,7 +24,7 @@ function systemPorts(hold: 'ref' | 'unref'): Ports {
         const timer = setTimeout(callback, Math.min(Math.max(delayMs, 0), DELAY_MS_MAX))[hold]();
         return { cancel: () => clearTimeout(timer) };
       },
-      nextTurn: (callback) => void setImmediate(callback),
+      scheduleImmediate: (callback) => void setImmediate(callback),
     },
     random: { next: () => Math.random(), uniqueId: () => crypto.randomUUID() },
   } satisfies Ports);

@@ -65,7 +65,7 @@ export class CatchingUp {
       return;
     }
     this.#isScheduled = true;
-    this.#parts.timers.nextTurn(() => {
+    this.#parts.timers.scheduleImmediate(() => {
       this.#isScheduled = false;
       const served = this.#takeNext();
       try {

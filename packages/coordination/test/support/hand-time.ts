@@ -37,7 +37,7 @@ export class HandTime implements Clock, Timers {
     };
   }
 
-  nextTurn(callback: () => void): void {
+  scheduleImmediate(callback: () => void): void {
     setImmediate(callback);
   }
 

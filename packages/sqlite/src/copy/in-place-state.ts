@@ -26,7 +26,7 @@ import {
   StorageError,
   type StoreIdentity,
 } from 'zlayer-consensus';
-import { fileId, freeBytes, retryTransient } from 'zlayer-consensus/internal';
+import { fileId, releaseBuffer, retryTransient } from 'zlayer-consensus/internal';
 import { isCorruption } from '../errors.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
 import { appliedAfter, checkBatch, NOTHING_APPLIED } from '../state-machine/entries.ts';
@@ -97,7 +97,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   validate(entry: unknown): void {
     checkBatch(entry);
     // The library has decoded it for this alone.
-    freeBytes(entry);
+    releaseBuffer(entry);
   }
 
   async apply(entries: readonly Entry[]): Promise<Results> {

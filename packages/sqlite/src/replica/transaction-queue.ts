@@ -8,7 +8,7 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { IndeterminateError, NoSpaceError, TimeoutError } from 'zlayer-consensus';
-import { freeBytes } from 'zlayer-consensus/internal';
+import { releaseBuffer } from 'zlayer-consensus/internal';
 import { ENTRY_BYTES_MAX } from '../batch/large-batch.ts';
 import type { Statement } from '../database/transaction.ts';
 import { ReplicaFileError } from '../errors.ts';
@@ -383,7 +383,7 @@ export class TransactionQueue {
     this.#outcomes = outcomes;
     const hasNoHold = batch[0]?.kind.holdMs === 0;
     this.#entry = encodeEnvelope({ sender: this.#token.ownId, wantsToken, hasNoHold, delegation, batch: entry });
-    freeBytes(entry);
+    releaseBuffer(entry);
     this.#log.append(this.#entry);
   }
 

@@ -11,7 +11,7 @@ import {
   resolveConfig,
   startNode,
 } from 'zlayer-consensus';
-import { freeBytes } from 'zlayer-consensus/internal';
+import { releaseBuffer } from 'zlayer-consensus/internal';
 import { type CopyRequest, Donor, type Requester } from '../copy/donor.ts';
 import { InPlaceState, type NodeOptions } from '../copy/in-place-state.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
@@ -51,7 +51,7 @@ function nodeHandlers(node: ConsensusNode<Uint8Array, ApplyOutcome>, throttle: A
     propose(_signal, entry: Uint8Array) {
       const applied = throttle.during(() => node.propose(entry));
       // The node has encoded it by now.
-      freeBytes(entry);
+      releaseBuffer(entry);
       return applied;
     },
     // A lease might be over before the state is read in the other thread.

@@ -1,6 +1,6 @@
 /** The database file as the thread of the node sees it: the other end of `stateHandlers`. */
 import type { AppliedState, Codec, Entry, StateSnapshot, StoreIdentity } from 'zlayer-consensus';
-import { freeBytes } from 'zlayer-consensus/internal';
+import { releaseBuffer } from 'zlayer-consensus/internal';
 import type { ApplyOutcome } from '../replica/replica.ts';
 import { appliedAfter, NOTHING_APPLIED, SNAPSHOT_CODEC_ID } from '../state-machine/entries.ts';
 import type { FileCondition, SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
@@ -123,7 +123,7 @@ export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
     apply(_signal, entries: readonly Entry[]) {
       const results = state.apply(entries);
       for (const { payload } of entries) {
-        freeBytes(payload);
+        releaseBuffer(payload);
       }
       return results;
     },

@@ -146,7 +146,7 @@ export function onAccepted(core: Core, leader: Leader, progress: Progress, match
   }
   if (progress.acknowledge(matchIndex, leader.rounds.current)) {
     leader.isCommitDirty = true;
-    progress.isSpare = matchIndex <= core.state.commitIndex;
+    progress.isDeferrable = matchIndex <= core.state.commitIndex;
     // The newly acknowledged entries may already be committed by others.
     if (usableCommit(core, progress) > progress.sentCommitIndex) {
       leader.isNoticeDue = true;

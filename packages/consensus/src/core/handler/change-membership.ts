@@ -7,7 +7,7 @@ import type { Leader, QueuedChange } from '../leader/leader.ts';
 import { syncProgress } from '../leader/sync-progress.ts';
 import { type BasicNode, isJoint, isVoter, type Membership } from '../membership/membership.ts';
 import { checkMembership, leaveJoint, planChange } from '../membership/plan.ts';
-import type { MembershipRefusal } from '../rejection.ts';
+import type { MembershipRejection } from '../rejection.ts';
 import { appendToLog } from '../role/append.ts';
 import { nextTimeMs } from '../role/log-time.ts';
 import { notLeader } from '../role/own-role.ts';
@@ -17,13 +17,13 @@ const MAX_QUEUED_CHANGES = 16;
 
 export function handleChangeMembership(core: Core, input: QueuedChange): void {
   const { role } = core.state;
-  const refusal = role.name === 'leader' ? tryChange(core, role.leader, input) : notLeader(core);
-  if (refusal !== null) {
-    core.out.add({ type: 'membership-refused', id: input.id, refusal });
+  const rejection = role.name === 'leader' ? tryChange(core, role.leader, input) : notLeader(core);
+  if (rejection !== null) {
+    core.out.add({ type: 'membership-rejected', id: input.id, rejection });
   }
 }
 
-function tryChange(core: Core, leader: Leader, queued: QueuedChange): MembershipRefusal | null {
+function tryChange(core: Core, leader: Leader, queued: QueuedChange): MembershipRejection | null {
   const { id, change, retain, needsMajority = false } = queued;
   const { membership, commitIndex, transfer } = core.state;
   if (transfer !== null) {
@@ -47,11 +47,11 @@ function tryChange(core: Core, leader: Leader, queued: QueuedChange): Membership
   }
   const plan = planChange(membership.effective.membership, change, retain);
   if (!plan.ok) {
-    return plan.refusal;
+    return plan.rejection;
   }
-  const refusal = needsMajority ? refuseMinority(core, leader, plan.membership) : null;
-  if (refusal !== null) {
-    return refusal;
+  const rejection = needsMajority ? refuseMinority(core, leader, plan.membership) : null;
+  if (rejection !== null) {
+    return rejection;
   }
   appendMembership(core, leader, plan.membership);
   leader.change = { id };
@@ -59,21 +59,21 @@ function tryChange(core: Core, leader: Leader, queued: QueuedChange): Membership
 }
 
 /** Removing a live voter while others are dead can cost the majority, and then can't be undone. */
-function refuseMinority({ state, options, time }: Core, leader: Leader, next: Membership): MembershipRefusal | null {
+function refuseMinority({ state, options, time }: Core, leader: Leader, next: Membership): MembershipRejection | null {
   const voters = next.configs.at(-1) ?? [];
   if (voters.join() === state.membership.effective.membership.configs.at(-1)?.join()) {
     return null;
   }
   const heardSinceMs = time.nowMs - options.electionTimeoutMinMs;
-  const answering = voters.filter((id) => {
+  const responsive = voters.filter((id) => {
     const progress = leader.progress.get(id);
     // A new voter has just answered the request for its store id.
     if (id === state.nodeId || progress === undefined || progress.removedAt !== null) {
       return true;
     }
-    return !progress.isLost && progress.contactMs >= heardSinceMs;
+    return !progress.isUnreachable && progress.contactMs >= heardSinceMs;
   });
-  return 2 * answering.length > voters.length ? null : { code: 'no-majority', voters, answering };
+  return 2 * responsive.length > voters.length ? null : { code: 'no-majority', voters, responsive };
 }
 
 function appendMembership(core: Core, leader: Leader, membership: Membership): void {
@@ -115,9 +115,9 @@ export function advanceChange(core: Core, leader: Leader): void {
  * count: anybody's message leaves one, and must not keep a cluster from being formed.
  */
 export function handleInitialize(core: Core, { id, nodes }: Extract<Input, { type: 'initialize' }>): void {
-  const refusal = refuseInitialize(core, nodes);
-  if (refusal !== null) {
-    core.out.add({ type: 'membership-refused', id, refusal });
+  const rejection = refuseInitialize(core, nodes);
+  if (rejection !== null) {
+    core.out.add({ type: 'membership-rejected', id, rejection });
     return;
   }
   const membership = firstMembership(nodes);
@@ -127,7 +127,7 @@ export function handleInitialize(core: Core, { id, nodes }: Extract<Input, { typ
   core.state.initializing = { id, seq: core.out.writeSeq() };
 }
 
-function refuseInitialize(core: Core, nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRefusal | null {
+function refuseInitialize(core: Core, nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRejection | null {
   const { nodeId, hardState, log } = core.state;
   const lastLogId = log.lastLogId();
   if (lastLogId.index !== NO_LOG_ID.index) {

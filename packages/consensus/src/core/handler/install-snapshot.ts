@@ -12,14 +12,14 @@ import { contradictsCommitted, onAccepted } from './append-entries.ts';
 export function handleSnapshotOffer(core: Core, from: NodeId, offer: SnapshotOffer, replyId: number): void {
   followLeader(core, from);
   const isUseless = offer.meta.lastLogId.index <= core.state.commitIndex;
-  const verdict = isUseless
+  const decision = isUseless
     ? ({ accept: false, response: alreadyThere(core, from, offer) } as const)
     : ({ accept: true } as const);
-  core.out.add({ type: 'snapshot-verdict', replyId, verdict });
+  core.out.add({ type: 'snapshot-decision', replyId, decision });
 }
 
 export function refuseSnapshotOffer(core: Core, offer: SnapshotOffer, replyId: number): void {
-  core.out.add({ type: 'snapshot-verdict', replyId, verdict: { accept: false, response: response(core, offer, 0) } });
+  core.out.add({ type: 'snapshot-decision', replyId, decision: { accept: false, response: response(core, offer, 0) } });
 }
 
 /** A leader of an earlier term finished its stream too late. */
@@ -102,8 +102,8 @@ export function purgeWhenSent(core: Core, wantedIndex: LogIndex): void {
   const { role } = core.state;
   let index = wantedIndex;
   if (role.name === 'leader') {
-    for (const { isHeldBack, nextIndex } of role.leader.progress.values()) {
-      index = isHeldBack ? Math.min(index, nextIndex - 1) : index;
+    for (const { isDeferred, nextIndex } of role.leader.progress.values()) {
+      index = isDeferred ? Math.min(index, nextIndex - 1) : index;
     }
     role.leader.postponedPurgeIndex = index < wantedIndex ? wantedIndex : null;
   }
@@ -120,7 +120,7 @@ const FOLLOWED_TAILS = 60;
 const SHORT_TAIL_ENTRIES = 100;
 
 /** How many entries before a snapshot a leader keeps for a peer that is fetching them; 0 when it keeps none for that. */
-export function followedEntries(tailEntries: number): number {
+export function extendedTailEntries(tailEntries: number): number {
   return tailEntries > SHORT_TAIL_ENTRIES ? FOLLOWED_TAILS * tailEntries : 0;
 }
 
@@ -129,7 +129,7 @@ function firstToKeep({ state, options }: Core): LogIndex {
   const { maxInSnapshotLogToKeep, snapshotLogBytesSinceLast } = options;
   const maxBytes = snapshotLogBytesSinceLast === 0 ? Number.POSITIVE_INFINITY : snapshotLogBytesSinceLast;
   const tail = (entries: number): LogIndex => state.sizes.startWithin(state.snapshot.index + 1, entries, maxBytes);
-  const earliest = tail(followedEntries(maxInSnapshotLogToKeep));
+  const earliest = tail(extendedTailEntries(maxInSnapshotLogToKeep));
   const peers = state.role.name === 'leader' ? [...state.role.leader.progress.values()] : [];
   const needed = peers.filter((peer) => peer.state === 'replicate').map(({ matchIndex }) => matchIndex + 1);
   return Math.min(tail(maxInSnapshotLogToKeep), ...needed.filter((index) => index >= earliest));

@@ -3,7 +3,7 @@ import type { Core } from '../context.ts';
 import type { NodeId } from '../ids.ts';
 import { assertNever } from '../invariants.ts';
 import type { Message } from '../message.ts';
-import { liftTerm } from '../role/bump-term.ts';
+import { bumpTerm } from '../role/bump-term.ts';
 import { isOnlyLeader } from '../role/only-leader.ts';
 import { handleAppendRequest, handleAppendResponse, refuseAppend } from './append-entries.ts';
 import { handleHeartbeatRequest, handleHeartbeatResponse, refuseHeartbeat } from './heartbeat.ts';
@@ -29,7 +29,7 @@ type TermMessage = Exclude<Message, { type: 'pre-vote-request' | 'pre-vote-respo
 
 function handleInTerm(core: Core, from: NodeId, message: TermMessage, replyId: number): void {
   const { term } = core.state.hardState;
-  if (message.term < term || (message.term > term && !liftTerm(core, from, message.term))) {
+  if (message.term < term || (message.term > term && !bumpTerm(core, from, message.term))) {
     refuse(core, from, message, replyId);
     return;
   }

@@ -3,7 +3,7 @@
 import type { Core } from '../context.ts';
 import type { NodeId } from '../ids.ts';
 import type { PreVoteRequest, PreVoteResponse } from '../message.ts';
-import { liftTerm } from '../role/bump-term.ts';
+import { bumpTerm } from '../role/bump-term.ts';
 import { countVote } from '../role/candidate.ts';
 import { isLeaderLive } from '../role/own-role.ts';
 import { isLeadingQuorum, isUpToDate } from './vote.ts';
@@ -21,7 +21,7 @@ export function handlePreVoteRequest(core: Core, from: NodeId, request: PreVoteR
 export function handlePreVoteResponse(core: Core, from: NodeId, response: PreVoteResponse): void {
   const { hardState, role } = core.state;
   if (!response.granted && response.term > hardState.term) {
-    liftTerm(core, from, response.term);
+    bumpTerm(core, from, response.term);
     return;
   }
   if (role.name !== 'pre-candidate') {

@@ -3,7 +3,7 @@ import type { Core } from '../context.ts';
 import { ENTRY_OVERHEAD_BYTES, type Entry, normalEntry } from '../entry.ts';
 import { logId, NO_LOG_ID } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
-import type { ProposalRefusal } from '../rejection.ts';
+import type { ProposalRejection } from '../rejection.ts';
 import { appendToLog } from '../role/append.ts';
 import { nextTimeMs } from '../role/log-time.ts';
 import { notLeader } from '../role/own-role.ts';
@@ -11,9 +11,9 @@ import { notLeader } from '../role/own-role.ts';
 /** Appends as many as the limit of uncommitted bytes allows, in order; the rest is refused. */
 export function handlePropose(core: Core, payloads: readonly Uint8Array[]): void {
   const { state, out } = core;
-  const refusal = refuseAll(core);
-  if (refusal !== null || state.role.name !== 'leader') {
-    out.add({ type: 'proposed', accepted: 0, firstLogId: NO_LOG_ID, refusal: refusal ?? notLeader(core) });
+  const rejection = refuseAll(core);
+  if (rejection !== null || state.role.name !== 'leader') {
+    out.add({ type: 'proposed', accepted: 0, firstLogId: NO_LOG_ID, rejection: rejection ?? notLeader(core) });
     return;
   }
   const { leader } = state.role;
@@ -37,11 +37,11 @@ export function handlePropose(core: Core, payloads: readonly Uint8Array[]): void
     type: 'proposed',
     accepted,
     firstLogId,
-    refusal: accepted === payloads.length ? null : tooMuch(core, uncommittedBytes),
+    rejection: accepted === payloads.length ? null : tooMuch(core, uncommittedBytes),
   });
 }
 
-function refuseAll(core: Core): ProposalRefusal | null {
+function refuseAll(core: Core): ProposalRejection | null {
   const { role, transfer } = core.state;
   if (role.name !== 'leader') {
     return notLeader(core);
@@ -59,6 +59,6 @@ function uncommitted(core: Core, { blankIndex }: Leader): number {
   return sizes.bytesBetween(fromIndex, log.lastIndex + 1) ?? core.options.maxUncommittedBytes;
 }
 
-function tooMuch(core: Core, uncommittedBytes: number): ProposalRefusal {
+function tooMuch(core: Core, uncommittedBytes: number): ProposalRejection {
   return { code: 'too-many-uncommitted-bytes', limitBytes: core.options.maxUncommittedBytes, uncommittedBytes };
 }

@@ -12,21 +12,21 @@ import { notLeader } from '../role/own-role.ts';
 /** How long a read waits for its witnesses before asking everybody. */
 const WITNESS_MS = 2;
 
-export function handleRead(core: Core, { id, policy, askedBy }: Extract<Input, { type: 'read' }>): void {
+export function handleRead(core: Core, { id, policy, requestedBy }: Extract<Input, { type: 'read' }>): void {
   const { state, options, out } = core;
   if (state.role.name !== 'leader') {
-    out.add({ type: 'read-refused', id, refusal: notLeader(core) });
+    out.add({ type: 'read-rejected', id, rejection: notLeader(core) });
     return;
   }
   const { leader } = state.role;
   // To a peer whose line was broken, a round is what gets entries flowing again.
-  const asker = askedBy === undefined ? undefined : leader.progress.get(askedBy);
+  const asker = requestedBy === undefined ? undefined : leader.progress.get(requestedBy);
   if (policy === 'lease') {
     readByLease(core, leader, id);
   } else if (asker?.state === 'replicate' && isQuorumWith(core, asker.peer)) {
     grant(core, [id], readIndexOf(core, leader), null);
   } else if (leader.reads.size >= options.maxPendingReads) {
-    out.add({ type: 'read-refused', id, refusal: { code: 'too-many-reads', limit: options.maxPendingReads } });
+    out.add({ type: 'read-rejected', id, rejection: { code: 'too-many-reads', limit: options.maxPendingReads } });
   } else {
     leader.reads.add(id);
   }
@@ -42,12 +42,12 @@ function isQuorumWith({ state }: Core, peer: NodeId): boolean {
 
 function readByLease(core: Core, leader: Leader, id: number): void {
   if (!core.options.leaseReads) {
-    core.out.add({ type: 'read-refused', id, refusal: { code: 'lease-reads-disabled' } });
+    core.out.add({ type: 'read-rejected', id, rejection: { code: 'lease-reads-disabled' } });
     return;
   }
   const untilMs = leaseUntilMs(core, leader);
   if (core.time.nowMs >= untilMs) {
-    core.out.add({ type: 'read-refused', id, refusal: { code: 'lease-expired' } });
+    core.out.add({ type: 'read-rejected', id, rejection: { code: 'lease-expired' } });
   } else {
     grant(core, [id], core.state.commitIndex, untilMs);
   }
@@ -124,7 +124,7 @@ export function expireReads(core: Core, leader: Leader): void {
     id === core.state.nodeId || (leader.progress.get(id)?.ackedRound ?? 0) >= open.round;
   const confirmed = voters.filter(hasConfirmed);
   for (const id of leader.reads.closeRound()) {
-    core.out.add({ type: 'read-refused', id, refusal: { code: 'quorum-not-enough', voters, confirmed } });
+    core.out.add({ type: 'read-rejected', id, rejection: { code: 'quorum-not-enough', voters, confirmed } });
   }
 }
 

@@ -23,9 +23,9 @@ export function nextDeadlineMs(core: Core): number {
   if (state.role.name !== 'leader') {
     return Math.min(transferMs, electionDeadlineMs(core));
   }
-  const { nextHeartbeatMs, heldUntilMs, reads } = state.role.leader;
+  const { nextHeartbeatMs, deferredUntilMs, reads } = state.role.leader;
   const readsMs = Math.min(reads.askAllMs, reads.open?.deadlineMs ?? Number.POSITIVE_INFINITY);
-  return Math.min(transferMs, nextHeartbeatMs, heldUntilMs, readsMs);
+  return Math.min(transferMs, nextHeartbeatMs, deferredUntilMs, readsMs);
 }
 
 /**
@@ -42,7 +42,7 @@ function electionDeadlineMs(core: Core): number {
   }
   const { configs } = state.membership.effective.membership;
   const needsNobody = state.role.name === 'follower' && isQuorum(configs, (id) => id === state.nodeId);
-  return Math.max(state.electionResetMs + (needsNobody ? 0 : state.electionTimeoutMs), state.quietUntilMs);
+  return Math.max(state.electionResetMs + (needsNobody ? 0 : state.electionTimeoutMs), state.promisedUntilMs);
 }
 
 export function handleTick(core: Core): void {

@@ -4,7 +4,7 @@ import type { NodeId } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
 import { isVoter, voterIds } from '../membership/membership.ts';
 import type { TimeoutNow } from '../message.ts';
-import type { TransferRefusal } from '../rejection.ts';
+import type { TransferRejection } from '../rejection.ts';
 import { campaign } from '../role/candidate.ts';
 import { becomeFollower } from '../role/follower.ts';
 import { notLeader } from '../role/own-role.ts';
@@ -12,13 +12,13 @@ import { settleTransfer } from '../role/settle-transfer.ts';
 
 /** Stops taking proposals, brings the target up to date, and tells it to campaign; gives up after an election timeout. */
 export function handleTransfer(core: Core, id: number, to: NodeId | null): void {
-  const refusal = tryTransfer(core, id, to);
-  if (refusal !== null) {
-    core.out.add({ type: 'transfer-refused', id, refusal });
+  const rejection = tryTransfer(core, id, to);
+  if (rejection !== null) {
+    core.out.add({ type: 'transfer-rejected', id, rejection });
   }
 }
 
-function tryTransfer(core: Core, id: number, wanted: NodeId | null): TransferRefusal | null {
+function tryTransfer(core: Core, id: number, wanted: NodeId | null): TransferRejection | null {
   const { state } = core;
   if (state.role.name !== 'leader') {
     return notLeader(core);
@@ -90,7 +90,7 @@ export function advanceTransfer(core: Core, leader: Leader): void {
     return;
   }
   transfer.timeoutNowSent = true;
-  leader.isLeaseForfeit = true;
+  leader.isLeaseRevoked = true;
   out.send(transfer.to, { type: 'timeout-now', term: leader.term });
   if (isRemoved) {
     becomeFollower(core, state.hardState.term, null);

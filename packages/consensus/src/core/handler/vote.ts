@@ -3,7 +3,7 @@ import type { Core } from '../context.ts';
 import { compareLogIds, type LogId, type NodeId } from '../ids.ts';
 import { quorumContactMs } from '../leader/lease.ts';
 import type { VoteRequest, VoteResponse } from '../message.ts';
-import { liftTerm } from '../role/bump-term.ts';
+import { bumpTerm } from '../role/bump-term.ts';
 import { countVote } from '../role/candidate.ts';
 import { clockMs, clusterClockMs, noteVoterClocks } from '../role/log-time.ts';
 import { isLeaderLive, resetElectionTimer } from '../role/own-role.ts';
@@ -17,7 +17,7 @@ export function handleVoteRequest(core: Core, from: NodeId, request: VoteRequest
   const { state, out } = core;
   const isLive = !isTakeOver(core, from, request) && (isLeaderLive(core) || isLeadingQuorum(core));
   if (!isLive && request.term > state.hardState.term) {
-    liftTerm(core, from, request.term);
+    bumpTerm(core, from, request.term);
   }
   const { term, votedFor, lostUpTo } = state.hardState;
   const granted =
@@ -59,7 +59,7 @@ function isTakeOver({ state }: Core, from: NodeId, { transfer, term }: VoteReque
   if (!transfer || term !== hardState.term + 1 || !membership.hasVoter(from)) {
     return false;
   }
-  return role.name !== 'leader' || role.leader.isLeaseForfeit;
+  return role.name !== 'leader' || role.leader.isLeaseRevoked;
 }
 
 export function handleVoteResponse(core: Core, from: NodeId, response: VoteResponse): void {

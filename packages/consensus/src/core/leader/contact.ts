@@ -12,11 +12,11 @@ export function noteContact(
   { round, promiseMs }: { readonly round: number; readonly promiseMs: number },
 ): void {
   progress.contactMs = core.time.nowMs;
-  progress.isLost = false;
+  progress.isUnreachable = false;
   if (round <= progress.ackedRound || round > leader.rounds.current) {
     return;
   }
   progress.ackedRound = round;
   const endMs = promiseEndMs(core, leader.rounds.sentMs(round), promiseMs);
-  progress.quietUntilMs = Math.max(progress.quietUntilMs, endMs);
+  progress.promisedUntilMs = Math.max(progress.promisedUntilMs, endMs);
 }

@@ -17,8 +17,8 @@ const WAITING_INTERVALS = 4;
 
 /** Should the entries that the peer lacks wait for more? Then the leader gets a tick when they are due. */
 export function holdsBack({ state, options, time }: Core, leader: Leader, progress: Progress): boolean {
-  const dueMs = progress.appendedMs + options.spareAppendIntervalMs;
-  if (!progress.isSpare || time.nowMs >= dueMs || time.nowMs < progress.waitsUntilMs) {
+  const dueMs = progress.appendedMs + options.deferredAppendIntervalMs;
+  if (!progress.isDeferrable || time.nowMs >= dueMs || time.nowMs < progress.waitsUntilMs) {
     return false;
   }
   const bytes = state.sizes.bytesBetween(progress.nextIndex, state.log.lastIndex + 1);
@@ -27,13 +27,13 @@ export function holdsBack({ state, options, time }: Core, leader: Leader, progre
   if (bytes === null || bytes >= GATHERED_BYTES_MAX || !state.tickEnabled || isUrgent) {
     return false;
   }
-  leader.heldUntilMs = Math.min(leader.heldUntilMs, dueMs);
+  leader.deferredUntilMs = Math.min(leader.deferredUntilMs, dueMs);
   return true;
 }
 
 /** The peer has asked for a write or a read: its callers wait until it has the newest entries. */
 export function onPeerWaits({ options, time }: Core, progress: Progress | undefined): void {
   if (progress !== undefined) {
-    progress.waitsUntilMs = time.nowMs + WAITING_INTERVALS * options.spareAppendIntervalMs;
+    progress.waitsUntilMs = time.nowMs + WAITING_INTERVALS * options.deferredAppendIntervalMs;
   }
 }

@@ -33,7 +33,7 @@ export function startRoundWith(core: Core, leader: Leader, peers: readonly NodeI
 export function sendCommitNotices(core: Core, leader: Leader): void {
   leader.isNoticeDue = false;
   for (const progress of leader.progress.values()) {
-    if (!progress.isHeldBack && usableCommit(core, progress) > progress.sentCommitIndex) {
+    if (!progress.isDeferred && usableCommit(core, progress) > progress.sentCommitIndex) {
       sendHeartbeat(core, leader, progress);
     }
   }

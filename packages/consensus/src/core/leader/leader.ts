@@ -45,7 +45,7 @@ export interface Leader {
   /** At most one heartbeat interval ahead. */
   nextHeartbeatMs: number;
   /** When the first entries that are held back from a spare peer are due; `Infinity` if there are none. */
-  heldUntilMs: number;
+  deferredUntilMs: number;
   /** Up to where the log is purged once those entries are sent. */
   postponedPurgeIndex: LogIndex | null;
   /** Set whenever the commit index may be able to advance; cleared when that is checked. */
@@ -57,5 +57,5 @@ export interface Leader {
   /** At most 16, and added to only before the blank entry is committed. */
   readonly queuedChanges: QueuedChange[];
   /** A take-over request was sent in this term, so no lease is safe. Never reset. */
-  isLeaseForfeit: boolean;
+  isLeaseRevoked: boolean;
 }

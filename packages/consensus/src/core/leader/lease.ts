@@ -17,13 +17,13 @@ export function quorumContactMs(core: Core, leader: Leader): number {
  */
 export function leaseUntilMs(core: Core, leader: Leader): number {
   const { state, options, time } = core;
-  if (leader.isLeaseForfeit || state.commitIndex < leader.blankIndex) {
+  if (leader.isLeaseRevoked || state.commitIndex < leader.blankIndex) {
     return Number.NEGATIVE_INFINITY;
   }
   return quorumValue(state.membership.effective.membership.configs, (id) =>
     id === state.nodeId
       ? promiseEndMs(core, time.nowMs, options.electionTimeoutMinMs)
-      : (leader.progress.get(id)?.quietUntilMs ?? Number.NEGATIVE_INFINITY),
+      : (leader.progress.get(id)?.promisedUntilMs ?? Number.NEGATIVE_INFINITY),
   );
 }
 

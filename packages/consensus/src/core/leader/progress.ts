@@ -40,7 +40,7 @@ export class Progress {
   state: ProgressState = 'probe';
   /** Everything up to here is durable on the peer. At most the leader's last index. Never decreases. */
   matchIndex: LogIndex = 0;
-  /** The heartbeat round when `matchIndex` last changed: later refusals are not stale. At most the current one. */
+  /** The heartbeat round when `matchIndex` last changed: later rejections are not stale. At most the current one. */
   matchRound = 0;
   /** The heartbeat round when the peer last accepted an append, also one it had before. At most the current one. */
   acceptedRound = 0;
@@ -62,7 +62,7 @@ export class Progress {
   /** When the peer last answered in this epoch; at first, when the epoch began. Never decreases. */
   contactMs: number;
   /** Messages to the peer were lost, and it was not heard since. */
-  isLost = false;
+  isUnreachable = false;
   /** The latest heartbeat round that it answered. Never decreases; at most the current one. */
   ackedRound = 0;
   /** How long its latest answer to a heartbeat took; at most `electionTimeoutMinMs`. */
@@ -70,17 +70,17 @@ export class Progress {
   /** The offset of its wall clock from this leader's monotonic clock; `null` while unknown. */
   clockAheadMs: number | null = null;
   /** The peer will not vote or campaign until then: its promise, less clock drift. Never decreases. */
-  quietUntilMs: number = Number.NEGATIVE_INFINITY;
+  promisedUntilMs: number = Number.NEGATIVE_INFINITY;
   /** The highest commit index that the peer was told and could use. At most that of the leader. */
   sentCommitIndex: LogIndex = 0;
   /** What it acknowledged last was committed without it. */
-  isSpare = false;
+  isDeferrable = false;
   /** When the last append was sent. */
   appendedMs: number = Number.NEGATIVE_INFINITY;
   /** Until then callers may wait on the peer for the newest entries. */
   waitsUntilMs: number = Number.NEGATIVE_INFINITY;
-  /** Only in `replicate`: entries wait for more, until `Leader.heldUntilMs` at the earliest. */
-  isHeldBack = false;
+  /** Only in `replicate`: entries wait for more, until `Leader.deferredUntilMs` at the earliest. */
+  isDeferred = false;
   /** Set for a peer that is no longer a member: it gets the log up to the entry that removed it, then no more. */
   removedAt: { readonly index: LogIndex; readonly deadlineMs: number } | null = null;
   /** Set if this epoch began because the peer reported a loss mark. Sent with every heartbeat. */

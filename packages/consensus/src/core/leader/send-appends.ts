@@ -7,14 +7,14 @@ import type { Progress } from './progress.ts';
 
 /** Sends to every peer whatever its window allows. */
 export function sendAppends(core: Core, leader: Leader): void {
-  leader.heldUntilMs = Number.POSITIVE_INFINITY;
+  leader.deferredUntilMs = Number.POSITIVE_INFINITY;
   for (const progress of leader.progress.values()) {
     sendTo(core, leader, progress);
   }
 }
 
 function sendTo(core: Core, leader: Leader, progress: Progress): void {
-  progress.isHeldBack = false;
+  progress.isDeferred = false;
   if (progress.state === 'snapshot') {
     return;
   }
@@ -36,8 +36,8 @@ function sendTo(core: Core, leader: Leader, progress: Progress): void {
     sendRange(core, leader, progress, endIndex);
     return;
   }
-  progress.isHeldBack = progress.nextIndex < endIndex && holdsBack(core, leader, progress);
-  if (progress.isHeldBack) {
+  progress.isDeferred = progress.nextIndex < endIndex && holdsBack(core, leader, progress);
+  if (progress.isDeferred) {
     return;
   }
   while (progress.nextIndex < endIndex && !progress.inflights.isFull && progress.unsizedFrom === null) {

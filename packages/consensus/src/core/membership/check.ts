@@ -1,11 +1,11 @@
 /** Is what a user, a peer or a disk says about members usable at all? */
 import { isNodeId, type NodeId } from '../ids.ts';
-import type { MembershipRefusal } from '../rejection.ts';
+import type { MembershipRejection } from '../rejection.ts';
 import type { MembershipChange } from './change.ts';
 import type { BasicNode } from './membership.ts';
 
 /** Refuses ids and nodes that can't be right, whatever the current membership is. */
-export function checkChange(change: MembershipChange): MembershipRefusal | null {
+export function checkChange(change: MembershipChange): MembershipRejection | null {
   switch (change.type) {
     case 'add-voter-ids':
     case 'remove-voters':
@@ -22,7 +22,7 @@ export function checkChange(change: MembershipChange): MembershipRefusal | null 
   }
 }
 
-export function checkIds(ids: Iterable<NodeId>): MembershipRefusal | null {
+export function checkIds(ids: Iterable<NodeId>): MembershipRejection | null {
   for (const nodeId of ids) {
     if (!isNodeId(nodeId)) {
       return { code: 'invalid-node', nodeId, reason: 'the id is not a positive safe integer' };
@@ -31,7 +31,7 @@ export function checkIds(ids: Iterable<NodeId>): MembershipRefusal | null {
   return null;
 }
 
-export function checkNodes(nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRefusal | null {
+export function checkNodes(nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRejection | null {
   for (const [nodeId, node] of nodes) {
     if (node.addr === '') {
       return { code: 'invalid-node', nodeId, reason: 'the address is empty' };
@@ -44,7 +44,7 @@ export function checkNodes(nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRef
 }
 
 /** Refuses the first id that is no member. */
-export function missingMember(ids: readonly NodeId[], nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRefusal | null {
+export function missingMember(ids: readonly NodeId[], nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRejection | null {
   const nodeId = ids.find((id) => !nodes.has(id));
   return nodeId === undefined ? null : { code: 'learner-not-found', nodeId };
 }
@@ -56,7 +56,7 @@ export function missingMember(ids: readonly NodeId[], nodes: ReadonlyMap<NodeId,
 export function checkStores(
   current: ReadonlyMap<NodeId, BasicNode>,
   next: ReadonlyMap<NodeId, BasicNode>,
-): MembershipRefusal | null {
+): MembershipRejection | null {
   for (const [nodeId, { instanceId }] of next) {
     const known = current.get(nodeId)?.instanceId ?? instanceId;
     if (known !== instanceId) {
@@ -67,6 +67,6 @@ export function checkStores(
   return null;
 }
 
-function firstRefusal(refusals: readonly (MembershipRefusal | null)[]): MembershipRefusal | null {
-  return refusals.find((refusal) => refusal !== null) ?? null;
+function firstRefusal(rejections: readonly (MembershipRejection | null)[]): MembershipRejection | null {
+  return rejections.find((rejection) => rejection !== null) ?? null;
 }

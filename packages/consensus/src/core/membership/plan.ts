@@ -9,7 +9,7 @@
  */
 import { frozen } from '../frozen.ts';
 import type { NodeId } from '../ids.ts';
-import type { MembershipRefusal } from '../rejection.ts';
+import type { MembershipRejection } from '../rejection.ts';
 import type { MembershipChange } from './change.ts';
 import { checkChange, checkIds, checkNodes, checkStores, missingMember } from './check.ts';
 import { type BasicNode, isJoint, type Membership, voterIds } from './membership.ts';
@@ -17,7 +17,7 @@ import { applyChange, type Goal, goalOf, sortedIds } from './target.ts';
 
 export type MembershipPlan =
   | { readonly ok: true; readonly membership: Membership }
-  | { readonly ok: false; readonly refusal: MembershipRefusal };
+  | { readonly ok: false; readonly rejection: MembershipRejection };
 
 /**
  * The membership to append for this change. `retain`: voters that leave stay as learners, unless the change says
@@ -28,10 +28,10 @@ export function planChange(current: Membership, change: MembershipChange, retain
     return refused({ code: 'empty-membership' });
   }
   const goal = goalOf(current);
-  const refusal =
+  const rejection =
     checkChange(change) ?? applyChange({ current, goal, retain }, change) ?? checkStores(current.nodes, goal.nodes);
-  if (refusal !== null) {
-    return refused(refusal);
+  if (rejection !== null) {
+    return refused(rejection);
   }
   return goal.voters.length === 0 ? refused({ code: 'empty-membership' }) : planGoal(current, goal, retain);
 }
@@ -64,7 +64,7 @@ export function nextConfigs(configs: readonly (readonly NodeId[])[], goal: reado
 }
 
 /** Why a membership can't be used, or `null`. For memberships that come from outside: users, peers, disks. */
-export function checkMembership(membership: Membership): MembershipRefusal | null {
+export function checkMembership(membership: Membership): MembershipRejection | null {
   const { configs, nodes } = membership;
   if (configs.length === 0 || configs.some((config) => config.length === 0)) {
     return { code: 'empty-membership' };
@@ -112,8 +112,8 @@ function leavingVoters(configs: readonly (readonly NodeId[])[]): NodeId[] {
   return sortedIds(configs.flat()).filter((id) => !staying.has(id));
 }
 
-function refused(refusal: MembershipRefusal): MembershipPlan {
-  return { ok: false, refusal };
+function refused(rejection: MembershipRejection): MembershipPlan {
+  return { ok: false, rejection };
 }
 
 function membershipOf(

@@ -1,7 +1,7 @@
 /** Where a membership change leads, before it is known through which configs: every variant moves the goal. */
 import { frozen } from '../frozen.ts';
 import type { NodeId } from '../ids.ts';
-import type { MembershipRefusal } from '../rejection.ts';
+import type { MembershipRejection } from '../rejection.ts';
 import type { MembershipChange } from './change.ts';
 import { missingMember } from './check.ts';
 import { type BasicNode, isVoter, type Membership, voterIds } from './membership.ts';
@@ -32,7 +32,7 @@ export function goalOf(current: Membership): Goal {
 }
 
 /** Moves the goal. What it refuses depends on the goal so far: the changes of a batch apply in order. */
-export function applyChange(context: ChangeContext, change: MembershipChange): MembershipRefusal | null {
+export function applyChange(context: ChangeContext, change: MembershipChange): MembershipRejection | null {
   const { voters } = context.goal;
   switch (change.type) {
     case 'add-voter-ids':
@@ -62,17 +62,17 @@ export function applyChange(context: ChangeContext, change: MembershipChange): M
   }
 }
 
-function applyBatch(context: ChangeContext, changes: readonly MembershipChange[]): MembershipRefusal | null {
+function applyBatch(context: ChangeContext, changes: readonly MembershipChange[]): MembershipRejection | null {
   for (const change of changes) {
-    const refusal = applyChange(context, change);
-    if (refusal !== null) {
-      return refusal;
+    const rejection = applyChange(context, change);
+    if (rejection !== null) {
+      return rejection;
     }
   }
   return null;
 }
 
-function setVoters({ current, goal, retain }: ChangeContext, ids: readonly NodeId[]): MembershipRefusal | null {
+function setVoters({ current, goal, retain }: ChangeContext, ids: readonly NodeId[]): MembershipRejection | null {
   const before = goal.changesVoters ? goal.voters : voterIds(current);
   goal.voters = sortedIds(ids);
   goal.changesVoters = true;
@@ -104,7 +104,7 @@ function setNodes(goal: Goal, nodes: ReadonlyMap<NodeId, BasicNode>): void {
   }
 }
 
-function removeNodes(context: ChangeContext, ids: readonly NodeId[]): MembershipRefusal | null {
+function removeNodes(context: ChangeContext, ids: readonly NodeId[]): MembershipRejection | null {
   const { goal } = context;
   for (const id of ids) {
     if (!goal.nodes.has(id) || holdsVote(context, id)) {
@@ -117,7 +117,7 @@ function removeNodes(context: ChangeContext, ids: readonly NodeId[]): Membership
   return null;
 }
 
-function replaceNodes(context: ChangeContext, nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRefusal | null {
+function replaceNodes(context: ChangeContext, nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRejection | null {
   const { goal } = context;
   for (const id of sortedIds([...goal.nodes.keys()])) {
     if (nodes.has(id)) {

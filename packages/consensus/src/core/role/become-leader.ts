@@ -29,13 +29,13 @@ export function becomeLeader(core: Core, clocks: Ballot['clocks']): void {
     time: { aheadMs: 0, heldJumpMs: 0, clockCount: 0, timeMs: state.lastTimeMs, atMs: time.nowMs },
     wrongClocks: new Set(),
     nextHeartbeatMs: time.nowMs,
-    heldUntilMs: Number.POSITIVE_INFINITY,
+    deferredUntilMs: Number.POSITIVE_INFINITY,
     postponedPurgeIndex: null,
     isCommitDirty: false,
     isNoticeDue: false,
     change: null,
     queuedChanges: [],
-    isLeaseForfeit: false,
+    isLeaseRevoked: false,
   };
   const { effective } = state.membership;
   if (effective.logId.index > state.commitIndex || effective.membership.configs.length > 1) {

@@ -17,7 +17,7 @@ const MEMBER_TERM_MAX = HIGH_TERM + HIGH_TERM / 2;
  * Adopts a later term (§5.1), or steps towards it, since one message must not use up all terms. Returns whether it was
  * reached. If not, the sender is answered in this node's term, and its next message takes another step.
  */
-export function liftTerm(core: Core, from: NodeId, term: Term): boolean {
+export function bumpTerm(core: Core, from: NodeId, term: Term): boolean {
   const own = core.state.hardState.term;
   const step = own + (own < HIGH_TERM ? TERM_STEP_MAX : HIGH_TERM_STEP_MAX);
   const reachable = isMember(core, from) ? Math.max(step, MEMBER_TERM_MAX) : step;

@@ -7,7 +7,7 @@ import { quorumVote } from '../quorum/joint.ts';
 import { becomeLeader } from './become-leader.ts';
 import { becomeFollower } from './follower.ts';
 import { isSafeMajority, isSoleVoterWithLoss } from './log-loss.ts';
-import { isOwnVoter, resetElectionTimer, setRole } from './own-role.ts';
+import { isLocalVoter, resetElectionTimer, setRole } from './own-role.ts';
 import type { Ballot } from './role.ts';
 import { saveHardState } from './save-hard-state.ts';
 
@@ -15,7 +15,7 @@ type Vote = Pick<VoteResponse, 'granted' | 'lostUpTo'>;
 
 /** The election timeout passed, or the user or a leader asked for an election. */
 export function campaign(core: Core, { transfer }: { readonly transfer: boolean }): void {
-  if (core.state.installing !== null || !isOwnVoter(core) || isSoleVoterWithLoss(core)) {
+  if (core.state.installing !== null || !isLocalVoter(core) || isSoleVoterWithLoss(core)) {
     return;
   }
   if (transfer || !core.options.preVote || otherVoters(core).length === 0) {

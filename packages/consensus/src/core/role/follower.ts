@@ -2,7 +2,7 @@
 import type { Core } from '../context.ts';
 import type { LogIndex, NodeId, Term } from '../ids.ts';
 import { leaveLeadership } from './leave-leadership.ts';
-import { isOwnVoter, resetElectionTimer, setRole } from './own-role.ts';
+import { isLocalVoter, resetElectionTimer, setRole } from './own-role.ts';
 import { saveHardState } from './save-hard-state.ts';
 import { settleTransfer } from './settle-transfer.ts';
 
@@ -22,7 +22,7 @@ export function becomeFollower(core: Core, term: Term, leaderId: NodeId | null):
     state.catchUpIndex = null;
   }
   state.ownVoteSeq = null;
-  setRole(core, isOwnVoter(core) ? { name: 'follower' } : { name: 'learner' }, leaderId);
+  setRole(core, isLocalVoter(core) ? { name: 'follower' } : { name: 'learner' }, leaderId);
 }
 
 /**
@@ -44,7 +44,7 @@ export function followLeader(core: Core, leaderId: NodeId): void {
   if (state.hardState.promiseMs < promiseMs) {
     saveHardState(core, state.hardState);
   }
-  state.quietUntilMs = Math.max(state.quietUntilMs, core.time.nowMs + promiseMs);
+  state.promisedUntilMs = Math.max(state.promisedUntilMs, core.time.nowMs + promiseMs);
   state.electionResetMs = core.time.nowMs;
   settleTransfer(core, leaderId);
 }

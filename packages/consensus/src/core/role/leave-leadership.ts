@@ -11,10 +11,10 @@ export function leaveLeadership(core: Core, leader: Leader, leaderId: NodeId | n
   const { state, out } = core;
   commitAcknowledged(core, leader);
   for (const id of leader.reads.drain()) {
-    out.add({ type: 'read-refused', id, refusal: notLeader(core, leaderId) });
+    out.add({ type: 'read-rejected', id, rejection: notLeader(core, leaderId) });
   }
   for (const { id } of leader.queuedChanges.splice(0)) {
-    out.add({ type: 'membership-refused', id, refusal: notLeader(core, leaderId) });
+    out.add({ type: 'membership-rejected', id, rejection: notLeader(core, leaderId) });
   }
   if (state.transfer !== null && !state.transfer.timeoutNowSent) {
     settleTransfer(core, leaderId);

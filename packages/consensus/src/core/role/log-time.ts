@@ -21,7 +21,7 @@ import type { Ballot } from './role.ts';
 const RATE_WHILE_AHEAD = 0.9;
 
 /** Clocks that are synchronised at all are closer to each other. */
-export const FAR_OFF_MS = 10_000;
+export const CLOCK_TOLERANCE_MS = 10_000;
 
 /** This node's wall clock, as it is told to others. */
 export function clockMs({ time }: Core): number {
@@ -37,7 +37,7 @@ export function clusterClockMs({ state, time }: Core): number {
 export function followClusterClock({ state, time }: Core, leaderClockMs: number): void {
   const [known, received] = [state.clusterOffsetMs, leaderClockMs - time.nowMs];
   // A heartbeat that waited in a socket while this process was paused shows an old time.
-  const isDelayed = known !== null && isNear(known, time.wallMs - time.nowMs) && received < known - FAR_OFF_MS;
+  const isDelayed = known !== null && isNear(known, time.wallMs - time.nowMs) && received < known - CLOCK_TOLERANCE_MS;
   if (leaderClockMs !== 0 && !isDelayed) {
     state.clusterOffsetMs = received;
   }
@@ -138,12 +138,12 @@ function medianOf(clocks: readonly VoterClock[]): VoterClock | undefined {
 }
 
 function isNear(aMs: number, bMs: number): boolean {
-  return Math.abs(aMs - bMs) <= FAR_OFF_MS;
+  return Math.abs(aMs - bMs) <= CLOCK_TOLERANCE_MS;
 }
 
 /** Reports each wrong clock once. */
 function report(core: Core, { wrongClocks }: Leader, nodeId: NodeId, aheadMs: number): void {
-  if (Math.abs(aheadMs) <= FAR_OFF_MS) {
+  if (Math.abs(aheadMs) <= CLOCK_TOLERANCE_MS) {
     wrongClocks.delete(nodeId);
   } else if (!wrongClocks.has(nodeId)) {
     wrongClocks.add(nodeId);

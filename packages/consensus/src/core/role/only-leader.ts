@@ -23,6 +23,6 @@ export function isOnlyLeader(core: Core, from: NodeId): boolean {
   if (!isKnown && !isLeaderLive(core)) {
     return true;
   }
-  out.add({ type: 'claim-refused', by: from, leaderId, term: hardState.term });
+  out.add({ type: 'claim-rejected', by: from, leaderId, term: hardState.term });
   return false;
 }

@@ -8,7 +8,7 @@ import type { Role, RoleName } from './role.ts';
  * Only a voter campaigns. That includes one whose removal is uncommitted: its vote still counts, and if its log is the
  * longest, nobody else can win (thesis §4.2.2).
  */
-export function isOwnVoter({ state, options }: Core): boolean {
+export function isLocalVoter({ state, options }: Core): boolean {
   return state.membership.isVoter(state.nodeId, options.instanceId);
 }
 
@@ -46,7 +46,7 @@ export function notLeader(core: Core, leaderId: NodeId | null = core.state.leade
 /** The membership changed: a learner may have become a voter, or a voter a learner. */
 export function updateRole(core: Core): void {
   const { state } = core;
-  const mayVote = isOwnVoter(core);
+  const mayVote = isLocalVoter(core);
   if (state.role.name === 'leader') {
     return;
   }
@@ -61,7 +61,7 @@ export function updateRole(core: Core): void {
 
 /** Within the time promised to a leader no vote is granted, and none asked for. */
 export function isLeaderLive({ state, time }: Core): boolean {
-  return time.nowMs < state.quietUntilMs;
+  return time.nowMs < state.promisedUntilMs;
 }
 
 /** Draws a new timeout: equal ones would split the vote again and again (§5.2). */

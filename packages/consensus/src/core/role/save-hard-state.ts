@@ -5,7 +5,7 @@ import type { HardState } from '../hard-state.ts';
 /** Also stores the longest promise: the next one, or what remains of one from before a restart. */
 export function saveHardState(core: Core, changes: Partial<Omit<HardState, 'promiseMs'>>): void {
   const { term, votedFor, lostUpTo } = { ...core.state.hardState, ...changes };
-  const openMs = Math.ceil(core.state.quietUntilMs - core.time.nowMs);
+  const openMs = Math.ceil(core.state.promisedUntilMs - core.time.nowMs);
   const hardState = { term, votedFor, promiseMs: Math.max(core.options.electionTimeoutMinMs, openMs), lostUpTo };
   if (term > core.state.hardState.term) {
     core.state.termLeaderId = null;

@@ -15,7 +15,7 @@ export function settleTransfer(core: Core, leaderId: NodeId | null): void {
   if (transfer.to === leaderId) {
     core.out.add({ type: 'transfer-done', id: transfer.id });
   } else {
-    const refusal = { code: 'transfer-timed-out', to: transfer.to } as const;
-    core.out.add({ type: 'transfer-refused', id: transfer.id, refusal });
+    const rejection = { code: 'transfer-timed-out', to: transfer.to } as const;
+    core.out.add({ type: 'transfer-rejected', id: transfer.id, rejection });
   }
 }

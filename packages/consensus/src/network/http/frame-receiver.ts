@@ -6,7 +6,7 @@ import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { type Frame, FrameReader } from '../../codec/peer-frame.ts';
 import type { Timers } from '../../ports/clock.ts';
-import { freeBytes } from '../../system/free-bytes.ts';
+import { releaseBuffer } from '../../system/free-bytes.ts';
 
 /** What all streams of a side may take in together in one turn: some 500 small frames, or a few large ones. */
 export const TURN_BYTES: number = 4 * 1024 * 1024;
@@ -23,7 +23,7 @@ const FLOOD_COST_BYTES = 16 * FRAME_COST_BYTES;
 
 export interface FrameIntakeOptions {
   readonly maxFrameBytes: number;
-  readonly timers: Pick<Timers, 'nextTurn'>;
+  readonly timers: Pick<Timers, 'scheduleImmediate'>;
   /** What may be taken in one turn. */
   readonly shareBytes: () => number;
   /** Whether frames are answered: then none is taken while answers wait for the socket. */
@@ -47,13 +47,13 @@ export class FrameIntake {
     this.#socket = socket;
     this.#options = options;
     // A socket gives each read memory of its own. Another kind of stream may hand on memory that its writer still uses.
-    this.#reader = new FrameReader(socket instanceof Socket ? { ...options, onCopied: freeBytes } : options);
+    this.#reader = new FrameReader(socket instanceof Socket ? { ...options, onCopied: releaseBuffer } : options);
     socket.on('drain', () => this.#take());
   }
 
   /** See `FrameReader.keptBytes`. */
   get keptBytes(): number {
-    return this.#reader?.keptBytes ?? 0;
+    return this.#reader?.bufferedBytes ?? 0;
   }
 
   /** Is it the peer's turn to read the answers? */
@@ -105,7 +105,7 @@ export class FrameIntake {
     this.#takenBytes += bytes;
     if (!this.#isResting && this.#takenBytes >= this.#options.shareBytes()) {
       this.#isResting = true;
-      this.#options.timers.nextTurn(() => {
+      this.#options.timers.scheduleImmediate(() => {
         this.#isResting = false;
         this.#takenBytes = 0;
         this.#take();

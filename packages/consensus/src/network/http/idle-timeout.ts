@@ -58,7 +58,7 @@ export class Silence {
       this.#timer = timers.setTimer(leftMs, this.#look);
     } else if (this.#isProbed) {
       // After a stall of this process the answer may lie unread in the socket, so that is read first.
-      timers.nextTurn(() => this.#dueMs === dueMs && onSilent());
+      timers.scheduleImmediate(() => this.#dueMs === dueMs && onSilent());
     } else {
       this.#isProbed = true;
       this.#dueMs = null;

@@ -1,10 +1,10 @@
 /** The complete snapshots of a store: which there are, which may go, and which are damaged. */
-import { join } from 'node:path';
+import { type CorruptSnapshot, type SnapshotReader, type StoredSnapshot } from '../../ports/snapshot-store.ts';
 import { type CorruptionError, SnapshotError } from '../../base/errors.ts';
-import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
-import type { DamagedSnapshot, SnapshotReader, StoredSnapshot } from '../../ports/snapshot-store.ts';
 import { type DirectoryState, fileName } from './snapshot-directory.ts';
-import { isCorruption, readBlocks, readChecked, type SnapshotFile } from './snapshot-file.ts';
+import { type FileSystem, type OpenFile } from '../../ports/file-system.ts';
+import { type SnapshotFile, isCorruption, readBlocks, readChecked } from './snapshot-file.ts';
+import { join } from 'node:path';
 
 interface RetainedSnapshotsDeps {
   readonly fileSystem: FileSystem;
@@ -20,7 +20,7 @@ export class RetainedSnapshots {
   #list: RetainedSnapshot[] = [];
   /** All that may still have their file open. */
   readonly #open = new Set<RetainedSnapshot>();
-  readonly #damaged: DamagedSnapshot[] = [];
+  readonly #damaged: CorruptSnapshot[] = [];
 
   constructor(deps: RetainedSnapshotsDeps) {
     this.#deps = deps;
@@ -30,11 +30,11 @@ export class RetainedSnapshots {
   async load({ snapshots, damaged }: DirectoryState): Promise<void> {
     const { fileSystem } = this.#deps;
     this.#damaged.length = 0;
-    for (const { sequence, place, problem, isQuarantined } of damaged) {
+    for (const { sequence, location, problem, isQuarantined } of damaged) {
       if (isQuarantined) {
-        this.#damaged.push({ place, problem });
+        this.#damaged.push({ location, problem });
       } else {
-        await this.#quarantine(sequence, problem, { path: place, rename: (to) => fileSystem.rename(place, to) });
+        await this.#quarantine(sequence, problem, { path: location, rename: (to) => fileSystem.rename(location, to) });
       }
     }
     this.#list = snapshots.map(({ sequence, file }) => new RetainedSnapshot(fileSystem, sequence, file));
@@ -46,7 +46,7 @@ export class RetainedSnapshots {
   }
 
   /** Oldest first. */
-  get damaged(): readonly DamagedSnapshot[] {
+  get damaged(): readonly CorruptSnapshot[] {
     return [...this.#damaged];
   }
 
@@ -98,15 +98,15 @@ export class RetainedSnapshots {
   ): Promise<void> {
     const { fileSystem, directory } = this.#deps;
     const place = join(directory, fileName('damaged', sequence));
-    if (this.#damaged.some((known) => known.place === place)) {
+    if (this.#damaged.some((known) => known.location === place)) {
       return;
     }
     try {
       await file.rename(place);
       await fileSystem.syncDirectory(directory);
-      this.#damaged.push({ place, problem });
+      this.#damaged.push({ location, problem });
     } catch {
-      this.#damaged.push({ place: file.path, problem });
+      this.#damaged.push({ location: file.path, problem });
     }
   }
 

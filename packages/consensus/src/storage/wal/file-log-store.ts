@@ -1,7 +1,7 @@
 /** The log of a node in files of its own. */
 import { StorageError } from '../../base/errors.ts';
 import { checkOptionNames } from '../../base/option-names.ts';
-import { encodeInPieces } from '../../codec/record.ts';
+import { encodeEntryChunks } from '../../codec/record.ts';
 import type { Entry } from '../../core/entry.ts';
 import type { HardState } from '../../core/hard-state.ts';
 import type { LogId, LogIndex } from '../../core/ids.ts';
@@ -150,7 +150,7 @@ export class FileLogStore implements LogStore {
   async append(entries: readonly Entry[]): Promise<void> {
     const log = this.#writable('append');
     // Entries that can't be written throw here, before they are counted.
-    encodeInPieces(entries);
+    encodeEntryChunks(entries);
     for (const { logId } of entries) {
       const { term, index } = this.#bounds.last;
       if (!this.#bounds.tryAdd(logId)) {

@@ -1,7 +1,7 @@
 /** Writes everything that is waiting as one batch, while the next writes gather. */
 
 import { u32At } from '../../codec/byte-reader.ts';
-import { encodeInPieces, RECORD_HEADER_BYTES } from '../../codec/record.ts';
+import { encodeEntryChunks, RECORD_HEADER_BYTES } from '../../codec/record.ts';
 import type { Entry } from '../../core/entry.ts';
 import { compareLogIds, type LogId, type LogIndex } from '../../core/ids.ts';
 import type { HighWaterFile, HighWaterMark } from './high-water-mark.ts';
@@ -223,7 +223,7 @@ function framesOf(write: LogWrite): readonly Uint8Array[] {
   if (write.type === 'atomic') {
     return write.writes.flatMap(framesOf);
   }
-  return write.type === 'append' ? encodeInPieces(write.entries) : [encodeChange(write)];
+  return write.type === 'append' ? encodeEntryChunks(write.entries) : [encodeChange(write)];
 }
 
 /** The higher of `before` and the last LogId that the write adds to the log. */

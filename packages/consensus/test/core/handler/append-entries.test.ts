@@ -69,7 +69,7 @@ describe('a leader finds where a follower agrees', () => {
     assert.deepEqual(follower.core.state.log.boundaries(), leader.core.state.log.boundaries());
   });
 
-  test('a refusal of an append that was answered since is stale', () => {
+  test('a rejection of an append that was answered since is stale', () => {
     const node = new SoloCore({ voters: [1, 2], logTerms: [1, 1, 1, 1] });
     node.becomeLeader();
     const refuse = (prevIndex: LogIndex): ReturnType<typeof appendsTo> =>

@@ -92,7 +92,7 @@ describe('promises wait for the disk', () => {
     assert.equal(heldMessages(again).length, 1);
   });
 
-  test('a refusal promises nothing and leaves at once', () => {
+  test('a rejection promises nothing and leaves at once', () => {
     const node = new SoloCore({ voters: VOTERS, logTerms: [1], hardState: { term: 3, votedFor: null } });
     node.isDiskSlow = true;
     const effects = node.receive(2, appendRequest(3, { prevLogId: logId(3, 9) }));

@@ -107,7 +107,7 @@ describe('initialize', () => {
       const node = make();
       const { lastIndex } = node.core.state.log;
       const effects = node.step({ type: 'initialize', id: 5, nodes: nodesOf(ids) });
-      assert.equal(onlyEffect(effects, 'membership-refused').refusal.code, code);
+      assert.equal(onlyEffect(effects, 'membership-rejected').rejection.code, code);
       assert.deepEqual(effectsOf(effects, 'persist'), []);
       assert.equal(node.core.state.log.lastIndex, lastIndex);
     });

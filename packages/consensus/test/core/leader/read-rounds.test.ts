@@ -82,8 +82,8 @@ describe('reads', () => {
     const node = new SoloCore({ voters: [1, 2, 3] }, { maxPendingReads: 2 });
     node.becomeSettledLeader();
     const effects = read(node, 1, 2, 3);
-    const { id, refusal } = onlyEffect(effects, 'read-refused');
-    assert.deepEqual([id, refusal], [3, { code: 'too-many-reads', limit: 2 }]);
+    const { id, rejection } = onlyEffect(effects, 'read-rejected');
+    assert.deepEqual([id, rejection], [3, { code: 'too-many-reads', limit: 2 }]);
   });
 
   test('that were given up make room for the next round', () => {
@@ -92,7 +92,7 @@ describe('reads', () => {
     read(node, 2);
     const expired = node.tickAt(HEARTBEAT_MS);
     assert.deepEqual(
-      effectsOf(expired, 'read-refused').map(({ id }) => id),
+      effectsOf(expired, 'read-rejected').map(({ id }) => id),
       [1],
     );
     assert.deepEqual(granted(node.beat(2)), [2]);
@@ -100,8 +100,8 @@ describe('reads', () => {
 });
 
 describe('a read that a peer asks for', () => {
-  const readFor = (node: SoloCore, askedBy: number): Effect[] =>
-    node.step({ type: 'read', id: 7, policy: 'read-index', askedBy });
+  const readFor = (node: SoloCore, requestedBy: number): Effect[] =>
+    node.step({ type: 'read', id: 7, policy: 'read-index', requestedBy });
 
   test('needs no round if the two are a quorum, and confirms no other read', () => {
     const node = settled();

@@ -32,8 +32,8 @@ describe('appends', () => {
   test('of entries from before this leader, whose size is unknown, go one by one', () => {
     const node = new SoloCore({ voters: [1, 2], logTerms: new Array<Term>(10).fill(1) }, { maxPayloadEntries: 4 });
     node.becomeLeader();
-    const refusal = appendResponse(2, { success: false, prevIndex: 10, conflictHint: logId(0, 0) });
-    assert.deepEqual(appendsTo(node.receive(2, refusal), 2), [{ prev: 0, toIndex: 5 }]);
+    const rejection = appendResponse(2, { success: false, prevIndex: 10, conflictHint: logId(0, 0) });
+    assert.deepEqual(appendsTo(node.receive(2, rejection), 2), [{ prev: 0, toIndex: 5 }]);
     assert.deepEqual(appendsTo(node.acknowledge(2, 4), 2), [{ prev: 4, toIndex: 9 }]);
     // The runtime put in fewer than planned.
     assert.deepEqual(appendsTo(node.acknowledge(2, 6), 2), [{ prev: 6, toIndex: 11 }]);
@@ -80,8 +80,8 @@ describe('appends', () => {
   test('a follower that is behind the log of the leader is sent a snapshot, then what follows it', () => {
     const node = new SoloCore({ voters: [1, 2], purged: logId(1, 6), snapshot: 6 });
     node.becomeLeader();
-    const refusal = appendResponse(2, { success: false, prevIndex: 6, conflictHint: logId(0, 0) });
-    const { epoch, term } = onlyEffect(node.receive(2, refusal), 'send-snapshot');
+    const rejection = appendResponse(2, { success: false, prevIndex: 6, conflictHint: logId(0, 0) });
+    const { epoch, term } = onlyEffect(node.receive(2, rejection), 'send-snapshot');
     assert.deepEqual(appendsTo(node.propose('x'), 2), [], 'nothing until it is over');
     const effects = node.receive(2, { type: 'snapshot-response', term, epoch, matchIndex: 6 });
     assert.deepEqual(appendsTo(effects, 2), [{ prev: 6, toIndex: 9 }]);
@@ -91,14 +91,14 @@ describe('appends', () => {
   test('an append that the peer took in after all ends the snapshot', () => {
     const node = new SoloCore({ voters: [1, 2], purged: logId(1, 6), snapshot: 6 });
     node.becomeLeader();
-    const refusal = appendResponse(2, { success: false, prevIndex: 6, conflictHint: logId(0, 0) });
-    const { epoch } = onlyEffect(node.receive(2, refusal), 'send-snapshot');
+    const rejection = appendResponse(2, { success: false, prevIndex: 6, conflictHint: logId(0, 0) });
+    const { epoch } = onlyEffect(node.receive(2, rejection), 'send-snapshot');
     node.receive(2, appendResponse(2, { epoch, matchIndex: 7 }));
     assert.equal(node.progressOf(2).state, 'replicate');
     assert.equal(node.progressOf(2).matchIndex, 7);
   });
 
-  test('a stale refusal of what was acknowledged since is no loss', () => {
+  test('a stale rejection of what was acknowledged since is no loss', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.becomeSettledLeader();
     const { epoch } = node.progressOf(2);

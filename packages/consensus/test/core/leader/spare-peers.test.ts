@@ -6,8 +6,8 @@ import { appendsTo, SoloCore } from '../../support/solo-core.ts';
 const INTERVAL_MS = 5;
 
 /** Entry 1 was sent at 0 ms, and committed by node 2. */
-function leaderWithSpare3(spareAppendIntervalMs: number = INTERVAL_MS): SoloCore {
-  const node = new SoloCore({ voters: [1, 2, 3] }, { spareAppendIntervalMs });
+function leaderWithSpare3(deferredAppendIntervalMs: number = INTERVAL_MS): SoloCore {
+  const node = new SoloCore({ voters: [1, 2, 3] }, { deferredAppendIntervalMs });
   node.becomeSettledLeader();
   return node;
 }

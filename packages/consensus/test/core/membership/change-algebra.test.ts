@@ -156,8 +156,8 @@ describe('checkMembership', () => {
   });
 
   test('G-09 refuses an id twice in a voter set; a change merges it', () => {
-    const refusal = checkMembership(membership([[1, 2, 1]]));
-    assert.equal(refusal?.code, 'invalid-node');
+    const rejection = checkMembership(membership([[1, 2, 1]]));
+    assert.equal(rejection?.code, 'invalid-node');
     const next = planned(membership([[1]], [2]), { type: 'replace-all-voters', ids: [2, 1, 2] });
     assert.deepEqual(next.configs, [[1], [1, 2]]);
   });

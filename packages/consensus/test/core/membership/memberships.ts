@@ -9,7 +9,7 @@ import {
   voterIds,
 } from '../../../src/core/membership/membership.ts';
 import { leaveJoint, planChange } from '../../../src/core/membership/plan.ts';
-import type { MembershipRefusal } from '../../../src/core/rejection.ts';
+import type { MembershipRejection } from '../../../src/core/rejection.ts';
 
 export function node(addr: string): BasicNode {
   return { addr, instanceId: 'store', metadata: null };
@@ -33,10 +33,10 @@ export function planned(current: Membership, change: MembershipChange, retain = 
 }
 
 /** Why the change is refused; fails when it is not. */
-export function refusalOf(current: Membership, change: MembershipChange, retain = false): MembershipRefusal {
+export function refusalOf(current: Membership, change: MembershipChange, retain = false): MembershipRejection {
   const plan = planChange(current, change, retain);
   assert.ok(!plan.ok, 'not refused');
-  return plan.refusal;
+  return plan.rejection;
 }
 
 /** Where the change leads in the end, past a joint config. */

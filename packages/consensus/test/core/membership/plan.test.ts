@@ -133,14 +133,14 @@ describe('planChange', () => {
         { type: 'replace-all-nodes', nodes: nodesOf(1, 2, id) },
         { type: 'batch', changes: [{ type: 'batch', changes: [{ type: 'add-nodes', nodes: nodesOf(id) }] }] },
       ] satisfies MembershipChange[]) {
-        const refusal = refusalOf(current, change);
-        assert.equal(refusal.code, 'invalid-node', change.type);
-        assert.deepEqual('nodeId' in refusal && refusal.nodeId, id);
+        const rejection = refusalOf(current, change);
+        assert.equal(rejection.code, 'invalid-node', change.type);
+        assert.deepEqual('nodeId' in rejection && rejection.nodeId, id);
       }
     }
     for (const type of ['add-voters', 'add-nodes', 'set-nodes', 'replace-all-nodes'] as const) {
-      const refusal = refusalOf(current, { type, nodes: new Map([...nodesOf(1, 2), [3, node('')] as const]) });
-      assert.equal(refusal.code, 'invalid-node', type);
+      const rejection = refusalOf(current, { type, nodes: new Map([...nodesOf(1, 2), [3, node('')] as const]) });
+      assert.equal(rejection.code, 'invalid-node', type);
     }
   });
 
@@ -156,9 +156,9 @@ describe('planChange', () => {
         ],
       } as const;
       for (const change of [{ type: 'set-nodes', nodes } as const, ...(id === 3 ? [again] : [])]) {
-        const refusal = refusalOf(current, change);
-        assert.ok(refusal.code === 'invalid-node' && refusal.nodeId === id);
-        assert.match(refusal.reason, /member with store store, not another; remove it first/);
+        const rejection = refusalOf(current, change);
+        assert.ok(rejection.code === 'invalid-node' && rejection.nodeId === id);
+        assert.match(rejection.reason, /member with store store, not another; remove it first/);
       }
     }
     const unnamed = new Map([[4, { ...node('n'), instanceId: '' }]]);
@@ -244,9 +244,9 @@ describe('a batch', () => {
 
   test('refuses to keep one leaving voter and to remove another', () => {
     const mixed = batch({ type: 'remove-voters', ids: [2, 3] }, { type: 'remove-nodes', ids: [3] });
-    const refusal = refusalOf(membership([[1, 2, 3]]), mixed, true);
-    assert.equal(refusal.code, 'invalid-node');
-    assert.ok('nodeId' in refusal && refusal.nodeId === 2);
+    const rejection = refusalOf(membership([[1, 2, 3]]), mixed, true);
+    assert.equal(rejection.code, 'invalid-node');
+    assert.ok('nodeId' in rejection && rejection.nodeId === 2);
   });
 
   test('a learner that it promotes and demotes is a learner again', () => {

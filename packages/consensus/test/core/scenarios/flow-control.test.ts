@@ -202,17 +202,17 @@ describe('F-08 while the position of a follower is unknown', () => {
     assert.equal(role.name === 'leader' && role.leader.progress.get(2)?.state, 'replicate');
   });
 
-  test('a refusal moves it back, and the next append follows at once', () => {
+  test('a rejection moves it back, and the next append follows at once', () => {
     const node = new SoloCore({ voters: [1, 2], logTerms: [1, 1, 1, 1, 1] });
     node.becomeLeader();
-    const refusal = appendResponse(2, {
+    const rejection = appendResponse(2, {
       success: false,
       prevIndex: 5,
       conflictHint: { term: 1, index: 2 },
       lastIndex: 2,
     });
-    assert.deepEqual(appendsTo(node.receive(2, refusal), 2), [{ prev: 2, toIndex: 7 }]);
-    assert.deepEqual(appendsTo(node.receive(2, refusal), 2), [], 'a duplicate is stale');
+    assert.deepEqual(appendsTo(node.receive(2, rejection), 2), [{ prev: 2, toIndex: 7 }]);
+    assert.deepEqual(appendsTo(node.receive(2, rejection), 2), [], 'a duplicate is stale');
   });
 
   test('entries from before the start of a leader are pipelined, as soon as it is known where each append ended', () => {

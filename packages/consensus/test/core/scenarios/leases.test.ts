@@ -26,9 +26,9 @@ test('P-01 heartbeats keep up the promise to the leader; without them it ends', 
   const leader = cluster.elect(1);
   const voter = cluster.node(2);
   cluster.advance(3000);
-  const quietUntilMs = voter.core.state.quietUntilMs;
+  const promisedUntilMs = voter.core.state.promisedUntilMs;
   cluster.advance(200);
-  assert.ok(voter.core.state.quietUntilMs > quietUntilMs, 'heartbeats do not renew the lease');
+  assert.ok(voter.core.state.promisedUntilMs > promisedUntilMs, 'heartbeats do not renew the lease');
   assert.deepEqual(leader.logTerms, [1]);
   assert.deepEqual(voter.logTerms, [1]);
 
@@ -168,7 +168,7 @@ describe('P-04 a leader needs to hear from a quorum', () => {
     assert.equal(leader.commitIndex, 1);
     assert.equal(leader.core.quorumContactMs(cluster.clock.nowMs), contactMs);
     assert.deepEqual(
-      effectsOf(leader.history, 'read-refused').map(({ id, refusal }) => [id, refusal.code]),
+      effectsOf(leader.history, 'read-rejected').map(({ id, rejection }) => [id, rejection.code]),
       [[1, 'quorum-not-enough']],
     );
   });

@@ -13,28 +13,28 @@ const configsOf = (node: SoloCore | TestNode): readonly (readonly NodeId[])[] =>
   node.core.state.membership.effective.membership.configs;
 
 describe('a change that can not be right', () => {
-  for (const { name, change, refusal } of [
+  for (const { name, change, rejection } of [
     {
       name: 'M-04 a voter that is no member',
       change: { type: 'replace-all-voters', ids: [1, 2] },
-      refusal: { code: 'learner-not-found', nodeId: 2 },
+      rejection: { code: 'learner-not-found', nodeId: 2 },
     },
     {
       name: 'M-11 without the last voter',
       change: { type: 'remove-voters', ids: [1] },
-      refusal: { code: 'empty-membership' },
+      rejection: { code: 'empty-membership' },
     },
     {
       name: 'M-11 no voters at all',
       change: { type: 'replace-all-voters', ids: [] },
-      refusal: { code: 'empty-membership' },
+      rejection: { code: 'empty-membership' },
     },
-  ] satisfies { name: string; change: MembershipChange; refusal: object }[]) {
+  ] satisfies { name: string; change: MembershipChange; rejection: object }[]) {
     test(`${name}: appends nothing, and is refused the second time as well`, () => {
       const leader = new CoreCluster({ voters: [1] }).elect(1);
       const { lastLogId } = leader;
       for (const id of [1, 2]) {
-        assert.deepEqual(leader.change(id, change), [{ type: 'membership-refused', id, refusal }]);
+        assert.deepEqual(leader.change(id, change), [{ type: 'membership-rejected', id, rejection }]);
       }
       assert.deepEqual(leader.lastLogId, lastLogId);
       leader.propose('x');
@@ -54,9 +54,9 @@ describe('a change that can not be right', () => {
     assert.deepEqual([...new Set(leader.takeOutbox().map(({ to }) => to))], [2]);
 
     const { lastLogId } = leader;
-    const refusal = { code: 'learner-not-found', nodeId: 2 } as const;
+    const rejection = { code: 'learner-not-found', nodeId: 2 } as const;
     const effects = leader.change(2, { type: 'remove-nodes', ids: [2] });
-    assert.deepEqual(effects, [{ type: 'membership-refused', id: 2, refusal }]);
+    assert.deepEqual(effects, [{ type: 'membership-rejected', id: 2, rejection }]);
     assert.deepEqual(leader.lastLogId, lastLogId);
   });
 });
@@ -172,9 +172,9 @@ describe('M-24 a change while another one is not committed', () => {
       make: ownChange,
       reaction: [
         {
-          type: 'membership-refused',
+          type: 'membership-rejected',
           id: 9,
-          refusal: { code: 'change-in-progress', committed: logId(2, 2), pending: logId(3, 4) },
+          rejection: { code: 'change-in-progress', committed: logId(2, 2), pending: logId(3, 4) },
         },
       ],
     },
@@ -201,7 +201,7 @@ describe('M-24 a change while another one is not committed', () => {
       leader.acknowledge(2);
       const change: MembershipChange = { type: 'add-nodes', nodes: nodesOf([4]) };
       const effects = leader.step({ type: 'change-membership', id: 9, change, retain: false });
-      assert.deepEqual(effectsOf(effects, 'membership-refused'), []);
+      assert.deepEqual(effectsOf(effects, 'membership-rejected'), []);
       assert.deepEqual(learnerIds(onlyEffect(effects, 'membership-effective').membership.membership), [3, 4]);
     });
   }
@@ -225,7 +225,7 @@ describe('a leader in a joint config', () => {
       const leader = jointLeader();
       const { effective } = leader.core.state.membership;
       const effects = leader.step({ type: 'change-membership', id: 2, change, retain: false });
-      assert.equal(onlyEffect(effects, 'membership-refused').refusal.code, 'change-in-progress');
+      assert.equal(onlyEffect(effects, 'membership-rejected').rejection.code, 'change-in-progress');
       assert.equal(leader.core.state.membership.effective, effective);
     });
   }

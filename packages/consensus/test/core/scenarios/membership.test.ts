@@ -41,11 +41,11 @@ function write(cluster: CoreCluster, count: number): void {
   cluster.advance(200);
 }
 
-type Outcome = Extract<Effect, { type: 'membership-changed' | 'membership-refused' }>;
+type Outcome = Extract<Effect, { type: 'membership-changed' | 'membership-rejected' }>;
 
 /** What became of the change; `null` as long as it is under way. */
 function outcomeOf(node: TestNode, id: number): Outcome | null {
-  const outcomes = [...effectsOf(node.history, 'membership-changed'), ...effectsOf(node.history, 'membership-refused')];
+  const outcomes = [...effectsOf(node.history, 'membership-changed'), ...effectsOf(node.history, 'membership-rejected')];
   return outcomes.find((effect) => effect.id === id) ?? null;
 }
 
@@ -79,9 +79,9 @@ describe('a change of the membership', () => {
     leader.change(2, toVoters(1, 2));
     leader.change(3, { type: 'add-nodes', nodes: nodesOf([3]) });
     assert.deepEqual(outcomeOf(leader, 3), {
-      type: 'membership-refused',
+      type: 'membership-rejected',
       id: 3,
-      refusal: { code: 'change-in-progress', committed: logId(1, 3), pending: logId(1, 4) },
+      rejection: { code: 'change-in-progress', committed: logId(1, 3), pending: logId(1, 4) },
     });
     assert.equal(leader.lastLogId.index, 4);
     assert.equal(outcomeOf(leader, 2), null);
@@ -204,7 +204,7 @@ describe('a change of the membership', () => {
     node.change(2, { type: 'add-nodes', nodes: nodesOf([2]) });
     for (const id of [1, 2]) {
       const outcome = outcomeOf(node, id);
-      assert.deepEqual(outcome?.type === 'membership-refused' && outcome.refusal, {
+      assert.deepEqual(outcome?.type === 'membership-rejected' && outcome.rejection, {
         code: 'not-leader',
         leaderId: null,
         leaderNode: null,

@@ -117,7 +117,7 @@ test('P-13 inbound heartbeats keep a node from campaigning, also when nothing it
   assert.deepEqual(mute.core.state.hardState, hardState);
   assert.equal(mute.role, 'follower');
   assert.equal(effectsOf(mute.history, 'role-changed').length, before);
-  assert.ok(mute.core.state.quietUntilMs - cluster.clock.nowMs >= ELECTION_MIN_MS - HEARTBEAT_MS);
+  assert.ok(mute.core.state.promisedUntilMs - cluster.clock.nowMs >= ELECTION_MIN_MS - HEARTBEAT_MS);
 });
 
 describe('P-17 a restart counts as contact with the leader', () => {

@@ -32,10 +32,10 @@ function askForAll(node: SoloCore): unknown[] {
     ...node.step({ type: 'transfer', id: 3, to: null }),
   ];
   return [
-    onlyEffect(effects, 'proposed').refusal,
-    onlyEffect(effects, 'read-refused').refusal,
-    onlyEffect(effects, 'membership-refused').refusal,
-    onlyEffect(effects, 'transfer-refused').refusal,
+    onlyEffect(effects, 'proposed').rejection,
+    onlyEffect(effects, 'read-rejected').rejection,
+    onlyEffect(effects, 'membership-rejected').rejection,
+    onlyEffect(effects, 'transfer-rejected').rejection,
   ];
 }
 
@@ -73,7 +73,7 @@ test('A-06 a write that a new leader removes is known to be lost, and the error 
   assert.equal(onlyEffect(effects, 'persist').truncateFrom, firstLogId.index);
   const roles = effectsOf(effects, 'role-changed');
   assert.deepEqual(roles.at(-1), { type: 'role-changed', role: 'follower', term: 10, leaderId: 2 });
-  assert.deepEqual(node.propose('again').refusal, { code: 'not-leader', leaderId: 2, leaderNode: basicNode(2) });
+  assert.deepEqual(node.propose('again').rejection, { code: 'not-leader', leaderId: 2, leaderNode: basicNode(2) });
   assert.ok(!node.appliedTexts.includes('lost'));
 });
 
@@ -106,11 +106,11 @@ test('A-11 a write during an election fails at once, leaves nothing, and succeed
   cluster.advanceUntil(() => cluster.ids.some((id) => cluster.node(id).isAlive && isCampaigning(cluster, id)));
   const candidate = cluster.ids.find((id) => id !== old.id && isCampaigning(cluster, id)) ?? 0;
   const { lastLogId } = cluster.node(candidate);
-  assert.deepEqual(cluster.node(candidate).propose('x').refusal, NOBODY);
+  assert.deepEqual(cluster.node(candidate).propose('x').rejection, NOBODY);
   assert.deepEqual(cluster.node(candidate).lastLogId, lastLogId);
   cluster.heal();
   cluster.advanceUntil(() => cluster.leader !== null);
-  assert.equal(cluster.leader?.propose('x').refusal, null);
+  assert.equal(cluster.leader?.propose('x').rejection, null);
   cluster.deliver();
   assert.deepEqual(cluster.leader?.appliedTexts, ['x']);
 });

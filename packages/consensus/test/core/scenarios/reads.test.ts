@@ -16,11 +16,11 @@ import {
 import type { TestNode } from '../../support/core-node.ts';
 import { SoloCore } from '../../support/solo-core.ts';
 
-type Outcome = Extract<Effect, { type: 'read-granted' | 'read-refused' }>;
+type Outcome = Extract<Effect, { type: 'read-granted' | 'read-rejected' }>;
 
 /** What was answered to the read with this id; throws when nothing was, or twice. */
 function outcomeOf(effects: readonly Effect[], id: number): Outcome {
-  const all = [...effectsOf(effects, 'read-granted'), ...effectsOf(effects, 'read-refused')];
+  const all = [...effectsOf(effects, 'read-granted'), ...effectsOf(effects, 'read-rejected')];
   const [outcome, another] = all.filter((effect) => effect.id === id);
   if (outcome === undefined || another !== undefined) {
     throw new Error(`read ${id} was not answered once`);
@@ -46,15 +46,15 @@ test('L-01 a read needs the leader and a quorum that confirms it', () => {
   assert.equal(readOn(cluster, leader, 1).type, 'read-granted');
   for (const id of [2, 3]) {
     const outcome = readOn(cluster, cluster.node(id), 1);
-    assert.equal(outcome.type === 'read-refused' && outcome.refusal.code, 'not-leader');
+    assert.equal(outcome.type === 'read-rejected' && outcome.rejection.code, 'not-leader');
   }
   cluster.isolate(2);
   assert.equal(readOn(cluster, leader, 2).type, 'read-granted');
   cluster.isolate(3);
   assert.deepEqual(readOn(cluster, leader, 3), {
-    type: 'read-refused',
+    type: 'read-rejected',
     id: 3,
-    refusal: { code: 'quorum-not-enough', voters: [1, 2, 3], confirmed: [1] },
+    rejection: { code: 'quorum-not-enough', voters: [1, 2, 3], confirmed: [1] },
   });
 });
 
@@ -131,9 +131,9 @@ test('L-09 a higher term in an answer refuses the read and ends the leadership',
   read(node, 1);
   const effects = node.receive(2, heartbeatResponse(9, { epoch: 1, round: 1, verifiedIndex: 0 }));
   assert.deepEqual(outcomeOf(effects, 1), {
-    type: 'read-refused',
+    type: 'read-rejected',
     id: 1,
-    refusal: { code: 'not-leader', leaderId: null, leaderNode: null },
+    rejection: { code: 'not-leader', leaderId: null, leaderNode: null },
   });
   assert.equal(node.core.state.role.name, 'follower');
   assert.deepEqual(node.core.state.hardState, { term: 9, votedFor: null, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
@@ -154,14 +154,14 @@ test('L-09 a read that a new leader interrupts is pointed to it', () => {
     recovery: null,
     clusterClockMs: 0,
   } as const;
-  const outcomes = effectsOf(node.receive(3, request), 'read-refused');
+  const outcomes = effectsOf(node.receive(3, request), 'read-rejected');
   // The term ends first, and who leads the new one is told by the caller's next attempt.
   assert.deepEqual(
-    outcomes.map(({ refusal }) => refusal.code),
+    outcomes.map(({ rejection }) => rejection.code),
     ['not-leader'],
   );
   const again = outcomeOf(read(node, 2), 2);
-  assert.deepEqual(again.type === 'read-refused' && again.refusal, {
+  assert.deepEqual(again.type === 'read-rejected' && again.rejection, {
     code: 'not-leader',
     leaderId: 3,
     leaderNode: basicNode(3),
@@ -173,9 +173,9 @@ test('L-14 without answers a read fails after one heartbeat interval', () => {
   node.becomeSettledLeader();
   read(node, 1);
   assert.ok(node.core.deadlineMs <= HEARTBEAT_MS);
-  assert.deepEqual(effectsOf(node.tickAt(HEARTBEAT_MS - 1), 'read-refused'), []);
-  const { refusal } = effectsOf(node.tickAt(HEARTBEAT_MS), 'read-refused')[0] ?? {};
-  assert.deepEqual(refusal, { code: 'quorum-not-enough', voters: [1, 2, 3], confirmed: [1] });
+  assert.deepEqual(effectsOf(node.tickAt(HEARTBEAT_MS - 1), 'read-rejected'), []);
+  const { rejection } = effectsOf(node.tickAt(HEARTBEAT_MS), 'read-rejected')[0] ?? {};
+  assert.deepEqual(rejection, { code: 'quorum-not-enough', voters: [1, 2, 3], confirmed: [1] });
 });
 
 test('a read waits for as much longer as peers are known to take for their answers', () => {
@@ -189,7 +189,7 @@ test('a read waits for as much longer as peers are known to take for their answe
   const waited = node.tickAt(node.nowMs + roundTripMs);
   assert.equal(outcomeOf([...waited, ...node.beat(2)], 1).type, 'read-granted');
   read(node, 2);
-  assert.equal(outcomeOf(node.tickAt(node.nowMs + roundTripMs + HEARTBEAT_MS), 2).type, 'read-refused');
+  assert.equal(outcomeOf(node.tickAt(node.nowMs + roundTripMs + HEARTBEAT_MS), 2).type, 'read-rejected');
 });
 
 test('L-15 a lease read needs no message while the lease lasts', () => {
@@ -204,7 +204,7 @@ test('L-15 a lease read needs no message while the lease lasts', () => {
   const refusedAt = (nowMs: number, id: number): unknown => {
     node.nowMs = nowMs;
     const outcome = outcomeOf(read(node, id, 'lease'), id);
-    return outcome.type === 'read-refused' && outcome.refusal.code;
+    return outcome.type === 'read-rejected' && outcome.rejection.code;
   };
   assert.equal(refusedAt(899, 2), false);
   assert.equal(refusedAt(900, 3), 'lease-expired', 'an election timeout less the drift of clocks');
@@ -218,7 +218,7 @@ test('L-15 a lease read needs no message while the lease lasts', () => {
 
   const follower = new SoloCore({ voters: [1, 2, 3] }, { leaseReads: true });
   const outcome = outcomeOf(read(follower, 1, 'lease'), 1);
-  assert.equal(outcome.type === 'read-refused' && outcome.refusal.code, 'not-leader');
+  assert.equal(outcome.type === 'read-rejected' && outcome.rejection.code, 'not-leader');
 });
 
 test('L-15 the lease starts when the round was sent, not when it was answered', () => {
@@ -237,5 +237,5 @@ test('L-15 lease reads are refused unless switched on', () => {
   const node = new SoloCore({ voters: [1] });
   node.becomeSettledLeader();
   const outcome = outcomeOf(read(node, 1, 'lease'), 1);
-  assert.equal(outcome.type === 'read-refused' && outcome.refusal.code, 'lease-reads-disabled');
+  assert.equal(outcome.type === 'read-rejected' && outcome.rejection.code, 'lease-reads-disabled');
 });

@@ -126,7 +126,7 @@ describe('a follower takes in appends', () => {
 
   test('R-17 a leader of an earlier term is refused with the term of the node', () => {
     const node = new TestNode({ voters: [1, 2, 3], logTerms: [0, 1, 1, 2], clock: { nowMs: 5000 } });
-    const { quietUntilMs } = node.core.state;
+    const { promisedUntilMs } = node.core.state;
     node.clock.nowMs += 500;
     const effects = node.receive(2, appendRequest(1));
     const answer = answerIn(effects);
@@ -134,7 +134,7 @@ describe('a follower takes in appends', () => {
     assert.equal(answer.term, 2);
     assert.deepEqual(node.logTerms, [0, 1, 1, 2]);
     assert.deepEqual(effectsOf(effects, 'persist'), []);
-    assert.equal(node.core.state.quietUntilMs, quietUntilMs);
+    assert.equal(node.core.state.promisedUntilMs, promisedUntilMs);
     assert.equal(node.role, 'follower');
   });
 

@@ -38,14 +38,14 @@ describe('a claim to lead the term by a non-voter', () => {
     test(`is refused by a follower of a voter, and reported: ${message.type}`, () => {
       const core = followerOf(2);
       const effects = core.step({ type: 'message', from: STRANGER, message, replyId: 0 }, at(1));
-      assert.deepEqual(effects, [{ type: 'claim-refused', by: STRANGER, leaderId: 2, term: 1 }]);
+      assert.deepEqual(effects, [{ type: 'claim-rejected', by: STRANGER, leaderId: 2, term: 1 }]);
       assert.deepEqual([core.state.leaderId, core.state.log.lastIndex], [2, 0]);
     });
 
     test(`is refused by the leader itself, which goes on: ${message.type}`, () => {
       const node = new SoloCore({ voters: [1, 2, 3] });
       node.becomeSettledLeader();
-      onlyEffect(node.receive(STRANGER, message), 'claim-refused');
+      onlyEffect(node.receive(STRANGER, message), 'claim-rejected');
       assert.equal(node.core.state.role.name, 'leader');
       assert.equal(effectsOf(node.propose('x'), 'proposed')[0]?.accepted, 1);
     });
@@ -54,7 +54,7 @@ describe('a claim to lead the term by a non-voter', () => {
   test('is refused before a byte of its snapshot is taken', () => {
     const offer = { term: 1, epoch: 1, meta: snapshotMeta(logId(1, 9), [STRANGER]) };
     const effects = followerOf(2).step({ type: 'snapshot-offered', from: STRANGER, offer, replyId: 7 }, at(1));
-    assert.equal(onlyEffect(effects, 'snapshot-verdict').verdict.accept, false);
+    assert.equal(onlyEffect(effects, 'snapshot-decision').decision.accept, false);
   });
 
   test('is followed while no leader is known: the leader may have been added by entries still to come (thesis §4.1)', () => {
@@ -73,7 +73,7 @@ describe('a claim to lead the term by a non-voter', () => {
     assert.deepEqual([core.state.role.name, core.state.leaderId], ['pre-candidate', null]);
     const message = { ...heartbeatRequest(1), commitIndex: 2 };
     const effects = core.step({ type: 'message', from: STRANGER, message, replyId: 0 }, at(10 * ELECTION_MIN_MS));
-    assert.deepEqual(effects, [{ type: 'claim-refused', by: STRANGER, leaderId: 2, term: 1 }]);
+    assert.deepEqual(effects, [{ type: 'claim-rejected', by: STRANGER, leaderId: 2, term: 1 }]);
     assert.equal(core.state.commitIndex, 0);
   });
 

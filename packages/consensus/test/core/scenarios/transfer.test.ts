@@ -8,10 +8,10 @@ import { ELECTION_MAX_MS, effectsOf, HEARTBEAT_MS, nodesOf } from '../../support
 import type { TestNode } from '../../support/core-node.ts';
 import { SoloCore } from '../../support/solo-core.ts';
 
-type Outcome = Extract<Effect, { type: 'transfer-done' | 'transfer-refused' }>;
+type Outcome = Extract<Effect, { type: 'transfer-done' | 'transfer-rejected' }>;
 
 function outcomesOf(effects: readonly Effect[]): Outcome[] {
-  return [...effectsOf(effects, 'transfer-done'), ...effectsOf(effects, 'transfer-refused')];
+  return [...effectsOf(effects, 'transfer-done'), ...effectsOf(effects, 'transfer-rejected')];
 }
 
 function transfer(node: TestNode, id: number, to: NodeId | null): Outcome[] {
@@ -94,7 +94,7 @@ describe('T-03 a transfer is', () => {
     const leader = new CoreCluster({ voters: [1, 2, 3], learners: [5] }).elect(1);
     for (const to of [4, 5]) {
       assert.deepEqual(transfer(leader, to, to), [
-        { type: 'transfer-refused', id: to, refusal: { code: 'not-a-voter', to } },
+        { type: 'transfer-rejected', id: to, rejection: { code: 'not-a-voter', to } },
       ]);
     }
     assert.equal(leader.role, 'leader');
@@ -105,10 +105,10 @@ describe('T-03 a transfer is', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     cluster.elect(1);
     const [refused] = transfer(cluster.node(2), 1, 3);
-    assert.equal(refused?.type === 'transfer-refused' && refused.refusal.code, 'not-leader');
+    assert.equal(refused?.type === 'transfer-rejected' && refused.rejection.code, 'not-leader');
     const alone = new CoreCluster({ voters: [1] }).elect(1);
     const [without] = transfer(alone, 1, null);
-    assert.equal(without?.type === 'transfer-refused' && without.refusal.code, 'no-target');
+    assert.equal(without?.type === 'transfer-rejected' && without.rejection.code, 'no-target');
   });
 });
 
@@ -120,8 +120,8 @@ describe('T-04 while a transfer is under way', () => {
     leader.propose('before');
     transfer(leader, 1, 2);
     const effects = leader.step({ type: 'peer-unreachable', peer: 2 });
-    assert.deepEqual(effectsOf(effects, 'transfer-refused'), [
-      { type: 'transfer-refused', id: 1, refusal: { code: 'transfer-timed-out', to: 2 } },
+    assert.deepEqual(effectsOf(effects, 'transfer-rejected'), [
+      { type: 'transfer-rejected', id: 1, rejection: { code: 'transfer-timed-out', to: 2 } },
     ]);
     assert.equal(leader.role, 'leader');
     assert.equal(leader.propose('after').accepted, 1);
@@ -134,19 +134,19 @@ describe('T-04 while a transfer is under way', () => {
     leader.propose('before');
     transfer(leader, 1, 2);
     const inProgress = { code: 'transfer-in-progress', to: 2 };
-    assert.deepEqual(leader.propose('meanwhile').refusal, inProgress);
+    assert.deepEqual(leader.propose('meanwhile').rejection, inProgress);
     const [refusedChange] = effectsOf(
       leader.change(2, { type: 'add-nodes', nodes: nodesOf([4]) }),
-      'membership-refused',
+      'membership-rejected',
     );
-    assert.deepEqual(refusedChange?.refusal, inProgress);
+    assert.deepEqual(refusedChange?.rejection, inProgress);
     const [second] = transfer(leader, 3, 3);
-    assert.deepEqual(second?.type === 'transfer-refused' && second.refusal, inProgress);
+    assert.deepEqual(second?.type === 'transfer-rejected' && second.rejection, inProgress);
 
     cluster.advance(ELECTION_MAX_MS + HEARTBEAT_MS);
     assert.deepEqual(
       outcomesOf(leader.history).filter(({ id }) => id === 1),
-      [{ type: 'transfer-refused', id: 1, refusal: { code: 'transfer-timed-out', to: 2 } }],
+      [{ type: 'transfer-rejected', id: 1, rejection: { code: 'transfer-timed-out', to: 2 } }],
     );
     assert.equal(leader.role, 'leader');
     assert.equal(leader.propose('after').accepted, 1);
@@ -162,10 +162,10 @@ describe('T-04 while a transfer is under way', () => {
     assert.equal(cluster.underWay('timeout-now', 1, 2).length, 1);
     cluster.advance(ELECTION_MAX_MS - 1);
     assert.deepEqual(outcomesOf(leader.history), []);
-    assert.equal(leader.propose('meanwhile').refusal?.code, 'transfer-in-progress');
+    assert.equal(leader.propose('meanwhile').rejection?.code, 'transfer-in-progress');
     cluster.advance(1);
-    const refusal = { code: 'transfer-timed-out', to: 2 } as const;
-    assert.deepEqual(outcomesOf(leader.history), [{ type: 'transfer-refused', id: 1, refusal }]);
+    const rejection = { code: 'transfer-timed-out', to: 2 } as const;
+    assert.deepEqual(outcomesOf(leader.history), [{ type: 'transfer-rejected', id: 1, rejection }]);
     assert.equal(leader.propose('after').accepted, 1);
     assert.deepEqual([leader.role, leader.term], ['leader', 1]);
   });
@@ -177,8 +177,8 @@ describe('T-04 while a transfer is under way', () => {
     transfer(leader, 1, 2);
     cluster.skip(ELECTION_MAX_MS);
     leader.tick();
-    const refusal = { code: 'transfer-timed-out', to: 2 } as const;
-    assert.deepEqual(outcomesOf(leader.history), [{ type: 'transfer-refused', id: 1, refusal }]);
+    const rejection = { code: 'transfer-timed-out', to: 2 } as const;
+    assert.deepEqual(outcomesOf(leader.history), [{ type: 'transfer-rejected', id: 1, rejection }]);
     cluster.release(1, 2);
     cluster.deliver();
     assert.equal(cluster.leader?.id, 2);
@@ -207,7 +207,7 @@ describe('T-04 while a transfer is under way', () => {
     node.step({ type: 'transfer', id: 1, to: 2 });
     const effects = node.step({ type: 'step-down' });
     assert.deepEqual(outcomesOf(effects), [
-      { type: 'transfer-refused', id: 1, refusal: { code: 'transfer-timed-out', to: 2 } },
+      { type: 'transfer-rejected', id: 1, rejection: { code: 'transfer-timed-out', to: 2 } },
     ]);
   });
 });

@@ -33,7 +33,7 @@ function start(
   let ended: (() => void)[] = [];
   const intake = new FrameIntake(socket, {
     maxFrameBytes: TURN_BYTES,
-    timers: { nextTurn: (callback) => ended.push(callback) },
+    timers: { scheduleImmediate: (callback) => ended.push(callback) },
     shareBytes: () => TURN_BYTES,
     isAnswering: true,
     onFrame: ({ id }) => taken.push(id),
@@ -133,7 +133,7 @@ test('what a socket has read is freed once it is copied; memory that others may 
     const bodies: Uint8Array[] = [];
     const intake = new FrameIntake(socket, {
       maxFrameBytes: TURN_BYTES,
-      timers: { nextTurn: () => undefined },
+      timers: { scheduleImmediate: () => undefined },
       shareBytes: () => TURN_BYTES,
       isAnswering: false,
       onFrame: ({ body }) => bodies.push(body),

@@ -30,7 +30,7 @@ export class ManualTime implements Clock, Timers {
     return { cancel: () => this.#timers.delete(timer) };
   }
 
-  nextTurn(callback: () => void): void {
+  scheduleImmediate(callback: () => void): void {
     setImmediate(callback);
   }
 

@@ -12,7 +12,7 @@ test('a silent peer is not blamed for a stall of this process: what arrived mean
     clock: time,
     timers: {
       setTimer: (delayMs, callback) => time.setTimer(delayMs, callback),
-      nextTurn: (callback) => {
+      scheduleImmediate: (callback) => {
         afterReading = callback;
       },
     },

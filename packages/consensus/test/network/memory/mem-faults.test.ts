@@ -20,7 +20,7 @@ class ManualTimers implements Timers {
     return { cancel: () => undefined };
   }
 
-  nextTurn(callback: () => void): void {
+  scheduleImmediate(callback: () => void): void {
     this.setTimer(0, callback);
   }
 

@@ -87,9 +87,9 @@ export function metaOf({ applied }: StateSnapshot): SnapshotMeta {
 export function busyTimers(onTurn: () => void): Timers {
   return {
     ...systemTimers,
-    nextTurn: (callback) => {
+    scheduleImmediate: (callback) => {
       onTurn();
-      systemTimers.nextTurn(callback);
+      systemTimers.scheduleImmediate(callback);
     },
   };
 }

@@ -39,8 +39,8 @@ describe('one flipped bit', () => {
       const store = makeStore(fileSystem);
       assert.equal(await store.open(), null, `byte ${at}`);
       assert.equal(await store.latest(), null);
-      const [damage] = store.damaged();
-      assert.equal(damage?.place, `${PATH}.damaged`);
+      const [damage] = store.listCorrupt();
+      assert.equal(damage?.location, `${PATH}.damaged`);
       assert.match(damage.problem, /snapshot file '.*1\.snapshot' is damaged at byte \d+: /);
       assert.deepEqual(namesIn(fileSystem), ['0000000000000001.snapshot.damaged']);
     }
@@ -71,7 +71,7 @@ describe('a file of another length', () => {
     for (const length of range(0, COMPLETE.byteLength)) {
       const store = makeStore(await diskWith(COMPLETE.slice(0, length)));
       assert.equal(await store.open(), null, `${length} bytes`);
-      assert.match(store.damaged()[0]?.problem ?? '', /is damaged at byte \d+: /);
+      assert.match(store.listCorrupt()[0]?.problem ?? '', /is damaged at byte \d+: /);
     }
   });
 
@@ -126,7 +126,7 @@ describe('a snapshot that is damaged', () => {
     await store.close();
     const again = makeStore(fileSystem);
     assert.deepEqual(await again.open(), OLDER.stored);
-    assert.deepEqual(again.damaged(), [{ place: `${DIRECTORY}/${names[1]}`, problem: 'set aside by an earlier run' }]);
+    assert.deepEqual(again.listCorrupt(), [{ place: `${DIRECTORY}/${names[1]}`, problem: 'set aside by an earlier run' }]);
     await complete(again, SAMPLE);
     assert.deepEqual(namesIn(fileSystem), [...names, '0000000000000003.snapshot']);
   });
@@ -138,7 +138,7 @@ describe('a snapshot that is damaged', () => {
     assert.deepEqual(namesIn(fileSystem), ['0000000000000001.snapshot', '0000000000000002.snapshot.damaged']);
     assert.deepEqual(await store.discardLatest('it is damaged'), OLDER.stored);
     await expectLatest(store, OLDER);
-    assert.match(store.damaged()[0]?.problem ?? '', /is damaged at byte/);
+    assert.match(store.listCorrupt()[0]?.problem ?? '', /is damaged at byte/);
   });
 
   test('is replaced by the next one, and kept aside', async () => {
@@ -177,7 +177,7 @@ describe('a snapshot that is damaged', () => {
     assert.equal(await store.discardLatest(new Error('no use either')), null);
     assert.equal(await store.discardLatest('nothing is left'), null);
     assert.equal(await store.latest(), null);
-    assert.match(store.damaged()[0]?.problem ?? '', /2\.snapshot' can't be used: Error: no use/);
+    assert.match(store.listCorrupt()[0]?.problem ?? '', /2\.snapshot' can't be used: Error: no use/);
     assert.equal(namesIn(fileSystem).filter((name) => name.endsWith('.damaged')).length, 2);
   });
 });
@@ -206,7 +206,7 @@ describe('an unfinished snapshot', () => {
     await writePart(await openStore(fileSystem), SAMPLE, 2000);
     fileSystem.flipBit(at, 300);
     const store = await openStore(fileSystem.kill());
-    assert.deepEqual(store.damaged(), []);
+    assert.deepEqual(store.listCorrupt(), []);
     assert.equal((await store.create(SAMPLE.meta, CODEC_ID)).offsetBytes, 0);
   });
 });

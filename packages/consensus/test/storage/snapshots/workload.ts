@@ -86,7 +86,7 @@ export class Workload {
     for (const { problem, path } of verified) {
       assert.equal(problem, null, path);
     }
-    assert.deepEqual(store.damaged(), []);
+    assert.deepEqual(store.listCorrupt(), []);
     const names = namesIn(fileSystem);
     const unfinished = names.filter((name) => name.endsWith('.unfinished'));
     assert.ok(unfinished.length <= 1, names.join());

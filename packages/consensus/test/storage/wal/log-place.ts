@@ -23,7 +23,7 @@ export const QUICK_TIMERS: Timers = {
     const handle = setImmediate(callback);
     return { cancel: () => clearImmediate(handle) };
   },
-  nextTurn: (callback) => void setImmediate(callback),
+  scheduleImmediate: (callback) => void setImmediate(callback),
 };
 
 export function diskPlace(): LogStorePlace {

@@ -96,7 +96,7 @@ export class SimProcess implements Clock, Timers, Runnable {
     return { cancel: () => this.#remove(timer) };
   }
 
-  nextTurn(callback: () => void): void {
+  scheduleImmediate(callback: () => void): void {
     if (!this.#isAlive) {
       return;
     }

@@ -23,7 +23,7 @@ test('a turn runs timers, then I/O, then what was put off to its end', async () 
   const { timeline, process, seen, note } = setUp();
   process.setTimer(5, note('timer'));
   timeline.after(2, () => process.stall(10));
-  timeline.after(3, () => process.nextTurn(note('turn')));
+  timeline.after(3, () => process.scheduleImmediate(note('turn')));
   timeline.after(4, () => process.io(note('io')));
   await timeline.run(20);
   assert.deepEqual(seen, ['timer 12', 'io 12', 'turn 12']);
@@ -31,9 +31,9 @@ test('a turn runs timers, then I/O, then what was put off to its end', async () 
 
 test('what is put off at the end of a turn waits for the I/O of the next one', async () => {
   const { timeline, process, seen, note } = setUp();
-  process.nextTurn(() => {
+  process.scheduleImmediate(() => {
     note('first')();
-    process.nextTurn(note('second'));
+    process.scheduleImmediate(note('second'));
     process.io(note('io'));
   });
   await timeline.run(1);
@@ -85,7 +85,7 @@ test('nothing of a dead process happens any more', async () => {
   process.setTimer(1, note('timer'));
   process.io(() => process.kill());
   process.io(note('io'));
-  process.nextTurn(note('turn'));
+  process.scheduleImmediate(note('turn'));
   await timeline.run(10);
   process.io(note('late'));
   process.setTimer(1, note('late'));
