@@ -53,8 +53,13 @@ export type { Entry, EntryKind } from './core/entry.ts';
 export type { HardState, LossMark } from './core/hard-state.ts';
 export type { LogId, LogIndex, NodeId, Term } from './core/ids.ts';
 export type { ProgressState } from './core/leader/progress.ts';
-export type { MembershipChange } from './core/membership/change.ts';
-export type { BasicNode, JsonValue, Membership, StoredMembership } from './core/membership/membership.ts';
+export type {
+  BasicNode,
+  JsonValue,
+  Membership,
+  MembershipChange,
+  StoredMembership,
+} from './core/membership/membership.ts';
 export type { Message, SnapshotMeta, SnapshotOffer } from './core/message.ts';
 export type { MembershipRejection, TransferInProgress } from './core/rejection.ts';
 export type { RoleName } from './core/role/role.ts';
@@ -67,12 +72,11 @@ export type { Metric, Vote } from './node/metric.ts';
 export type { Raft } from './node/raft.ts';
 export type { ChangeMembershipOptions } from './node/raft-calls.ts';
 export type { Wait } from './node/wait.ts';
-export type { Clock, TimerHandle, Timers } from './ports/clock.ts';
+export type { DeepReadonly } from './ports/apply-function.ts';
+export { FailedRequest } from './ports/apply-function.ts';
+export type { Clock, Random, TimerHandle, Timers } from './ports/clock.ts';
 export type { Codec } from './ports/codec.ts';
-export type { DeepReadonly } from './ports/deep-readonly.ts';
-export { FailedRequest } from './ports/failed-request.ts';
 export type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity, StoreOptions } from './ports/log-store.ts';
-export type { Logger } from './ports/logger.ts';
 export type {
   Envelope,
   Founding,
@@ -94,8 +98,6 @@ export type {
 } from './ports/network.ts';
 export { PROTOCOL_MAX, PROTOCOL_MIN } from './ports/network.ts';
 export type { NodeStorage } from './ports/node-storage.ts';
-export type { Observer } from './ports/observer.ts';
-export type { Random } from './ports/random.ts';
 export type {
   CorruptSnapshot,
   SnapshotReader,
@@ -115,6 +117,7 @@ export type {
   TakeRecords,
 } from './ports/state-machine.ts';
 export { IN_PLACE_FORMAT } from './ports/state-machine.ts';
+export type { Logger, Observer } from './ports/telemetry.ts';
 export type { AnswerCallsOptions, AskFunction } from './rpc/cluster-calls.ts';
 export type { LeaderInfo } from './rpc/leadership.ts';
 export type { ProposeOptions } from './rpc/proposer.ts';
@@ -123,8 +126,8 @@ export type { CommonNodeOptions, NodeOptions, StateElsewhere, StateInMemory } fr
 export { startNode } from './start-node.ts';
 export type { DurableStorage, DurableStorageOptions } from './storage/data-directory.ts';
 export { openDurableStorage } from './storage/data-directory.ts';
-export { consoleLogger } from './system/console-logger.ts';
 export type { LockOptions } from './system/directory-lock.ts';
+export { consoleLogger } from './system/logging.ts';
 export { stopOnSignals } from './system/stop-on-signals.ts';
 export type { NodeEvent } from './telemetry/events.ts';
 export type { HealthCode, HealthReason, NodeHealth } from './telemetry/health-reason.ts';

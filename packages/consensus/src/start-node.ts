@@ -1,4 +1,5 @@
 /** Starts a typical node in one call. It uses only the builder, as an application could. */
+
 import type { SecureContextOptions } from 'node:tls';
 import { ConsensusError } from './base/errors.ts';
 import { checkOptionNames, type OptionNames } from './base/option-names.ts';
@@ -12,13 +13,13 @@ import { type AuthToken, HttpNetwork, type RaftService, raftService } from './ne
 import { serveAlone } from './network/http/own-server.ts';
 import type { ConsensusNode } from './node/consensus-node.ts';
 import { ConsensusNodeBuilder } from './node/consensus-node-builder.ts';
-import type { Logger } from './ports/logger.ts';
 import type { NodeStorage } from './ports/node-storage.ts';
 import type { StateMachine } from './ports/state-machine.ts';
+import type { Logger } from './ports/telemetry.ts';
 import { openDurableStorage } from './storage/data-directory.ts';
 import { MemStateMachine, type MemStateMachineOptions, MemStorage } from './storage/memory/index.ts';
-import { consoleLogger } from './system/console-logger.ts';
 import { LOCK_OPTIONS, type LockOptions } from './system/directory-lock.ts';
+import { consoleLogger } from './system/logging.ts';
 import { stopOnSignals } from './system/stop-on-signals.ts';
 import { mountedWith, type OperationsOptions, operationsService } from './telemetry/operations-service.ts';
 import { SecondServer } from './telemetry/second-server.ts';

@@ -79,7 +79,7 @@ export class StateView implements StateSnapshot {
       this.#rowsCrc = crcOf([rowBytesOf(frame)], this.#rowsCrc);
       yield* chunksOf(frame);
       // The reader of the chunks may never wait for anything.
-      await new Promise<void>((resolve) => backgroundTimers.nextTurn(resolve));
+      await new Promise<void>((resolve) => backgroundTimers.scheduleImmediate(resolve));
     }
     yield encodeFrame({ type: 'end', rowCount });
   }

@@ -1,7 +1,7 @@
 /** How the bytes of each recorded format are read, written and made whole again. */
 
 import type { ErrorCode } from '../../../packages/consensus/src/base/error-codes.ts';
-import { corruptionErrorIn } from '../../../packages/consensus/src/codec/make-error.ts';
+import { corruptionErrorIn } from '../../../packages/consensus/src/codec/bytes.ts';
 import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
 import { msgpackCodec } from '../../../packages/consensus/src/codec/msgpack-codec.ts';
 import { decodeEntries, encodeEntries } from '../../../packages/consensus/src/codec/record.ts';

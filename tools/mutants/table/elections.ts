@@ -3,7 +3,7 @@ import type { Mutant } from '../mutant.ts';
 import { repeatedFaults } from '../repeated-faults.ts';
 
 const VOTE = 'packages/consensus/src/core/handler/vote.ts';
-const BUMP_TERM = 'packages/consensus/src/core/role/bump-term.ts';
+const BUMP_TERM = 'packages/consensus/src/core/role/follower.ts';
 
 export const ELECTION_MUTANTS: readonly Mutant[] = [
   {
@@ -12,7 +12,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
     origin: '§5.2; openraft #1802 committed by counting what was no quorum',
     patches: [
       {
-        file: 'packages/consensus/src/core/quorum/majority.ts',
+        file: 'packages/consensus/src/core/quorum.ts',
         search: 'return Math.floor(voters.length / 2) + 1;',
         replace: 'return Math.ceil(voters.length / 2);',
       },
@@ -102,7 +102,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §9.6; what pre-vote is to prevent: hashicorp/raft #411, openraft #1770',
     patches: [
       {
-        file: 'packages/consensus/src/core/handler/pre-vote.ts',
+        file: 'packages/consensus/src/core/handler/vote.ts',
         search: '  const { hardState, log } = core.state;\n  const isLive',
         replace:
           '  if (request.term > core.state.hardState.term) bumpTerm(core, from, request.term);\n' +
@@ -131,7 +131,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
     origin: 'this library, until the heartbeat of a node that was no member stopped leaders and followers',
     patches: [
       {
-        file: 'packages/consensus/src/core/role/only-leader.ts',
+        file: 'packages/consensus/src/core/role/follower.ts',
         search: 'if (membership.hasVoter(from)) {',
         replace: 'if (membership.hasVoter(from) || isKnown) {',
       },

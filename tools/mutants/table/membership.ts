@@ -60,7 +60,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     origin: '§6',
     patches: [
       {
-        file: 'packages/consensus/src/core/quorum/joint.ts',
+        file: 'packages/consensus/src/core/quorum.ts',
         search: 'let lowest = Number.POSITIVE_INFINITY;\n  for (const voters of configs) {',
         replace: 'let lowest = Number.POSITIVE_INFINITY;\n  for (const voters of configs.slice(-1)) {',
       },

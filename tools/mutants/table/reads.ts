@@ -34,7 +34,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §6.4.1; tikv #10011: leases and pauses of the process',
     patches: [
       {
-        file: 'packages/consensus/src/core/leader/contact.ts',
+        file: 'packages/consensus/src/core/leader/lease.ts',
         search: 'promiseEndMs(core, leader.rounds.sentMs(round), promiseMs)',
         replace: 'promiseEndMs(core, core.time.nowMs, promiseMs)',
       },
@@ -59,7 +59,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §6.4.1; a rolling change of the timeouts',
     patches: [
       {
-        file: 'packages/consensus/src/core/initial-state.ts',
+        file: 'packages/consensus/src/core/state.ts',
         search: 'nowMs + init.hardState.promiseMs',
         replace: 'nowMs + electionTimeoutMinMs',
       },
@@ -84,7 +84,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §4.2.3 and §6.4.1: a lease rests on voters that keep still',
     patches: [
       {
-        file: 'packages/consensus/src/core/role/own-role.ts',
+        file: 'packages/consensus/src/core/role/transition.ts',
         search: 'return time.nowMs < state.promisedUntilMs;',
         replace: 'return time.nowMs < Math.min(state.promisedUntilMs, 0);',
       },
@@ -184,7 +184,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §6.4; kin of etcd #20418, where late answers confirmed newer reads',
     patches: [
       {
-        file: 'packages/consensus/src/core/leader/contact.ts',
+        file: 'packages/consensus/src/core/leader/lease.ts',
         search: 'progress.ackedRound = round;',
         replace: 'progress.ackedRound = leader.rounds.current;',
       },

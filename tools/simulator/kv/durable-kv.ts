@@ -7,8 +7,8 @@ import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
 import { NO_LOG_ID } from '../../../packages/consensus/src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../../packages/consensus/src/core/membership/membership.ts';
 import type { SnapshotMeta } from '../../../packages/consensus/src/core/message.ts';
+import { FailedRequest } from '../../../packages/consensus/src/ports/apply-function.ts';
 import type { Codec } from '../../../packages/consensus/src/ports/codec.ts';
-import { FailedRequest } from '../../../packages/consensus/src/ports/failed-request.ts';
 import type {
   AppliedState,
   ApplyResult,

@@ -2,8 +2,8 @@
 import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
 import type { LogId } from '../../../packages/consensus/src/core/ids.ts';
 import type { SnapshotMeta } from '../../../packages/consensus/src/core/message.ts';
+import { FailedRequest } from '../../../packages/consensus/src/ports/apply-function.ts';
 import type { Codec } from '../../../packages/consensus/src/ports/codec.ts';
-import { FailedRequest } from '../../../packages/consensus/src/ports/failed-request.ts';
 import type { StoreIdentity } from '../../../packages/consensus/src/ports/log-store.ts';
 import type {
   AppliedState,

@@ -1,6 +1,5 @@
 /** The disk of one node, which can be made to fail in every way a disk can. It outlives the node's processes. */
-import type { Timers } from '../../../packages/consensus/src/ports/clock.ts';
-import type { Random } from '../../../packages/consensus/src/ports/random.ts';
+import type { Random, Timers } from '../../../packages/consensus/src/ports/clock.ts';
 import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshots/file-snapshot-store.ts';
 import { FileLogStore } from '../../../packages/consensus/src/storage/wal/file-log-store.ts';
 import { PREALLOCATED_NAME } from '../../../packages/consensus/src/storage/wal/log-format.ts';

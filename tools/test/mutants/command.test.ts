@@ -38,7 +38,7 @@ const HARMLESS = {
   name: 'harmless',
   patches: [
     {
-      file: 'packages/consensus/src/core/quorum/majority.ts',
+      file: 'packages/consensus/src/core/quorum.ts',
       search: 'return Math.floor(voters.length / 2) + 1;',
       replace: 'return Math.floor(voters.length / 2 + 1);',
     },

@@ -4,9 +4,8 @@
  */
 
 import { CorruptionError } from '../base/errors.ts';
-import { ByteReader } from '../codec/byte-reader.ts';
-import { ByteWriter } from '../codec/byte-writer.ts';
-import type { MakeError } from '../codec/make-error.ts';
+import type { MakeError } from '../codec/bytes.ts';
+import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import type { StateRecord } from '../ports/state-machine.ts';
 
 const NAME = 'version';

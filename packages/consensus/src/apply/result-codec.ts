@@ -1,10 +1,9 @@
 /** Responses on their way out of the state machine: whoever asked, on whichever node, gets the same, and a copy. */
-
 import { ApplyFailedError, type ConsensusError, IndeterminateError } from '../base/errors.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { ResultMapper } from '../engine/proposals.ts';
+import { FailedRequest, thrownOf } from '../ports/apply-function.ts';
 import type { Codec } from '../ports/codec.ts';
-import { FailedRequest, thrownOf } from '../ports/failed-request.ts';
 
 /** A response that was encoded when its entry was applied, or what that failed with. */
 export class KeptResponse {

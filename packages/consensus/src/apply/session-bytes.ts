@@ -14,8 +14,7 @@
  * `number - unanswered` have had their answers.
  */
 import { SerializationError } from '../base/errors.ts';
-import { ByteReader, u32At } from '../codec/byte-reader.ts';
-import { putCounter } from '../codec/byte-writer.ts';
+import { ByteReader, putCounter, u32At } from '../codec/bytes.ts';
 import { requestCodecOf, type ValueCodec } from '../codec/msgpack-codec.ts';
 import type { Codec } from '../ports/codec.ts';
 

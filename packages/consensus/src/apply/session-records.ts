@@ -11,8 +11,7 @@
  */
 
 import { CorruptionError } from '../base/errors.ts';
-import { ByteReader } from '../codec/byte-reader.ts';
-import { ByteWriter } from '../codec/byte-writer.ts';
+import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import type { Codec } from '../ports/codec.ts';
 import type { StateRecord } from '../ports/state-machine.ts';
 import { isVersionRecord } from './request-version.ts';

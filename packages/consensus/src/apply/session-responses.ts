@@ -1,12 +1,11 @@
 /** What a request of a session returned, as long as its caller may ask again; and its bytes in a state that is stored. */
 
 import { ApplyFailedError, CorruptionError } from '../base/errors.ts';
-import { ByteReader } from '../codec/byte-reader.ts';
-import { ByteWriter } from '../codec/byte-writer.ts';
-import type { MakeError } from '../codec/make-error.ts';
+import type { MakeError } from '../codec/bytes.ts';
+import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import type { LogId } from '../core/ids.ts';
+import { FailedRequest } from '../ports/apply-function.ts';
 import type { Codec } from '../ports/codec.ts';
-import { FailedRequest } from '../ports/failed-request.ts';
 import { KeptResponse, kept, Refusal } from './result-codec.ts';
 
 /** Texts, numbers and the like stand for themselves. */

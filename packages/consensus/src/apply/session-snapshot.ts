@@ -8,8 +8,8 @@
  */
 
 import { SnapshotError } from '../base/errors.ts';
-import { ByteWriter } from '../codec/byte-writer.ts';
-import { beginChecksummed, hex, openChecksummed, finishChecksummed } from '../codec/checksummed-bytes.ts';
+import { ByteWriter } from '../codec/bytes.ts';
+import { beginChecksummed, finishChecksummed, hex, openChecksummed } from '../codec/checksummed-bytes.ts';
 import { crcOf } from '../codec/crc.ts';
 import type { Codec } from '../ports/codec.ts';
 import type { AppliedState, ContentChecksum, StateRecord, StateSnapshot } from '../ports/state-machine.ts';

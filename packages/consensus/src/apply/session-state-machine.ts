@@ -12,7 +12,7 @@ import { BusyError, SessionExpiredError, StorageError } from '../base/errors.ts'
 import { blankEntry, type Entry, normalEntry } from '../core/entry.ts';
 import type { LogId } from '../core/ids.ts';
 import type { SnapshotMeta } from '../core/message.ts';
-import { FailedRequest } from '../ports/failed-request.ts';
+import { FailedRequest } from '../ports/apply-function.ts';
 import type { StoreIdentity, StoreOptions } from '../ports/log-store.ts';
 import {
   type AppliedState,

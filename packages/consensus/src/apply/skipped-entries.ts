@@ -4,8 +4,7 @@
  */
 
 import { CorruptionError } from '../base/errors.ts';
-import { ByteReader } from '../codec/byte-reader.ts';
-import { ByteWriter } from '../codec/byte-writer.ts';
+import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import type { LogIndex } from '../core/ids.ts';
 import type { StateRecord } from '../ports/state-machine.ts';
 

@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual, types } from 'node:util';
 import { describeValue, InvalidRequestError } from '../base/errors.ts';
-import { thrownOf } from '../ports/failed-request.ts';
+import { thrownOf } from '../ports/apply-function.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 
 const PARSER_HINT = 'if a parser adds defaults or converts values, use a block body that returns nothing';

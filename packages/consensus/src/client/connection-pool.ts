@@ -1,8 +1,8 @@
 /** The connections of a client to the nodes of its cluster. */
 
+import { hasTakenOver } from '../base/cluster-id.ts';
 import { NoClusterError, PeerRefusedError, ProtocolError, UnreachableError } from '../base/errors.ts';
 import { DEFAULT_CONFIG } from '../config.ts';
-import { hasTakenOver } from '../ports/cluster-id.ts';
 import {
   clientId,
   type InboundHandler,

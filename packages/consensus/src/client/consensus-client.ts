@@ -8,7 +8,7 @@ import type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from '.
 import type { NodeId } from '../core/ids.ts';
 import type { PendingOptions } from '../engine/calls.ts';
 import type { ChangeMembershipOptions } from '../node/raft-calls.ts';
-import type { TraceCarrier, Tracing } from '../ports/tracing.ts';
+import type { TraceCarrier, Tracing } from '../ports/telemetry.ts';
 import { type ChangeArgs, type ChangeName, changeCall } from '../rpc/change-call.ts';
 import type { ReadOptions } from '../rpc/reader.ts';
 import type { ClusterStatus } from '../telemetry/cluster-status.ts';

@@ -5,10 +5,9 @@ import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import { msgpackCodec } from '../codec/msgpack-codec.ts';
 import { DEFAULT_CONFIG } from '../config.ts';
 import { type AuthToken, HttpNetwork, type HttpNetworkOptions } from '../network/http/index.ts';
-import type { Clock, Timers } from '../ports/clock.ts';
+import type { Clock, Random, Timers } from '../ports/clock.ts';
 import type { Codec } from '../ports/codec.ts';
 import type { Network } from '../ports/network.ts';
-import type { Random } from '../ports/random.ts';
 import { systemClock, systemRandom, systemTimers } from '../system/system-ports.ts';
 
 /** What `ConsensusClient` takes. */

@@ -2,7 +2,7 @@
 import { ConfigError } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import type { NodeId } from '../core/ids.ts';
-import type { MembershipChange } from '../core/membership/change.ts';
+import type { MembershipChange } from '../core/membership/membership.ts';
 import { isJoint, learnerIds } from '../core/membership/membership.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';

@@ -9,7 +9,7 @@
 import { deadlineSignal } from '../base/deadline-signal.ts';
 import { NoSpaceError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
-import { isQuorum } from '../core/quorum/joint.ts';
+import { isQuorum } from '../core/quorum.ts';
 import type { Group } from '../engine/group.ts';
 import type { RuntimeParts } from '../engine/runtime-parts.ts';
 import type { PeerConnection, PeerRequest, PeerResponse } from '../ports/network.ts';

@@ -1,13 +1,13 @@
 /** What a node does before it leaves: finish what it began, and hand over what others need. */
 import { CallBudget, NO_OPTIONS } from '../base/call-options.ts';
 import { ConsensusError, MembershipError } from '../base/errors.ts';
-import { type Proposer } from '../rpc/proposer.ts';
-import { type RaftMetrics } from '../telemetry/metrics.ts';
-import { type Runtime } from '../engine/runtime.ts';
+import { voterIds } from '../core/membership/membership.ts';
+import type { Runtime } from '../engine/runtime.ts';
 import { Wait } from '../node/wait.ts';
 import { isCoreLeader, isLiveLeader } from '../rpc/leadership.ts';
+import type { Proposer } from '../rpc/proposer.ts';
 import { news } from '../rpc/retry.ts';
-import { voterIds } from '../core/membership/membership.ts';
+import type { RaftMetrics } from '../telemetry/metrics.ts';
 
 /**
  * Brings to an end what was begun, and hands leadership to another voter, so that nobody has to wait for an election.

@@ -1,20 +1,20 @@
 /** Notices a follower whose state is old. By time, not by entries: under load, thousands are always on their way. */
-import { CLOCK_TOLERANCE_MS } from '../core/role/log-time.ts';
-import { type Clock } from '../ports/clock.ts';
-import { type ConsensusConfig } from '../config.ts';
-import { type Effect } from '../core/effect.ts';
-import { type Events } from '../telemetry/events.ts';
-import { type Forwarder } from '../rpc/forwarding.ts';
-import { type Group } from '../engine/group.ts';
-import { type Health, catchingUpMessage } from '../telemetry/health.ts';
-import { Lag } from '../base/lag.ts';
-import { type NodeContext } from '../engine/context.ts';
-import { type NodeId } from '../core/ids.ts';
-import { PeerRefusedError } from '../base/errors.ts';
-import { type RuntimeParts } from '../engine/runtime-parts.ts';
-import { type Switches } from '../engine/switches.ts';
-import { voterIds } from '../core/membership/membership.ts';
 
+import { PeerRefusedError } from '../base/errors.ts';
+import { Lag } from '../base/lag.ts';
+import type { ConsensusConfig } from '../config.ts';
+import type { Effect } from '../core/effect.ts';
+import type { NodeId } from '../core/ids.ts';
+import { voterIds } from '../core/membership/membership.ts';
+import { CLOCK_TOLERANCE_MS } from '../core/role/log-time.ts';
+import type { NodeContext } from '../engine/context.ts';
+import type { Group } from '../engine/group.ts';
+import type { RuntimeParts } from '../engine/runtime-parts.ts';
+import type { Switches } from '../engine/switches.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { Forwarder } from '../rpc/forwarding.ts';
+import type { Events } from '../telemetry/events.ts';
+import { catchingUpMessage, type Health } from '../telemetry/health.ts';
 
 export interface CatchingUpParts extends Pick<RuntimeParts, 'clock' | 'config'> {
   readonly group: Group;

@@ -1,10 +1,10 @@
 /** Whose store this is, and which cluster it joined. */
 
+import { hasTakenOver } from '../base/cluster-id.ts';
 import { PeerRefusedError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
 import type { RuntimeParts } from '../engine/runtime-parts.ts';
-import { hasTakenOver } from '../ports/cluster-id.ts';
 import type { LogStore, StoreIdentity } from '../ports/log-store.ts';
 import { type Envelope, type Founding, type LocalIdentity, PROTOCOL_MAX, PROTOCOL_MIN } from '../ports/network.ts';
 

@@ -4,7 +4,7 @@ import { CALL_OPTIONS, CallBudget, type CallOptions } from '../base/call-options
 import { ConsensusError, IndeterminateError, MembershipError, TimeoutError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
 import { isNodeId, type NodeId } from '../core/ids.ts';
-import type { MembershipChange } from '../core/membership/change.ts';
+import type { MembershipChange } from '../core/membership/membership.ts';
 import { type BasicNode, isVoter, type JsonValue, type StoredMembership } from '../core/membership/membership.ts';
 import type { ChangeManner } from '../engine/changes.ts';
 import { rejectionError } from '../engine/rejection-error.ts';

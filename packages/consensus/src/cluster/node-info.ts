@@ -4,8 +4,7 @@ import { describeValue } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import { frozen } from '../core/frozen.ts';
 import type { NodeId } from '../core/ids.ts';
-import type { MembershipChange } from '../core/membership/change.ts';
-import type { BasicNode, JsonValue } from '../core/membership/membership.ts';
+import type { BasicNode, JsonValue, MembershipChange } from '../core/membership/membership.ts';
 import type { Network } from '../ports/network.ts';
 
 /** What an application says of a node: it becomes part of the log, and must come back from there as it went in. */

@@ -18,7 +18,7 @@ import {
   type Term,
 } from '../core/ids.ts';
 import type { Membership, StoredMembership } from '../core/membership/membership.ts';
-import { isQuorum } from '../core/quorum/joint.ts';
+import { isQuorum } from '../core/quorum.ts';
 import type { Group } from '../engine/group.ts';
 import type { RuntimeParts } from '../engine/runtime-parts.ts';
 import type { TimerHandle } from '../ports/clock.ts';

@@ -1,7 +1,6 @@
 /** Looks for what a node can't feel itself: a hanging disk, a slow state machine, a blocked event loop. */
-
 import type { Clock, TimerHandle, Timers } from '../ports/clock.ts';
-import type { Observer } from '../ports/observer.ts';
+import type { Observer } from '../ports/telemetry.ts';
 
 export interface WatchdogParts {
   readonly clock: Clock;

@@ -8,10 +8,10 @@
  * The checksum detects damage; the other two fields detect mix-ups. The first six bytes mean this in all versions, for
  * ever, so that bytes of another version are recognised as such.
  */
-import { ByteReader } from './byte-reader.ts';
-import { ByteWriter, putU32 } from './byte-writer.ts';
+
+import type { MakeError } from './bytes.ts';
+import { ByteReader, ByteWriter, putU32 } from './bytes.ts';
 import { crcIn, crcOf } from './crc.ts';
-import type { MakeError } from './make-error.ts';
 
 /** What can be sealed, and the version of its format. A number is never reused. */
 export const CHECKSUMMED_FORMATS = {
@@ -54,7 +54,12 @@ export function finishChecksummed(writer: ByteWriter, tail: readonly Uint8Array[
 }
 
 /** Checks everything about the wrapping; the reader stands at the content. `counterMax`: as for `ByteReader`. */
-export function openChecksummed(kind: ChecksummedKind, bytes: Uint8Array, makeError: MakeError, counterMax?: number): ByteReader {
+export function openChecksummed(
+  kind: ChecksummedKind,
+  bytes: Uint8Array,
+  makeError: MakeError,
+  counterMax?: number,
+): ByteReader {
   const reader = new ByteReader(bytes, makeError, counterMax);
   const expectedCrc = reader.u32();
   const { number, version } = CHECKSUMMED_FORMATS[kind];

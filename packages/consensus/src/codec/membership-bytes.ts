@@ -11,9 +11,8 @@
 import { SerializationError } from '../base/errors.ts';
 import { isNodeId, type NodeId } from '../core/ids.ts';
 import type { BasicNode, JsonValue, Membership, StoredMembership } from '../core/membership/membership.ts';
-import { ByteReader } from './byte-reader.ts';
-import { ByteWriter } from './byte-writer.ts';
-import type { MakeError } from './make-error.ts';
+import type { MakeError } from './bytes.ts';
+import { ByteReader, ByteWriter } from './bytes.ts';
 
 const CONFIGS_MAX = 2;
 const ID_BYTES = 8;

@@ -6,11 +6,10 @@
 import type { Entry } from '../core/entry.ts';
 import { COUNTER_MAX, type LogId } from '../core/ids.ts';
 import type { AppendRequest, AppendResponse, HeartbeatRequest, Message, PreVoteResponse } from '../core/message.ts';
-import { type ByteReader, u32At } from './byte-reader.ts';
-import type { ByteWriter } from './byte-writer.ts';
-import { beginChecksummed, openChecksummed, CHECKSUM_HEADER_BYTES, finishChecksummed } from './checksummed-bytes.ts';
+import type { ByteWriter } from './bytes.ts';
+import { type ByteReader, type MakeError, protocolErrorIn, u32At } from './bytes.ts';
+import { beginChecksummed, CHECKSUM_HEADER_BYTES, finishChecksummed, openChecksummed } from './checksummed-bytes.ts';
 import { crcIn } from './crc.ts';
-import { type MakeError, protocolErrorIn } from './make-error.ts';
 import { crcOfRecords, decodeEntries, encodeEntries } from './record.ts';
 
 /** A number is never reused. */

@@ -1,8 +1,6 @@
 /** The default codec: for requests and responses that are plain data. */
 import { SerializationError } from '../base/errors.ts';
 import type { Codec } from '../ports/codec.ts';
-import { ByteSlabs } from './byte-slabs.ts';
-import { errorOfFields, fieldsOfError } from './error-response.ts';
 import { REQUEST_RULES, VALUE_RULES, type ValueRules } from './value-format.ts';
 import { ValueReader } from './value-reader.ts';
 import { ValueFault, ValueWriter } from './value-writer.ts';
@@ -122,5 +120,58 @@ export class ValueCodec {
     } catch (error) {
       throw new SerializationError(`${bytes.byteLength} bytes can't be decoded as a ${this.#what}`, error);
     }
+  }
+}
+
+/** An `Error` that a state machine returned, as plain data. The stack is omitted, as it differs between nodes. */
+
+interface ErrorFields {
+  readonly name: string;
+  readonly message: string;
+  /** Its own properties, such as `code`. */
+  readonly fields: Readonly<Record<string, unknown>>;
+}
+
+export function fieldsOfError(error: Error): ErrorFields {
+  const { name, message } = error;
+  return { name: String(name), message: String(message), fields: { ...error } };
+}
+
+/** An `Error` with this name, whatever class it was of. */
+export function errorOfFields(parts: unknown): Error {
+  // Made by `fieldsOfError`, on this node or another one.
+  const { name, message, fields } = (parts ?? {}) as Partial<ErrorFields>;
+  if (typeof name !== 'string' || typeof message !== 'string') {
+    throw new SerializationError('the response is marked as an error, but has no name and message');
+  }
+  const error = new Error(message);
+  const hidden = { configurable: true, writable: true };
+  Object.defineProperty(error, 'name', { ...hidden, value: name });
+  Object.defineProperty(error, 'stack', { ...hidden, value: `${name}: ${message}` });
+  return Object.assign(error, fields);
+}
+
+/** Shared memory for small write-once byte arrays, for which separate buffers would cost too much. */
+
+/** Pieces of up to a quarter of a slab share one. */
+const SLAB_BYTES = 4096;
+const SHARED_BYTES_MAX = SLAB_BYTES / 4;
+
+export class ByteSlabs {
+  #slab = new ArrayBuffer(0);
+  #used = 0;
+
+  /** Returns zeroed bytes that belong to the caller. */
+  take(size: number): Uint8Array {
+    if (size > SHARED_BYTES_MAX) {
+      return new Uint8Array(size);
+    }
+    if (this.#used + size > this.#slab.byteLength) {
+      this.#slab = new ArrayBuffer(SLAB_BYTES);
+      this.#used = 0;
+    }
+    const from = this.#used;
+    this.#used += size;
+    return new Uint8Array(this.#slab, from, size);
   }
 }

@@ -11,8 +11,7 @@
  * ```
  */
 import { ProtocolError } from '../base/errors.ts';
-import { u32At } from './byte-reader.ts';
-import { putU32 } from './byte-writer.ts';
+import { putU32, u32At } from './bytes.ts';
 import { hex } from './checksummed-bytes.ts';
 import { crcIn, crcOf } from './crc.ts';
 import { crcOfMessage } from './message-bytes.ts';

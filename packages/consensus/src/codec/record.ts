@@ -14,11 +14,9 @@
  */
 import { blankEntry, type Entry, type EntryKind, membershipEntry, normalEntry, sourceListsOf } from '../core/entry.ts';
 import { logId } from '../core/ids.ts';
-import { u32At } from './byte-reader.ts';
-import { putCounter, putU32 } from './byte-writer.ts';
+import { corruptionErrorIn, type MakeError, putCounter, putU32, u32At } from './bytes.ts';
 import { hex } from './checksummed-bytes.ts';
-import { crcIn, combineCrcs, cacheCrc } from './crc.ts';
-import { corruptionErrorIn, type MakeError } from './make-error.ts';
+import { cacheCrc, combineCrcs, crcIn } from './crc.ts';
 import { decodeMembership, encodeMembership } from './membership-bytes.ts';
 
 export const RECORD_HEADER_BYTES = 36;

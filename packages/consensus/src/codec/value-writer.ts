@@ -1,9 +1,17 @@
 /** Writes plain data in the format of `value-format.ts`, one value after the other, into a buffer that grows. */
-
-import { ObjectIds } from './object-ids.ts';
-import { bytesOf, containerTypeOf, extraFieldOf, Holes, hasHoles, itemsAndHoles, nameOfClass } from './plain-data.ts';
-import { type ContainerType, EXT, MEMORY_TYPES, type ValueRules } from './value-format.ts';
-import { describePath } from './value-path.ts';
+import {
+  bytesOf,
+  type ContainerType,
+  containerTypeOf,
+  EXT,
+  extraFieldOf,
+  Holes,
+  hasHoles,
+  itemsAndHoles,
+  MEMORY_TYPES,
+  nameOfClass,
+  type ValueRules,
+} from './value-format.ts';
 
 /** A text of so many characters is written character by character: that is faster than a call of a native function. */
 const SHORT_TEXT = 24;
@@ -399,3 +407,100 @@ export class ValueWriter {
 }
 
 type Fields = Readonly<Record<string, unknown>>;
+
+/** Formats the path of a value that can't be encoded, for error messages. */
+
+/** How much of a path is shown. */
+const PATH_STEPS_MAX = 12;
+
+/** Fields by name, items by position; a negative step is a key (odd) or a value (even) of a map. */
+export function describePath(path: readonly (string | number)[]): string {
+  const shown = path.slice(0, PATH_STEPS_MAX).map((step) => {
+    if (typeof step === 'string') {
+      return `.${step}`;
+    }
+    if (step >= 0) {
+      return `[${step}]`;
+    }
+    return step % 2 === 0 ? `.values()[${-step / 2 - 1}]` : `.keys()[${(-step - 1) / 2}]`;
+  });
+  return shown.join('') + (path.length > PATH_STEPS_MAX ? '...' : '');
+}
+
+/** Numbers objects in the order in which they are met. */
+
+/** Up to this many, a linear search is faster. */
+const LISTED_MAX = 8;
+
+export class ObjectIds {
+  readonly #listed: object[] = [];
+  #others: ObjectMap<number> | null = null;
+  #count = 0;
+
+  /** How many were met; the next new one gets this number. */
+  get count(): number {
+    return this.#count;
+  }
+
+  /** The number of an object that was met before, or `null` when it is new. */
+  register(object: object): number | null {
+    const listed = this.#listed.indexOf(object);
+    if (listed !== -1) {
+      return listed;
+    }
+    const id = this.#others?.get(object);
+    if (id !== undefined) {
+      return id;
+    }
+    if (this.#count < LISTED_MAX) {
+      this.#listed.push(object);
+    } else {
+      this.#others ??= new ObjectMap();
+      this.#others.add(object, this.#count);
+    }
+    this.#count += 1;
+    return null;
+  }
+
+  clear(): void {
+    // Popping keeps the array's capacity.
+    while (this.#listed.length > 0) {
+      this.#listed.pop();
+    }
+    this.#others = null;
+    this.#count = 0;
+  }
+}
+
+/** A map from objects without the limits of a `Map`. */
+
+/** A `Map` holds at most 2 ** 24 keys, and rehashes all at once when it grows: 20 ms at this size. */
+const PART_KEYS_MAX = 2 ** 20;
+
+export class ObjectMap<Value extends number | object> {
+  readonly #full: Map<object, Value>[] = [];
+  #last = new Map<object, Value>();
+
+  get(key: object): Value | undefined {
+    const value = this.#last.get(key);
+    if (value !== undefined) {
+      return value;
+    }
+    for (const part of this.#full) {
+      const found = part.get(key);
+      if (found !== undefined) {
+        return found;
+      }
+    }
+    return undefined;
+  }
+
+  /** For a key that is not there yet. */
+  add(key: object, value: Value): void {
+    if (this.#last.size >= PART_KEYS_MAX) {
+      this.#full.push(this.#last);
+      this.#last = new Map();
+    }
+    this.#last.set(key, value);
+  }
+}

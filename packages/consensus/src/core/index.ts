@@ -21,8 +21,7 @@ export { compareLogIds, isSameLogId, logId, NO_LOG_ID } from './ids.ts';
 export type { Input, ReadPolicy, StepTime } from './input.ts';
 export type { InvariantId } from './invariants.ts';
 export { InvariantViolation } from './invariants.ts';
-export type { MembershipChange } from './membership/change.ts';
-export type { BasicNode, JsonValue, Membership, StoredMembership } from './membership/membership.ts';
+export type { BasicNode, JsonValue, Membership, MembershipChange, StoredMembership } from './membership/membership.ts';
 export { EMPTY_MEMBERSHIP, NO_MEMBERSHIP } from './membership/membership.ts';
 export type {
   AppendRequest,
@@ -41,6 +40,12 @@ export type {
 } from './message.ts';
 export type { CoreOptions } from './options.ts';
 export { RaftCore } from './raft.ts';
-export type { MembershipRejection, NotLeader, ProposalRejection, ReadRejection, TransferRejection } from './rejection.ts';
+export type {
+  MembershipRejection,
+  NotLeader,
+  ProposalRejection,
+  ReadRejection,
+  TransferRejection,
+} from './rejection.ts';
 export type { Role, RoleName } from './role/role.ts';
 export type { CoreState, InitialState } from './state.ts';

@@ -1,7 +1,6 @@
 /** Everything that can happen to a node, as seen by the core. */
 import type { LogId, LogIndex, NodeId } from './ids.ts';
-import type { MembershipChange } from './membership/change.ts';
-import type { BasicNode } from './membership/membership.ts';
+import type { BasicNode, MembershipChange } from './membership/membership.ts';
 import type { Message, SnapshotMeta, SnapshotOffer } from './message.ts';
 
 /** When a step happens. */
@@ -27,7 +26,12 @@ export type Input =
    * A read position is wanted; answered by `read-granted` or `read-rejected` with this id. `requestedBy`: the peer that wants
    * it, which knew this node as the leader of its current term when its reads had begun.
    */
-  | { readonly type: 'read'; readonly id: number; readonly policy: ReadPolicy; readonly requestedBy?: NodeId | undefined }
+  | {
+      readonly type: 'read';
+      readonly id: number;
+      readonly policy: ReadPolicy;
+      readonly requestedBy?: NodeId | undefined;
+    }
   /** Answered by `membership-changed` or `membership-rejected` with this id. */
   | {
       readonly type: 'change-membership';

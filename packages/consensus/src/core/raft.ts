@@ -1,8 +1,9 @@
 /** The Raft algorithm as a function: its caller executes the effects in order and reports back with inputs. */
-import type { Core } from './context.ts';
+
 import type { Effect } from './effect.ts';
 import { advanceChange, handleChangeMembership, handleInitialize } from './handler/change-membership.ts';
 import {
+  finishInstallation,
   handleSnapshotBuilt,
   handleSnapshotOffer,
   handleSnapshotReceived,
@@ -13,32 +14,27 @@ import {
   refuseSnapshotOffer,
 } from './handler/install-snapshot.ts';
 import { handleMessage } from './handler/message.ts';
-import { handlePersisted } from './handler/persisted.ts';
 import { handlePropose } from './handler/propose.ts';
 import { advanceReads, handleRead } from './handler/read-index.ts';
 import { handleSwitch, handleTick, nextDeadlineMs } from './handler/tick.ts';
 import { abandonTransfer, advanceTransfer, handleTransfer } from './handler/transfer.ts';
 import type { LogId, LogIndex, NodeId } from './ids.ts';
-import { createState } from './initial-state.ts';
 import type { Input, StepTime } from './input.ts';
 import { assertNever, checkState, type Watermark } from './invariants.ts';
-import { onPeerWaits } from './leader/deferred-peers.ts';
 import { sendCommitNotices, startRound } from './leader/heartbeat-round.ts';
 import type { Leader } from './leader/leader.ts';
 import { leaseUntilMs, quorumContactMs } from './leader/lease.ts';
-import { sendAppends } from './leader/send-appends.ts';
+import { onPeerWaits, sendAppends } from './leader/replication.ts';
 import type { SnapshotOffer } from './message.ts';
 import type { CoreOptions } from './options.ts';
 import { Outbox } from './outbox.ts';
-import { bumpTerm } from './role/bump-term.ts';
-import { campaign } from './role/candidate.ts';
+import { campaign, countOwnVote } from './role/candidate.ts';
 import { commitAcknowledged } from './role/commit.ts';
-import { becomeFollower } from './role/follower.ts';
-import { clearLossMark } from './role/log-loss.ts';
+import { becomeFollower, bumpTerm, isOnlyLeader } from './role/follower.ts';
+import { clearLossMark, clearLossMarkIfRefilled } from './role/log-loss.ts';
 import { acceptClockJump, clockSkewMs } from './role/log-time.ts';
-import { isOnlyLeader } from './role/only-leader.ts';
-import { isLeaderLive } from './role/own-role.ts';
-import type { InitialState } from './state.ts';
+import { isLeaderLive } from './role/transition.ts';
+import { type Core, createState, type InitialState } from './state.ts';
 import { type PeerStatus, peersOf, Status } from './status.ts';
 
 /** The inputs that come from the runtime's loops or from the user, other than requests. */
@@ -382,4 +378,30 @@ function pausePeer(leader: Leader, peer: NodeId): void {
   }
   progress.becomeProbe(progress.matchIndex + 1);
   progress.isPaused = true;
+}
+
+/** Writes became durable: only now does this node count itself. */
+
+export function handlePersisted(core: Core, seq: number): void {
+  const { state, out } = core;
+  state.durable.complete(seq);
+  state.durableIndex = state.durable.index();
+  if (state.role.name === 'leader') {
+    state.role.leader.isCommitDirty = true;
+  }
+  if (state.installing !== null && seq >= state.installing.seq) {
+    finishInstallation(core);
+  }
+  clearLossMarkIfRefilled(core);
+  if (state.initializing !== null && seq >= state.initializing.seq) {
+    const { id } = state.initializing;
+    state.initializing = null;
+    out.add({ type: 'membership-changed', id, result: state.membership.effective });
+    if (state.hardState.term === 0 && !isLeaderLive(core)) {
+      campaign(core, { transfer: false });
+    }
+  }
+  if (state.ownVoteSeq !== null && seq >= state.ownVoteSeq) {
+    countOwnVote(core);
+  }
 }

@@ -1,6 +1,7 @@
 /**
  * Whatever waits for this node: each call ends once, by its answer, its deadline, its signal or the end of the node.
  */
+
 import { Deadlines } from '../base/deadlines.ts';
 import { BusyError, ConsensusError, IndeterminateError, TimeoutError } from '../base/errors.ts';
 import { IndexQueue } from '../base/index-queue.ts';
@@ -10,7 +11,7 @@ import type { ConsensusConfig } from '../config.ts';
 import type { LogId } from '../core/ids.ts';
 import type { Message } from '../core/message.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
-import type { Observer } from '../ports/observer.ts';
+import type { Observer } from '../ports/telemetry.ts';
 import type { AdmissionControl, CallerPlace, Waiting } from './admission.ts';
 import type { LeaderHint } from './rejection-error.ts';
 

@@ -1,13 +1,13 @@
 /** Membership changes and leadership transfers that wait for their outcome. */
-import { type BasicNode, type StoredMembership } from '../core/membership/membership.ts';
-import { type CallKind, type Calls, type PendingOptions } from './calls.ts';
-import { type Effect } from '../core/effect.ts';
-import { type Input } from '../core/input.ts';
-import { type MembershipChange } from '../core/membership/change.ts';
-import { type NodeId } from '../core/ids.ts';
-import { frozen } from '../core/frozen.ts';
-import { rejectionError } from './rejection-error.ts';
+
 import { roundTripNodes } from '../codec/membership-bytes.ts';
+import type { Effect } from '../core/effect.ts';
+import { frozen } from '../core/frozen.ts';
+import type { NodeId } from '../core/ids.ts';
+import type { Input } from '../core/input.ts';
+import type { BasicNode, MembershipChange, StoredMembership } from '../core/membership/membership.ts';
+import type { CallKind, Calls, PendingOptions } from './calls.ts';
+import { rejectionError } from './rejection-error.ts';
 
 export interface ChangesParts {
   readonly nodeId: NodeId;

@@ -20,7 +20,7 @@ export interface EffectRouterDeps {
   readonly applier: Applier;
   readonly snapshots: Snapshots;
   readonly onDivergedLog: (effect: Extract<Effect, { type: 'committed-contradicted' }>) => void;
-  readonly onRejectedClaim: (effect: Extract<Effect, { type: 'claim-refused' }>) => void;
+  readonly onRejectedClaim: (effect: Extract<Effect, { type: 'claim-rejected' }>) => void;
 }
 
 /** A peer that lags by more entries than this is served from the log store, so that it cannot exhaust the leader's memory. */
@@ -72,7 +72,7 @@ export class EffectRouter {
       case 'committed-contradicted':
         this.#deps.onDivergedLog(effect);
         break;
-      case 'claim-refused':
+      case 'claim-rejected':
         this.#deps.onRejectedClaim(effect);
         break;
       case 'peer-recovering':
@@ -112,7 +112,7 @@ export class EffectRouter {
     if (effect.truncateFrom !== null) {
       cache.truncate(effect.truncateFrom);
     }
-    cache.releaseTo(Math.min(group.core.handedOnIndex(CACHED_LAG_MAX), group.applyQueue.applied.index));
+    cache.releaseTo(Math.min(group.core.dispatchedIndex(CACHED_LAG_MAX), group.applyQueue.applied.index));
     cache.append(effect.entries);
     cache.evictTo(group.core.durableIndex);
     persister.enqueue(effect);

@@ -5,7 +5,7 @@ import type { ReplicateEffect } from '../core/effect.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { BasicNode, Membership } from '../core/membership/membership.ts';
 import type { Message } from '../core/message.ts';
-import { quorumValue } from '../core/quorum/joint.ts';
+import { quorumValue } from '../core/quorum.ts';
 import { MESSAGE_OVERHEAD_BYTES, type PeerConnection } from '../ports/network.ts';
 import type { Events } from '../telemetry/events.ts';
 import type { Health } from '../telemetry/health.ts';

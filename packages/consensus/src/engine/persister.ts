@@ -5,7 +5,7 @@ import type { HardState } from '../core/hard-state.ts';
 import type { LogId } from '../core/ids.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { LogStore } from '../ports/log-store.ts';
-import type { Observer } from '../ports/observer.ts';
+import type { Observer } from '../ports/telemetry.ts';
 
 /** Batches handed to the store and not yet durable; more wait and grow into one larger batch. */
 const MAX_BATCHES_IN_FLIGHT = 4;

@@ -2,14 +2,14 @@
  * From a request to its answer: into the log with the next turn, here or on the leader, then a promise under its LogId,
  * until this node applies what stands there.
  */
-import { type Call, type CallKind, type Calls, type PendingOptions } from './calls.ts';
-import { type Effect } from '../core/effect.ts';
-import { type LeaderHint, rejectionError } from './rejection-error.ts';
-import { type LogId, type LogIndex, NO_LOG_ID, logId } from '../core/ids.ts';
+
 import { NotLeaderError } from '../base/errors.ts';
 import { SerialMap } from '../base/serial-map.ts';
+import type { Effect } from '../core/effect.ts';
+import { type LogId, type LogIndex, logId, NO_LOG_ID } from '../core/ids.ts';
 import { UnclaimedResults } from '../rpc/unclaimed-results.ts';
-
+import type { Call, CallKind, Calls, PendingOptions } from './calls.ts';
+import { type LeaderHint, rejectionError } from './rejection-error.ts';
 
 /**
  * Makes what the caller gets from what became of its proposal, before anything else is applied: it must keep nothing of

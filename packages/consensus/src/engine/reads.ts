@@ -1,12 +1,12 @@
 /** Linearizable reads: a position confirmed by the leader, then a wait until it is applied here. */
-import { type CallKind, type Calls, type PendingOptions } from './calls.ts';
-import { type Effect } from '../core/effect.ts';
-import { IndexQueue } from '../base/index-queue.ts';
-import { type Input, type ReadPolicy } from '../core/input.ts';
-import { type LogId, type LogIndex, type NodeId } from '../core/ids.ts';
-import { SerialMap } from '../base/serial-map.ts';
-import { rejectionError } from './rejection-error.ts';
 
+import { IndexQueue } from '../base/index-queue.ts';
+import { SerialMap } from '../base/serial-map.ts';
+import type { Effect } from '../core/effect.ts';
+import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
+import type { Input, ReadPolicy } from '../core/input.ts';
+import type { CallKind, Calls, PendingOptions } from './calls.ts';
+import { rejectionError } from './rejection-error.ts';
 
 /** A position from which on reading is linearizable. */
 export interface ReadPosition {

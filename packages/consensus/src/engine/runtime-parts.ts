@@ -4,15 +4,13 @@ import type { CheckedCodec } from '../apply/checked-codec.ts';
 import type { SessionStateMachine } from '../apply/session-state-machine.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
-import type { Clock, Timers } from '../ports/clock.ts';
+import type { Clock, Random, Timers } from '../ports/clock.ts';
 import type { Codec } from '../ports/codec.ts';
 import type { LogStore } from '../ports/log-store.ts';
-import type { Logger } from '../ports/logger.ts';
 import type { Network } from '../ports/network.ts';
-import type { Observer } from '../ports/observer.ts';
-import type { Random } from '../ports/random.ts';
 import type { SnapshotStore } from '../ports/snapshot-store.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
+import type { Logger, Observer } from '../ports/telemetry.ts';
 import type { Meter } from '../telemetry/metrics-registry.ts';
 import type { StartProgress } from './start-progress.ts';
 

@@ -1,7 +1,7 @@
 /** How far a node is that starts: with a long log or a large state that takes its time. */
 import type { NodeId } from '../core/ids.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { Logger } from '../ports/logger.ts';
+import type { Logger } from '../ports/telemetry.ts';
 
 /** How far a node is that is starting. */
 export interface StartProgress {

@@ -35,7 +35,7 @@ import { SlowLeader } from '../cluster/slow-leader.ts';
 import { VersionSwitch } from '../cluster/version-switch.ts';
 import { Watchdog } from '../cluster/watchdog.ts';
 import type { NodeId } from '../core/ids.ts';
-import { FailedRequest } from '../ports/failed-request.ts';
+import { FailedRequest } from '../ports/apply-function.ts';
 import type { InboundHandler, PeerConnection } from '../ports/network.ts';
 import { Forwarder } from '../rpc/forwarding.ts';
 import { Inbound } from '../rpc/inbound.ts';

@@ -3,14 +3,12 @@
 import type { ConsensusConfig } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { StartProgress } from '../engine/start-progress.ts';
-import type { Clock, Timers } from '../ports/clock.ts';
+import type { Clock, Random, Timers } from '../ports/clock.ts';
 import type { Codec } from '../ports/codec.ts';
-import type { Logger } from '../ports/logger.ts';
 import type { Network } from '../ports/network.ts';
 import type { NodeStorage } from '../ports/node-storage.ts';
-import type { Observer } from '../ports/observer.ts';
-import type { Random } from '../ports/random.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
+import type { Logger, Observer } from '../ports/telemetry.ts';
 import { ConsensusNode } from './consensus-node.ts';
 import { Raft } from './raft.ts';
 import { startRuntime } from './raft-options.ts';

@@ -20,7 +20,7 @@ import { type JsonValue, learnerIds } from '../core/membership/membership.ts';
 import { assertInCluster } from '../engine/group.ts';
 import type { ResultMapper } from '../engine/proposals.ts';
 import type { Runtime } from '../engine/runtime.ts';
-import type { DeepReadonly } from '../ports/deep-readonly.ts';
+import type { DeepReadonly } from '../ports/apply-function.ts';
 import { type AnswerCallsOptions, type AskFunction, ClusterCalls } from '../rpc/cluster-calls.ts';
 import { ClusterChanges } from '../rpc/cluster-changes.ts';
 import { isLiveLeader, type LeaderInfo, leaderInfo } from '../rpc/leadership.ts';

@@ -8,17 +8,14 @@ import { type ConsensusConfig, resolveConfig } from '../config.ts';
 import { isNodeId, type NodeId } from '../core/ids.ts';
 import { Runtime } from '../engine/runtime.ts';
 import type { StartProgress } from '../engine/start-progress.ts';
-import type { Clock, Timers } from '../ports/clock.ts';
+import type { Clock, Random, Timers } from '../ports/clock.ts';
 import type { Codec } from '../ports/codec.ts';
-import type { Logger } from '../ports/logger.ts';
 import { isClientId, type Network } from '../ports/network.ts';
 import { type NodeStorage, storageProblems } from '../ports/node-storage.ts';
-import type { Observer } from '../ports/observer.ts';
-import type { Random } from '../ports/random.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
-import { publishEvent } from '../system/diagnostics.ts';
+import type { Logger, Observer } from '../ports/telemetry.ts';
+import { guardListener, guardLogger, guardObserver, publishEvent } from '../system/logging.ts';
 import { systemClock, systemRandom, systemTimers } from '../system/system-ports.ts';
-import { guardListener, guardLogger, guardObserver } from '../system/watchers.ts';
 
 /** The parts of a node. It closes storage, state machine and network when it stops, or when it can't be started. */
 export interface RaftOptions<Request, Response> {

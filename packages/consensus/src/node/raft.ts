@@ -10,8 +10,7 @@ import { checkChange, checkNodeInfo, checkNodeInfos, type NodeInfo } from '../cl
 import type { ConsensusConfig } from '../config.ts';
 import { frozen } from '../core/frozen.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
-import type { MembershipChange } from '../core/membership/change.ts';
-import type { StoredMembership } from '../core/membership/membership.ts';
+import type { MembershipChange, StoredMembership } from '../core/membership/membership.ts';
 import type {
   AppendRequest,
   AppendResponse,
@@ -29,8 +28,8 @@ import { assertInCluster } from '../engine/group.ts';
 import type { ResultMapper } from '../engine/proposals.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import type { InboundHandler, NetworkSettings, SnapshotHeader } from '../ports/network.ts';
-import type { Observer } from '../ports/observer.ts';
 import type { SnapshotReader } from '../ports/snapshot-store.ts';
+import type { Observer } from '../ports/telemetry.ts';
 import type { NodeEvent } from '../telemetry/events.ts';
 import type { NodeHealth } from '../telemetry/health-reason.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';

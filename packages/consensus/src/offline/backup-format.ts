@@ -14,11 +14,17 @@
  * The frames come in this order. A file that ends without `end` was not finished.
  */
 
-import { beginChecksummed, openChecksummed, finishChecksummed } from '../codec/checksummed-bytes.ts';
-import type { MakeError } from '../codec/make-error.ts';
+import type { MakeError } from '../codec/bytes.ts';
+import { beginChecksummed, finishChecksummed, openChecksummed } from '../codec/checksummed-bytes.ts';
 import { MAX_RECORD_BYTES } from '../codec/record.ts';
-import { readStoredSnapshot, writeStoredSnapshot } from '../codec/snapshot-meta-bytes.ts';
-import { readHardState, readStoreIdentity, writeHardState, writeStoreIdentity } from '../codec/store-bytes.ts';
+import {
+  readHardState,
+  readStoredSnapshot,
+  readStoreIdentity,
+  writeHardState,
+  writeStoredSnapshot,
+  writeStoreIdentity,
+} from '../codec/store-bytes.ts';
 import type { HardState } from '../core/hard-state.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';

@@ -1,9 +1,9 @@
 /** Reads a backup from its beginning to its end, and trusts nothing in it. */
 
 import { CorruptionError, StorageError } from '../base/errors.ts';
+import type { MakeError } from '../codec/bytes.ts';
 import { hex } from '../codec/checksummed-bytes.ts';
 import { crcOf } from '../codec/crc.ts';
-import type { MakeError } from '../codec/make-error.ts';
 import { decodeEntries } from '../codec/record.ts';
 import type { Entry } from '../core/entry.ts';
 import { type LogId, NO_LOG_ID } from '../core/ids.ts';

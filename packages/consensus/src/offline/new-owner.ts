@@ -1,11 +1,11 @@
 /** What makes a store the beginning of a new cluster. */
 
 import { encodeRecovery } from '../apply/session-bytes.ts';
+import { makeClusterId } from '../base/cluster-id.ts';
 import { describeValue } from '../base/errors.ts';
 import { type Entry, membershipEntry, normalEntry } from '../core/entry.ts';
 import { COUNTER_MAX, isNodeId, type LogId, type LogIndex, type NodeId, type Term } from '../core/ids.ts';
 import type { BasicNode, JsonValue, Membership } from '../core/membership/membership.ts';
-import { makeClusterId } from '../ports/cluster-id.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
 import { systemClock, systemRandom } from '../system/system-ports.ts';
 

@@ -1,8 +1,8 @@
 /** Backs up a running node again and again. */
 
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
-import type { Logger } from '../ports/logger.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
+import type { Logger } from '../ports/telemetry.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import { systemClock, systemTimers } from '../system/system-ports.ts';
 import { type BackupIntoOptions, type BackupIntoReport, backupInto } from './backup-into.ts';

@@ -20,3 +20,11 @@ export interface Timers {
   /** Runs `callback` in this turn of the event loop, after the waiting I/O has been read; in order of the calls. */
   scheduleImmediate(callback: () => void): void;
 }
+
+/** Randomness, as the runtime sees it. */
+export interface Random {
+  /** Uniform in [0, 1). */
+  next(): number;
+  /** A new identifier that no other node will ever make: 128 random bits as text. */
+  uniqueId(): string;
+}

@@ -3,8 +3,8 @@ import type { Entry } from '../core/entry.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { StoredMembership } from '../core/membership/membership.ts';
 import type { SnapshotMeta } from '../core/message.ts';
+import type { FailedRequest } from './apply-function.ts';
 import type { Codec } from './codec.ts';
-import type { FailedRequest } from './failed-request.ts';
 import type { StoreIdentity, StoreOptions } from './log-store.ts';
 
 /** The position that a state machine has reached. */

@@ -4,18 +4,17 @@
  * anything but whole, undamaged bytes.
  */
 
-import type { ByteReader } from '../codec/byte-reader.ts';
-import type { ByteWriter } from '../codec/byte-writer.ts';
-import { beginChecksummed, openChecksummed, type ChecksummedKind, finishChecksummed } from '../codec/checksummed-bytes.ts';
-import { protocolErrorIn } from '../codec/make-error.ts';
+import type { ByteReader, ByteWriter } from '../codec/bytes.ts';
+import { protocolErrorIn } from '../codec/bytes.ts';
+import {
+  beginChecksummed,
+  type ChecksummedKind,
+  finishChecksummed,
+  openChecksummed,
+} from '../codec/checksummed-bytes.ts';
 import { readJson, writeJson } from '../codec/membership-bytes.ts';
 import { decodeMessage, encodeMessage } from '../codec/message-bytes.ts';
-import {
-  readSnapshotMeta,
-  readStoredSnapshot,
-  writeSnapshotMeta,
-  writeStoredSnapshot,
-} from '../codec/snapshot-meta-bytes.ts';
+import { readSnapshotMeta, readStoredSnapshot, writeSnapshotMeta, writeStoredSnapshot } from '../codec/store-bytes.ts';
 import { COUNTER_MAX, type LogId } from '../core/ids.ts';
 import {
   type Envelope,

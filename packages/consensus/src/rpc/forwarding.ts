@@ -21,7 +21,7 @@ import type { Reads } from '../engine/reads.ts';
 import type { LeaderHint } from '../engine/rejection-error.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { PeerConnection, PeerRequest, PeerResponse, RemoteFailure } from '../ports/network.ts';
-import type { Tracing } from '../ports/tracing.ts';
+import type { Tracing } from '../ports/telemetry.ts';
 import { fromRemoteFailure, toRemoteFailure } from './remote-error.ts';
 import { RequestBatches } from './request-batches.ts';
 

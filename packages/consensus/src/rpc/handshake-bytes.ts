@@ -1,9 +1,8 @@
 /** What a node tells whoever asks at its address, as sealed bytes. */
 
-import type { ByteReader } from '../codec/byte-reader.ts';
-import type { ByteWriter } from '../codec/byte-writer.ts';
-import { beginChecksummed, openChecksummed, finishChecksummed } from '../codec/checksummed-bytes.ts';
-import { protocolErrorIn } from '../codec/make-error.ts';
+import type { ByteReader, ByteWriter } from '../codec/bytes.ts';
+import { protocolErrorIn } from '../codec/bytes.ts';
+import { beginChecksummed, finishChecksummed, openChecksummed } from '../codec/checksummed-bytes.ts';
 import { readJson, writeJson } from '../codec/membership-bytes.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Founding, Introduction } from '../ports/network.ts';

@@ -1,16 +1,16 @@
 /** Reads of the state machine, each as fresh as its caller asks for. */
+
+import { checkFunction, checkIndex, checkLogId } from '../base/arguments.ts';
 import { CALL_OPTIONS, CallBudget, type CallOptions } from '../base/call-options.ts';
 import { ConsensusError, describeValue } from '../base/errors.ts';
-import { type LogId, type LogIndex } from '../core/ids.ts';
-import { type OptionNames, checkOptionNames } from '../base/option-names.ts';
-import { type ReadPosition } from '../engine/reads.ts';
-import { type Runtime } from '../engine/runtime.ts';
-import { SharedPosition } from './shared-position.ts';
-import { checkFunction, checkIndex, checkLogId } from '../base/arguments.ts';
+import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import type { LogId, LogIndex } from '../core/ids.ts';
+import type { ReadPosition } from '../engine/reads.ts';
+import type { Runtime } from '../engine/runtime.ts';
 import { copyOfData } from './copy-data.ts';
 import { isCoreLeader, isLiveLeader, notLeaderError } from './leadership.ts';
 import { retry } from './retry.ts';
-
+import { SharedPosition } from './shared-position.ts';
 
 /**
  * | level | sees | costs |

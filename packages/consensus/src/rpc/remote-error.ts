@@ -153,9 +153,9 @@ function rebuild(failure: RemoteFailure, { nodeId, isChange = false }: RemoteCon
 
 /** Restores the details of `no-majority`, which name the voters that the operator has to repair or remove. */
 function membershipErrorOf(message: string, details: JsonValue | undefined): MembershipError {
-  const { code, voters, answering } = fieldsOf(details);
+  const { code, voters, responsive } = fieldsOf(details);
   return code === 'no-majority'
-    ? new MembershipError(message, { code, voters: nodeIdsOf(voters), answering: nodeIdsOf(answering) })
+    ? new MembershipError(message, { code, voters: nodeIdsOf(voters), responsive: nodeIdsOf(responsive) })
     : new MembershipError(message);
 }
 

@@ -3,8 +3,7 @@
 import { SnapshotError } from '../base/errors.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { SnapshotMeta } from '../core/message.ts';
-import type { Timers } from '../ports/clock.ts';
-import type { Random } from '../ports/random.ts';
+import type { Random, Timers } from '../ports/clock.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { AppliedState, ContentChecksum, StateMachine, StateSnapshot } from '../ports/state-machine.ts';
 import type { SnapshotSpace } from './fail-stop-snapshots.ts';

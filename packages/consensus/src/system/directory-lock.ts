@@ -9,19 +9,17 @@
  *
  * On Windows the lock is one named pipe per directory, which only one server can create. That variant is untested.
  */
+
 import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { open, readdir, realpath, rm } from 'node:fs/promises';
+import { open, readdir, realpath, rm, statfs } from 'node:fs/promises';
 import { connect, createServer, type Socket } from 'node:net';
 import { join, resolve } from 'node:path';
 import { StorageError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
 import { storageFailure } from '../storage/file-io.ts';
-import { checkLocalDisk } from './local-disk.ts';
-import { isTransient, retryTransient } from './retry-transient.ts';
-import { fileId } from './system-file.ts';
-import { systemFileSystem } from './system-file-system.ts';
+import { fileId, isTransient, retryTransient, systemFileSystem } from './system-file-system.ts';
 import { systemClock, systemRandom, systemTimers } from './system-ports.ts';
 
 const PREFIX = 'lock.';
@@ -268,5 +266,31 @@ async function isListening(address: SocketAddress, wait?: Wait): Promise<boolean
   } finally {
     socket.destroy();
     await address.close();
+  }
+}
+
+/** Refuses the file systems on which nothing keeps a second process out. */
+
+/** As statfs names them. */
+const NETWORK_FILE_SYSTEMS = new Map<number, string>([
+  [0x6969, 'NFS'],
+  [0x517b, 'SMB'],
+  [0xfe534d42, 'SMB'],
+  [0xff534d42, 'CIFS'],
+  [0x0102_1997, '9P'],
+  [0x5346414f, 'AFS'],
+  [0x00c3_6400, 'Ceph'],
+  [0x0bd0_0bd0, 'Lustre'],
+  [0x0116_1970, 'GFS2'],
+]);
+
+/** @throws StorageError when the directory is on a network file system */
+export async function checkLocalDisk(directory: string): Promise<void> {
+  const { type } = await statfs(directory);
+  const name = NETWORK_FILE_SYSTEMS.get(type >>> 0);
+  if (name !== undefined) {
+    throw new StorageError(
+      `${directory} is on a network file system (${name}): locks and memory maps can't be relied on there; use a local disk`,
+    );
   }
 }

@@ -2,8 +2,7 @@
 import { randomUUID } from 'node:crypto';
 // The global of this name is a getter, and the clock is read a dozen times for one write.
 import { performance } from 'node:perf_hooks';
-import type { Clock, TimerHandle, Timers } from '../ports/clock.ts';
-import type { Random } from '../ports/random.ts';
+import type { Clock, Random, TimerHandle, Timers } from '../ports/clock.ts';
 
 export const systemClock: Clock = Object.freeze({
   nowMs: () => performance.now(),

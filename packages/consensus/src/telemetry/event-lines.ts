@@ -1,5 +1,5 @@
 /** Events in the words of an operator: what happened, to whom, and what to do. */
-import type { Logger } from '../ports/logger.ts';
+import type { Logger } from '../ports/telemetry.ts';
 import type { NodeEvent } from './events.ts';
 
 export interface EventLine {

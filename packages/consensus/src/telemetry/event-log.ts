@@ -1,6 +1,6 @@
 /** Writes events to the logger, but about one thing not too often. */
 import type { Clock } from '../ports/clock.ts';
-import type { Logger } from '../ports/logger.ts';
+import type { Logger } from '../ports/telemetry.ts';
 import { type EventLine, lineOf } from './event-lines.ts';
 import type { Events } from './events.ts';
 import type { Health } from './health.ts';

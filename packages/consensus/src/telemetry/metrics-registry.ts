@@ -3,8 +3,7 @@
 import { Histogram } from '../base/histogram.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { Logger } from '../ports/logger.ts';
-import type { Observer } from '../ports/observer.ts';
+import type { Logger, Observer } from '../ports/telemetry.ts';
 import { lineOf } from './event-lines.ts';
 import type { Events, NodeEvent } from './events.ts';
 

@@ -2,7 +2,7 @@
 import type { NodeId } from '../core/ids.ts';
 import type { Message } from '../core/message.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { Observer } from '../ports/observer.ts';
+import type { Observer } from '../ports/telemetry.ts';
 
 export interface RoundTripParts {
   readonly clock: Pick<Clock, 'nowMs'>;

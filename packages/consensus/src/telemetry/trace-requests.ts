@@ -1,6 +1,6 @@
 /** Requests as spans of OpenTelemetry, also those that another node hands on to the leader. */
 import type { ConsensusNode } from '../node/consensus-node.ts';
-import type { TraceCarrier, Tracing } from '../ports/tracing.ts';
+import type { TraceCarrier, Tracing } from '../ports/telemetry.ts';
 
 interface SpanOptions {
   readonly kind: number;

@@ -9,7 +9,7 @@ import { RECORD_HEADER_BYTES } from '../../src/codec/record.ts';
 import { normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
 import type { AppendRequest, Message } from '../../src/core/message.ts';
-import { assertFlipsAreRefused, assertRefused, join } from './damage.ts';
+import { assertBitFlipsAreRejected, assertRefused, join } from './corruption.ts';
 
 const maxFrameBytes = 1024 * 1024;
 
@@ -56,7 +56,7 @@ describe('the frame of an append', () => {
         const crc = crc32(bytes.subarray(FRAME_HEADER_BYTES), crc32(bytes.subarray(0, 16)));
         assert.equal(Buffer.from(bytes).readUInt32LE(16), crc);
         assert.deepStrictEqual(decode(bytes), [message]);
-        assertFlipsAreRefused(bytes, { decode, error: ProtocolError });
+        assertBitFlipsAreRejected(bytes, { decode, error: ProtocolError });
       }),
       { numRuns: 30 },
     );

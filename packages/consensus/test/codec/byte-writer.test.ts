@@ -1,10 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CorruptionError } from '../../src/base/errors.ts';
-import { ByteReader } from '../../src/codec/byte-reader.ts';
-import { ByteWriter } from '../../src/codec/byte-writer.ts';
-import { corruptionErrorIn } from '../../src/codec/make-error.ts';
-import { fromHex, toHex } from './damage.ts';
+import { ByteReader, ByteWriter, corruptionErrorIn } from '../../src/codec/bytes.ts';
+import { fromHex, toHex } from './corruption.ts';
 
 const damaged = corruptionErrorIn('thing');
 

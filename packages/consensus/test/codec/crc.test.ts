@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { crc32 } from 'node:zlib';
-import { crcIn, crcOf, combineCrcs, cacheCrc } from '../../src/codec/crc.ts';
+import { cacheCrc, combineCrcs, crcIn, crcOf } from '../../src/codec/crc.ts';
 import { decodeEntries, encodeEntries } from '../../src/codec/record.ts';
 import { joinEntries, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';

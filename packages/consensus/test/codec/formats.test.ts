@@ -1,14 +1,19 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { beginChecksummed, CHECKSUMMED_FORMATS, type ChecksummedKind, finishChecksummed } from '../../src/codec/checksummed-bytes.ts';
 import {
-  assertDamageIsRefused,
-  assertForgeryIsRefusedOrWhole,
+  beginChecksummed,
+  CHECKSUMMED_FORMATS,
+  type ChecksummedKind,
+  finishChecksummed,
+} from '../../src/codec/checksummed-bytes.ts';
+import {
+  assertCorruptionIsRejected,
+  assertForgeryIsRejectedOrValid,
   assertRefused,
   toHex,
   withRightChecksum,
-} from './damage.ts';
+} from './corruption.ts';
 import { formats } from './formats.ts';
 
 for (const format of formats) {
@@ -35,7 +40,7 @@ for (const format of formats) {
 
     test('refuses every truncation, every flipped bit and every extra byte', () => {
       fc.assert(
-        fc.property(format.values, (value) => assertDamageIsRefused(format.encode(value), format)),
+        fc.property(format.values, (value) => assertCorruptionIsRejected(format.encode(value), format)),
         { numRuns: 10 },
       );
     });
@@ -47,7 +52,7 @@ for (const format of formats) {
           for (let at = 6; at + 4 <= bytes.byteLength; at++) {
             const forged = Uint8Array.from(bytes);
             new DataView(forged.buffer).setUint32(at, length, true);
-            assertForgeryIsRefusedOrWhole(withRightChecksum(forged), format);
+            assertForgeryIsRejectedOrValid(withRightChecksum(forged), format);
           }
         }),
         { numRuns: 8 },
@@ -62,7 +67,7 @@ for (const format of formats) {
           for (const [at, byte] of changes) {
             bytes[at % bytes.byteLength] = byte;
           }
-          assertForgeryIsRefusedOrWhole(withRightChecksum(bytes.subarray(0, bytes.byteLength - cut)), format);
+          assertForgeryIsRejectedOrValid(withRightChecksum(bytes.subarray(0, bytes.byteLength - cut)), format);
         }),
         { numRuns: 150 },
       );

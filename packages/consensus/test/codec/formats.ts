@@ -2,7 +2,7 @@
 import type fc from 'fast-check';
 import { CorruptionError, ProtocolError } from '../../src/base/errors.ts';
 import { decodeMessage, encodeMessage } from '../../src/codec/message-bytes.ts';
-import { decodeStoredSnapshot, encodeStoredSnapshot } from '../../src/codec/snapshot-meta-bytes.ts';
+import { decodeStoredSnapshot, encodeStoredSnapshot } from '../../src/codec/store-bytes.ts';
 import {
   decodeEnvelope,
   decodeLocalIdentity,
@@ -29,7 +29,7 @@ import {
   snapshotHeaders,
   storedSnapshots,
 } from './arbitraries.ts';
-import { join, type Refusal } from './damage.ts';
+import { join, type Refusal } from './corruption.ts';
 
 export interface Format extends Refusal {
   readonly name: string;

@@ -11,7 +11,7 @@ import { decodeRecord, encodeRecord } from '../../src/codec/record.ts';
 import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
 import type { Membership } from '../../src/core/membership/membership.ts';
 import type { Message } from '../../src/core/message.ts';
-import { fromHex, join, toHex } from './damage.ts';
+import { fromHex, join, toHex } from './corruption.ts';
 import { formats } from './formats.ts';
 import { goldenHex } from './golden-hex.ts';
 

@@ -2,8 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import { ProtocolError } from '../../src/base/errors.ts';
-import { ByteWriter } from '../../src/codec/byte-writer.ts';
-import { protocolErrorIn } from '../../src/codec/make-error.ts';
+import { ByteWriter, protocolErrorIn } from '../../src/codec/bytes.ts';
 import { decodeMembership, encodeMembership, roundTripNodes } from '../../src/codec/membership-bytes.ts';
 import {
   type BasicNode,
@@ -12,7 +11,7 @@ import {
   type Membership,
 } from '../../src/core/membership/membership.ts';
 import { memberships } from './arbitraries.ts';
-import { assertForgeryIsRefusedOrWhole, assertRefused, toHex } from './damage.ts';
+import { assertForgeryIsRejectedOrValid, assertRefused, toHex } from './corruption.ts';
 
 const refusal = {
   error: ProtocolError,
@@ -62,7 +61,7 @@ describe('membership bytes', () => {
         for (const [at, byte] of changes) {
           bytes[at % bytes.byteLength] = byte;
         }
-        assertForgeryIsRefusedOrWhole(bytes.slice(0, bytes.byteLength - cut), refusal);
+        assertForgeryIsRejectedOrValid(bytes.slice(0, bytes.byteLength - cut), refusal);
       }),
       { numRuns: 1000 },
     );

@@ -10,7 +10,7 @@ import { blankEntry, type Entry, normalEntry } from '../../src/core/entry.ts';
 import { COUNTER_MAX } from '../../src/core/ids.ts';
 import type { AppendRequest, Message } from '../../src/core/message.ts';
 import { messages } from './arbitraries.ts';
-import { assertForgeryIsRefusedOrWhole, assertRefused, join } from './damage.ts';
+import { assertForgeryIsRejectedOrValid, assertRefused, join } from './corruption.ts';
 
 const APPEND_HEADER_BYTES = 63;
 const MAX = COUNTER_MAX;
@@ -151,7 +151,7 @@ describe('message bytes', () => {
       fc.property(appends, fc.nat(APPEND_HEADER_BYTES - 1), fc.nat(255), (message, at, byte) => {
         const bytes = Uint8Array.from(refusal.encode(message));
         bytes[at] = byte;
-        assertForgeryIsRefusedOrWhole(withSealedHeader(bytes), refusal);
+        assertForgeryIsRejectedOrValid(withSealedHeader(bytes), refusal);
       }),
       { numRuns: 500 },
     );

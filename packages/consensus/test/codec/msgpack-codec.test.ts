@@ -6,7 +6,7 @@ import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { SerializationError } from '../../src/base/errors.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
 import { randomValue } from '../support/random-values.ts';
-import { toHex } from './damage.ts';
+import { toHex } from './corruption.ts';
 
 const codec = msgpackCodec<unknown, unknown>();
 

@@ -11,7 +11,7 @@ import {
   FrameReader,
   type FrameType,
 } from '../../src/codec/peer-frame.ts';
-import { assertFlipsAreRefused, assertRefused, join } from './damage.ts';
+import { assertBitFlipsAreRejected, assertRefused, join } from './corruption.ts';
 
 const maxFrameBytes = 1024 * 1024;
 
@@ -108,7 +108,7 @@ describe('frames', () => {
   test('refuse every flipped bit', () => {
     fc.assert(
       fc.property(frames, (sent) => {
-        assertFlipsAreRefused(streamOf([sent]), { decode: readWhole, error: ProtocolError });
+        assertBitFlipsAreRejected(streamOf([sent]), { decode: readWhole, error: ProtocolError });
       }),
       { numRuns: 10 },
     );

@@ -16,14 +16,14 @@ import { logId } from '../../src/core/ids.ts';
 import { EMPTY_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import { entries } from './arbitraries.ts';
 import {
-  assertDamageIsRefused,
-  assertFlipsAreRefused,
-  assertForgeryIsRefusedOrWhole,
+  assertBitFlipsAreRejected,
+  assertCorruptionIsRejected,
+  assertForgeryIsRejectedOrValid,
   assertRefused,
   join,
   toHex,
   withRightChecksum,
-} from './damage.ts';
+} from './corruption.ts';
 
 const refusal = {
   error: CorruptionError,
@@ -64,10 +64,10 @@ describe('a log record', () => {
 
   test('refuses every truncation, every flipped bit and every extra byte', () => {
     fc.assert(
-      fc.property(entries, (entry) => assertDamageIsRefused(encodeRecord(entry), refusal)),
+      fc.property(entries, (entry) => assertCorruptionIsRejected(encodeRecord(entry), refusal)),
       { numRuns: 50 },
     );
-    assertFlipsAreRefused(encodeRecord(payloadEntry(70_000)), refusal);
+    assertBitFlipsAreRejected(encodeRecord(payloadEntry(70_000)), refusal);
   });
 
   test('refuses or understands to the last bit what has the right checksum', () => {
@@ -78,7 +78,7 @@ describe('a log record', () => {
         for (const [at, byte] of changes) {
           bytes[at % bytes.byteLength] = byte;
         }
-        assertForgeryIsRefusedOrWhole(withRightChecksum(bytes), refusal);
+        assertForgeryIsRejectedOrValid(withRightChecksum(bytes), refusal);
       }),
       { numRuns: 300 },
     );
@@ -166,7 +166,7 @@ describe('a batch of records', () => {
   test('refuses every truncation, every flipped bit and every extra byte', () => {
     fc.assert(
       fc.property(fc.array(entries, { minLength: 1, maxLength: 4 }), (batch) =>
-        assertDamageIsRefused(encodeEntries(batch), {
+        assertCorruptionIsRejected(encodeEntries(batch), {
           error: CorruptionError,
           decode: (bytes) => decodeEntries(bytes, batch.length),
         }),

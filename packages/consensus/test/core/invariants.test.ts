@@ -1,8 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { Core } from '../../src/core/context.ts';
 import { logId } from '../../src/core/ids.ts';
-import { createState } from '../../src/core/initial-state.ts';
 import {
   assertNever,
   checkState,
@@ -12,8 +10,9 @@ import {
 } from '../../src/core/invariants.ts';
 import { Outbox } from '../../src/core/outbox.ts';
 import { truncateLog } from '../../src/core/role/append.ts';
-import { becomeLeader } from '../../src/core/role/become-leader.ts';
-import type { CoreState } from '../../src/core/state.ts';
+import { becomeLeader } from '../../src/core/role/candidate.ts';
+import type { Core, CoreState } from '../../src/core/state.ts';
+import { createState } from '../../src/core/state.ts';
 import {
   appendRequest,
   at,

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type Entry, sourceListsOf } from '../../src/core/entry.ts';
-import { DurableLog } from '../../src/core/log/durable-log.ts';
-import { Outbox } from '../../src/core/outbox.ts';
+import { DurableLog, Outbox } from '../../src/core/outbox.ts';
 import { entries } from '../support/fake-node.ts';
 
 test('the write of a batch knows the appends that it was made of, so that none is encoded again', () => {

@@ -4,7 +4,7 @@ import { describe, test } from 'node:test';
 import type { Effect } from '../../src/core/effect.ts';
 import { membershipEntry } from '../../src/core/entry.ts';
 import { logId, type NodeId } from '../../src/core/ids.ts';
-import type { MembershipChange } from '../../src/core/membership/change.ts';
+import type { MembershipChange } from '../../src/core/membership/membership.ts';
 import { CoreCluster } from '../support/core-cluster.ts';
 import {
   appendResponse,

@@ -57,7 +57,7 @@ test('a change resolves with the membership, a transfer with nothing', async () 
 test('refusals are typed errors', async () => {
   const { changes, lastId } = makeKit();
   const change = changes.changeMembership(CHANGE, {}, OPTIONS);
-  const refusal = { code: 'change-in-progress', committed: logId(1, 1), pending: logId(1, 2) } as const;
+  const rejection = { code: 'change-in-progress', committed: logId(1, 1), pending: logId(1, 2) } as const;
   changes.onEffect({ type: 'membership-rejected', id: lastId(), rejection });
   await assert.rejects(change, ChangeInProgressError);
   const transfer = changes.transfer(9, OPTIONS);

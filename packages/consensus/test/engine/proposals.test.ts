@@ -49,7 +49,7 @@ test('what the core refuses of a batch was not applied, the rest goes on', async
   const { waiting, proposals } = makeKit();
   const [first, second] = ['a', 'b'].map((text) => waiting.add(encodeText(text), OPTIONS));
   waiting.submit();
-  const refusal = { code: 'not-leader', leaderId: 2, leaderNode: basicNode(2) } as const;
+  const rejection = { code: 'not-leader', leaderId: 2, leaderNode: basicNode(2) } as const;
   proposals.onProposed({ type: 'proposed', accepted: 1, firstLogId: logId(3, 7), rejection });
   await assert.rejects(second ?? Promise.resolve(), (error) => {
     assert.ok(error instanceof NotLeaderError);

@@ -63,10 +63,10 @@ test('the reads of a turn are one question, even if the first gives up, and late
   assert.equal(later.status(), 'pending');
 });
 
-test('a refusal is a typed error', async () => {
+test('a rejection is a typed error', async () => {
   const { reads, lastId } = makeKit();
   const first = reads.position('read-index', OPTIONS);
-  const refusal = { code: 'quorum-not-enough', voters: [1, 2, 3], confirmed: [1] } as const;
+  const rejection = { code: 'quorum-not-enough', voters: [1, 2, 3], confirmed: [1] } as const;
   reads.onRefused({ type: 'read-rejected', id: lastId(), rejection });
   await assert.rejects(first, QuorumNotEnoughError);
   reads.onTurn();

@@ -345,7 +345,7 @@ test('a leader tells where requests stand, unless the other node would not learn
   // Of a batch that another leader must take, nothing was appended.
   const elsewhere = forwarder.answer(3, request, signal);
   waiting.submit();
-  const refusal = { code: 'not-leader', leaderId: 2, leaderNode: basicNode(2) } as const;
+  const rejection = { code: 'not-leader', leaderId: 2, leaderNode: basicNode(2) } as const;
   waiting.proposals.onProposed({ type: 'proposed', accepted: 0, firstLogId: logId(3, 9), rejection });
   const moved = await elsewhere;
   assert.ok(moved.type === 'failed' && moved.error.code === 'NOT_LEADER');

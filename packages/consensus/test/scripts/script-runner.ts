@@ -1,6 +1,6 @@
 /** Interprets the commands of a script on a cluster of cores. */
 import type { NodeId } from '../../src/core/ids.ts';
-import type { MembershipChange } from '../../src/core/membership/change.ts';
+import type { MembershipChange } from '../../src/core/membership/membership.ts';
 import { type ClusterInit, CoreCluster } from '../support/core-cluster.ts';
 import { nodesOf } from '../support/core-kit.ts';
 import type { Envelope, TestNodeInit } from '../support/core-node.ts';

@@ -9,10 +9,10 @@ import { MemHub } from '../../src/network/memory/index.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
 import { ConsensusNodeBuilder, type NodePorts } from '../../src/node/consensus-node-builder.ts';
 import type { LogStore } from '../../src/ports/log-store.ts';
-import type { Logger } from '../../src/ports/logger.ts';
 import type { Network } from '../../src/ports/network.ts';
 import type { SnapshotStore } from '../../src/ports/snapshot-store.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
+import type { Logger } from '../../src/ports/telemetry.ts';
 import { type ApplyContext, MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
 import { systemRandom, systemTimers } from '../../src/system/system-ports.ts';
 

@@ -3,7 +3,7 @@ import type { Effect, InstallSnapshotEffect, PersistEffect, ReplicateEffect } fr
 import type { Entry } from '../../src/core/entry.ts';
 import { type LogId, type LogIndex, logId, NO_LOG_ID, type NodeId, type Term } from '../../src/core/ids.ts';
 import type { Input } from '../../src/core/input.ts';
-import type { MembershipChange } from '../../src/core/membership/change.ts';
+import type { MembershipChange } from '../../src/core/membership/membership.ts';
 import type { Message, SnapshotMeta, SnapshotOffer } from '../../src/core/message.ts';
 import type { CoreOptions } from '../../src/core/options.ts';
 import type { RoleName } from '../../src/core/role/role.ts';

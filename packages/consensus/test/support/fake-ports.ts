@@ -3,10 +3,9 @@
 import { seededRandom } from '../../../../test/support/random.ts';
 import { DEFAULT_CONFIG } from '../../src/config.ts';
 import type { RuntimeParts } from '../../src/engine/runtime-parts.ts';
+import type { Random } from '../../src/ports/clock.ts';
 import type { Codec } from '../../src/ports/codec.ts';
-import type { Logger } from '../../src/ports/logger.ts';
-import type { Observer } from '../../src/ports/observer.ts';
-import type { Random } from '../../src/ports/random.ts';
+import type { Logger, Observer } from '../../src/ports/telemetry.ts';
 import { systemClock, systemTimers } from '../../src/system/system-ports.ts';
 import { decodeText, encodeText } from './fake-state-machine.ts';
 

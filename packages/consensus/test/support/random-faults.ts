@@ -1,7 +1,7 @@
 /** What may happen to a random cluster, and how often: load, faults, and time. */
 import type { NodeId } from '../../src/core/ids.ts';
 import type { Input } from '../../src/core/input.ts';
-import type { MembershipChange } from '../../src/core/membership/change.ts';
+import type { MembershipChange } from '../../src/core/membership/membership.ts';
 import { bytesOf, ELECTION_MAX_MS, ELECTION_MIN_MS, HEARTBEAT_MS, nodesOf } from './core-kit.ts';
 import type { TestNode } from './core-node.ts';
 import { RandomCluster } from './random-cluster.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import type { Effect } from '../../src/core/effect.ts';
 import type { LogIndex, NodeId } from '../../src/core/ids.ts';
 import type { Input, ReadPolicy } from '../../src/core/input.ts';
-import type { MembershipChange } from '../../src/core/membership/change.ts';
+import type { MembershipChange } from '../../src/core/membership/membership.ts';
 import type { TestNode } from './core-node.ts';
 import { type SafetyOracle, SafetyViolation } from './safety-oracle.ts';
 

@@ -2,7 +2,7 @@
 import type { Entry } from '../../src/core/entry.ts';
 import type { LogId, LogIndex, NodeId, Term } from '../../src/core/ids.ts';
 import type { Membership } from '../../src/core/membership/membership.ts';
-import { isQuorum } from '../../src/core/quorum/joint.ts';
+import { isQuorum } from '../../src/core/quorum.ts';
 import type { RoleName } from '../../src/core/role/role.ts';
 import type { Envelope } from './core-node.ts';
 

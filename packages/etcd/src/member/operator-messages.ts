@@ -37,7 +37,7 @@ export function formatMembershipError(error: Error): string {
   if (details?.code !== 'no-majority') {
     return error.message;
   }
-  const unresponsive = details.voters.filter((id) => !details.answering.includes(id));
+  const unresponsive = details.voters.filter((id) => !details.responsive.includes(id));
   const ids = unresponsive.map((id) => id.toString(16)).join(', ');
   return `the cluster would lose its quorum, because too few voters respond; first remove or repair ${ids}`;
 }

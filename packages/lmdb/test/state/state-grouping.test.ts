@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
 import { normalEntry } from '../../../consensus/src/core/entry.ts';
 import { logId } from '../../../consensus/src/core/ids.ts';
-import { FailedRequest } from '../../../consensus/src/ports/failed-request.ts';
+import { FailedRequest } from '../../../consensus/src/ports/apply-function.ts';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 import type { RangeOptions, StateTable } from '../../src/state-transaction.ts';

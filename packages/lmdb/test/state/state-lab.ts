@@ -1,9 +1,10 @@
 /** Transactions of a state on disk, as functions that a test writes down where it needs them. */
+
 import type { TestContext } from 'node:test';
 import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
 import { normalEntry } from '../../../consensus/src/core/entry.ts';
 import { logId } from '../../../consensus/src/core/ids.ts';
-import { FailedRequest } from '../../../consensus/src/ports/failed-request.ts';
+import { FailedRequest } from '../../../consensus/src/ports/apply-function.ts';
 import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 import type { StateTransaction } from '../../src/state-transaction.ts';
 import { makeDirectory } from './state-kit.ts';

@@ -4,8 +4,8 @@ import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
 import { blankEntry, type Entry } from '../../../consensus/src/core/entry.ts';
 import { NO_MEMBERSHIP, type StoredMembership } from '../../../consensus/src/core/membership/membership.ts';
 import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
+import { FailedRequest } from '../../../consensus/src/ports/apply-function.ts';
 import type { Codec } from '../../../consensus/src/ports/codec.ts';
-import { FailedRequest } from '../../../consensus/src/ports/failed-request.ts';
 import type { AppliedState, ApplyResult, StateSnapshot } from '../../../consensus/src/ports/state-machine.ts';
 import { MemStateMachine, type MemStateMachineOptions } from '../../../consensus/src/storage/memory/index.ts';
 

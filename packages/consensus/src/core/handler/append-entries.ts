@@ -1,15 +1,16 @@
 /** The append exchange (§5.3). */
-import type { Core } from '../context.ts';
+
 import type { Entry } from '../entry.ts';
 import { type LogId, type LogIndex, logId, type NodeId } from '../ids.ts';
-import { noteContact } from '../leader/contact.ts';
 import { usableCommit } from '../leader/heartbeat-round.ts';
 import type { Leader } from '../leader/leader.ts';
+import { noteContact } from '../leader/lease.ts';
 import type { Progress } from '../leader/progress.ts';
 import type { AppendRequest, AppendResponse } from '../message.ts';
 import { appendToLog, truncateLog } from '../role/append.ts';
 import { commitTo } from '../role/commit.ts';
 import { followLeader, noteLeaderCommit } from '../role/follower.ts';
+import type { Core } from '../state.ts';
 
 /** The request is of this term, so from its leader. Entries are acknowledged only once durable. */
 export function handleAppendRequest(core: Core, from: NodeId, request: AppendRequest, replyId: number): void {

@@ -1,16 +1,17 @@
 /** Membership changes by joint consensus (§6): one at a time, the second step by itself. */
-import type { Core } from '../context.ts';
+
 import { membershipEntry } from '../entry.ts';
 import { logId, NO_LOG_ID, type NodeId } from '../ids.ts';
 import type { Input } from '../input.ts';
 import type { Leader, QueuedChange } from '../leader/leader.ts';
-import { syncProgress } from '../leader/sync-progress.ts';
+import { syncProgress } from '../leader/replication.ts';
 import { type BasicNode, isJoint, isVoter, type Membership } from '../membership/membership.ts';
 import { checkMembership, leaveJoint, planChange } from '../membership/plan.ts';
 import type { MembershipRejection } from '../rejection.ts';
 import { appendToLog } from '../role/append.ts';
 import { nextTimeMs } from '../role/log-time.ts';
-import { notLeader } from '../role/own-role.ts';
+import { notLeader } from '../role/transition.ts';
+import type { Core } from '../state.ts';
 import { handOver } from './transfer.ts';
 
 const MAX_QUEUED_CHANGES = 16;

@@ -1,16 +1,16 @@
 /** The heartbeat exchange: overtakes appends, and waits for no disk once the term is durable. */
-import type { Core } from '../context.ts';
+
 import type { LogIndex, NodeId } from '../ids.ts';
-import { noteContact } from '../leader/contact.ts';
 import type { Leader } from '../leader/leader.ts';
+import { noteContact } from '../leader/lease.ts';
 import type { Progress } from '../leader/progress.ts';
-import { askAgain } from '../leader/send-appends.ts';
-import { restartProgress } from '../leader/sync-progress.ts';
+import { askAgain, restartProgress } from '../leader/replication.ts';
 import type { HeartbeatRequest, HeartbeatResponse } from '../message.ts';
 import { commitTo } from '../role/commit.ts';
 import { followLeader, noteLeaderCommit } from '../role/follower.ts';
 import { checkForLoss } from '../role/log-loss.ts';
 import { clockMs, followClusterClock, noteClock } from '../role/log-time.ts';
+import type { Core } from '../state.ts';
 
 export function handleHeartbeatRequest(core: Core, from: NodeId, request: HeartbeatRequest, replyId: number): void {
   followLeader(core, from);

@@ -1,11 +1,12 @@
 /** Snapshots: a node's own compact its log; a leader's replace its log and state (§7). */
-import type { Core } from '../context.ts';
+
 import { isSameLogId, type LogIndex, type NodeId } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
 import type { Progress } from '../leader/progress.ts';
 import type { SnapshotMeta, SnapshotOffer, SnapshotResponse } from '../message.ts';
 import { followLeader } from '../role/follower.ts';
-import { updateRole } from '../role/own-role.ts';
+import { updateRole } from '../role/transition.ts';
+import type { Core } from '../state.ts';
 import { contradictsCommitted, onAccepted } from './append-entries.ts';
 
 /** Decides whether the snapshot is needed, before any byte is streamed. The sender leads this term. */

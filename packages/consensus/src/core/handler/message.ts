@@ -1,16 +1,15 @@
 /** Receiving: the term rule is applied once, here; then each message goes to its handler (§5.1). */
-import type { Core } from '../context.ts';
+
 import type { NodeId } from '../ids.ts';
 import { assertNever } from '../invariants.ts';
 import type { Message } from '../message.ts';
-import { bumpTerm } from '../role/bump-term.ts';
-import { isOnlyLeader } from '../role/only-leader.ts';
+import { bumpTerm, isOnlyLeader } from '../role/follower.ts';
+import type { Core } from '../state.ts';
 import { handleAppendRequest, handleAppendResponse, refuseAppend } from './append-entries.ts';
 import { handleHeartbeatRequest, handleHeartbeatResponse, refuseHeartbeat } from './heartbeat.ts';
 import { handleSnapshotResponse } from './install-snapshot.ts';
-import { handlePreVoteRequest, handlePreVoteResponse } from './pre-vote.ts';
 import { handleTimeoutNow } from './transfer.ts';
-import { handleVoteRequest, handleVoteResponse } from './vote.ts';
+import { handlePreVoteRequest, handlePreVoteResponse, handleVoteRequest, handleVoteResponse } from './vote.ts';
 
 export function handleMessage(core: Core, from: NodeId, message: Message, replyId: number): void {
   // Votes have term rules of their own: asking must not disturb a live leader.

@@ -1,12 +1,13 @@
 /** Appending the application's requests. */
-import type { Core } from '../context.ts';
+
 import { ENTRY_OVERHEAD_BYTES, type Entry, normalEntry } from '../entry.ts';
 import { logId, NO_LOG_ID } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
 import type { ProposalRejection } from '../rejection.ts';
 import { appendToLog } from '../role/append.ts';
 import { nextTimeMs } from '../role/log-time.ts';
-import { notLeader } from '../role/own-role.ts';
+import { notLeader } from '../role/transition.ts';
+import type { Core } from '../state.ts';
 
 /** Appends as many as the limit of uncommitted bytes allows, in order; the rest is refused. */
 export function handlePropose(core: Core, payloads: readonly Uint8Array[]): void {

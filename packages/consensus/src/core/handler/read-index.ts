@@ -1,13 +1,14 @@
 /** Linearizable reads without a log entry (thesis §6.4). */
-import type { Core } from '../context.ts';
+
 import { logId, type NodeId } from '../ids.ts';
 import type { Input } from '../input.ts';
 import { startRound, startRoundWith } from '../leader/heartbeat-round.ts';
 import type { Leader } from '../leader/leader.ts';
 import { leaseUntilMs } from '../leader/lease.ts';
 import { voterIds } from '../membership/membership.ts';
-import { isQuorum, quorumValue } from '../quorum/joint.ts';
-import { notLeader } from '../role/own-role.ts';
+import { isQuorum, quorumValue } from '../quorum.ts';
+import { notLeader } from '../role/transition.ts';
+import type { Core } from '../state.ts';
 
 /** How long a read waits for its witnesses before asking everybody. */
 const WITNESS_MS = 2;

@@ -1,15 +1,16 @@
 /** What happens because time passed. */
-import type { Core } from '../context.ts';
+
 import type { Input } from '../input.ts';
 import { startRound } from '../leader/heartbeat-round.ts';
 import type { Leader } from '../leader/leader.ts';
 import { quorumContactMs } from '../leader/lease.ts';
-import { dropRemoved } from '../leader/sync-progress.ts';
-import { isQuorum } from '../quorum/joint.ts';
+import { dropRemoved } from '../leader/replication.ts';
+import { isQuorum } from '../quorum.ts';
 import { campaign } from '../role/candidate.ts';
 import { becomeFollower } from '../role/follower.ts';
 import { isSoleVoterWithLoss } from '../role/log-loss.ts';
 import { followClocks } from '../role/log-time.ts';
+import type { Core } from '../state.ts';
 import { expireReads } from './read-index.ts';
 import { expireTransfer } from './transfer.ts';
 

@@ -1,5 +1,5 @@
 /** Handing leadership to another voter (thesis §3.10). */
-import type { Core } from '../context.ts';
+
 import type { NodeId } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
 import { isVoter, voterIds } from '../membership/membership.ts';
@@ -7,8 +7,8 @@ import type { TimeoutNow } from '../message.ts';
 import type { TransferRejection } from '../rejection.ts';
 import { campaign } from '../role/candidate.ts';
 import { becomeFollower } from '../role/follower.ts';
-import { notLeader } from '../role/own-role.ts';
-import { settleTransfer } from '../role/settle-transfer.ts';
+import { notLeader, settleTransfer } from '../role/transition.ts';
+import type { Core } from '../state.ts';
 
 /** Stops taking proposals, brings the target up to date, and tells it to campaign; gives up after an election timeout. */
 export function handleTransfer(core: Core, id: number, to: NodeId | null): void {

@@ -1,13 +1,13 @@
 /** The vote exchange (§5.2, §5.4.1). */
-import type { Core } from '../context.ts';
+
 import { compareLogIds, type LogId, type NodeId } from '../ids.ts';
 import { quorumContactMs } from '../leader/lease.ts';
-import type { VoteRequest, VoteResponse } from '../message.ts';
-import { bumpTerm } from '../role/bump-term.ts';
+import type { PreVoteRequest, PreVoteResponse, VoteRequest, VoteResponse } from '../message.ts';
 import { countVote } from '../role/candidate.ts';
+import { bumpTerm } from '../role/follower.ts';
 import { clockMs, clusterClockMs, noteVoterClocks } from '../role/log-time.ts';
-import { isLeaderLive, resetElectionTimer } from '../role/own-role.ts';
-import { saveHardState } from '../role/save-hard-state.ts';
+import { isLeaderLive, resetElectionTimer, saveHardState } from '../role/transition.ts';
+import type { Core } from '../state.ts';
 
 /**
  * Grants one vote a term, to a candidate whose log is at least as up to date, and never while a live leader is known
@@ -83,4 +83,31 @@ export function isLeadingQuorum(core: Core): boolean {
 /** Is the candidate's log at least as up to date as this node's (§5.4.1)? */
 export function isUpToDate(core: Core, lastLogId: LogId): boolean {
   return compareLogIds(lastLogId, core.state.log.lastLogId()) >= 0;
+}
+
+/** The pre-vote exchange (thesis §9.6): nobody's term changes by asking. */
+
+export function handlePreVoteRequest(core: Core, from: NodeId, request: PreVoteRequest, replyId: number): void {
+  const { hardState, log } = core.state;
+  const isLive = isLeaderLive(core) || isLeadingQuorum(core);
+  const mayVote = request.term > hardState.term || (request.term === hardState.term && hardState.votedFor === null);
+  const granted = !isLive && mayVote && isUpToDate(core, request.lastLogId);
+  const term = granted ? request.term : hardState.term;
+  const { lostUpTo } = hardState;
+  core.out.send(from, { type: 'pre-vote-response', term, granted, lastLogId: log.lastLogId(), lostUpTo }, replyId);
+}
+
+export function handlePreVoteResponse(core: Core, from: NodeId, response: PreVoteResponse): void {
+  const { hardState, role } = core.state;
+  if (!response.granted && response.term > hardState.term) {
+    bumpTerm(core, from, response.term);
+    return;
+  }
+  if (role.name !== 'pre-candidate') {
+    return;
+  }
+  if (response.granted && response.term !== hardState.term + 1) {
+    return;
+  }
+  countVote(core, from, response);
 }

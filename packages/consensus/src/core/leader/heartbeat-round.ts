@@ -1,7 +1,8 @@
 /** Heartbeat rounds: they keep followers from campaigning, prove leadership for reads, and carry the commit index. */
-import type { Core } from '../context.ts';
+
 import { logId, type NodeId } from '../ids.ts';
 import { clusterClockMs } from '../role/log-time.ts';
+import type { Core } from '../state.ts';
 import type { Leader } from './leader.ts';
 import type { Progress } from './progress.ts';
 

@@ -8,12 +8,9 @@
  * ```
  */
 import { frozen } from '../frozen.ts';
-import type { NodeId } from '../ids.ts';
+import { isNodeId, type NodeId } from '../ids.ts';
 import type { MembershipRejection } from '../rejection.ts';
-import type { MembershipChange } from './change.ts';
-import { checkChange, checkIds, checkNodes, checkStores, missingMember } from './check.ts';
-import { type BasicNode, isJoint, type Membership, voterIds } from './membership.ts';
-import { applyChange, type Goal, goalOf, sortedIds } from './target.ts';
+import { type BasicNode, isJoint, isVoter, type Membership, type MembershipChange, voterIds } from './membership.ts';
 
 export type MembershipPlan =
   | { readonly ok: true; readonly membership: Membership }
@@ -130,4 +127,226 @@ function membershipOf(
 
 function isSameSet(a: readonly NodeId[], b: readonly NodeId[]): boolean {
   return a.length === b.length && a.every((id) => b.includes(id));
+}
+
+/** Where a membership change leads, before it is known through which configs: every variant moves the goal. */
+
+/** Built up by `applyChange`, one change after the other. */
+export interface Goal {
+  voters: readonly NodeId[];
+  changesVoters: boolean;
+  readonly nodes: Map<NodeId, BasicNode>;
+  /** Voters that are being removed; they stay in `nodes` while they are in a config. */
+  readonly removed: Set<NodeId>;
+}
+
+export interface ChangeContext {
+  readonly current: Membership;
+  readonly goal: Goal;
+  readonly retain: boolean;
+}
+
+/** Nothing changed yet: the newest voter set and all members. */
+export function goalOf(current: Membership): Goal {
+  return {
+    voters: current.configs.at(-1) ?? [],
+    changesVoters: false,
+    nodes: new Map(current.nodes),
+    removed: new Set(),
+  };
+}
+
+/** Moves the goal. What it refuses depends on the goal so far: the changes of a batch apply in order. */
+export function applyChange(context: ChangeContext, change: MembershipChange): MembershipRejection | null {
+  const { voters } = context.goal;
+  switch (change.type) {
+    case 'add-voter-ids':
+      return setVoters(context, [...voters, ...change.ids]);
+    case 'add-voters':
+      addNodes(context.goal, change.nodes);
+      return setVoters(context, [...voters, ...change.nodes.keys()]);
+    case 'remove-voters':
+      return setVoters(
+        context,
+        voters.filter((id) => !change.ids.includes(id)),
+      );
+    case 'replace-all-voters':
+      return setVoters(context, change.ids);
+    case 'add-nodes':
+      addNodes(context.goal, change.nodes);
+      return null;
+    case 'set-nodes':
+      setNodes(context.goal, change.nodes);
+      return null;
+    case 'remove-nodes':
+      return removeNodes(context, change.ids);
+    case 'replace-all-nodes':
+      return replaceNodes(context, change.nodes);
+    case 'batch':
+      return applyBatch(context, change.changes);
+  }
+}
+
+function applyBatch(context: ChangeContext, changes: readonly MembershipChange[]): MembershipRejection | null {
+  for (const change of changes) {
+    const rejection = applyChange(context, change);
+    if (rejection !== null) {
+      return rejection;
+    }
+  }
+  return null;
+}
+
+function setVoters({ current, goal, retain }: ChangeContext, ids: readonly NodeId[]): MembershipRejection | null {
+  const before = goal.changesVoters ? goal.voters : voterIds(current);
+  goal.voters = sortedIds(ids);
+  goal.changesVoters = true;
+  for (const id of before) {
+    // Only those that were voters before the whole change: a learner that it promotes and demotes is one again.
+    if (!retain && isVoter(current, id) && !goal.voters.includes(id)) {
+      goal.removed.add(id);
+    }
+  }
+  for (const id of goal.voters) {
+    goal.removed.delete(id);
+  }
+  return missingMember(goal.voters, goal.nodes);
+}
+
+function addNodes(goal: Goal, nodes: ReadonlyMap<NodeId, BasicNode>): void {
+  for (const [id, node] of nodes) {
+    goal.removed.delete(id);
+    if (!goal.nodes.has(id)) {
+      goal.nodes.set(id, copyOf(node));
+    }
+  }
+}
+
+function setNodes(goal: Goal, nodes: ReadonlyMap<NodeId, BasicNode>): void {
+  for (const [id, node] of nodes) {
+    goal.removed.delete(id);
+    goal.nodes.set(id, copyOf(node));
+  }
+}
+
+function removeNodes(context: ChangeContext, ids: readonly NodeId[]): MembershipRejection | null {
+  const { goal } = context;
+  for (const id of ids) {
+    if (!goal.nodes.has(id) || holdsVote(context, id)) {
+      return { code: 'learner-not-found', nodeId: id };
+    }
+  }
+  for (const id of ids) {
+    removeNode(context, id);
+  }
+  return null;
+}
+
+function replaceNodes(context: ChangeContext, nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRejection | null {
+  const { goal } = context;
+  for (const id of sortedIds([...goal.nodes.keys()])) {
+    if (nodes.has(id)) {
+      continue;
+    }
+    if (holdsVote(context, id)) {
+      return { code: 'learner-not-found', nodeId: id };
+    }
+    removeNode(context, id);
+  }
+  setNodes(goal, nodes);
+  return null;
+}
+
+/** Must the node stay, because the change does not end its vote? */
+function holdsVote({ current, goal }: ChangeContext, id: NodeId): boolean {
+  return goal.voters.includes(id) || (!goal.changesVoters && isVoter(current, id));
+}
+
+function removeNode({ current, goal }: ChangeContext, id: NodeId): void {
+  if (isVoter(current, id)) {
+    goal.removed.add(id);
+  } else {
+    goal.nodes.delete(id);
+  }
+}
+
+function copyOf({ addr, instanceId, metadata }: BasicNode): BasicNode {
+  return frozen({ addr, instanceId, metadata });
+}
+
+/** Ascending, each once. */
+export function sortedIds(ids: readonly NodeId[]): NodeId[] {
+  return [...new Set(ids)].sort((a, b) => a - b);
+}
+
+/** Is what a user, a peer or a disk says about members usable at all? */
+
+/** Refuses ids and nodes that can't be right, whatever the current membership is. */
+export function checkChange(change: MembershipChange): MembershipRejection | null {
+  switch (change.type) {
+    case 'add-voter-ids':
+    case 'remove-voters':
+    case 'replace-all-voters':
+    case 'remove-nodes':
+      return checkIds(change.ids);
+    case 'add-voters':
+    case 'add-nodes':
+    case 'set-nodes':
+    case 'replace-all-nodes':
+      return checkNodes(change.nodes);
+    case 'batch':
+      return firstRefusal(change.changes.map(checkChange));
+  }
+}
+
+export function checkIds(ids: Iterable<NodeId>): MembershipRejection | null {
+  for (const nodeId of ids) {
+    if (!isNodeId(nodeId)) {
+      return { code: 'invalid-node', nodeId, reason: 'the id is not a positive safe integer' };
+    }
+  }
+  return null;
+}
+
+export function checkNodes(nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRejection | null {
+  for (const [nodeId, node] of nodes) {
+    if (node.addr === '') {
+      return { code: 'invalid-node', nodeId, reason: 'the address is empty' };
+    }
+    if (node.instanceId === '') {
+      return { code: 'invalid-node', nodeId, reason: 'its store is not named' };
+    }
+  }
+  return checkIds(nodes.keys());
+}
+
+/** Refuses the first id that is no member. */
+export function missingMember(
+  ids: readonly NodeId[],
+  nodes: ReadonlyMap<NodeId, BasicNode>,
+): MembershipRejection | null {
+  const nodeId = ids.find((id) => !nodes.has(id));
+  return nodeId === undefined ? null : { code: 'learner-not-found', nodeId };
+}
+
+/**
+ * Refuses a different store under a member's id, since the old store's acknowledgements would count for it. The id is
+ * free once the member has left.
+ */
+export function checkStores(
+  current: ReadonlyMap<NodeId, BasicNode>,
+  next: ReadonlyMap<NodeId, BasicNode>,
+): MembershipRejection | null {
+  for (const [nodeId, { instanceId }] of next) {
+    const known = current.get(nodeId)?.instanceId ?? instanceId;
+    if (known !== instanceId) {
+      const reason = `is a member with store ${known}, not ${instanceId}; remove it first, then add it as new`;
+      return { code: 'invalid-node', nodeId, reason };
+    }
+  }
+  return null;
+}
+
+function firstRefusal(rejections: readonly (MembershipRejection | null)[]): MembershipRejection | null {
+  return rejections.find((rejection) => rejection !== null) ?? null;
 }

@@ -1,9 +1,10 @@
 /** The two ways a log changes at its end. */
-import type { Core } from '../context.ts';
+
 import { type Entry, entryBytes } from '../entry.ts';
 import type { LogIndex } from '../ids.ts';
 import { invariant } from '../invariants.ts';
-import { updateRole } from './own-role.ts';
+import type { Core } from '../state.ts';
+import { updateRole } from './transition.ts';
 
 /** Appends entries, at least one; a membership among them is effective from now on (§6). The array must not change. */
 export function appendToLog(core: Core, entries: readonly Entry[]): void {

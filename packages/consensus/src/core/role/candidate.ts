@@ -1,15 +1,20 @@
 /** Campaigning: first a pre-vote, then an election in a new term. */
-import type { Core } from '../context.ts';
-import type { NodeId } from '../ids.ts';
+
+import { blankEntry } from '../entry.ts';
+import { logId, type NodeId } from '../ids.ts';
+import { startRound } from '../leader/heartbeat-round.ts';
+import { type Leader, ReadQueue, Rounds } from '../leader/leader.ts';
+import { syncProgress } from '../leader/replication.ts';
 import { voterIds } from '../membership/membership.ts';
 import type { VoteResponse } from '../message.ts';
-import { quorumVote } from '../quorum/joint.ts';
-import { becomeLeader } from './become-leader.ts';
+import { quorumVote } from '../quorum.ts';
+import type { Core } from '../state.ts';
+import { appendToLog } from './append.ts';
 import { becomeFollower } from './follower.ts';
-import { isSafeMajority, isSoleVoterWithLoss } from './log-loss.ts';
-import { isLocalVoter, resetElectionTimer, setRole } from './own-role.ts';
+import { clearLossMark, isSafeMajority, isSoleVoterWithLoss } from './log-loss.ts';
+import { nextTimeMs, startClock } from './log-time.ts';
 import type { Ballot } from './role.ts';
-import { saveHardState } from './save-hard-state.ts';
+import { isLocalVoter, resetElectionTimer, saveHardState, setRole, settleTransfer } from './transition.ts';
 
 type Vote = Pick<VoteResponse, 'granted' | 'lostUpTo'>;
 
@@ -98,4 +103,45 @@ function recordVote({ votes, lossMarks }: Ballot, from: NodeId, { granted, lostU
 
 function otherVoters(core: Core): NodeId[] {
   return voterIds(core.state.membership.effective.membership).filter((id) => id !== core.state.nodeId);
+}
+
+/** Winning an election. */
+
+/** Takes the lead, and appends the blank entry that lets this term commit (§8). `clocks`: as the ballot has them. */
+export function becomeLeader(core: Core, clocks: Ballot['clocks']): void {
+  const { state, time } = core;
+  const term = state.hardState.term;
+  const blankIndex = state.log.lastIndex + 1;
+  const leader: Leader = {
+    term,
+    blankIndex,
+    progress: new Map(),
+    rounds: new Rounds(),
+    reads: new ReadQueue(),
+    nextEpoch: 1,
+    time: { aheadMs: 0, heldJumpMs: 0, clockCount: 0, timeMs: state.lastTimeMs, atMs: time.nowMs },
+    wrongClocks: new Set(),
+    nextHeartbeatMs: time.nowMs,
+    deferredUntilMs: Number.POSITIVE_INFINITY,
+    postponedPurgeIndex: null,
+    isCommitDirty: false,
+    isNoticeDue: false,
+    change: null,
+    queuedChanges: [],
+    isLeaseRevoked: false,
+  };
+  const { effective } = state.membership;
+  if (effective.logId.index > state.commitIndex || effective.membership.configs.length > 1) {
+    leader.change = { id: null };
+  }
+  setRole(core, { name: 'leader', leader }, state.nodeId);
+  state.lastLedTerm = term;
+  // The election has shown that this log has every committed entry.
+  clearLossMark(core);
+  // Any transfer that this node started in an earlier term has failed.
+  settleTransfer(core, null);
+  syncProgress(core, leader);
+  startClock(core, leader, clocks);
+  appendToLog(core, [blankEntry(logId(term, blankIndex), nextTimeMs(core, leader))]);
+  startRound(core, leader);
 }

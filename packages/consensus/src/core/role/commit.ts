@@ -1,9 +1,10 @@
 /** Committing: the leader's rule (§5.3, §5.4.2), and what follows from it on every node. */
-import type { Core } from '../context.ts';
+
 import type { LogIndex } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
-import { quorumValue } from '../quorum/joint.ts';
-import { updateRole } from './own-role.ts';
+import { quorumValue } from '../quorum.ts';
+import type { Core } from '../state.ts';
+import { updateRole } from './transition.ts';
 
 /**
  * Commits what a quorum of every config holds durably, the leader's own disk being one voter among them. An entry of

@@ -13,14 +13,14 @@
  *    to it again, and returns the ID with its own last LogId, which bounds what the node can have lost.
  * 3. The node clears the mark when its durable log reaches the mark, or when it wins an election.
  */
-import type { Core } from '../context.ts';
+
 import { endOfTerm, withLossMark } from '../hard-state.ts';
 import { compareLogIds, isSameLogId, type LogId, type NodeId } from '../ids.ts';
 import type { HeartbeatRequest } from '../message.ts';
-import { isQuorum } from '../quorum/joint.ts';
-import { isMajority } from '../quorum/majority.ts';
+import { isMajority, isQuorum } from '../quorum.ts';
+import type { Core } from '../state.ts';
 import type { Ballot } from './role.ts';
-import { saveHardState } from './save-hard-state.ts';
+import { saveHardState } from './transition.ts';
 
 /**
  * Checks a ballot in which a majority granted its vote. In each voter set, one of these must be true:

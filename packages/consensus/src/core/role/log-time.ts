@@ -8,14 +8,14 @@
  * jump. Heartbeats and votes carry the cluster clock, so it survives elections and rolling restarts. It is not stored:
  * if a majority restarts together and elects a leader, the median is accepted as it is.
  */
-import type { Core } from '../context.ts';
+
 import type { NodeId } from '../ids.ts';
 import type { StepTime } from '../input.ts';
 import type { Leader } from '../leader/leader.ts';
 import type { Progress } from '../leader/progress.ts';
 import { voterIds } from '../membership/membership.ts';
 import type { HeartbeatResponse, VoteResponse } from '../message.ts';
-import type { CoreState } from '../state.ts';
+import type { Core, CoreState } from '../state.ts';
 import type { Ballot } from './role.ts';
 
 const RATE_WHILE_AHEAD = 0.9;

@@ -6,7 +6,7 @@ import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { type Frame, FrameReader } from '../../codec/peer-frame.ts';
 import type { Timers } from '../../ports/clock.ts';
-import { releaseBuffer } from '../../system/free-bytes.ts';
+import { releaseBuffer } from '../../system/release-buffer.ts';
 
 /** What all streams of a side may take in together in one turn: some 500 small frames, or a few large ones. */
 export const TURN_BYTES: number = 4 * 1024 * 1024;

@@ -4,13 +4,11 @@ import { ConfigError, type ConfigProblem } from '../../base/errors.ts';
 import { type Check, flag, positiveInteger } from '../../base/field-checks.ts';
 import { checkOptionNames } from '../../base/option-names.ts';
 import { FRAME_HEADER_BYTES } from '../../codec/peer-frame.ts';
-import type { Clock, Timers } from '../../ports/clock.ts';
-import type { Logger } from '../../ports/logger.ts';
+import type { Clock, Random, Timers } from '../../ports/clock.ts';
 import { type InboundHandler, MESSAGE_OVERHEAD_BYTES, type NetworkSettings } from '../../ports/network.ts';
-import type { Observer } from '../../ports/observer.ts';
-import type { Random } from '../../ports/random.ts';
+import type { Logger, Observer } from '../../ports/telemetry.ts';
+import { guardLogger, guardObserver } from '../../system/logging.ts';
 import { backgroundTimers, systemClock, systemRandom } from '../../system/system-ports.ts';
-import { guardLogger, guardObserver } from '../../system/watchers.ts';
 import { type AuthToken, tokenProblems } from './bearer-token.ts';
 import { type IdentifyCertificate, identifyByAltName, type TrustConfig } from './trust.ts';
 

@@ -4,8 +4,7 @@
  */
 
 import { ConfigError } from '../../base/errors.ts';
-import type { Timers } from '../../ports/clock.ts';
-import type { Random } from '../../ports/random.ts';
+import type { Random, Timers } from '../../ports/clock.ts';
 import type { MemEndpoint, MemMessageFilter } from './mem-endpoint.ts';
 
 export interface MemFabricOptions {

@@ -1,8 +1,7 @@
 /** Connects the nodes of one process: for tests, demos and simulations. Has every fault a network can have. */
 
 import { checkOptionNames } from '../../base/option-names.ts';
-import type { Timers } from '../../ports/clock.ts';
-import type { Random } from '../../ports/random.ts';
+import type { Random, Timers } from '../../ports/clock.ts';
 import type { MemMessageFilter } from './mem-endpoint.ts';
 import { type MemDelay, MemFabric } from './mem-fabric.ts';
 import { MemNetwork } from './mem-network.ts';

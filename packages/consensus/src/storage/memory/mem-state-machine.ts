@@ -7,10 +7,15 @@ import type { Entry } from '../../core/entry.ts';
 import { type LogId, NO_LOG_ID } from '../../core/ids.ts';
 import { NO_MEMBERSHIP, type StoredMembership } from '../../core/membership/membership.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
-import { type ApplyContext, assertSynchronous, type Synchronous } from '../../ports/apply-function.ts';
+import {
+  type ApplyContext,
+  assertSynchronous,
+  entryFailure,
+  FailedRequest,
+  type Synchronous,
+} from '../../ports/apply-function.ts';
 import type { Clock, Timers } from '../../ports/clock.ts';
 import type { Codec } from '../../ports/codec.ts';
-import { entryFailure, FailedRequest } from '../../ports/failed-request.ts';
 import {
   type AppliedState,
   type ApplyResult,

@@ -1,6 +1,5 @@
 /** The containers that plain data is made of: taken apart into members, and put together from them. */
-import { hasHoles, itemsAndHoles } from '../../codec/plain-data.ts';
-import type { ContainerType, Integrity } from '../../codec/value-format.ts';
+import { type ContainerType, hasHoles, type Integrity, itemsAndHoles } from '../../codec/value-format.ts';
 
 /** Whether the members are `[key, value]` pairs. */
 export function isKeyed(type: ContainerType): boolean {

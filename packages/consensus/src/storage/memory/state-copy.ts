@@ -2,9 +2,8 @@
  * Copies as much of a state as applies may change in place, in frames. What lies below is taken by reference: it stays
  * as it is. So little is copied that applies can wait for it: 16 bytes for each entry of a `Map`.
  */
-import { ObjectMap } from '../../codec/object-map.ts';
-import { containerTypeOf, extraFieldOf } from '../../codec/plain-data.ts';
-import type { ContainerType, Integrity } from '../../codec/value-format.ts';
+import { type ContainerType, containerTypeOf, extraFieldOf, type Integrity } from '../../codec/value-format.ts';
+import { ObjectMap } from '../../codec/value-writer.ts';
 import type { Timers } from '../../ports/clock.ts';
 import { fieldFaultOf, integrityOf, keysOf, sizeOf, valuesOf } from './state-containers.ts';
 
@@ -163,7 +162,7 @@ export type Steps<Result> = Generator<void, Result, void>;
 
 /** Resolves when the I/O that waits has been read. */
 function nextTurn(timers: Timers): Promise<void> {
-  return new Promise((resolve) => timers.nextTurn(resolve));
+  return new Promise((resolve) => timers.scheduleImmediate(resolve));
 }
 
 /** Runs the first frame at once, and one in each turn after that. */

@@ -14,15 +14,20 @@
  *   members | number of a container : u32 | count : u32 | members ... | more, or end + integrity
  * ```
  */
+
 import { SnapshotError } from '../../base/errors.ts';
 import type { Slices } from '../../base/slices.ts';
 import { crcOf } from '../../codec/crc.ts';
-import type { ObjectMap } from '../../codec/object-map.ts';
-import { containerTypeOf } from '../../codec/plain-data.ts';
-import { CONTAINER_TYPES, type ContainerType, EXT, type Integrity, VALUE_RULES } from '../../codec/value-format.ts';
-import { describePath } from '../../codec/value-path.ts';
+import {
+  CONTAINER_TYPES,
+  type ContainerType,
+  containerTypeOf,
+  EXT,
+  type Integrity,
+  VALUE_RULES,
+} from '../../codec/value-format.ts';
 import { ValueReader } from '../../codec/value-reader.ts';
-import { ValueFault, ValueWriter } from '../../codec/value-writer.ts';
+import { describePath, type ObjectMap, ValueFault, ValueWriter } from '../../codec/value-writer.ts';
 import {
   fieldFaultOf,
   integrityOf,
@@ -160,7 +165,7 @@ export class StateWriter extends ValueWriter {
       this.#writeWith(integrity, () => this.writeLeaf(value, depth));
       return;
     }
-    this.refuseExtraField(value, type, depth);
+    this.rejectExtraField(value, type, depth);
     const fieldFault = fieldFaultOf(value, type, integrity);
     if (fieldFault !== null) {
       throw this.fault(fieldFault, depth);
@@ -284,7 +289,7 @@ export class StateReader extends ValueReader {
       } else if (kind === TAG.members) {
         this.#readMembers(this.u32(), this.u32());
       } else {
-        throw this.damage(`a part of kind ${kind}`);
+        throw this.corrupt(`a part of kind ${kind}`);
       }
       if (!this.hasOpen) {
         yield this.#value;
@@ -296,7 +301,7 @@ export class StateReader extends ValueReader {
     if (type === EXT.later) {
       const container = CONTAINER_TYPES[this.byte()];
       if (container === undefined) {
-        throw this.damage('a container of an unknown type');
+        throw this.corrupt('a container of an unknown type');
       }
       return this.#readDeferred(container);
     }
@@ -306,22 +311,22 @@ export class StateReader extends ValueReader {
     const integrity = this.byte();
     const value = this.read(depth);
     if (typeof value !== 'object' || value === null || !isIntegrity(integrity)) {
-      throw this.damage('no frozen object');
+      throw this.corrupt('no frozen object');
     }
     if (this.at !== end) {
-      throw this.damage(`a frozen object that ends at ${end}`);
+      throw this.corrupt(`a frozen object that ends at ${end}`);
     }
     setIntegrity(value, integrity);
     return value;
   }
 
-  protected override meet<T extends object>(object: T): T {
+  protected override register<T extends object>(object: T): T {
     this.objects.push(this.#discardValues ? DISCARDED : object);
     return object;
   }
 
   #readDeferred(type: ContainerType): object {
-    const container = this.meet(emptyOf(type));
+    const container = this.register(emptyOf(type));
     this.#open.set(this.objects.length - 1, { container, type });
     return container;
   }
@@ -329,7 +334,7 @@ export class StateReader extends ValueReader {
   #readMembers(id: number, count: number): void {
     const open = this.#open.get(id);
     if (open === undefined) {
-      throw this.damage(`members of container ${id}, which has all`);
+      throw this.corrupt(`members of container ${id}, which has all`);
     }
     const target = this.#discardValues ? { ...open, container: emptyOf(open.type) } : open;
     for (let i = 0; i < count; i += 1) {
@@ -341,7 +346,7 @@ export class StateReader extends ValueReader {
     }
     const integrity = end - TAG.end;
     if (!isIntegrity(integrity)) {
-      throw this.damage(`members that end with ${end}`);
+      throw this.corrupt(`members that end with ${end}`);
     }
     setIntegrity(open.container, integrity);
     this.#open.delete(id);

@@ -75,7 +75,7 @@ export class MemStateSnapshot implements StateSnapshot {
       if (ConsensusError.is(error)) {
         throw error;
       }
-      const fault = error instanceof ValueFault ? `, at 'state${error.place}': ${error.message}` : '';
+      const fault = error instanceof ValueFault ? `, at 'state${error.path}': ${error.message}` : '';
       throw new SnapshotError(`the state can't be encoded${fault}`, error);
     } finally {
       this.#release();

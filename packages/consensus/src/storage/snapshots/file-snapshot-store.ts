@@ -1,20 +1,32 @@
 /** A snapshot store that keeps its snapshots in files. */
-import { BLOCK_BYTES_MAX, BLOCK_BYTES_MIN, type FileHeader, encodeHeader } from './snapshot-file.ts';
-import { type CorruptSnapshot, type SnapshotReader, type SnapshotStore, type SnapshotWriter, type StoredSnapshot } from '../../ports/snapshot-store.ts';
-import { CorruptionError, StorageError, describeValue } from '../../base/errors.ts';
-import { FileSnapshotWriter, type UnfinishedFileInfo, UnfinishedSnapshot } from './file-snapshot-writer.ts';
-import { type FileSystem } from '../../ports/file-system.ts';
-import { RetainedSnapshot, RetainedSnapshots } from './retained-snapshots.ts';
-import { type SnapshotFileInfo, type VerifiedFile, drain, fileName, findProblem, readDirectory } from './snapshot-directory.ts';
-import { type SnapshotMeta } from '../../core/message.ts';
-import { type StoreIdentity, type StoreOptions } from '../../ports/log-store.ts';
-import { checkOptionNames } from '../../base/option-names.ts';
-import { checkStoreOwner, storeName } from '../store-identity.ts';
-import { checkedFileSystem, directoryBytes, isMissing } from '../file-io.ts';
-import { join } from 'node:path';
-import { retryTransient } from '../../system/retry-transient.ts';
-import { systemFileSystemWith } from '../../system/system-file-system.ts';
 
+import { join } from 'node:path';
+import { CorruptionError, describeValue, StorageError } from '../../base/errors.ts';
+import { checkOptionNames } from '../../base/option-names.ts';
+import type { SnapshotMeta } from '../../core/message.ts';
+import type { FileSystem } from '../../ports/file-system.ts';
+import type { StoreIdentity, StoreOptions } from '../../ports/log-store.ts';
+import type {
+  CorruptSnapshot,
+  SnapshotReader,
+  SnapshotStore,
+  SnapshotWriter,
+  StoredSnapshot,
+} from '../../ports/snapshot-store.ts';
+import { retryTransient, systemFileSystemWith } from '../../system/system-file-system.ts';
+import { checkedFileSystem, directoryBytes, isMissing } from '../file-io.ts';
+import { checkStoreOwner, storeName } from '../store-identity.ts';
+import { FileSnapshotWriter, type UnfinishedFileInfo, UnfinishedSnapshot } from './file-snapshot-writer.ts';
+import { RetainedSnapshot, RetainedSnapshots } from './retained-snapshots.ts';
+import {
+  drain,
+  fileName,
+  findProblem,
+  readDirectory,
+  type SnapshotFileInfo,
+  type VerifiedFile,
+} from './snapshot-directory.ts';
+import { BLOCK_BYTES_MAX, BLOCK_BYTES_MIN, encodeHeader, type FileHeader } from './snapshot-file.ts';
 
 /** Where the snapshots are, and how many. */
 export interface FileSnapshotStoreOptions {

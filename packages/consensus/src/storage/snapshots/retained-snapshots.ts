@@ -1,10 +1,11 @@
 /** The complete snapshots of a store: which there are, which may go, and which are damaged. */
-import { type CorruptSnapshot, type SnapshotReader, type StoredSnapshot } from '../../ports/snapshot-store.ts';
-import { type CorruptionError, SnapshotError } from '../../base/errors.ts';
-import { type DirectoryState, fileName } from './snapshot-directory.ts';
-import { type FileSystem, type OpenFile } from '../../ports/file-system.ts';
-import { type SnapshotFile, isCorruption, readBlocks, readChecked } from './snapshot-file.ts';
+
 import { join } from 'node:path';
+import { type CorruptionError, SnapshotError } from '../../base/errors.ts';
+import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
+import type { CorruptSnapshot, SnapshotReader, StoredSnapshot } from '../../ports/snapshot-store.ts';
+import { type DirectoryState, fileName } from './snapshot-directory.ts';
+import { isCorruption, readBlocks, readChecked, type SnapshotFile } from './snapshot-file.ts';
 
 interface RetainedSnapshotsDeps {
   readonly fileSystem: FileSystem;
@@ -97,12 +98,12 @@ export class RetainedSnapshots {
     file: { readonly path: string; rename(to: string): Promise<void> },
   ): Promise<void> {
     const { fileSystem, directory } = this.#deps;
-    const place = join(directory, fileName('damaged', sequence));
-    if (this.#damaged.some((known) => known.location === place)) {
+    const location = join(directory, fileName('damaged', sequence));
+    if (this.#damaged.some((known) => known.location === location)) {
       return;
     }
     try {
-      await file.rename(place);
+      await file.rename(location);
       await fileSystem.syncDirectory(directory);
       this.#damaged.push({ location, problem });
     } catch {

@@ -11,7 +11,7 @@
  */
 import { join } from 'node:path';
 import type { FileSystem } from '../../ports/file-system.ts';
-import type { DamagedSnapshot, StoredSnapshot } from '../../ports/snapshot-store.ts';
+import type { CorruptSnapshot, StoredSnapshot } from '../../ports/snapshot-store.ts';
 import { systemFileSystem } from '../../system/system-file-system.ts';
 import { checkedFileSystem } from '../file-io.ts';
 import type { UnfinishedFileInfo } from './file-snapshot-writer.ts';
@@ -90,7 +90,7 @@ export async function listSnapshotFiles(
       snapshot,
       owner: header.owner,
     })),
-    damaged: state.damaged.map(({ place, problem }) => ({ path: place, problem })),
+    damaged: state.damaged.map(({ location, problem }) => ({ path: location, problem })),
     unfinished: [...state.obsolete, ...unfinished],
   };
 }
@@ -142,7 +142,7 @@ interface NumberedSnapshot {
   readonly file: SnapshotFile;
 }
 
-interface CorruptFile extends DamagedSnapshot {
+interface CorruptFile extends CorruptSnapshot {
   readonly sequence: number;
   readonly isQuarantined: boolean;
 }
@@ -171,11 +171,11 @@ export async function readDirectory(fileSystem: FileSystem, directory: string): 
   for (const { name, kind, sequence } of names) {
     const path = join(directory, name);
     if (kind === 'damaged') {
-      damaged.push({ sequence, place: path, problem: 'set aside by an earlier run', isQuarantined: true });
+      damaged.push({ sequence, location: path, problem: 'set aside by an earlier run', isQuarantined: true });
     } else if (kind === 'snapshot') {
       const found = await orCorruptionMessage(() => openSnapshotFile(fileSystem, path));
       if (typeof found === 'string') {
-        damaged.push({ sequence, place: path, problem: found, isQuarantined: false });
+        damaged.push({ sequence, location: path, problem: found, isQuarantined: false });
       } else {
         snapshots.push({ sequence, file: found });
       }

@@ -27,12 +27,11 @@
  * The first 20 bytes mean this in all versions, for ever, so that a file of another version is recognised as such.
  */
 import { ConsensusError, CorruptionError, StorageError } from '../../base/errors.ts';
-import { ByteReader } from '../../codec/byte-reader.ts';
-import { ByteWriter, putCounter, putU32 } from '../../codec/byte-writer.ts';
+import type { MakeError } from '../../codec/bytes.ts';
+import { ByteReader, ByteWriter, putCounter, putU32 } from '../../codec/bytes.ts';
 import { hex } from '../../codec/checksummed-bytes.ts';
 import { crcOf } from '../../codec/crc.ts';
-import type { MakeError } from '../../codec/make-error.ts';
-import { decodeStoredSnapshot, encodeStoredSnapshot } from '../../codec/snapshot-meta-bytes.ts';
+import { decodeStoredSnapshot, encodeStoredSnapshot } from '../../codec/store-bytes.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
 import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
 import type { StoredSnapshot } from '../../ports/snapshot-store.ts';

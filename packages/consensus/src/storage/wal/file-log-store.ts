@@ -1,4 +1,5 @@
 /** The log of a node in files of its own. */
+
 import { StorageError } from '../../base/errors.ts';
 import { checkOptionNames } from '../../base/option-names.ts';
 import { encodeEntryChunks } from '../../codec/record.ts';
@@ -9,8 +10,7 @@ import type { TimerHandle, Timers } from '../../ports/clock.ts';
 import type { FileSystem } from '../../ports/file-system.ts';
 import type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../ports/log-store.ts';
 import { type DirectoryLock, lockDirectory } from '../../system/directory-lock.ts';
-import { retryTransient } from '../../system/retry-transient.ts';
-import { systemFileSystem, systemFileSystemWith } from '../../system/system-file-system.ts';
+import { retryTransient, systemFileSystem, systemFileSystemWith } from '../../system/system-file-system.ts';
 import { systemTimers } from '../../system/system-ports.ts';
 import { checkedFileSystem, directoryBytes } from '../file-io.ts';
 import { checkAdoption } from '../store-identity.ts';

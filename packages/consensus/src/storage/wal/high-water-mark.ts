@@ -13,10 +13,8 @@
  * ```
  */
 import { join } from 'node:path';
-import { ByteReader } from '../../codec/byte-reader.ts';
-import { ByteWriter, putU32 } from '../../codec/byte-writer.ts';
+import { ByteReader, ByteWriter, corruptionErrorIn, putU32 } from '../../codec/bytes.ts';
 import { crcIn } from '../../codec/crc.ts';
-import { corruptionErrorIn } from '../../codec/make-error.ts';
 import { readHardState, writeHardState } from '../../codec/store-bytes.ts';
 import type { HardState } from '../../core/hard-state.ts';
 import type { FileSystem, OpenFile } from '../../ports/file-system.ts';

@@ -1,9 +1,7 @@
 /** How the files of a log are called. */
-import { ByteReader } from '../../codec/byte-reader.ts';
-import { ByteWriter, putCounter, putU32 } from '../../codec/byte-writer.ts';
+import { ByteReader, ByteWriter, corruptionErrorIn, type MakeError, putCounter, putU32 } from '../../codec/bytes.ts';
 import { hex } from '../../codec/checksummed-bytes.ts';
 import { crcIn, crcOf } from '../../codec/crc.ts';
-import { corruptionErrorIn, type MakeError } from '../../codec/make-error.ts';
 import { MAX_RECORD_BYTES, RECORD_HEADER_BYTES } from '../../codec/record.ts';
 import { readHardState, readStoreIdentity, writeHardState, writeStoreIdentity } from '../../codec/store-bytes.ts';
 import { type LogId, logId } from '../../core/ids.ts';

@@ -1,6 +1,6 @@
 /** Writes everything that is waiting as one batch, while the next writes gather. */
 
-import { u32At } from '../../codec/byte-reader.ts';
+import { u32At } from '../../codec/bytes.ts';
 import { encodeEntryChunks, RECORD_HEADER_BYTES } from '../../codec/record.ts';
 import type { Entry } from '../../core/entry.ts';
 import { compareLogIds, type LogId, type LogIndex } from '../../core/ids.ts';

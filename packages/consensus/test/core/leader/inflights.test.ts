@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { Inflights } from '../../../src/core/leader/inflights.ts';
+import { Inflights } from '../../../src/core/leader/progress.ts';
 
 describe('Inflights', () => {
   test('is full when as many messages are unanswered as allowed', () => {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { ReadQueue } from '../../../src/core/leader/read-queue.ts';
+import { ReadQueue } from '../../../src/core/leader/leader.ts';
 
 describe('ReadQueue', () => {
   test('reads that arrive while a round is under way wait for the next one', () => {

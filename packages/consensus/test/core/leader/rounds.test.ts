@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { Rounds } from '../../../src/core/leader/rounds.ts';
+import { Rounds } from '../../../src/core/leader/leader.ts';
 
 describe('Rounds', () => {
   test('are numbered from 1, and remember when they were sent', () => {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { MembershipChange } from '../../../src/core/membership/change.ts';
+import type { MembershipChange } from '../../../src/core/membership/membership.ts';
 import { isLearner, isVoter, learnerIds, type Membership, voterIds } from '../../../src/core/membership/membership.ts';
 import { checkMembership, leaveJoint, nextConfigs, planChange } from '../../../src/core/membership/plan.ts';
 import { changed, membership, node, nodesOf, planned, refusalOf, roles } from './memberships.ts';

@@ -1,6 +1,6 @@
 /** Memberships written short, for the tests of the change algebra. */
 import assert from 'node:assert/strict';
-import type { MembershipChange } from '../../../src/core/membership/change.ts';
+import type { MembershipChange } from '../../../src/core/membership/membership.ts';
 import {
   type BasicNode,
   isJoint,

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import type { MembershipChange } from '../../../src/core/membership/change.ts';
+import type { MembershipChange } from '../../../src/core/membership/membership.ts';
 import { isJoint, isVoter, type Membership } from '../../../src/core/membership/membership.ts';
 import { checkMembership, leaveJoint, planChange } from '../../../src/core/membership/plan.ts';
-import { isQuorum } from '../../../src/core/quorum/joint.ts';
+import { isQuorum } from '../../../src/core/quorum.ts';
 import { subsets } from '../quorum/naive-quorum.ts';
 import { membership, nodesOf, roles } from './memberships.ts';
 

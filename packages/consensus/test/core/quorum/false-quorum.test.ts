@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { quorumValue } from '../../../src/core/quorum/joint.ts';
+import { quorumValue } from '../../../src/core/quorum.ts';
 import { naiveQuorumValue } from './naive-quorum.ts';
 
 /** What a leader sees: acknowledgements in any order, a follower that lost its log, voters that come and go. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { isQuorum, quorumValue, quorumVote } from '../../../src/core/quorum/joint.ts';
+import { isQuorum, quorumValue, quorumVote } from '../../../src/core/quorum.ts';
 import { naiveIsQuorum, naiveQuorumValue, naiveQuorumVote } from './naive-quorum.ts';
 
 type Configs = readonly number[][];

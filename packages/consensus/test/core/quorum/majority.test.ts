@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { isMajority, majorityValue, majorityVote, type VoteResult } from '../../../src/core/quorum/majority.ts';
+import { isMajority, majorityValue, majorityVote, type VoteResult } from '../../../src/core/quorum.ts';
 import { naiveIsQuorum, naiveMajorityValue, naiveMajorityVote } from './naive-quorum.ts';
 
 /** Values in the order of the voters; 0 for one that has acknowledged nothing. */

@@ -1,6 +1,6 @@
 /** Quorums by definition: try every subset of the voters. Slow and obvious, to check the fast ones against. */
 import type { NodeId } from '../../../src/core/ids.ts';
-import type { VoteResult } from '../../../src/core/quorum/majority.ts';
+import type { VoteResult } from '../../../src/core/quorum.ts';
 
 /** All subsets of the voters that hold more than half of them; for no voters, the empty one. */
 function majorities(voters: readonly NodeId[]): NodeId[][] {

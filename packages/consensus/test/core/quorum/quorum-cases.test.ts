@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { quorumValue, quorumVote } from '../../../src/core/quorum/joint.ts';
-import { majorityValue, majorityVote } from '../../../src/core/quorum/majority.ts';
+import { majorityValue, majorityVote, quorumValue, quorumVote } from '../../../src/core/quorum.ts';
 import table from './quorum-cases.json' with { type: 'json' };
 
 /** One case, as the table writes it: a commit case has `acked`, a vote case `votes`, a joint one `votersOutgoing`. */

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeId } from '../../../src/core/ids.ts';
-import type { MembershipChange } from '../../../src/core/membership/change.ts';
+import type { MembershipChange } from '../../../src/core/membership/membership.ts';
 import { learnerIds, voterIds } from '../../../src/core/membership/membership.ts';
 import { effectsOf, nodesOf } from '../../support/core-kit.ts';
 import { SoloCore } from '../../support/solo-core.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { type LogIndex, logId, type NodeId, type Term } from '../../../src/core/ids.ts';
-import { quorumValue } from '../../../src/core/quorum/joint.ts';
+import { quorumValue } from '../../../src/core/quorum.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
 import {
   appendRequest,

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { logId, NO_LOG_ID, type NodeId } from '../../../src/core/ids.ts';
-import type { MembershipChange } from '../../../src/core/membership/change.ts';
+import type { MembershipChange } from '../../../src/core/membership/membership.ts';
 import { learnerIds } from '../../../src/core/membership/membership.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
 import { ELECTION_MAX_MS, effectsOf, membershipOf, nodesOf, onlyEffect } from '../../support/core-kit.ts';

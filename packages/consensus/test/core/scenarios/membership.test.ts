@@ -4,7 +4,7 @@ import { describe, test } from 'node:test';
 import type { Effect } from '../../../src/core/effect.ts';
 import { membershipEntry } from '../../../src/core/entry.ts';
 import { logId, type NodeId, type Term } from '../../../src/core/ids.ts';
-import type { MembershipChange } from '../../../src/core/membership/change.ts';
+import type { MembershipChange } from '../../../src/core/membership/membership.ts';
 import { learnerIds, type StoredMembership, voterIds } from '../../../src/core/membership/membership.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
 import {
@@ -45,7 +45,10 @@ type Outcome = Extract<Effect, { type: 'membership-changed' | 'membership-reject
 
 /** What became of the change; `null` as long as it is under way. */
 function outcomeOf(node: TestNode, id: number): Outcome | null {
-  const outcomes = [...effectsOf(node.history, 'membership-changed'), ...effectsOf(node.history, 'membership-rejected')];
+  const outcomes = [
+    ...effectsOf(node.history, 'membership-changed'),
+    ...effectsOf(node.history, 'membership-rejected'),
+  ];
   return outcomes.find((effect) => effect.id === id) ?? null;
 }
 

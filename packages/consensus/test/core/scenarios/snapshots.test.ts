@@ -234,7 +234,9 @@ describe('installing a snapshot', () => {
     const offer = { term: 1, epoch: 1, meta: metaWith(1, 9, membershipOf([1])) };
     const answer = { type: 'snapshot-response', term: 2, epoch: 1, matchIndex: 0 } as const;
     const offered = node.step({ type: 'snapshot-offered', from: 2, offer, replyId: 4 });
-    assert.deepEqual(offered, [{ type: 'snapshot-decision', replyId: 4, decision: { accept: false, response: answer } }]);
+    assert.deepEqual(offered, [
+      { type: 'snapshot-decision', replyId: 4, decision: { accept: false, response: answer } },
+    ]);
     const received = node.receiveSnapshot(2, offer, 5);
     assert.deepEqual(received, [{ type: 'send', to: 2, message: answer, replyId: 5 }]);
     assert.equal(node.core.state.commitIndex, 0);

@@ -6,7 +6,7 @@ import { append, heartbeat } from '../../../../testing/src/conformance/network-w
 import { encodeMessage } from '../../../src/codec/message-bytes.ts';
 import { encodeFrame } from '../../../src/codec/peer-frame.ts';
 import type { RaftServiceOptions } from '../../../src/network/http/options.ts';
-import type { Logger } from '../../../src/ports/logger.ts';
+import type { Logger } from '../../../src/ports/telemetry.ts';
 import { decodeRemoteFailure, encodePeerRequest } from '../../../src/rpc/envelope-bytes.ts';
 import { type Served, serve } from './http-world.ts';
 import { ManualTime } from './manual-time.ts';

@@ -13,7 +13,7 @@ import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { HttpNetworkOptions, RaftServiceOptions } from '../../../src/network/http/options.ts';
 import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';
 import { identifyByAltName } from '../../../src/network/http/trust.ts';
-import type { Logger } from '../../../src/ports/logger.ts';
+import type { Logger } from '../../../src/ports/telemetry.ts';
 import { closeServer, listen } from './http-world.ts';
 import { ManualTime } from './manual-time.ts';
 import { call, GOOD_HEADERS, headerLines, sendBytes } from './raw-http.ts';

@@ -5,9 +5,8 @@ import { append, heartbeat, neverAborted, RecordingEvents } from '../../../../te
 import { ConfigError, ConsensusError } from '../../../src/base/errors.ts';
 import { MemHub, type MemHubOptions } from '../../../src/network/memory/mem-hub.ts';
 import type { MemNetwork } from '../../../src/network/memory/mem-network.ts';
-import type { TimerHandle, Timers } from '../../../src/ports/clock.ts';
+import type { Random, TimerHandle, Timers } from '../../../src/ports/clock.ts';
 import type { PeerConnection } from '../../../src/ports/network.ts';
-import type { Random } from '../../../src/ports/random.ts';
 
 const READ_INDEX = { type: 'read-index', timeoutMs: 100 } as const;
 

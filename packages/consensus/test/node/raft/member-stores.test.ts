@@ -4,7 +4,7 @@ import { describe, type TestContext, test } from 'node:test';
 import { NotLeaderError, PeerRefusedError, UnreachableError } from '../../../src/base/errors.ts';
 import type { NodeInfo } from '../../../src/cluster/node-info.ts';
 import type { NodeId } from '../../../src/core/ids.ts';
-import type { MembershipChange } from '../../../src/core/membership/change.ts';
+import type { MembershipChange } from '../../../src/core/membership/membership.ts';
 import type { NodeEvent } from '../../../src/telemetry/events.ts';
 import { addressOf, type Cluster, type KvNode, startCluster } from '../../support/cluster.ts';
 

@@ -8,8 +8,8 @@ import { msgpackCodec } from '../../../src/codec/msgpack-codec.ts';
 import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../../src/core/entry.ts';
 import { logId } from '../../../src/core/ids.ts';
 import { EMPTY_MEMBERSHIP } from '../../../src/core/membership/membership.ts';
+import { FailedRequest } from '../../../src/ports/apply-function.ts';
 import type { Codec } from '../../../src/ports/codec.ts';
-import { FailedRequest } from '../../../src/ports/failed-request.ts';
 import { type ApplyContext, MemStateMachine, type MemStateMachineOptions } from '../../../src/storage/memory/index.ts';
 
 interface Put {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { type DiskOperation, systemError } from '../../../../testing/src/simulated/disk/disk-faults.ts';
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
-import type { Random } from '../../../src/ports/random.ts';
+import type { Random } from '../../../src/ports/clock.ts';
 import { SeededRandom } from '../../support/fake-ports.ts';
 import { expectDiskError, FaultAt } from './snapshot-disk.ts';
 import { Workload } from './workload.ts';

@@ -126,7 +126,9 @@ describe('a snapshot that is damaged', () => {
     await store.close();
     const again = makeStore(fileSystem);
     assert.deepEqual(await again.open(), OLDER.stored);
-    assert.deepEqual(again.listCorrupt(), [{ place: `${DIRECTORY}/${names[1]}`, problem: 'set aside by an earlier run' }]);
+    assert.deepEqual(again.listCorrupt(), [
+      { place: `${DIRECTORY}/${names[1]}`, problem: 'set aside by an earlier run' },
+    ]);
     await complete(again, SAMPLE);
     assert.deepEqual(namesIn(fileSystem), [...names, '0000000000000003.snapshot']);
   });

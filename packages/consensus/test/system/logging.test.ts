@@ -1,10 +1,12 @@
 import assert from 'node:assert/strict';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { on, once } from 'node:events';
 import { describe, test } from 'node:test';
 import { MemHub } from '../../src/network/memory/index.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
 import { MemStateMachine, MemStorage } from '../../src/storage/memory/index.ts';
-import { guardListener, guardLogger, guardObserver } from '../../src/system/watchers.ts';
+import { consoleLogger, guardListener, guardLogger, guardObserver } from '../../src/system/logging.ts';
+import { startCluster } from '../support/cluster.ts';
 
 const fail = (): never => {
   throw new Error('the disk of the log files is full');
@@ -80,4 +82,25 @@ describe('what watches a node', () => {
     observer.record('persist.ms', 2);
     assert.deepEqual(counts.names, ['append.sent', 'persist.ms']);
   });
+});
+
+test('the default logger names the cause, once, in one line', (t) => {
+  const { mock } = t.mock.method(process.stderr, 'write', () => true);
+  consoleLogger.error({ error: new Error('no space') }, 'the node stops for good');
+  consoleLogger.warn({ error: new Error('reset') }, 'node 2: reset');
+  consoleLogger.warn({ reason: 'wrong\ntoken' }, 'refused');
+  assert.deepEqual(
+    mock.calls.map((call) => call.arguments[0]),
+    ['the node stops for good: no space\n', 'node 2: reset\n', 'refused: wrong token\n'],
+  );
+});
+
+test('a subscriber in the process hears the events of its nodes', async (t) => {
+  const heard: unknown[] = [];
+  const listener = (message: unknown): void => void heard.push(message);
+  subscribe('zlayer-consensus:event', listener);
+  t.after(() => unsubscribe('zlayer-consensus:event', listener));
+  const cluster = await startCluster(t, { ids: [7] });
+  await cluster.stop(7);
+  assert.deepEqual(heard.at(-1), { nodeId: 7, event: { type: 'stopped', error: null } });
 });

@@ -13,16 +13,16 @@ export interface Refusal {
 const FLIPS_MAX = 400;
 
 /** Every beginning of the bytes, the bytes with one more, and the bytes with one bit flipped are refused. */
-export function assertDamageIsRefused(bytes: Uint8Array, refusal: Refusal): void {
+export function assertCorruptionIsRejected(bytes: Uint8Array, refusal: Refusal): void {
   const step = Math.max(1, Math.floor(bytes.byteLength / FLIPS_MAX));
   for (let length = 0; length < bytes.byteLength; length += step) {
     assertRefused(bytes.slice(0, length), refusal, `cut to ${length} of ${bytes.byteLength} bytes`);
   }
   assertRefused(Uint8Array.of(...bytes, 0), refusal, 'one byte more');
-  assertFlipsAreRefused(bytes, refusal);
+  assertBitFlipsAreRejected(bytes, refusal);
 }
 
-export function assertFlipsAreRefused(bytes: Uint8Array, refusal: Refusal): void {
+export function assertBitFlipsAreRejected(bytes: Uint8Array, refusal: Refusal): void {
   const bits = 8 * bytes.byteLength;
   // A step that is no multiple of 8 visits all bits of a byte.
   const step = bits <= FLIPS_MAX ? 1 : Math.ceil(bits / FLIPS_MAX / 8) * 8 + 3;
@@ -55,7 +55,7 @@ export function withRightChecksum(bytes: Uint8Array): Uint8Array {
  * With a right checksum, damaged bytes may still make sense. Then they must be what encoding their value gives: nothing
  * in them was overlooked.
  */
-export function assertForgeryIsRefusedOrWhole(
+export function assertForgeryIsRejectedOrValid(
   bytes: Uint8Array,
   { decode, error, encode }: Refusal & { readonly encode: (value: unknown) => Uint8Array },
 ): void {

@@ -1,6 +1,7 @@
 /** Loggers and observers of users: whatever they do, the node goes on. */
-import type { Logger } from '../ports/logger.ts';
-import type { Observer } from '../ports/observer.ts';
+
+import { channel } from 'node:diagnostics_channel';
+import type { Logger, Observer } from '../ports/telemetry.ts';
 
 const nothing = (): void => undefined;
 const SILENT_LOGGER: Logger = Object.freeze({ debug: nothing, info: nothing, warn: nothing, error: nothing });
@@ -67,4 +68,28 @@ function guard(what: string): (call: () => unknown) => void {
       onError(error);
     }
   };
+}
+
+/** A logger for people who watch a terminal: one line each, on the standard error output. */
+
+/** Of the fields only the cause is shown, where the message leaves it out. */
+function write({ error, reason }: { readonly error?: unknown; readonly reason?: unknown }, message: string): void {
+  const cause = error instanceof Error ? error.message : reason;
+  const isMissing = typeof cause === 'string' && !message.includes(cause);
+  // It may hold what a stranger sent, which must not look like a line of its own.
+  process.stderr.write(isMissing ? `${message}: ${cause.replaceAll(/\p{Cc}/gu, ' ')}\n` : `${message}\n`);
+}
+
+/** The default of `startNode`. */
+export const consoleLogger: Logger = Object.freeze({ debug: () => undefined, info: write, warn: write, error: write });
+
+/** Tells tools that watch a whole process what its nodes do. It costs nothing as long as none has subscribed. */
+
+const events = channel('zlayer-consensus:event');
+
+/** `event`: as `events()` of a node tells it. */
+export function publishEvent(nodeId: number, event: object): void {
+  if (events.hasSubscribers) {
+    events.publish({ nodeId, event });
+  }
 }

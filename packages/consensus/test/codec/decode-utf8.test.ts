@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { decodeUtf8 } from '../../src/codec/string-bytes.ts';
+import { decodeUtf8 } from '../../src/codec/value-reader.ts';
 
 test('any part of plain bytes is read as a Buffer reads it', () => {
   const buffer = Buffer.from('a text that is long enough, and then größer');

@@ -1,7 +1,9 @@
 /** The role as seen from outside: who may vote, who leads, and when the next election may start. */
-import type { Core } from '../context.ts';
+
+import type { HardState } from '../hard-state.ts';
 import type { NodeId } from '../ids.ts';
 import type { NotLeader } from '../rejection.ts';
+import type { Core } from '../state.ts';
 import type { Role, RoleName } from './role.ts';
 
 /**
@@ -74,4 +76,38 @@ export function resetElectionTimer(core: Core): void {
 
 function isCampaign(name: RoleName): boolean {
   return name === 'candidate' || name === 'pre-candidate';
+}
+
+/** Term, vote and promise: what a node must not forget (figure 2, thesis §6.4.1). */
+
+/** Also stores the longest promise: the next one, or what remains of one from before a restart. */
+export function saveHardState(core: Core, changes: Partial<Omit<HardState, 'promiseMs'>>): void {
+  const { term, votedFor, lostUpTo } = { ...core.state.hardState, ...changes };
+  const openMs = Math.ceil(core.state.promisedUntilMs - core.time.nowMs);
+  const hardState = { term, votedFor, promiseMs: Math.max(core.options.electionTimeoutMinMs, openMs), lostUpTo };
+  if (term > core.state.hardState.term) {
+    core.state.termLeaderId = null;
+  }
+  core.state.hardState = hardState;
+  core.out.saveHardState(hardState);
+}
+
+/** The end of a leadership transfer, on the node that was asked for it. */
+
+/** A transfer is over once there is another leader: it was handed to the target or not. */
+export function settleTransfer(core: Core, leaderId: NodeId | null): void {
+  const { transfer } = core.state;
+  if (transfer === null) {
+    return;
+  }
+  core.state.transfer = null;
+  if (transfer.id === null) {
+    return;
+  }
+  if (transfer.to === leaderId) {
+    core.out.add({ type: 'transfer-done', id: transfer.id });
+  } else {
+    const rejection = { code: 'transfer-timed-out', to: transfer.to } as const;
+    core.out.add({ type: 'transfer-rejected', id: transfer.id, rejection });
+  }
 }

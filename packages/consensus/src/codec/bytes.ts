@@ -1,0 +1,292 @@
+/** Writes integers, strings and bytes one after the other, little-endian, into a buffer that grows. */
+
+import { type ConsensusError, CorruptionError, ProtocolError } from '../base/errors.ts';
+import { isCounter, isNodeId, type LogId, logId, type NodeId } from '../core/ids.ts';
+
+const TWO_TO_32 = 0x1_0000_0000;
+
+/** A value that does not fit its field is a `RangeError`: it is a fault of the caller, never written as something else. */
+export class ByteWriter {
+  #bytes: Buffer;
+  #length = 0;
+
+  /** `capacity` is a guess; a good one saves copies. */
+  constructor(capacity = 256) {
+    this.#bytes = Buffer.allocUnsafe(capacity);
+  }
+
+  get length(): number {
+    return this.#length;
+  }
+
+  u8(value: number): void {
+    requireUint(value, 0xff);
+    const at = this.#take(1);
+    this.#bytes[at] = value;
+  }
+
+  u16(value: number): void {
+    requireUint(value, 0xffff);
+    const at = this.#take(2);
+    this.#bytes[at] = value;
+    this.#bytes[at + 1] = value >>> 8;
+  }
+
+  u32(value: number): void {
+    requireUint(value, 0xffff_ffff);
+    const at = this.#take(4);
+    putU32(this.#bytes, at, value);
+  }
+
+  /** A safe integer that is not negative, as u64. */
+  counter(value: number): void {
+    const at = this.#take(8);
+    putCounter(this.#bytes, at, value);
+  }
+
+  nodeId(id: NodeId): void {
+    if (!isNodeId(id)) {
+      throw new RangeError(`${id} is not a node id, a positive safe integer`);
+    }
+    this.counter(id);
+  }
+
+  logId({ term, index }: LogId): void {
+    this.counter(term);
+    this.counter(index);
+  }
+
+  /** A finite number that is not negative. */
+  duration(value: number): void {
+    if (!(Number.isFinite(value) && value >= 0)) {
+      throw new RangeError(`${value} is not a duration`);
+    }
+    const at = this.#take(8);
+    // Adding 0 takes the sign off a negative zero: equal values have equal bytes.
+    this.#bytes.writeDoubleLE(value + 0, at);
+  }
+
+  boolean(value: boolean): void {
+    this.u8(value ? 1 : 0);
+  }
+
+  /** Copies the bytes, behind their length. */
+  bytes(value: Uint8Array): void {
+    this.u32(value.byteLength);
+    const at = this.#take(value.byteLength);
+    this.#bytes.set(value, at);
+  }
+
+  string(value: string): void {
+    if (!value.isWellFormed()) {
+      throw new RangeError(`${JSON.stringify(value)} holds half of a surrogate pair, which UTF-8 can't represent`);
+    }
+    const length = Buffer.byteLength(value);
+    this.u32(length);
+    const at = this.#take(length);
+    this.#bytes.write(value, at);
+  }
+
+  /** A mark, and the value if there is one. */
+  optional<T>(value: T | null, write: (value: T) => void): void {
+    this.boolean(value !== null);
+    if (value !== null) {
+      write(value);
+    }
+  }
+
+  /** What was written, without a copy; the writer must not be used any more. */
+  finish(): Uint8Array {
+    return new Uint8Array(this.#bytes.buffer, this.#bytes.byteOffset, this.#length);
+  }
+
+  #take(count: number): number {
+    const at = this.#length;
+    const length = at + count;
+    if (length > this.#bytes.length) {
+      const grown = Buffer.allocUnsafe(Math.max(length, 2 * this.#bytes.length));
+      this.#bytes.copy(grown, 0, 0, at);
+      this.#bytes = grown;
+    }
+    this.#length = length;
+    return at;
+  }
+}
+
+/** Writes the lower 32 bits of an integer. */
+export function putU32(bytes: Uint8Array, at: number, value: number): void {
+  bytes[at] = value;
+  bytes[at + 1] = value >>> 8;
+  bytes[at + 2] = value >>> 16;
+  bytes[at + 3] = value >>> 24;
+}
+
+/** Writes a safe integer that is not negative, as u64. */
+export function putCounter(bytes: Uint8Array, at: number, value: number): void {
+  if (!isCounter(value)) {
+    throw new RangeError(`${value} is not a safe integer of 0 or more`);
+  }
+  putU32(bytes, at, value);
+  putU32(bytes, at + 4, Math.floor(value / TWO_TO_32));
+}
+
+function requireUint(value: number, max: number): void {
+  if (!(Number.isInteger(value) && value >= 0 && value <= max)) {
+    throw new RangeError(`${value} is not an integer between 0 and ${max}`);
+  }
+}
+
+/** Reads what `ByteWriter` wrote, and trusts nothing: every length and every value is checked before it is used. */
+
+const UTF_8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+
+/** Reads what `putU32` wrote. */
+export function u32At(bytes: Uint8Array, at: number): number {
+  const low = (bytes[at] ?? 0) | ((bytes[at + 1] ?? 0) << 8);
+  return (low | ((bytes[at + 2] ?? 0) << 16) | ((bytes[at + 3] ?? 0) << 24)) >>> 0;
+}
+
+/** Throws what `makeError` makes, and nothing else, whatever the bytes are. */
+export class ByteReader {
+  readonly #bytes: Uint8Array;
+  readonly #makeError: MakeError;
+  readonly #counterMax: number;
+  #offset = 0;
+
+  /** `counterMax` is `COUNTER_MAX` for peers. Disks get a higher limit, so that their data can be repaired. */
+  constructor(bytes: Uint8Array, makeError: MakeError, counterMax: number = Number.MAX_SAFE_INTEGER) {
+    this.#counterMax = counterMax;
+    this.#bytes = bytes;
+    this.#makeError = makeError;
+  }
+
+  /** Bytes that were not read yet. */
+  get remaining(): number {
+    return this.#bytes.byteLength - this.#offset;
+  }
+
+  u8(): number {
+    return this.#bytes[this.#skip(1)] ?? 0;
+  }
+
+  u16(): number {
+    return u32At(this.#bytes, this.#skip(2)) & 0xffff;
+  }
+
+  u32(): number {
+    return u32At(this.#bytes, this.#skip(4));
+  }
+
+  counter(): number {
+    return this.#integer(this.#counterMax);
+  }
+
+  nodeId(): NodeId {
+    const id = this.#integer(Number.MAX_SAFE_INTEGER);
+    if (!isNodeId(id)) {
+      throw this.problem(`${id} is not a node id`);
+    }
+    return id;
+  }
+
+  logId(): LogId {
+    const term = this.counter();
+    return logId(term, this.counter());
+  }
+
+  duration(): number {
+    const { buffer, byteOffset } = this.#bytes;
+    const value = new DataView(buffer, byteOffset).getFloat64(this.#skip(8), true);
+    if (!(Number.isFinite(value) && value >= 0) || Object.is(value, -0)) {
+      throw this.problem(`${value} is not a duration`);
+    }
+    return value;
+  }
+
+  boolean(): boolean {
+    const value = this.u8();
+    if (value > 1) {
+      throw this.problem(`${value} is neither true nor false`);
+    }
+    return value === 1;
+  }
+
+  /** A view, not a copy. */
+  bytes(): Uint8Array {
+    const length = this.u32();
+    return this.raw(length);
+  }
+
+  /** A view of the next `length` bytes. */
+  raw(length: number): Uint8Array {
+    const at = this.#skip(length);
+    return new Uint8Array(this.#bytes.buffer, this.#bytes.byteOffset + at, length);
+  }
+
+  string(): string {
+    const bytes = this.bytes();
+    try {
+      return UTF_8.decode(bytes);
+    } catch (error) {
+      throw this.problem('text that is not UTF-8', error);
+    }
+  }
+
+  optional<T>(read: () => T): T | null {
+    return this.boolean() ? read() : null;
+  }
+
+  /** Reads a count of elements, and refuses it at once if they can't fit in the remaining bytes. */
+  count(elementBytesMin: number): number {
+    const count = this.u32();
+    if (count * elementBytesMin > this.remaining) {
+      throw this.problem(`${count} elements announced, but only ${this.remaining} bytes follow`);
+    }
+    return count;
+  }
+
+  /** Everything must have been read. */
+  end(): void {
+    if (this.remaining > 0) {
+      throw this.problem(`${this.remaining} bytes too many`);
+    }
+  }
+
+  /** The error for a value that was read well but can't be right. */
+  problem(what: string, cause?: unknown): Error {
+    return this.#makeError(what, cause);
+  }
+
+  #integer(max: number): number {
+    const at = this.#skip(8);
+    const value = u32At(this.#bytes, at + 4) * TWO_TO_32 + u32At(this.#bytes, at);
+    if (value > max) {
+      throw this.problem(`the integer at ${at} is beyond ${max}`);
+    }
+    return value;
+  }
+
+  #skip(count: number): number {
+    const at = this.#offset;
+    if (count > this.remaining) {
+      throw this.problem(`${count} bytes needed at ${at}, but only ${this.remaining} are left`);
+    }
+    this.#offset = at + count;
+    return at;
+  }
+}
+
+/** Which error bad bytes become: the same decoders read what peers sent and what the disk kept. */
+
+/** Makes the error for bytes that are not what they should be. */
+export type MakeError = (problem: string, cause?: unknown) => ConsensusError;
+
+/** For bytes from a peer. */
+export function protocolErrorIn(what: string): MakeError {
+  return (problem, cause) => new ProtocolError(`invalid ${what}: ${problem}`, cause);
+}
+
+/** For bytes from the disk. */
+export function corruptionErrorIn(what: string): MakeError {
+  return (problem, cause) => new CorruptionError(`damaged ${what}: ${problem}`, cause);
+}
