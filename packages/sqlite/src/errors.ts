@@ -1,12 +1,12 @@
-/** What can go wrong with a node's database file; match on `code`, messages may change. */
+/** Errors of a node's database file. Match on `code`; messages may change. */
 
 /**
- * - `FOREIGN_WRITE`: somebody else wrote into the file. It is no longer what the other nodes have, and is replaced.
- * - `LOCKED`: another process keeps the write lock. Nothing was changed; end that process, then open the file again.
- * - `WRITE_FAILED`: the log could not be written. What it holds is found out when the file is opened again.
- * - `DIVERGED`: the file is not what the other nodes have, and is replaced.
- * - `MALFORMED`: the bytes of an entry are no group.
- * - `UNSUPPORTED`: this machine, Node.js or SQLite can't be used.
+ * - `FOREIGN_WRITE`: another program wrote to the file. The node replaces it with a copy from another node.
+ * - `LOCKED`: another process holds the write lock. Nothing was changed; stop that process and reopen the database.
+ * - `WRITE_FAILED`: SQLite's write-ahead log (WAL) could not be written or synced. It is recovered on the next open.
+ * - `DIVERGED`: the file differs from the files of the other nodes. The node replaces it with a copy.
+ * - `MALFORMED`: a log entry does not contain a valid batch.
+ * - `UNSUPPORTED`: the operating system, CPU or Node.js version is not supported.
  */
 export type ReplicaFileErrorCode =
   | 'FOREIGN_WRITE'
@@ -16,9 +16,10 @@ export type ReplicaFileErrorCode =
   | 'MALFORMED'
   | 'UNSUPPORTED';
 
-export const LOCKED = 'another process keeps the write lock of the database: end it, then open the file again';
-export const CHANGED = 'another program wrote into the database: it needs a fresh copy';
+export const LOCKED = 'another process holds the write lock of the database: stop it, then reopen the database';
+export const CHANGED = 'another program wrote to the database: it must be replaced with a copy';
 
+/** A failure of a node's database file. See `ReplicaFileErrorCode` for the codes. */
 export class ReplicaFileError extends Error {
   readonly code: ReplicaFileErrorCode;
 
@@ -29,7 +30,7 @@ export class ReplicaFileError extends Error {
   }
 }
 
-/** Would a copy of another node's file help? */
+/** True if the error can be repaired by copying another node's file. */
 export function isCorruption(error: unknown): error is ReplicaFileError {
   return error instanceof ReplicaFileError && (error.code === 'DIVERGED' || error.code === 'FOREIGN_WRITE');
 }

@@ -1,4 +1,4 @@
-/** The usual node with a SQLite database as its state, in one call. */
+/** Starts a Raft node whose state machine is a SQLite database. */
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { type CommonNodeOptions, ConsensusError, consoleLogger, DEFAULT_CONFIG } from 'zlayer-consensus';
@@ -10,24 +10,24 @@ import { SqliteStateMachine } from './state-machine/sqlite-state-machine.ts';
 import type { DatabaseNode } from './thread/database-node.ts';
 import { startDatabaseNode } from './thread/start-node.ts';
 
+/** Options of `openDatabase`. */
 export interface DatabaseOptions extends CommonNodeOptions {
-  /** Where this node alone keeps its data: the log, and the database as file `db`. */
+  /** This node's data directory, which holds the Raft log and the database file `db`. */
   readonly directory: string;
   /**
-   * An existing database of SQLite with which the cluster begins, before the migrations. It may be in use, but what is
-   * written to it later is not there. Give it on all nodes: those that don't have the file wait for one that has. Once the
-   * cluster has tables it is ignored.
+   * Path of an existing SQLite database to import before migrations run. It may be in use, but later writes to it are
+   * not imported. Set the option on all nodes: those without the file wait for a node that has it. Ignored once the
+   * cluster has tables.
    */
   readonly from?: string | undefined;
-  /** Run once in the cluster, before the call resolves. A text names a directory for `readMigrations`. */
+  /** Migrations to apply, once per cluster, before the call resolves. A string is a directory for `readMigrations`. */
   readonly migrations?: Migrations | string | undefined;
-  /** How many of the newest transactions with an `id` the cluster remembers, to do each once. Default: 100,000. */
+  /** Number of most recent idempotency keys (`id`) that the cluster retains. Default: 100,000. */
   readonly rememberedMax?: number | undefined;
 }
 
 /**
- * As `startNode` of zlayer-consensus, which see: the same program on every node, at every start. Resolves when the database
- * takes reads and writes.
+ * Opens a replicated database. As with `startNode` of zlayer-consensus, every node makes the same call on every start.
  *
  * ```ts
  * const database = await openDatabase({
@@ -42,16 +42,18 @@ export interface DatabaseOptions extends CommonNodeOptions {
  * const items = database.all<{ id: number; text: string }>(sql`SELECT * FROM item`);
  * ```
  *
- * @throws what `startNode` throws; ReplicaFileError when the database file can't be used; what a migration fails with
+ * @param options the options of `startNode`, plus `from`, `migrations` and `rememberedMax`
+ * @returns the database, once it accepts reads and writes
+ * @throws the errors of `startNode`; ReplicaFileError if the database file is unusable; the error of a failed migration
  */
 export async function openDatabase(options: DatabaseOptions): Promise<Database> {
   const { from, migrations: given = {}, rememberedMax = 100_000, ...nodeOptions } = options;
   const { directory, config, signal, logger = consoleLogger } = options;
   if (typeof directory !== 'string' || directory === '') {
-    throw new TypeError('openDatabase needs a directory');
+    throw new TypeError('openDatabase requires the option `directory`');
   }
   if (!Number.isSafeInteger(rememberedMax) || rememberedMax < 1) {
-    throw new RangeError('rememberedMax must be positive');
+    throw new RangeError(`rememberedMax must be a positive integer, not ${rememberedMax}`);
   }
   const migrations = typeof given === 'string' ? readMigrations(given) : given;
   checkFinished(directory);
@@ -78,7 +80,10 @@ export async function openDatabase(options: DatabaseOptions): Promise<Database> 
   return new Database(node, state, { timeoutMs, rememberedMax });
 }
 
-/** A crash may have left a group that the log never got. Nobody must read that: an empty group brings it to light. */
+/**
+ * After a crash, the file may contain a batch that never reached the log, which the application must not read. Writing
+ * an empty batch on top of it exposes the mismatch and triggers a repair.
+ */
 async function confirmFile(
   node: DatabaseNode,
   state: SqliteStateMachine,
@@ -89,7 +94,7 @@ async function confirmFile(
     await state
       .transaction(() => undefined, options)
       .catch((error: unknown) => {
-        // That is how it ends when the file is replaced.
+        // INDETERMINATE is the expected outcome when the file is replaced.
         if (!ConsensusError.is(error) || error.code !== 'INDETERMINATE') {
           throw error;
         }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { BufferArena } from '../src/file/buffer-arena.ts';
 
-test('bytes that were taken are apart from one another, and are given out again only after `reuse`', () => {
+test('allocations do not overlap and are reused only after `reset`', () => {
   const arena = new BufferArena();
   const rounds = [1, 2, 3].map((round) => {
     arena.reset();
@@ -16,7 +16,7 @@ test('bytes that were taken are apart from one another, and are given out again 
   );
 });
 
-test('the memory of a large group is not kept', () => {
+test('does not retain the memory of a large batch', () => {
   const arena = new BufferArena();
   arena.allocate(64 * 1024 * 1024);
   arena.reset();

@@ -19,7 +19,7 @@ interface Run {
   readonly lines: readonly string[];
 }
 
-/** As long as the test has no node on these files. */
+/** Runs the command in this process, which must have no node open on the same files. */
 async function run(...args: readonly string[]): Promise<Run> {
   const lines: string[] = [];
   return { code: await runCli(args, (line) => lines.push(line)), lines };
@@ -40,7 +40,7 @@ function newDirectories(t: TestContext): readonly [string, string] {
 }
 
 describe('the command line', () => {
-  test('compares and backs up nodes that run, and starts another cluster with the backup', async (t) => {
+  test('compares and backs up running nodes, and starts a new cluster from the backup', async (t) => {
     const open = await newCluster(t, 2);
     const directories = newDirectories(t);
     const [first, second] = await Promise.all(
@@ -58,7 +58,7 @@ describe('the command line', () => {
     assert.equal((await run('restore', backup, '--to', directories[0])).code, 2);
     await first.transaction(() => undefined);
     assert.equal((await runInOtherProcess('compare', directories[0], backup)).code, 2, 'nothing to compare');
-    // Another cluster, whose migrations have run already.
+    // The new cluster finds its migrations already applied.
     const openOther = await newCluster(t, 2);
     const others = newDirectories(t);
     for (const directory of others) {
@@ -72,7 +72,7 @@ describe('the command line', () => {
     }
   });
 
-  test('finds a file that is damaged, or differs from that of another node', async (t) => {
+  test('detects a file that is corrupt or differs from that of another node', async (t) => {
     const open = await newCluster(t, 2);
     const directories = newDirectories(t);
     const databases = await Promise.all(
@@ -90,7 +90,7 @@ describe('the command line', () => {
     writeSync(openSync(path, 'r+'), Buffer.alloc(3 * 4096, 1), 0, 3 * 4096, 8 * 4096);
     const checked = await run('check', ...directories);
     assert.equal(checked.code, 1);
-    assert.equal((await run('compare', directories[1], directories[1])).code, 1, 'damaged alike');
+    assert.equal((await run('compare', directories[1], directories[1])).code, 1, 'equally corrupt');
     assert.match(checked.lines.join('\n'), /1: sound.*\n.*2: damaged/);
     for (const args of [
       [],

@@ -11,20 +11,20 @@ import { change, newPath, openReplica, readTexts } from './support/replica.ts';
 
 const INSERT = "INSERT INTO item (text) VALUES ('a')";
 
-/** Page by page. */
+/** Reads a snapshot one page at a time. */
 function* chunksOf(frozen: FileSnapshot): Generator<Uint8Array, void> {
   for (let chunk = frozen.readNext(1); chunk !== null; chunk = frozen.readNext(1)) {
     yield chunk;
   }
 }
 
-describe('a copy of the file', () => {
-  test('holds one moment, whatever is written, given back and checkpointed meanwhile', async (t) => {
+describe('a file snapshot', () => {
+  test('is unaffected by later writes, truncation and checkpoints', async (t) => {
     const { file } = openReplica(t);
     change(file, "INSERT INTO item (text) VALUES (printf('%20000c', 'a'))");
     file.confirm();
     const before = readTexts(file);
-    // Not in the copy yet.
+    // This batch is still pending, so the snapshot excludes it.
     change(file, 'DELETE FROM item; PRAGMA incremental_vacuum');
     const frozen = file.openSnapshot();
     const first = frozen.readNext(1);
@@ -46,7 +46,7 @@ describe('a copy of the file', () => {
     }
   });
 
-  test('is made while another connection reads an older state and a transaction is open', async (t) => {
+  test('can be read while another connection reads an older state and a transaction is open', async (t) => {
     const { file, path } = openReplica(t);
     const other = new OtherProcess(t, path);
     await other.run('BEGIN');
@@ -63,14 +63,14 @@ describe('a copy of the file', () => {
     file.close();
   });
 
-  test('that is not finished when the file is closed says so', (t) => {
+  test('fails with SNAPSHOT if the file is closed before it has been read', (t) => {
     const { file } = openReplica(t);
     const frozen = file.openSnapshot();
     file.close();
     assert.throws(() => frozen.readNext(), { code: 'SNAPSHOT' });
   });
 
-  test('takes the place of a file that nobody has open, or of none', async (t) => {
+  test('replaces a file only if no other process has it open', async (t) => {
     const [{ file }, { file: old, path }] = [openReplica(t), openReplica(t)];
     change(file, INSERT);
     file.confirm();

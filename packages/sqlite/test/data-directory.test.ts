@@ -1,4 +1,4 @@
-/** One node owns a data directory at a time, and stops when its files are taken away. */
+/** Only one node at a time owns a data directory, and it stops if its files are removed. */
 import assert from 'node:assert/strict';
 import cluster from 'node:cluster';
 import { once } from 'node:events';
@@ -75,7 +75,7 @@ describe('a node stops, and its watches throw, when', () => {
   };
   for (const [name, inject] of Object.entries(faults)) {
     test(name, async (t) => {
-      // A failed node sets it.
+      // A failed node sets the exit code.
       t.after(() => Object.assign(process, { exitCode: undefined }));
       const open = await newCluster(t, 1, { migrations });
       const database = await open(1);

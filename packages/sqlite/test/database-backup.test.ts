@@ -10,12 +10,12 @@ import { newPath } from './support/replica.ts';
 const ITEMS = sql`SELECT * FROM item`;
 
 describe('a backup', () => {
-  test('is an ordinary database of one moment, while writes go on', async (t) => {
+  test('is an ordinary point-in-time database, although writes continue', async (t) => {
     const database = await openAlone(t);
     const path = newPath(t);
     const fill = sql`WITH RECURSIVE number (value) AS (SELECT 1 UNION ALL SELECT value + 1 FROM number WHERE value < 700)
       INSERT INTO item (text) SELECT printf('%1000c', value) FROM number`;
-    // More than one piece of the copy.
+    // Make the database larger than one chunk.
     for (let count = 0; count < 3; count += 1) {
       await database.run(fill);
     }
@@ -32,7 +32,7 @@ describe('a backup', () => {
     await Promise.all([database.backup(path), database.backup(newPath(t))]);
   });
 
-  test('is whole when others go to the same path at the same time, and leaves no other file', async (t) => {
+  test('is complete and leaves no temporary file when several target the same path', async (t) => {
     const [database, other] = [await openAlone(t), await openAlone(t)];
     const path = newPath(t);
     await Promise.all([database, database, other].map((each) => each.backup(path)));
@@ -43,7 +43,7 @@ describe('a backup', () => {
     assert.deepEqual(readdirSync(dirname(path)).sort(), ['db', 'directory']);
   });
 
-  test('replaces a file that is damaged or no database, with the log that it may have', async (t) => {
+  test('replaces a corrupt or non-database file together with its WAL', async (t) => {
     const database = await openAlone(t);
     const path = newPath(t);
     for (const corruption of [() => writeFileSync(path, 'no database'.repeat(500)), () => truncateSync(path, 5000)]) {

@@ -1,4 +1,4 @@
-/** All callers of a node share two connections of SQLite. None of them may notice, through any API. */
+/** All callers of a node share two SQLite connections. No API may leak connection state between them. */
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import { sql as drizzleSql } from 'drizzle-orm';
@@ -67,7 +67,7 @@ const APIS: Record<string, (database: Database, t: TestContext) => Promise<Api>>
 };
 
 /** Drizzle wraps the errors of its driver. */
-function saying(pattern: RegExp): (error: Error) => boolean {
+function matching(pattern: RegExp): (error: Error) => boolean {
   return (error) => pattern.test(`${error.message} ${error.cause}`);
 }
 
@@ -104,7 +104,7 @@ for (const [name, connect] of Object.entries(APIS)) {
     await t.test('does not let a statement end the transaction that it runs in', async () => {
       const failing = api.transaction(async (run) => {
         for (const text of ['COMMIT', 'COMMIT;', 'ROLLBACK', 'END']) {
-          await assert.rejects(run(text), saying(/can't be used/));
+          await assert.rejects(run(text), matching(/can't be used/));
           await run(insert("'part'"));
         }
         throw new Error('card declined');
@@ -117,7 +117,7 @@ for (const [name, connect] of Object.entries(APIS)) {
       // The statements are prepared already, on the same connection.
       await api.transaction(async (run) => [await run('SAVEPOINT a'), await run('RELEASE a')]);
       for (const text of ['BEGIN', '/* a */ BEGIN', 'SAVEPOINT a', 'RELEASE a']) {
-        await assert.rejects(api.run(text), saying(/can't be used|need a transaction|one connection/), text);
+        await assert.rejects(api.run(text), matching(/can't be used|need a transaction|one connection/), text);
       }
       await api.run(insert("'paid'"));
       assert.deepEqual(stored(database), ['paid']);
@@ -126,7 +126,7 @@ for (const [name, connect] of Object.entries(APIS)) {
     await t.test("never returns another caller's last_insert_rowid() or changes()", async () => {
       for (const call of ['last_insert_rowid()', 'changes()', 'total_changes()']) {
         await api.run(insert("'other'"));
-        const isRejected = saying(/in the same transaction|can't be used/);
+        const isRejected = matching(/in the same transaction|can't be used/);
         await assert.rejects(api.run(`SELECT ${call}`), isRejected);
         await assert.rejects(api.run(insert(call)), isRejected);
         await assert.rejects(
@@ -188,7 +188,7 @@ describe('an asynchronous transaction that has ended', () => {
     const expired = await database.begin({ limitMs: 200 });
     const rows = expired.iterate(sql`SELECT * FROM item`);
     rows.next();
-    // It begins when the time of the first one is over.
+    // This waits until the first transaction has timed out.
     const next = await database.begin();
     next.run(sql`UPDATE item SET text = 'uncommitted'`);
     assert.throws(() => rows.next(), TypeError);
@@ -208,7 +208,7 @@ describe('an asynchronous transaction that has ended', () => {
     second.rollBack();
   });
 
-  test('because its signal aborted the commit is rolled back at once', async (t) => {
+  test('rolls back immediately if its signal aborted the commit', async (t) => {
     const database = await openAlone(t);
     const controller = new AbortController();
     const tx = await database.begin({ signal: controller.signal });
@@ -231,7 +231,7 @@ describe('a nested transaction of Drizzle', () => {
         nested.rollback();
       });
       await assert.rejects(failing, /Rollback/);
-      await assert.rejects(async () => await ended.run(add('late')), saying(/has ended/));
+      await assert.rejects(async () => await ended.run(add('late')), matching(/has ended/));
       await tx.transaction(async (nested) => await nested.run(add('kept')));
     });
     assert.deepEqual(stored(database), ['kept']);
@@ -269,7 +269,7 @@ describe('a statement of a transaction is rejected while a nested transaction is
     const add = (text: string) => drizzleSql.raw(insert(`'${text}'`));
     await drizzle(database).transaction(async (tx) => {
       const nested = tx.transaction(async () => {
-        await assert.rejects(async () => await tx.run(add('lost')), saying(/nested transaction is open/));
+        await assert.rejects(async () => await tx.run(add('lost')), matching(/nested transaction is open/));
         throw failure;
       });
       await assert.rejects(nested, failure);

@@ -11,7 +11,7 @@ const INSERT = sql`INSERT INTO item (text) VALUES ('a')`;
 const ITEMS = sql`SELECT * FROM item`;
 
 describe('a read', () => {
-  test('gives rows one by one, all, or with other values each time', async (t) => {
+  test('supports iterators, arrays and prepared statements', async (t) => {
     const database = await openAlone(t);
     for (const text of ['a', 'b', 'c']) {
       await database.run(sql`INSERT INTO item (text) VALUES (${text})`);
@@ -19,7 +19,7 @@ describe('a read', () => {
     const byId = database.prepare<[id: number], { text: string }>('SELECT text FROM item WHERE id = ?');
     assert.deepEqual([byId.get(2)?.text, byId.get(3)?.text, byId.get(4)], ['b', 'c', undefined]);
     const pairs: unknown[] = [];
-    // The same text may be iterated within itself.
+    // Iterations of the same SQL can be nested.
     for (const { id } of database.iterate(ITEMS)) {
       for (const inner of database.iterate(ITEMS)) {
         pairs.push([id, inner['id']]);
@@ -29,7 +29,7 @@ describe('a read', () => {
     assert.equal((await database.read((view) => view.all(ITEMS))).length, 3);
   });
 
-  test('row by row ends when the database goes on, and holds up no other read', async (t) => {
+  test('invalidates an iterator when the database changes, so that other reads advance', async (t) => {
     const database = await openAlone(t);
     for (let count = 0; count < 3; count += 1) {
       await database.run(INSERT);
@@ -38,10 +38,10 @@ describe('a read', () => {
     rows.next();
     await database.run(INSERT);
     assert.equal(database.all(ITEMS).length, 4);
-    assert.throws(() => rows.next(), /the database went on/);
+    assert.throws(() => rows.next(), /changed during iteration/);
   });
 
-  test('knows a column that was added after it had been prepared', async (t) => {
+  test('returns a column that was added after the statement was prepared', async (t) => {
     const database = await openAlone(t);
     await database.run(INSERT);
     assert.deepEqual({ ...database.get(ITEMS) }, { id: 1, text: 'a' });
@@ -49,11 +49,11 @@ describe('a read', () => {
     assert.deepEqual({ ...database.get(ITEMS) }, { id: 1, text: 'a', count: 5 });
   });
 
-  test('has each value under its name at once when columns were dropped or added', async (t) => {
+  test('maps values to the right names immediately after columns are added or dropped', async (t) => {
     const database = await openAlone(t);
     await database.run(sql`INSERT INTO item (text) VALUES ('a')`);
     const update = sql`UPDATE item SET id = id RETURNING *`;
-    // Each way has a text of its own, or only the first would meet a statement that was prepared before the change.
+    // Use different SQL for each method, or only the first would find a statement cached before the change.
     const readAll = async (): Promise<unknown[]> =>
       [
         toObjects(database.execute(ITEMS)),
@@ -69,7 +69,7 @@ describe('a read', () => {
     assert.deepEqual(await readAll(), new Array(5).fill({ id: 1, count: 5 }));
   });
 
-  test('of an integer beyond 2^53 fails, unless integers are read as bigint', async (t) => {
+  test('throws for an integer beyond 2^53 unless readBigInts is set', async (t) => {
     const database = await openAlone(t);
     const { lastInsertRowid } = await database.run(sql`INSERT INTO item (id) VALUES (${2n ** 60n})`);
     assert.equal(lastInsertRowid, 2n ** 60n);
@@ -77,10 +77,10 @@ describe('a read', () => {
     assert.equal(database.prepare(ITEMS.text, { readBigInts: true }).get()?.['id'], 2n ** 60n);
   });
 
-  test('that writes is refused', async (t) => {
+  test('rejects a statement that writes', async (t) => {
     const database = await openAlone(t);
     for (const query of [INSERT, sql`DROP TABLE item`]) {
-      assert.throws(() => database.get(query), /a read can't write, use `run` or `transaction`/);
+      assert.throws(() => database.get(query), /cannot write during a read; use `run` or `transaction`/);
       await assert.rejects(
         database.read((view) => view.all(query)),
         TypeError,
@@ -93,7 +93,7 @@ describe('a read', () => {
 });
 
 describe('a statement', () => {
-  test('that would not do what it says is refused, and changes nothing', async (t) => {
+  test('is rejected without effect if it depends on connection state', async (t) => {
     const database = await openAlone(t);
     const rejected = ['BEGIN', 'commit', ' /* a */ -- b\n;ROLLBACK', 'SAVEPOINT zlayer', "ATTACH 'a' AS a", 'VACUUM'];
     rejected.push('PRAGMA journal_mode = delete', 'pragma main.foreign_keys=off', 'CREATE TEMP TABLE a (b)');
@@ -123,7 +123,7 @@ describe('a statement', () => {
     assert.deepEqual(database.all(ITEMS), []);
   });
 
-  test('has the values of the moment of its call, though it runs later', async (t) => {
+  test('uses the values from the time of the call, although it runs later', async (t) => {
     const database = await openAlone(t);
     const bytes = Buffer.alloc(1);
     const values: SqlValue[] = [bytes];
@@ -140,20 +140,20 @@ describe('a statement', () => {
     assert.deepEqual([database.execute(sql`SELECT text FROM item`).rows, (await read).rows], [[['a'], ['b']], [['b']]]);
   });
 
-  test('takes no value that a column can not hold', async (t) => {
+  test('rejects unsupported parameter types', async (t) => {
     const database = await openAlone(t);
-    // Casts, because this is what the compiler is there to prevent.
+    // The casts simulate a JavaScript caller.
     for (const value of [true, undefined, new Date(0), {}, ['a']] as unknown as SqlValue[]) {
-      await assert.rejects(database.run(sql`INSERT INTO item (text) VALUES (${value})`), /which no column holds/);
+      await assert.rejects(database.run(sql`INSERT INTO item (text) VALUES (${value})`), /has unsupported type/);
     }
-    assert.throws(() => database.get('SELECT 1' as unknown as typeof ITEMS), /write sql`...` instead of a text/);
+    assert.throws(() => database.get('SELECT 1' as unknown as typeof ITEMS), /expected sql`...` instead of a string/);
     const bytes = database.get<{ a: Uint8Array }>(sql`SELECT ${Buffer.from('a')} AS a`);
     assert.deepEqual(bytes?.a, Uint8Array.of(97));
   });
 });
 
 describe('a transaction', () => {
-  test('sees its own writes, and leaves nothing when its function throws', async (t) => {
+  test('sees its own writes, and rolls back if its function throws', async (t) => {
     const database = await openAlone(t);
     const fail = (transaction: Transaction): never => {
       transaction.run(INSERT);
@@ -164,7 +164,7 @@ describe('a transaction', () => {
     assert.equal(await database.transaction((transaction) => transaction.all(ITEMS).length), 0);
   });
 
-  test('ends with its function, which may not wait', async (t) => {
+  test('rejects an async function, and is unusable after its function returns', async (t) => {
     const database = await openAlone(t);
     await database.run(INSERT);
     await assert.rejects(
@@ -178,12 +178,12 @@ describe('a transaction', () => {
       const rows = transaction.iterate(ITEMS);
       return { transaction, rows };
     });
-    assert.throws(() => transaction.run(INSERT), /the transaction is over/);
+    assert.throws(() => transaction.run(INSERT), /the transaction has ended/);
     assert.throws(() => rows.next(), TypeError);
     assert.equal(database.all(ITEMS).length, 1);
   });
 
-  test('that SQLite rolls back fails alone', async (t) => {
+  test('does not fail others in its batch when SQLite rolls it back', async (t) => {
     const database = await openAlone(t, {
       migrations: {
         '001': `CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT);
@@ -211,7 +211,7 @@ describe('a transaction', () => {
 });
 
 describe('an asynchronous transaction', () => {
-  test('has the database to itself, and is done as a whole or not at all', async (t) => {
+  test('is isolated and atomic', async (t) => {
     const database = await openAlone(t);
     const others: Promise<unknown>[] = [];
     const count = await database.transactionAsync(async (transaction) => {
@@ -237,7 +237,7 @@ describe('an asynchronous transaction', () => {
     assert.equal(database.all(ITEMS).length, 3);
   });
 
-  test('is rolled back when its time is over or its caller gives up, and can not go on', async (t) => {
+  test('is rolled back and unusable after a timeout or an abort', async (t) => {
     const database = await openAlone(t);
     let late: Transaction | undefined;
     const never = (transaction: Transaction): Promise<never> => {
@@ -257,16 +257,16 @@ describe('an asynchronous transaction', () => {
     assert.equal(database.all(ITEMS).length, 1);
   });
 
-  test('takes no time that is not a number, nor more than others would wait', async (t) => {
+  test('rejects a time limit that is not a number or exceeds one hour', async (t) => {
     const database = await openAlone(t);
-    // A cast: as it comes from `process.env`.
+    // A string, as if read from `process.env`.
     const text = '1000' as unknown as number;
     await assert.rejects(database.begin({ limitMs: text }), { name: 'TypeError', message: /limitMs must be a number/ });
     await assert.rejects(database.run(INSERT, { timeoutMs: text }), /timeoutMs must be a number/);
     await assert.rejects(database.begin({ limitMs: 3_600_001 }), RangeError);
   });
 
-  test('that fails at its end, or never ends, holds up others no longer', async (t) => {
+  test('stops blocking other writes when its commit fails or the database closes', async (t) => {
     const migrations = {
       '001': `CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT);
         CREATE TABLE part (item REFERENCES item DEFERRABLE INITIALLY DEFERRED)`,
@@ -302,26 +302,26 @@ describe('a write with RETURNING', () => {
 });
 
 describe('a transaction with an id', () => {
-  test('is done once, and each call gets the result of the first', async (t) => {
+  test('is applied once, and every call returns the first result', async (t) => {
     const database = await openAlone(t, { rememberedMax: 2 });
     const insert = (id: string): Promise<unknown> => database.run(INSERT, { id });
     const [first] = await Promise.all([insert('a'), insert('a')]);
     assert.deepEqual([first, await insert('b'), await insert('a')], [first, { changes: 1, lastInsertRowid: 2 }, first]);
     assert.equal(database.all(ITEMS).length, 2);
-    // The oldest id is forgotten.
+    // This evicts the oldest key.
     await insert('c');
     assert.deepEqual([await insert('b'), await insert('a')].map(rowIdOf), [2, 4]);
     assert.equal(database.get(sql`SELECT count(*) AS count FROM zlayer_done`)?.['count'], 2);
   });
 
-  test('is done once if it is asynchronous, too', async (t) => {
+  test('is applied once if it is asynchronous', async (t) => {
     const database = await openAlone(t);
     const insert = (): Promise<unknown> =>
       database.transactionAsync(async (transaction) => transaction.run(INSERT).lastInsertRowid, { id: 'a' });
     assert.deepEqual([await insert(), await insert(), database.all(ITEMS).length], [1, 1, 1]);
   });
 
-  test('that failed was not done, and is tried again', async (t) => {
+  test('runs again if the first attempt failed', async (t) => {
     const database = await openAlone(t);
     const id = 'order 7';
     const fail = (transaction: Transaction): never => {
@@ -343,7 +343,7 @@ describe('a transaction with an id', () => {
   });
 });
 
-test('an option that does not exist is refused, and nothing is done', async (t) => {
+test('rejects an unknown option without running the statement', async (t) => {
   const database = await openAlone(t);
   const wrong: object = { requestId: 'a' };
   const calls = [

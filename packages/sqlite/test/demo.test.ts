@@ -11,7 +11,7 @@ import {
 } from '../examples/demo/shop.ts';
 import { openAlone } from './support/databases.ts';
 
-test('the shop of the demo sells what it has, each order once, and sees when its books are wrong', async (t) => {
+test('the demo shop sells only available stock, deduplicates orders and detects wrong totals', async (t) => {
   const database = await openAlone(t, { migrations: MIGRATIONS });
   const order = { id: 'a', item: 'cup', count: DELIVERED_COUNT };
   assert.equal(await sell(database, order), null);

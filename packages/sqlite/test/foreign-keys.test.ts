@@ -5,7 +5,7 @@ import { sql } from '../src/sql/sql.ts';
 import { IN_THIS_THREAD, newCluster, type OpenNode } from './support/databases.ts';
 import { newPath } from './support/replica.ts';
 
-/** Book 2 and label 'b' are on a shelf that is not there. */
+/** Book 2 and label 'b' reference a shelf that does not exist. */
 async function clusterWithOrphans(t: TestContext): Promise<OpenNode> {
   const from = newPath(t);
   const database = new DatabaseSync(from, { enableForeignKeyConstraints: false });
@@ -17,8 +17,8 @@ async function clusterWithOrphans(t: TestContext): Promise<OpenNode> {
   return await newCluster(t, 1, { ...IN_THIS_THREAD, from });
 }
 
-describe('rows that referred to nothing before', () => {
-  test('fail no migration, also if it makes their table anew', async (t) => {
+describe('existing foreign key violations', () => {
+  test('do not fail a migration, even if it recreates their table', async (t) => {
     const open = await clusterWithOrphans(t);
     const recreate = `CREATE TABLE new_book (id INTEGER PRIMARY KEY, shelf REFERENCES shelf, sequel REFERENCES book);
       INSERT INTO new_book SELECT id, shelf, NULL FROM book; DROP TABLE book; ALTER TABLE new_book RENAME TO book`;
@@ -26,7 +26,7 @@ describe('rows that referred to nothing before', () => {
     assert.equal(database.all(sql`SELECT sequel FROM book`).length, 3);
   });
 
-  test('hide none that a migration adds', async (t) => {
+  test('do not hide violations that a migration adds', async (t) => {
     const open = await clusterWithOrphans(t);
     for (const [text, message] of [
       ['DELETE FROM book WHERE id = 2; DELETE FROM shelf', /leaves rows of book/],
@@ -36,7 +36,7 @@ describe('rows that referred to nothing before', () => {
     }
   });
 
-  test('are the same to a transaction that checks at its end', async (t) => {
+  test('are also tolerated by a transaction with enforcesForeignKeys: false', async (t) => {
     const database = await (await clusterWithOrphans(t))(1);
     const run = (text: string): Promise<void> =>
       database.transactionAsync(async (transaction) => transaction.exec(text), { enforcesForeignKeys: false });
@@ -50,7 +50,7 @@ describe('PRAGMA foreign_keys = ON in a migration', () => {
   const SHELVES = `CREATE TABLE shelf (id INTEGER PRIMARY KEY); INSERT INTO shelf VALUES (1), (2);
     CREATE TABLE book (shelf REFERENCES shelf ON DELETE CASCADE ON UPDATE CASCADE); INSERT INTO book VALUES (1)`;
 
-  test('is refused before what would cascade, since no orphan need tell that it did not', async (t) => {
+  test('is rejected before a statement that would cascade, because a missed cascade may leave no violation', async (t) => {
     const open = await newCluster(t, 1, IN_THIS_THREAD);
     for (const text of [
       'DELETE FROM shelf; INSERT INTO shelf VALUES (1)',
@@ -58,11 +58,11 @@ describe('PRAGMA foreign_keys = ON in a migration', () => {
       'INSERT OR REPLACE INTO shelf VALUES (1)',
     ]) {
       const migrations = { '001': SHELVES, '002': `PRAGMA foreign_keys = ON;\n${text}` };
-      await assert.rejects(open(1, { migrations }), /foreign_keys = ON does not hold.*move it to the end/);
+      await assert.rejects(open(1, { migrations }), /foreign_keys = ON has no effect.*move it to the end/);
     }
   });
 
-  test('may come before what ORMs generate, and before changes for which they are off again', async (t) => {
+  test('is accepted before ORM-generated statements, and when foreign keys are disabled again', async (t) => {
     const open = await newCluster(t, 1, IN_THIS_THREAD);
     const text = `UPDATE book SET shelf = 2;
       PRAGMA foreign_keys=ON;

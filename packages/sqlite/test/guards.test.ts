@@ -1,4 +1,4 @@
-/** What must never happen to the files of a node, and how it is noticed when somebody does it all the same. */
+/** Protection of a node's files against other processes and I/O errors, and detection when that protection fails. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import * as nodeFs from 'node:fs';
@@ -13,12 +13,12 @@ import { change, openReplica, readTexts } from './support/replica.ts';
 const LOCKED = { values: [], error: 'database is locked' };
 const INSERT = "INSERT INTO item (text) VALUES ('a')";
 
-/** Drops all locks that this process has on the index, as any program does that closes a descriptor of it. */
+/** Releases this process's locks on the WAL index, as closing any descriptor of it does. */
 function loseLocks(path: string): void {
   nodeFs.closeSync(nodeFs.openSync(`${path}-shm`, 'r'));
 }
 
-/** Whether a reader of this process still keeps others from beginning the log anew. */
+/** True if a reader in this process still prevents other processes from restarting the WAL. */
 async function isHeldUp(other: OtherProcess): Promise<boolean> {
   const { values } = await other.run('PRAGMA wal_checkpoint(TRUNCATE)');
   return values[0] === 1;
@@ -33,7 +33,7 @@ function readOldState(t: TestContext, path: string): DatabaseSync {
 }
 
 describe('another process that has the file open', () => {
-  test('reads it, and is told that it is locked when it wants to write', async (t) => {
+  test('can read, but gets SQLITE_BUSY when it writes', async (t) => {
     const { file, path } = openReplica(t);
     const other = new OtherProcess(t, path);
     assert.deepEqual(await other.run(INSERT), LOCKED);
@@ -44,7 +44,7 @@ describe('another process that has the file open', () => {
     file.close();
   });
 
-  test('keeps index and log while the node ends and starts again', async (t) => {
+  test('keeps its WAL and index while the node restarts', async (t) => {
     const { file, path } = openReplica(t);
     const other = new OtherProcess(t, path);
     await other.run('BEGIN');
@@ -63,19 +63,19 @@ describe('another process that has the file open', () => {
     restarted.close();
   });
 
-  test('is noticed before the next change when it could write', async (t) => {
+  test('causes FOREIGN_WRITE on the next change if it managed to write', async (t) => {
     for (const use of [(file: ReplicaFile) => change(file, INSERT), (file: ReplicaFile) => file.checkpoint()]) {
       const { file, path } = openReplica(t);
       const other = new OtherProcess(t, path);
       loseLocks(path);
       assert.deepEqual(await other.run(INSERT), { values: [], error: null });
-      assert.throws(() => use(file), { code: 'FOREIGN_WRITE', message: /needs a fresh copy/ });
+      assert.throws(() => use(file), { code: 'FOREIGN_WRITE', message: /must be replaced with a copy/ });
       assert.throws(() => file.confirm(), { code: 'FOREIGN_WRITE' });
       file.close();
     }
   });
 
-  test('makes the start fail while it writes', async (t) => {
+  test('causes LOCKED on open while it holds the write lock', async (t) => {
     const { file, path } = openReplica(t);
     file.close();
     const other = new OtherProcess(t, path);
@@ -86,7 +86,7 @@ describe('another process that has the file open', () => {
   });
 });
 
-test('a start that fails after the files were opened closes them again', (t) => {
+test('a failed open closes the descriptors that it opened', (t) => {
   const { file, path } = openReplica(t);
   file.close();
   const [openSync, closeSync] = [t.mock.fn(nodeFs.openSync), t.mock.fn(nodeFs.closeSync)];
@@ -98,7 +98,7 @@ test('a start that fails after the files were opened closes them again', (t) => 
 });
 
 describe('the locks of this process', () => {
-  test('last when the node closes its file while somebody here reads it', async (t) => {
+  test("survive closing the node's file while another local connection reads", async (t) => {
     const { file, path } = openReplica(t);
     readOldState(t, path);
     change(file, INSERT);
@@ -107,7 +107,7 @@ describe('the locks of this process', () => {
     assert.equal(await isHeldUp(new OtherProcess(t, path)), true);
   });
 
-  test('last when a thread ends that had the file open, if it was started with trackUnmanagedFds: false', async (t) => {
+  test('survive the exit of a worker that was started with trackUnmanagedFds: false', async (t) => {
     const { file, path } = openReplica(t);
     file.close();
     readOldState(t, path);
@@ -121,8 +121,8 @@ describe('the locks of this process', () => {
   });
 });
 
-describe('the log', () => {
-  /** Notes what is written where, and when it is synced. */
+describe('the WAL', () => {
+  /** Records writes and syncs in `calls`. */
   function record(calls: string[]): FileSystemCalls {
     return {
       ...nodeFs,
@@ -138,7 +138,7 @@ describe('the log', () => {
     };
   }
 
-  test('that begins anew has its head on the disk before the first frame, and then makes the index invalid', (t) => {
+  test('is restarted by syncing the header, writing the frames, and then invalidating the index', (t) => {
     const calls: string[] = [];
     const { file } = openReplica(t, { fileSystem: record(calls) });
     const { written } = change(file, INSERT);
@@ -152,7 +152,7 @@ describe('the log', () => {
     file.close();
   });
 
-  test('is synced in the background by a descriptor of its own, which is closed only when that is done', async (t) => {
+  test('is synced in the background on a separate descriptor, which is closed only after the sync', async (t) => {
     const { promise: closed, resolve } = Promise.withResolvers<void>();
     const fs = { ...nodeFs };
     const ahead = t.mock.method(fs, 'fdatasync', () => undefined);
@@ -173,7 +173,7 @@ describe('the log', () => {
     nodeFs.closeSync(descriptor);
   });
 
-  test('that could not be synced stops the file, although a second sync would succeed', (t) => {
+  test('makes the file unusable after a failed sync, although a retry would succeed', (t) => {
     const fs = { ...nodeFs };
     const { file } = openReplica(t, { fileSystem: fs });
     const fail = (): never => {
@@ -186,7 +186,7 @@ describe('the log', () => {
     file.close();
   });
 
-  test('that can not be written stops the file, and what was there is there after a restart', (t) => {
+  test('makes the file unusable after a failed write, and retains earlier commits across a restart', (t) => {
     let isFull = false;
     const writeSync: FileSystemCalls['writeSync'] = (...call) => {
       if (isFull) {
@@ -209,16 +209,16 @@ describe('the log', () => {
   });
 });
 
-describe('the platform', () => {
+describe('checkPlatform', () => {
   const here = { system: 'linux', nodeVersion: '22.16.0', endianness: 'LE' } as const;
 
-  test('is Linux with Node.js 22.16 or newer, or macOS with a warning', () => {
+  test('accepts Linux with Node.js 22.16 or newer, and warns on macOS', () => {
     assert.equal(checkPlatform(here), null);
     assert.equal(checkPlatform({ ...here, nodeVersion: '24.0.1' }), null);
     assert.match(checkPlatform({ ...here, system: 'darwin' }) ?? '', /tested on Linux only/);
   });
 
-  test('is refused with what to do instead', () => {
+  test('rejects an unsupported platform and names an alternative', () => {
     const assertRejected = (change: object, message: RegExp): void =>
       assert.throws(() => checkPlatform({ ...here, ...change }), { code: 'UNSUPPORTED', message });
     assertRejected({ system: 'win32' }, /use a container, or WSL/);

@@ -6,7 +6,7 @@ import { ReplicaFile } from '../src/file/replica-file.ts';
 import { OtherProcess } from './support/other-process.ts';
 import { openReplica, readTexts } from './support/replica.ts';
 
-test('a node that is killed has all that it told of, while another process keeps the file open', async (t) => {
+test('a killed node retains every reported write while another process has the file open', async (t) => {
   const { file, path } = openReplica(t);
   file.close();
   const other = new OtherProcess(t, path);

@@ -14,13 +14,13 @@ function readTexts(database: Database): readonly string[] {
 }
 
 describe('openDatabase', () => {
-  test('makes one database of three nodes, to be written and read on each', async (t) => {
+  test('lets each of three nodes write to and read from one database', async (t) => {
     const open = await newCluster(t, 3);
     const databases = await Promise.all([1, 2, 3].map((id) => open(id, { migrations: CREATE })));
     const writes = databases.map(async (database, index) => {
       const text = `of ${index + 1}`;
       await database.run(sql`INSERT INTO item VALUES (${text})`);
-      // What was written through a node is there at once.
+      // A node reads its own writes immediately.
       assert.ok(readTexts(database).includes(text));
     });
     await Promise.all(writes);
@@ -29,7 +29,7 @@ describe('openDatabase', () => {
     }
   });
 
-  test('lets asynchronous transactions of several nodes run one after the other', async (t) => {
+  test('serializes asynchronous transactions across nodes', async (t) => {
     const open = await newCluster(t, 3);
     const migrations = { '001': 'CREATE TABLE account (balance INTEGER); INSERT INTO account VALUES (0)' };
     const databases = await Promise.all([1, 2, 3].map((id) => open(id, { migrations })));
@@ -50,14 +50,14 @@ describe('openDatabase', () => {
     assert.equal(await first?.read((view) => view.get(sql`SELECT balance FROM account`)?.['balance']), 9);
   });
 
-  test('says whether a write may be done yet when there is no majority', async (t) => {
+  test('distinguishes INDETERMINATE from TIMEOUT when there is no majority', async (t) => {
     const open = await newCluster(t, 2);
     const [first, second] = await Promise.all([1, 2].map((id) => open(id, { migrations: CREATE })));
     assert.ok(first && second);
     await second.close();
     const insert = (text: string, options: CallOptions): Promise<unknown> =>
       first.run(sql`INSERT INTO item VALUES (${text})`, options);
-    // The first one is on its way to the log, the others wait for it.
+    // The first write is in flight, and the others queue behind it.
     await assert.rejects(insert('a', { timeoutMs: 50 }), { code: 'INDETERMINATE' });
     await assert.rejects(insert('b', { timeoutMs: 50 }), { code: 'TIMEOUT' });
     const controller = new AbortController();
@@ -71,16 +71,16 @@ describe('openDatabase', () => {
     assert.deepEqual(readTexts(first), ['a', 'e']);
   });
 
-  test('runs each migration once, whole or not at all, also those that a newer program adds', async (t) => {
+  test('applies each migration once and atomically, including those that a later release adds', async (t) => {
     const open = await newCluster(t, 1);
     await (await open(1, { migrations: CREATE })).close();
     const newer = { ...CREATE, '002-first': "INSERT INTO item VALUES ('a')" };
-    // The program of an older release may start again.
+    // An older release may be started again.
     for (const migrations of [newer, newer, CREATE]) {
       await (await open(1, { migrations })).close();
     }
     await assert.rejects(open(1, { migrations: { '001-items': 'CREATE TABLE thing (text)' } }), {
-      message: 'migration 001-items was changed after it had run: undo that, and add another one',
+      message: 'migration 001-items was modified after it was applied: revert it and add a new migration',
     });
     const failing = { ...newer, '003-half': 'DELETE FROM item; INSERT INTO absent VALUES (1)' };
     await assert.rejects(open(1, { migrations: failing }), {
@@ -90,11 +90,11 @@ describe('openDatabase', () => {
     assert.deepEqual(readTexts(await open(1)), ['a']);
   });
 
-  test('keeps the rows that refer to a table which a migration makes anew', async (t) => {
+  test('retains the rows that reference a table that a migration recreates', async (t) => {
     const open = await newCluster(t, 1);
     const before = `CREATE TABLE shelf (id INTEGER PRIMARY KEY); INSERT INTO shelf VALUES (1);
       CREATE TABLE book (shelf REFERENCES shelf ON DELETE CASCADE); INSERT INTO book VALUES (1)`;
-    // As Drizzle and Prisma write it.
+    // This is the SQL that Drizzle and Prisma generate.
     const recreate = `PRAGMA foreign_keys=OFF;--> statement-breakpoint
       CREATE TABLE new_shelf (id INTEGER PRIMARY KEY, name TEXT);
       INSERT INTO new_shelf (id) SELECT id FROM shelf;
@@ -107,17 +107,17 @@ describe('openDatabase', () => {
     await database.close();
     await assert.rejects(open(1, { migrations: { '003': 'DELETE FROM shelf' } }), {
       message:
-        'migration 003 leaves rows of book that refer to none of shelf: nothing cascades in it, so let it delete or ' +
-        'correct the rows that PRAGMA foreign_key_check lists',
+        'migration 003 leaves rows of book that reference missing rows of shelf: cascades are disabled in it, so ' +
+        'delete or update the rows that PRAGMA foreign_key_check lists',
     });
   });
 
-  test('refuses a directory that another node has open', async (t) => {
+  test('rejects a directory that another node has open', async (t) => {
     const open = await newCluster(t, 1);
     const database = await open(1, { migrations: CREATE });
     await assert.rejects(open(1), { code: 'STORAGE' });
     await database.run(sql`INSERT INTO item VALUES ('a')`);
-    // A cast, because this is what the compiler is there to prevent.
+    // The cast simulates a JavaScript caller.
     await assert.rejects(open(1, { directory: undefined as unknown as string }), TypeError);
   });
 });

@@ -8,7 +8,7 @@ import { sql } from '../src/sql/sql.ts';
 import { openAlone } from './support/databases.ts';
 import { newPath } from './support/replica.ts';
 
-test('migrations are read as Drizzle and Prisma write them', (t) => {
+test('readMigrations reads the directory layouts of Drizzle and Prisma', (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'zlayer-migrations-'));
   t.after(() => rmSync(directory, { recursive: true }));
   for (const name of ['meta', '20260101_items']) {
@@ -25,7 +25,7 @@ test('migrations are read as Drizzle and Prisma write them', (t) => {
   assert.throws(() => readMigrations(join(directory, 'absent')), { code: 'ENOENT' });
 });
 
-test('openDatabase takes the directory of the migrations', async (t) => {
+test('openDatabase accepts a directory of migrations', async (t) => {
   const directory = dirname(newPath(t));
   writeFileSync(join(directory, '001.sql'), 'CREATE TABLE note (text)');
   assert.deepEqual((await openAlone(t, { migrations: directory })).all(sql`SELECT * FROM note`), []);

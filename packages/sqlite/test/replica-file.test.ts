@@ -6,8 +6,8 @@ import { createDatabaseFile } from '../src/file/database-file.ts';
 import { ReplicaFile } from '../src/file/replica-file.ts';
 import { change, newPath, openReplica, readTexts } from './support/replica.ts';
 
-describe('a group', () => {
-  test('is seen once it is kept, and never when it is undone', (t) => {
+describe('a batch', () => {
+  test('is visible once it is confirmed, and never if it is undone', (t) => {
     const { file } = openReplica(t);
     change(file, "INSERT INTO item (text) VALUES ('a')");
     assert.deepEqual(readTexts(file), []);
@@ -19,7 +19,7 @@ describe('a group', () => {
     file.close();
   });
 
-  test('is applied by another node, whose file then is the same byte for byte', (t) => {
+  test('leaves a byte-identical file when another node applies it', (t) => {
     const [{ file: left, path: leftPath }, rightPath] = [openReplica(t), newPath(t)];
     left.close();
     copyFileSync(leftPath, rightPath);
@@ -34,7 +34,7 @@ describe('a group', () => {
     assert.deepEqual(readFileSync(leftPath), readFileSync(rightPath));
   });
 
-  test('that makes the database smaller is undone with the pages that it gave back', (t) => {
+  test('restores truncated pages when it is undone', (t) => {
     const { file, path } = openReplica(t);
     change(file, "INSERT INTO item (text) VALUES ('a' || printf('%50000c', 'b'))");
     file.confirm();
@@ -47,7 +47,7 @@ describe('a group', () => {
     assert.deepEqual(readFileSync(path), before);
   });
 
-  test('that throws is rolled back, and one without changes leaves nothing to keep', (t) => {
+  test('is rolled back if it throws, and is null if it changes nothing', (t) => {
     const { file } = openReplica(t);
     const fail = (): never => {
       throw new Error('not enough');
@@ -62,16 +62,16 @@ describe('a group', () => {
     file.close();
   });
 
-  test('has to be settled before the next change', (t) => {
+  test('blocks further changes while it is pending', (t) => {
     const { file } = openReplica(t);
     const { written } = change(file, "INSERT INTO item (text) VALUES ('a')");
-    assert.throws(() => change(file, 'DELETE FROM item'), /a group is pending/);
-    assert.throws(() => file.append(written), /a group is pending/);
-    assert.throws(() => file.checkpoint(), /a group is pending/);
+    assert.throws(() => change(file, 'DELETE FROM item'), /a batch is pending/);
+    assert.throws(() => file.append(written), /a batch is pending/);
+    assert.throws(() => file.checkpoint(), /a batch is pending/);
     file.close();
   });
 
-  test('is pending again after a restart, and can be undone then', (t) => {
+  test('can be resumed and undone after a restart', (t) => {
     const { file, path } = openReplica(t);
     change(file, "INSERT INTO item (text) VALUES ('a')");
     file.confirm();
@@ -90,7 +90,7 @@ describe('a group', () => {
     }
   });
 
-  test('with which SQLite begins the log anew by itself is undone, too', (t) => {
+  test('can be undone after SQLite has restarted the WAL for it', (t) => {
     const { file, path } = openReplica(t);
     file.checkpoint();
     change(file, "INSERT INTO item (text) VALUES ('a')");
@@ -101,7 +101,7 @@ describe('a group', () => {
     assert.equal(file.checkpoint(), false);
     other.close();
     const before = file.walFrames;
-    // Its first frame takes the place of the page that it replaces.
+    // The first frame overwrites the frame that held the previous version of the page.
     const { written } = change(file, "CREATE TABLE other (id); UPDATE item SET text = 'b'");
     assert.ok(file.walFrames === written.pages.length && before > 0);
     file.undo();
@@ -109,7 +109,7 @@ describe('a group', () => {
     file.close();
   });
 
-  test('that was undone leaves no schema behind that another connection takes for the next one', (t) => {
+  test('leaves no stale schema in other connections when it is undone', (t) => {
     const { file, path } = openReplica(t);
     const other = new DatabaseSync(path);
     change(file, 'CREATE TABLE shape (one)');
@@ -125,7 +125,7 @@ describe('a group', () => {
 
 describe('a new database file', () => {
   for (const pageBytes of [512, 4096, 65_536]) {
-    test(`of pages of ${pageBytes} bytes is sound, and gives freed pages back`, (t) => {
+    test(`is valid and uses incremental vacuum with a page size of ${pageBytes}`, (t) => {
       const path = newPath(t);
       createDatabaseFile(path, { pageBytes });
       const database = new DatabaseSync(path);
@@ -136,7 +136,7 @@ describe('a new database file', () => {
     });
   }
 
-  test('never takes the place of another, and has to be made before it is opened', (t) => {
+  test('never overwrites an existing file, and must be created before it is opened', (t) => {
     const path = newPath(t);
     assert.throws(() => ReplicaFile.open(path), /ENOENT/);
     createDatabaseFile(path);

@@ -1,4 +1,4 @@
-/** What replicas get wrong that ship changesets or statements instead of pages. */
+/** Cases in which statement-based or changeset-based replication diverges, but page-based replication must not. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -7,7 +7,7 @@ import type { View } from '../src/database/view.ts';
 import { sql } from '../src/sql/sql.ts';
 import { IN_THIS_THREAD, newCluster } from './support/databases.ts';
 
-/** Each text is a transaction, and the nodes take turns. */
+/** Each string is one transaction, and the nodes run them round-robin. */
 const TRAPS: { readonly [name: string]: readonly string[] } = {
   'random() and the time in values, defaults and triggers': [
     `CREATE TABLE drawn (a, b DEFAULT (random()), c DEFAULT CURRENT_TIMESTAMP);
@@ -52,7 +52,7 @@ const TRAPS: { readonly [name: string]: readonly string[] } = {
     'ALTER TABLE old ADD b DEFAULT 5; CREATE INDEX by_b ON old (b); ALTER TABLE old RENAME TO new',
     'REINDEX; DROP TABLE local; PRAGMA user_version = 7',
   ],
-  'pages that are given back': [
+  'pages that are freed by incremental_vacuum': [
     'CREATE TABLE large AS SELECT randomblob(300000)',
     'DELETE FROM large; PRAGMA incremental_vacuum',
     'CREATE TABLE free (n CHECK (n = 0)); INSERT INTO free SELECT * FROM pragma_freelist_count',
@@ -61,7 +61,7 @@ const TRAPS: { readonly [name: string]: readonly string[] } = {
     'CREATE TABLE bare (a PRIMARY KEY, b, c AS (2 * b) STORED) WITHOUT ROWID',
     'INSERT INTO bare VALUES (1, 1); REPLACE INTO bare VALUES (1, 2)',
   ],
-  'a row id that is drawn, because the largest is taken': [
+  'a random row id, because the largest is in use': [
     'INSERT INTO keyless (rowid) VALUES (9223372036854775807)',
     'INSERT INTO keyless VALUES (2)',
   ],
@@ -74,7 +74,7 @@ function readAll(view: View): unknown {
   return ['PRAGMA user_version', ...texts].map((text) => view.prepare(text, { readBigInts: true }).all());
 }
 
-test('three nodes have the same rows, and in the end the same bytes, after', async (t) => {
+test('three nodes have the same rows, and finally identical files, after', async (t) => {
   const open = await newCluster(t, 3, IN_THIS_THREAD);
   const databases = await Promise.all([open(1), open(2), open(3)]);
   const compare = async (): Promise<void> => {

@@ -5,7 +5,7 @@ import { MessageChannel } from 'node:worker_threads';
 import { awaitWithTimeout } from '../src/replica/waiting-transaction.ts';
 import { ThreadRpc } from '../src/thread/thread-rpc.ts';
 
-/** `call` must resolve if it `ends`, and otherwise wait for its signal. */
+/** `call` must resolve if `ends` is true, and otherwise wait for its signal. */
 async function assertShared(call: (signal: AbortSignal, ends: boolean) => Promise<unknown>): Promise<void> {
   const controller = new AbortController();
   const { signal } = controller;
@@ -18,15 +18,15 @@ async function assertShared(call: (signal: AbortSignal, ends: boolean) => Promis
   await Promise.all(calls.map((aborted) => assert.rejects(aborted, { message: 'enough' })));
 }
 
-describe('a signal has one listener, and aborts all,', () => {
-  test('of the transactions that share it', async () => {
+describe('a shared signal gets one listener', () => {
+  test('and aborts all transactions that use it', async () => {
     await assertShared((signal, ends) => {
       const { promise, reject } = Promise.withResolvers<void>();
       return awaitWithTimeout(() => ({ done: ends ? Promise.resolve() : promise, abort: reject }), { signal });
     });
   });
 
-  test('of the calls to another thread that share it', async (t) => {
+  test('and aborts all cross-thread calls that use it', async (t) => {
     const { port1, port2 } = new MessageChannel();
     t.after(() => port1.close());
     new ThreadRpc(port2, { wait: (_signal, ends: boolean) => ends || new Promise(() => undefined) });

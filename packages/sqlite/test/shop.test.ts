@@ -12,11 +12,11 @@ import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 
 const PROGRAM = fileURLToPath(new URL('../examples/shop.ts', import.meta.url));
 const IDS = [1, 2, 3];
-/** Between a kill and a start. */
+/** Number of sales between a kill and a restart. */
 const SALES_BETWEEN = 15;
 const PENS = 300;
 
-/** Processes of the example, and what they have said. */
+/** Runs the example's processes and collects their output. */
 class Shop {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'zlayer-shop-'));
   readonly sales: number[] = [];
@@ -42,7 +42,7 @@ class Shop {
     this.#nodes.set(id, node);
     node.on('exit', (code) => {
       if (code !== null) {
-        this.#failure = new Error(`node ${id} ended by itself: see above`);
+        this.#failure = new Error(`node ${id} exited unexpectedly: see its output above`);
       }
       this.#onEvent();
     });
@@ -69,7 +69,7 @@ class Shop {
     }
   }
 
-  /** Resolves after so many more sales. */
+  /** Resolves after `count` more sales. */
   async sell(count: number): Promise<void> {
     const enough = this.sales.length + count;
     while (this.sales.length < enough) {
@@ -87,13 +87,13 @@ class Shop {
   }
 }
 
-describe('the shop of the README', () => {
-  test('is the example', () => {
+describe("the README's first program", () => {
+  test('is identical to examples/shop.ts', () => {
     const readme = readFileSync(new URL('../README.md', import.meta.url), 'utf8');
     assert.ok(readme.includes(`\`\`\`ts\n${readFileSync(PROGRAM, 'utf8')}\`\`\``));
   });
 
-  test('sells everything once, although each node is killed with kill -9 once', async (t) => {
+  test('sells each item once, although every node is killed with kill -9', async (t) => {
     const shop = new Shop(t, await freeAddresses(IDS.length));
     for (const id of IDS) {
       shop.start(id);
@@ -107,12 +107,12 @@ describe('the shop of the README', () => {
     await shop.whenSoldOut();
     await Promise.all(IDS.map((id) => shop.kill(id)));
     for (const id of IDS) {
-      // Each node's file is an ordinary database of SQLite.
+      // Each node's file is an ordinary SQLite database.
       const database = new DatabaseSync(join(shop.directory, 'data', `${id}`, 'db'));
       const totals = database.prepare('SELECT stock, sum(count) AS sold FROM item JOIN sale ON item = name').get();
       assert.deepEqual({ ...totals }, { stock: 0, sold: PENS });
       const numbers = database.prepare('SELECT id FROM sale').all();
-      // What was answered is there, and was answered once.
+      // Every acknowledged sale exists, and was acknowledged once.
       const acknowledged = new Set(shop.sales);
       assert.equal(acknowledged.size, shop.sales.length);
       for (const { id: number } of numbers) {

@@ -1,4 +1,4 @@
-/** The three processes of the demo, and what a witness knows who is none of them: which sales were acknowledged. */
+/** Manages the demo's three processes, and keeps an independent record of the acknowledged sales. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
@@ -12,7 +12,7 @@ export interface Machine {
   readonly id: number;
   readonly pid: number | null;
   readonly state: 'starts' | 'leads' | 'follows' | 'killed';
-  /** Sales that were acknowledged to its customers. */
+  /** Number of sales that this node has acknowledged. */
   readonly sold: number;
   readonly books: readonly ItemBook[];
   readonly isRight: boolean;
@@ -37,24 +37,24 @@ export class Machines {
     return [...this.#machines.values()];
   }
 
-  /** Sales that were acknowledged, on whichever node. */
+  /** Number of sales that any node has acknowledged. */
   get saleCount(): number {
     return this.#sales.length;
   }
 
-  /** Does nothing while it runs. */
+  /** Starts a node, unless it is already running. */
   start(id: number): void {
     if (this.#processes.has(id)) return;
     const child = fork(NODE, [`${id}`, join(this.#directory, `${id}`), ...this.#addresses], {
       stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
-      // So that a node that is started again need not compile everything once more.
+      // The compile cache speeds up restarts.
       env: { ...process.env, NODE_COMPILE_CACHE: join(this.#directory, 'compiled') },
     });
     this.#processes.set(id, child);
     const { sold = 0, books = [], isRight = true } = this.#machines.get(id) ?? {};
     this.#machines.set(id, { id, pid: child.pid ?? null, state: 'starts', sold, books, isRight });
     child.on('message', (message: NodeMessage) => this.#receive(id, message));
-    // However it ended: by the button, or by a command in a terminal.
+    // The node may also be killed from a terminal.
     child.on('exit', () => {
       this.#processes.delete(id);
       this.#change(id, { state: 'killed', pid: null });
@@ -70,7 +70,7 @@ export class Machines {
     for (const child of this.#processes.values()) child.send({ type: 'open' } satisfies Command);
   }
 
-  /** Lets the customers finish, and resolves with what is wrong in the books of any node that runs. */
+  /** Waits for pending orders, and resolves with the discrepancies found on the running nodes. */
   async close(): Promise<readonly string[]> {
     await Promise.all(this.#send({ type: 'close' }, 'closed'));
     const found = await Promise.all(this.#send({ type: 'check', sales: this.#sales }, 'checked'));
@@ -80,7 +80,7 @@ export class Machines {
     });
   }
 
-  /** Of each node that runs; one that is killed meanwhile counts as closed. */
+  /** Sends a command to every running node. A node that is killed before it responds counts as closed. */
   #send(command: Command, type: NodeMessage['type']): Promise<NodeMessage>[] {
     return [...this.#processes.values()].map(
       (child) =>

@@ -1,9 +1,9 @@
 /**
- * Three nodes on this machine, a page that shows what they sell, and buttons that kill them.
+ * Runs three local nodes, and serves a page that shows their sales and has buttons to kill them.
  *
- *   npm run demo -- sqlite              open the page that it names; Ctrl-C ends it
- *   npm run demo -- sqlite --port 9200  of the page; those of the nodes follow
- *   npm run demo -- sqlite --smoke      without a person: exit code 0 when the books are right after each was killed
+ *   npm run demo -- sqlite              prints the URL of the page; stop with Ctrl-C
+ *   npm run demo -- sqlite --port 9200  port of the page; the nodes use the next three ports
+ *   npm run demo -- sqlite --smoke      kills each node once, and exits with 0 if no sale was lost
  */
 import { readFileSync, rmSync } from 'node:fs';
 import { mkdtemp } from 'node:fs/promises';
@@ -25,11 +25,11 @@ const machines = new Machines(
   [1, 2, 3].map((id) => `127.0.0.1:${port + id}`),
   directory,
 );
-/** What the books say since the shop was closed; null while it is open. */
+/** The result of the audit after the shop was closed; null while it is open. */
 let verdict: string | null = null;
 
 async function close(): Promise<string> {
-  verdict = 'the last customers are served ...';
+  verdict = 'completing the last orders ...';
   const wrong = await machines.close();
   const right = `right: every node has all ${machines.saleCount} sales, and the sums match`;
   verdict = wrong.length > 0 ? `WRONG: ${wrong.join('; ')}` : right;
@@ -66,7 +66,7 @@ async function handleRequest(request: IncomingMessage, response: ServerResponse)
   }
 }
 
-/** Resolves when so many more were sold. */
+/** Resolves after `count` more sales. */
 async function whenSold(count: number): Promise<void> {
   const enough = machines.saleCount + count;
   while (machines.saleCount < enough) await setTimeout(50);
@@ -93,5 +93,5 @@ if (values.smoke) {
   await end(found.startsWith('right') ? 0 : 1);
 }
 createServer((request, response) => void handleRequest(request, response)).listen(port, '127.0.0.1', () => {
-  console.log(`the shop is open: look at http://127.0.0.1:${port}, and kill its nodes there or with kill -9`);
+  console.log(`the shop is running at http://127.0.0.1:${port}; kill its nodes on that page or with kill -9`);
 });

@@ -1,4 +1,4 @@
-/** One node of the demo, with its customers: started by machines.ts, and killed without a warning. */
+/** One node of the demo, with simulated customers. machines.ts starts and kills it. */
 import { randomInt, randomUUID } from 'node:crypto';
 import { flushCompileCache } from 'node:module';
 import { setInterval, setTimeout } from 'node:timers/promises';
@@ -20,14 +20,14 @@ const database = await openDatabase({
 });
 flushCompileCache();
 let isOpen = true;
-/** Customers who wait for an answer. */
+/** Number of orders in flight. */
 let served = 0;
 
 function send(message: NodeMessage): void {
   process.send?.(message);
 }
 
-/** A cluster without a majority says that it does not know. The same order may be placed again then. */
+/** Without a majority, an order's outcome may be unknown. Retrying is safe, because its ID is an idempotency key. */
 async function placeOrder(order: Order): Promise<number | null> {
   for (;;) {
     try {
@@ -58,7 +58,7 @@ process.on('message', async (message: Command) => {
     send({ type: 'closed' });
   }
   if (message.type === 'check') {
-    // By default a read sees all that was acknowledged anywhere.
+    // Reads are linearizable by default.
     const found = await database.read((view) => ({
       isRight: areRight(readBooks(view)),
       missing: countMissing(view, message.sales),

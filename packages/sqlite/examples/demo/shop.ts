@@ -1,4 +1,4 @@
-/** What the demo does with its database: stock is sold, and delivered anew when it is sold out. */
+/** The demo's database logic: sells items, and restocks them when they run out. */
 import { type Database, sql, type View } from 'zlayer-sqlite';
 
 export const MIGRATIONS = {
@@ -12,7 +12,7 @@ export const ITEMS = ['pen', 'cup', 'lamp', 'book'] as const;
 export const DELIVERED_COUNT = 200;
 
 export interface Order {
-  /** Chosen by the customer, who repeats the order until it is known what became of it: it counts once. */
+  /** An idempotency key: a retried order is applied once. */
   readonly id: string;
   readonly item: string;
   readonly count: number;
@@ -25,7 +25,7 @@ export interface ItemBook {
   readonly sold: number;
 }
 
-/** Resolves with the number of the sale, or with null if too few are left. */
+/** Resolves with the ID of the sale, or with null if the stock is insufficient. */
 export function sell(database: Database, { id, item, count }: Order): Promise<number | null> {
   return database.transaction(
     (transaction) => {
@@ -40,7 +40,7 @@ export function sell(database: Database, { id, item, count }: Order): Promise<nu
   );
 }
 
-/** Several nodes may find an item sold out at the same time: it is delivered once. */
+/** Restocks an item. If several nodes try at the same time, only the first delivery is made. */
 export function deliver(database: Database, item: string): Promise<void> {
   return database.transaction((transaction) => {
     const found = transaction.get<{ stock: number }>(sql`SELECT stock FROM item WHERE name = ${item}`);
@@ -56,12 +56,12 @@ export function readBooks(view: View): ItemBook[] {
     (SELECT coalesce(sum(count), 0) FROM sale WHERE item = name) AS sold FROM item ORDER BY rowid`);
 }
 
-/** Is everything that was delivered either there or sold, and was never more sold than that? */
+/** True if no stock is negative, and every delivered item is either in stock or sold. */
 export function areRight(books: readonly ItemBook[]): boolean {
   return books.every(({ stock, delivered, sold }) => stock >= 0 && delivered - sold === stock);
 }
 
-/** How many of these sales the database does not have. */
+/** Counts the sales that are missing from the database. */
 export function countMissing(view: View, sales: readonly number[]): number {
   const query = sql`SELECT count(*) AS count FROM json_each(${JSON.stringify(sales)})
     WHERE value NOT IN (SELECT id FROM sale)`;

@@ -1,24 +1,24 @@
 /**
- * A group as one entry of the replicated log: what changed in each page, and the checksum of each page that results.
+ * Encodes a batch for the replicated log: the byte ranges that changed in each page, and the checksum of the resulting
+ * page.
  *
  * ```text
  *   0  format version: 1 : u8
- *      bytes of a page
- *      pages that SQLite used before the group
- *      pages of the database after it
- *      changed pages
- *   each changed page, in ascending order:
- *      its number, less that of the page before it in this list
- *      CRC-32 of the page as it results : u32
- *      changes
- *      each change:
- *         where it begins, less where the one before it ended
- *         its bytes
- *         the bytes
+ *      page size in bytes
+ *      number of pages that SQLite used before the batch
+ *      number of pages in the database after the batch
+ *      number of changed pages
+ *   for each changed page, in ascending order:
+ *      page number, as a delta from the previous page in this list
+ *      CRC-32 of the resulting page : u32
+ *      number of changes
+ *      for each change:
+ *         offset from the end of the previous change
+ *         length
+ *         bytes
  * ```
  *
- * Where no type is given it is a whole number in groups of 7 bits, the lowest first, each but the last with the top bit
- * set. A page that SQLite did not use before is changed from zeros.
+ * Fields without a type are unsigned LEB128 varints. A page that SQLite did not use before is diffed against zeros.
  */
 import { crc32 } from 'node:zlib';
 import { ReplicaFileError } from '../errors.ts';
@@ -29,18 +29,21 @@ import type { Page, PageCommit } from '../file/wal-format.ts';
 
 const FORMAT_VERSION = 1;
 const PAGE_BYTES_MAX = 65_536;
-/** The most that SQLite has, by https://sqlite.org/limits.html. */
+/** SQLite's maximum page count: https://sqlite.org/limits.html. */
 const PAGES_MAX = 4_294_967_294;
 
-/** The database to which a group is applied. */
+/** The database to which a batch is applied. */
 export interface PageSource {
   readonly pageBytes: number;
   readonly pageCount: number;
-  /** The newest version of a page that the database has, copied into `into` if that is given. */
+  /** Reads the latest version of a page, into the buffer `into` if one is given. */
   readonly readPage: (pageNumber: number, into?: Uint8Array) => Page;
 }
 
-/** `usedPages`: of the database before it. Behind them may be others that SQLite does not know of. */
+/**
+ * Encodes a batch. `usedPages` is the page count in SQLite's header before the batch. The file can be longer, because
+ * imports and large batches stage pages beyond that count.
+ */
 export function encodeBatch(
   { written, replaced }: Batch,
   usedPages: number = replaced.pageCount,
@@ -66,8 +69,9 @@ export function encodeBatch(
 }
 
 /**
- * The pages that a group leaves in a database that is as the origin's was before it. Throws `MALFORMED` when the bytes
- * are no group, and `DIVERGED` when the database is another one.
+ * Computes the pages that result from applying an encoded batch to `database`, without changing the database.
+ * @throws ReplicaFileError `MALFORMED` if the bytes are not a valid batch; `DIVERGED` if `database` differs from the
+ * database on which the batch was executed
  */
 export function decodeBatch(
   bytes: Uint8Array,
@@ -80,27 +84,27 @@ export function decodeBatch(
     if (!(error instanceof RangeError)) {
       throw error;
     }
-    throw new ReplicaFileError('MALFORMED', `an entry of the log is no group: ${error.message}`, error);
+    throw new ReplicaFileError('MALFORMED', `cannot decode the batch in a log entry: ${error.message}`, error);
   }
 }
 
 function readBatch(reader: VarintReader, database: PageSource, arena: BufferArena): PageCommit {
   const version = reader.number(PAGES_MAX);
   if (version !== FORMAT_VERSION) {
-    throw new RangeError(`format version ${version} is not known`);
+    throw new RangeError(`unknown format version ${version}`);
   }
   const [pageBytes, countBefore] = [reader.number(PAGE_BYTES_MAX), reader.number(PAGES_MAX)];
   const usedPages = readUsedPages(database.readPage(1, arena.allocate(database.pageBytes)).bytes);
   if (pageBytes !== database.pageBytes || countBefore !== usedPages) {
     const [here, there] = [`${usedPages} pages of ${database.pageBytes}`, `${countBefore} of ${pageBytes}`];
-    throw new ReplicaFileError('DIVERGED', `the database has ${here} bytes, the group was made for ${there}`);
+    throw new ReplicaFileError('DIVERGED', `the database has ${here} bytes, but the batch expects ${there}`);
   }
   const pageCount = reader.number(PAGES_MAX);
   const pages: Page[] = [];
   for (let left = reader.number(pageCount), previous = 0; left > 0; left -= 1) {
     const number = previous + reader.number(pageCount - previous);
     if (number === previous) {
-      throw new RangeError(`page ${number} is in it twice`);
+      throw new RangeError(`page ${number} appears twice`);
     }
     const into = arena.allocate(pageBytes);
     const before = number > usedPages ? into.fill(0) : database.readPage(number, into).bytes;
@@ -109,7 +113,7 @@ function readBatch(reader: VarintReader, database: PageSource, arena: BufferAren
   }
   reader.finish();
   if (pages.length === 0) {
-    throw new RangeError('it changes no page');
+    throw new RangeError('the batch contains no pages');
   }
   return { pages, pageCount };
 }
@@ -121,7 +125,7 @@ function readPage(reader: VarintReader, number: number, before: Uint8Array): Pag
   if (crc32(bytes) !== crc) {
     throw new ReplicaFileError(
       'DIVERGED',
-      `page ${number} is not what it is on the other nodes: a fresh copy is needed`,
+      `checksum mismatch in page ${number}: this database differs from that of the node that wrote the batch`,
     );
   }
   return { number, bytes };
@@ -149,19 +153,22 @@ function readChanges(reader: VarintReader, pageBytes: number): readonly PageChan
   return changes;
 }
 
-/** What changed in a page, as the ranges in which two versions of it differ. */
-
-/** Bytes that are put in place from `start` on. */
+/** A range of a page that is overwritten with `bytes`, beginning at offset `start`. */
 export interface PageChange {
   readonly start: number;
   readonly bytes: Uint8Array;
 }
 
-/** So many equal words between two changes are cheaper to take along than a range of its own. */
+/**
+ * Changes that are separated by at most this many equal words are merged, which is cheaper than encoding two ranges.
+ */
 const GAP_WORDS_MAX = 1;
 const WORD_BYTES = 4;
 
-/** What makes `after` out of `before`, both of one size, a multiple of 4 bytes. The bytes are views of `after`. */
+/**
+ * Returns the changes that turn `before` into `after`, as views of `after`. Both must have the same length, a multiple
+ * of 4 bytes.
+ */
 export function findChanges(before: Uint8Array, after: Uint8Array): readonly PageChange[] {
   const [left, right] = [wordsOf(before), wordsOf(after)];
   const changes: PageChange[] = [];
@@ -173,7 +180,9 @@ export function findChanges(before: Uint8Array, after: Uint8Array): readonly Pag
   return changes;
 }
 
-/** Most of a page is as it was: four words are compared at a time. */
+/**
+ * Returns the index of the next word that differs. Compares four words at a time, since most of a page is unchanged.
+ */
 function nextChanged(left: Int32Array, right: Int32Array, from: number): number {
   const differs = (at: number): number => (left[at] ?? 0) ^ (right[at] ?? 0);
   const { length } = right;
@@ -197,7 +206,7 @@ function endOfChange(left: Int32Array, right: Int32Array, first: number): number
   return last + 1;
 }
 
-/** Changes the page and returns it; throws when a change reaches beyond its end. */
+/** Modifies `page` in place and returns it. Throws if a change extends past the end of the page. */
 export function applyChanges(page: Uint8Array, changes: readonly PageChange[]): Uint8Array {
   for (const { start, bytes } of changes) {
     page.set(bytes, start);
@@ -205,7 +214,7 @@ export function applyChanges(page: Uint8Array, changes: readonly PageChange[]): 
   return page;
 }
 
-/** Leaves out equal bytes at both ends of a range that differs somewhere. */
+/** Removes the equal bytes at both ends of a range. The range must contain a difference. */
 function trim(before: Uint8Array, after: Uint8Array, from: number, to: number): PageChange {
   let [start, end] = [from, to];
   while (before[start] === after[start]) {
@@ -222,18 +231,18 @@ function wordsOf(bytes: Uint8Array): Int32Array {
   return new Int32Array(aligned.buffer, aligned.byteOffset, aligned.byteLength / WORD_BYTES);
 }
 
-/** Small numbers in few bytes: groups of 7 bits, the lowest first, each but the last with the top bit set (LEB128). */
+/** Writes unsigned LEB128 varints, fixed-size integers and raw bytes to a growing buffer. */
 
 export class VarintWriter {
   #bytes: Uint8Array;
   #length = 0;
 
-  /** `room`: is written into as long as it is enough. */
+  /** `buffer` is used until it is full, and is then replaced by a larger one. */
   constructor(buffer: Uint8Array) {
     this.#bytes = buffer;
   }
 
-  /** A whole number from 0 to 2^32 - 1. */
+  /** Writes an integer from 0 to 2^32 - 1 as a varint. */
   number(value: number): void {
     this.#reserve(5);
     let rest = value;
@@ -256,7 +265,7 @@ export class VarintWriter {
     this.#length += bytes.byteLength;
   }
 
-  /** What was written, as a view. */
+  /** Returns a view of the bytes written so far. */
   finish(): Uint8Array {
     return this.#bytes.subarray(0, this.#length);
   }
@@ -276,7 +285,7 @@ export class VarintWriter {
   }
 }
 
-/** Reads what `CompactWriter` wrote. Throws a RangeError where that can't have been. */
+/** Reads the output of `VarintWriter`. Throws a RangeError on truncated or invalid input. */
 export class VarintReader {
   readonly #bytes: Uint8Array;
   #offset = 0;
@@ -285,7 +294,7 @@ export class VarintReader {
     this.#bytes = bytes;
   }
 
-  /** Throws when it is more than `max`. */
+  /** Reads a varint. Throws if it exceeds `max`. */
   number(max: number): number {
     const at = this.#offset;
     let [value, factor, byte] = [0, 1, 0x80];
@@ -293,7 +302,7 @@ export class VarintReader {
       byte = this.#byte();
       value += (byte % 0x80) * factor;
       if (value > max || factor > 2 ** 28) {
-        throw new RangeError(`the number at byte ${at} is more than ${max}`);
+        throw new RangeError(`the varint at byte ${at} exceeds ${max}`);
       }
     }
     return value;
@@ -303,16 +312,16 @@ export class VarintReader {
     return (this.#byte() | (this.#byte() << 8) | (this.#byte() << 16) | (this.#byte() << 24)) >>> 0;
   }
 
-  /** A view of the next bytes. */
+  /** Returns a view of the next `byteCount` bytes. */
   bytes(byteCount: number): Uint8Array {
     return this.#bytes.subarray(this.#pass(byteCount), this.#offset);
   }
 
-  /** Throws unless all was read. */
+  /** Throws if unread bytes remain. */
   finish(): void {
     const rest = this.#bytes.byteLength - this.#offset;
     if (rest > 0) {
-      throw new RangeError(`${rest} bytes are left over`);
+      throw new RangeError(`${rest} unexpected trailing bytes`);
     }
   }
 
@@ -320,11 +329,11 @@ export class VarintReader {
     return this.#bytes[this.#pass(1)] ?? 0;
   }
 
-  /** Goes on behind the next bytes, and returns where they begin. */
+  /** Advances by `byteCount` bytes and returns the previous offset. */
   #pass(byteCount: number): number {
     const start = this.#offset;
     if (start + byteCount > this.#bytes.byteLength) {
-      throw new RangeError(`ends at byte ${this.#bytes.byteLength}, before ${start + byteCount}`);
+      throw new RangeError(`truncated input: ${this.#bytes.byteLength} bytes, expected ${start + byteCount}`);
     }
     this.#offset += byteCount;
     return start;

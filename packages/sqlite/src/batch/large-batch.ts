@@ -1,15 +1,16 @@
 /**
- * A group that is too large for one entry of the log. It travels ahead in parts, which all nodes keep behind the end of the
- * database, where SQLite does not look; then an entry tells where it is.
+ * Splits a batch that is too large for one log entry. The batch is sent in parts, which every node stages in pages
+ * beyond the end of the database, where SQLite ignores them. A final entry refers to the staged bytes and applies them.
  *
  * ```text
- *   part    0  2 : u8
- *           1  the page where it begins : u32
- *           5  bytes of the group, as group-bytes.ts has them
- *   place   0  3 : u8
- *           1  the page where the group begins : u32
- *           5  its bytes : u32
- *           9  CRC-32 of its bytes : u32
+ *   part       0  2 : u8
+ *              1  first page of this part : u32
+ *              5  a slice of the encoded batch (see batch-codec.ts)
+ *   reference  0  3 : u8
+ *              1  first page of the batch : u32
+ *              5  length of the batch in bytes : u32
+ *              9  CRC-32 of the batch : u32
+ * ```
  * ```
  */
 import { crc32 } from 'node:zlib';
@@ -17,24 +18,24 @@ import type { BufferArena } from '../file/buffer-arena.ts';
 import type { Page, PageCommit } from '../file/wal-format.ts';
 import { decodeBatch, type PageSource } from './batch-codec.ts';
 
-/** What an entry has at the most, besides its head; the log takes more by default. */
+/** Maximum size of one entry, excluding its headers. It is below the library's default `maxRequestBytes`. */
 export const ENTRY_BYTES_MAX: number = 1024 * 1024;
 
 const PART = 2;
 const REFERENCE = 3;
 const PART_HEAD_BYTES = 5;
 const REFERENCE_BYTES = 13;
-/** The page at this byte is never used: SQLite has its locks there. */
+/** Offset of SQLite's lock-byte page, which never holds data. */
 const LOCK_BYTE = 0x40000000;
 
 export interface SplitBatch {
-  /** In any order, and each at least once. */
+  /** Each part must be appended at least once, in any order. */
   readonly parts: readonly Uint8Array[];
-  /** After all of them. */
+  /** Must be appended after all parts. */
   readonly reference: Uint8Array;
 }
 
-/** `database` is as it was before the group. */
+/** Splits an encoded batch. The second argument describes the database before the batch. */
 export function splitBatch(batch: Uint8Array, { pageBytes, pageCount }: PageSource): SplitBatch {
   const pagesOfPart = ENTRY_BYTES_MAX / pageBytes;
   const first = firstFreePage(pageCount, Math.ceil(batch.byteLength / pageBytes), pageBytes);
@@ -56,13 +57,14 @@ export function splitBatch(batch: Uint8Array, { pageBytes, pageCount }: PageSour
   return { parts, reference: new Uint8Array(reference.buffer) };
 }
 
-/** The pages that a part fills, or null for another entry. */
+/** Returns the pages that stage a part, or null if `bytes` is not a part. */
 export function readPart(bytes: Uint8Array, { pageBytes, pageCount }: PageSource): PageCommit | null {
   if (bytes[0] !== PART) {
     return null;
   }
   const first = viewOf(bytes).getUint32(1);
-  // Before it may be pages that were given back: what is in them is not the same on all nodes.
+  // Zero the pages between the end of the database and the part: they may be truncated pages, whose contents differ
+  // between nodes.
   const skipped = Array.from({ length: Math.max(0, first - pageCount - 1) }, (_, index) => pageCount + 1 + index);
   const pages: Page[] = skipped.map((number) => ({ number, bytes: new Uint8Array(pageBytes) }));
   for (let offset = PART_HEAD_BYTES, number = first; offset < bytes.byteLength; offset += pageBytes, number += 1) {
@@ -73,12 +75,18 @@ export function readPart(bytes: Uint8Array, { pageBytes, pageCount }: PageSource
   return { pages, pageCount: Math.max(pageCount, pages.at(-1)?.number ?? 0) };
 }
 
-/** Is it a group in one entry? Only that is certain to count when it follows the newest one. */
+/**
+ * True if the entry contains a complete batch. Only such an entry is guaranteed to be accepted when it follows the
+ * latest batch.
+ */
 export function isInlineBatch(bytes: Uint8Array): boolean {
   return bytes[0] !== PART && bytes[0] !== REFERENCE;
 }
 
-/** As `decodeGroup`, also for a group that came ahead. Null if not all of that is there, on this node as on all. */
+/**
+ * Like `decodeBatch`, but also resolves a reference to staged parts. Returns null if the staged bytes are incomplete or
+ * were overwritten, in which case every node returns null.
+ */
 export function decodeAnyBatch(bytes: Uint8Array, database: PageSource, arena: BufferArena): PageCommit | null {
   if (bytes[0] !== REFERENCE) {
     return decodeBatch(bytes, database, arena);

@@ -1,10 +1,12 @@
 /**
- * Lets other members copy this node's file as it is at one moment, while writes go on.
+ * Serves a point-in-time copy of this node's database file to other members, while writes continue. The client side is
+ * in fetcher.ts.
  *
  * ```text
- *   probe                        ->  <- this node's id, if its file is sound and far enough
- *   begin                        ->  <- the position of the copy
- *   piece 0, 1, ... and digests  ->  <- the pages that differ; none at all at the end
+ *   request                               response
+ *   probe                                 this node's ID, if its file is valid and recent enough
+ *   begin                                 the ID and applied state of the copy
+ *   chunk 0, 1, ... with page digests     the pages that differ; an empty list marks the end
  * ```
  */
 import { hash } from 'node:crypto';
@@ -29,7 +31,7 @@ export interface CopyStart {
 interface Copy {
   readonly copyId: string;
   readonly snapshotId: number;
-  /** The newest piece is asked for again if its answer is lost. */
+  /** Cached because the requester retries a chunk if the response is lost. */
   lastChunk: { readonly number: number; readonly bytes: Promise<Uint8Array | null> };
   cancelTimer: () => void;
 }
@@ -38,20 +40,20 @@ export class Donor {
   readonly #file: RemoteFile;
   readonly #nodeId: NodeId;
   readonly #idleMs: number;
-  /** One for each member at most: a new one ends the one before. */
+  /** At most one copy per member: a new copy ends the previous one. */
   readonly #copies = new Map<NodeId, Copy>();
 
-  /** A copy of which no piece is asked for during `idleMs` is given up. */
+  /** A copy is abandoned when no chunk has been requested for `idleMs`. */
   constructor(file: RemoteFile, { nodeId, idleMs }: { readonly nodeId: NodeId; readonly idleMs: number }) {
     this.#file = file;
     this.#nodeId = nodeId;
     this.#idleMs = idleMs;
   }
 
-  /** @throws SnapshotError when the asker has to look elsewhere */
+  /** @throws SnapshotError if this node cannot serve the request, so the requester must try another member */
   async handle(request: CopyRequest & Requester): Promise<NodeId | CopyStart | ChangedPages> {
     const { nodeId, instanceId } = request;
-    // An address may lead to another cluster by mistake.
+    // A misconfigured address could belong to a different cluster.
     if (this.#file.applied.membership.membership.nodes.get(nodeId)?.instanceId !== instanceId) {
       throw this.#rejection(`does not know node ${nodeId} as a member`);
     }
@@ -65,7 +67,7 @@ export class Donor {
       case 'chunk/1':
         return findChangedPages(await this.#read(request), request.digests);
       default:
-        throw this.#rejection('runs an older version of zlayer-sqlite');
+        throw this.#rejection('does not support this request: it runs an older version of zlayer-sqlite');
     }
   }
 
@@ -77,7 +79,7 @@ export class Donor {
 
   async #require(index: LogIndex): Promise<void> {
     if ((await this.#file.condition()) !== 'valid') {
-      throw this.#rejection('has doubts about its own file');
+      throw this.#rejection('cannot serve a copy: its own database file is not verified');
     }
     if (this.#file.applied.lastApplied.index < index) {
       throw this.#rejection(`has not applied entry ${index}`);
@@ -96,7 +98,7 @@ export class Donor {
   async #read({ nodeId, copyId, number }: Extract<CopyRequest, { type: 'chunk/1' }> & Requester): Promise<Uint8Array> {
     const copy = this.#copies.get(nodeId);
     if (copy?.copyId !== copyId || ![0, 1].includes(number - copy.lastChunk.number)) {
-      throw this.#rejection('has given that copy up');
+      throw this.#rejection('has abandoned the requested copy');
     }
     copy.cancelTimer();
     copy.cancelTimer = this.#startIdleTimer(nodeId);
@@ -119,7 +121,7 @@ export class Donor {
     if (copy !== undefined) {
       this.#copies.delete(nodeId);
       copy.cancelTimer();
-      // It fails only when the database is closed, which ends its snapshots, too.
+      // This fails only if the database is closed, which also closes its snapshots.
       this.#file.closeSnapshot(copy.snapshotId).catch(() => undefined);
     }
   }
@@ -129,12 +131,13 @@ export class Donor {
   }
 }
 
-/** One piece of a file, told to a node that has an older one: only the pages whose digests differ travel. */
-
-/** Null stands for a page that the other side has. */
+/** The pages of one chunk. Null stands for a page whose digest matches, so the requester already has it. */
 export type ChangedPages = readonly (Uint8Array | null)[];
 
-/** Not CRC-32: among millions of changed pages, one would pass for unchanged now and then. */
+/**
+ * Returns the SHA-256 digest of each page. CRC-32 is too weak here: among millions of changed pages, one would
+ * occasionally appear unchanged.
+ */
 export function digestPages(chunk: Uint8Array): readonly string[] {
   return pagesOf(chunk).map(digest);
 }

@@ -1,4 +1,4 @@
-/** Replaces this node's file by a copy of another member's: the other end of donor.ts. */
+/** Replaces this node's database file with a copy from another member. The server side is in donor.ts. */
 import {
   type CommonNodeOptions,
   type Logger,
@@ -21,7 +21,10 @@ const CHUNK_PAGES = CHUNK_BYTES / PAGE_BYTES;
 export interface CopyTarget {
   readonly atLeast: LogIndex;
   readonly membership: Membership;
-  /** Must a majority of the voters have got so far? Then they agree with one another, and this node is the odd one. */
+  /**
+   * If true, a majority of the voters must have applied `atLeast`. That shows that they agree with each other, and that
+   * this node is the one that diverged.
+   */
   readonly needsMajority: boolean;
 }
 
@@ -30,12 +33,12 @@ export interface FetcherDeps {
   readonly file: RemoteFile;
   readonly requester: Requester;
   readonly logger: Logger;
-  /** From now on the file may be replaced. */
+  /** Called before the transfer starts. The file may be replaced at any time afterwards. */
   readonly onBegin: () => void;
   readonly signal: AbortSignal;
 }
 
-/** For one attempt. With a client of its own, because the node has no network yet while it starts. */
+/** One attempt to fetch a copy. It uses its own clients, because a node that is still starting has no network yet. */
 export class Fetcher {
   readonly #deps: FetcherDeps;
   readonly #clients = new Map<string, ConsensusClient>();
@@ -44,7 +47,7 @@ export class Fetcher {
     this.#deps = deps;
   }
 
-  /** @throws SnapshotError when no node can give what is wanted; whatever ends the copy */
+  /** @throws SnapshotError if no member can serve `target`; or the error that interrupted the transfer */
   async fetch(target: CopyTarget): Promise<void> {
     try {
       const address = await this.#findDonor(target);
@@ -102,7 +105,7 @@ export class Fetcher {
       this.#clients.get(address) ??
       new ConsensusClient({ endpoints: [address], ...token, tls: options.tls, clusterName });
     this.#clients.set(address, client);
-    // A copy that has begun is worth waiting for a donor whose application blocks.
+    // Once a copy has begun, it is cheaper to wait for a donor with a blocked event loop than to start over.
     const timeoutMs = request.type === 'chunk/1' ? storageTimeoutMs : rpcTimeoutMs;
     return client.ask<Response>({ ...request, ...requester }, { address, signal, timeoutMs });
   }

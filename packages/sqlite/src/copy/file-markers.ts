@@ -1,9 +1,9 @@
 /**
- * What a start has to know of the database file before it is opened, as two small files beside it:
+ * Two marker files next to the database, which a starting node reads before it opens the database:
  *
  * ```text
- *   db-ahead   is there while the file, as a copy of another node's, may be further than this node's log
- *   db-status  size and time of the file when the node closed it; or 'unverified', or 'corrupt'
+ *   db-ahead   exists while the database, copied from another node, may be ahead of this node's log
+ *   db-status  the size and mtime of the database at the last clean close; or 'unverified'; or 'corrupt'
  * ```
  */
 import { existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -15,7 +15,7 @@ export class FileMarkers {
   readonly #path: string;
   #isAhead = false;
 
-  /** `path`: of the database. */
+  /** `path` is the path of the database file. */
   constructor(path: string) {
     this.#path = path;
   }
@@ -25,9 +25,10 @@ export class FileMarkers {
   }
 
   /**
+   * Reads the markers and returns the status of the database file:
    * - `intact`: the file is as this node left it, or does not exist;
-   * - `unverified`: another program may have written to it while no node kept that out;
-   * - `corrupt`: it is known to differ from that of the other nodes.
+   * - `unverified`: another program may have written to the file while the node was down;
+   * - `corrupt`: the file is known to differ from the files of the other nodes.
    */
   load(): 'intact' | Suspicion {
     const path = this.#path;
@@ -39,7 +40,7 @@ export class FileMarkers {
     if (status === 'corrupt') {
       return status;
     }
-    // A node that is killed leaves SQLite's log behind; the next program that closes the file removes it.
+    // A killed node leaves the WAL behind. If the WAL is gone, another program has opened and closed the database.
     const isUntouched = status === null ? existsSync(`${path}-wal`) : status === this.#stamp();
     return isUntouched ? 'intact' : 'unverified';
   }
@@ -55,7 +56,7 @@ export class FileMarkers {
     this.#isAhead = false;
   }
 
-  /** The mark stays, also across restarts, until `markInUse`. */
+  /** The marker persists across restarts until `markInUse` is called. */
   markSuspect(suspicion: Suspicion): void {
     writeFileSync(`${this.#path}-status`, suspicion, { flush: true });
     syncDirectoryOf(this.#path);
@@ -65,7 +66,7 @@ export class FileMarkers {
     rmSync(`${this.#path}-status`, { force: true });
   }
 
-  /** A suspect file stays so. */
+  /** Records a clean close. An existing 'unverified' or 'corrupt' marker is preserved. */
   markClosed({ isVerified = true }: { readonly isVerified?: boolean } = {}): void {
     if (!existsSync(`${this.#path}-status`)) {
       writeFileSync(`${this.#path}-status`, isVerified ? this.#stamp() : 'unverified');

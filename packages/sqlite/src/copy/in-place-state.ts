@@ -1,40 +1,26 @@
 /**
- * The state machine that the library sees. The database file is its own snapshot: what the library stores and sends as one
- * is only a position. A node whose file is behind that position, or damaged, fetches the pages that differ from a member.
+ * The state machine that is passed to the library. The database file serves as its own snapshot, so the snapshots that
+ * the library stores and sends contain only a log position. A node whose file is behind that position, or corrupt,
+ * fetches the differing pages from another member.
  *
- * Such a copy is of the donor's present, so the file is ahead for a while, and entries are skipped until the log is there:
+ * Such a copy reflects the donor's current state, so the file can be ahead of the local log for a while. Entries that
+ * the file already contains are skipped:
  *
  * ```text
- *   snapshot  <=  applied, as the library knows it  <=  the file  <=  what the cluster has committed
+ *   snapshot  <=  applied index reported to the library  <=  database file  <=  commit index of the cluster
  * ```
  */
-import { join } from 'node:path';
-import {
-  type AppliedState,
-  type Codec,
-  type CommonNodeOptions,
-  consoleLogger,
-  type Entry,
-  IN_PLACE_FORMAT,
-  type Logger,
-  type LogIndex,
-  resolveConfig,
-  type SnapshotMeta,
-  type StateMachine,
-  type StateSnapshot,
-  StoppedError,
-  StorageError,
-  type StoreIdentity,
-} from 'zlayer-consensus';
-import { fileId, releaseBuffer, retryTransient } from 'zlayer-consensus/internal';
-import { isCorruption } from '../errors.ts';
-import type { ApplyOutcome } from '../replica/replica.ts';
-import { appliedAfter, checkBatch, NOTHING_APPLIED } from '../state-machine/entries.ts';
-import { nowMs, pause } from '../system/pause.ts';
+import { type AppliedState, type Codec, type CommonNodeOptions, type Entry, IN_PLACE_FORMAT, type LogIndex, type Logger, type SnapshotMeta, type StateMachine, type StateSnapshot, StoppedError, StorageError, type StoreIdentity, consoleLogger, resolveConfig } from 'zlayer-consensus';
+import { type ApplyOutcome } from '../replica/replica.ts';
 import { ApplyThrottle } from '../thread/apply-throttle.ts';
-import type { RemoteFile } from '../thread/remote-file.ts';
 import { type CopyTarget, Fetcher } from './fetcher.ts';
 import { FileMarkers } from './file-markers.ts';
+import { NOTHING_APPLIED, appliedAfter, checkBatch } from '../state-machine/entries.ts';
+import { type RemoteFile } from '../thread/remote-file.ts';
+import { fileId, releaseBuffer, retryTransient } from 'zlayer-consensus/internal';
+import { isCorruption } from '../errors.ts';
+import { join } from 'node:path';
+import { nowMs, pause } from '../system/pause.ts';
 
 export interface NodeOptions extends CommonNodeOptions {
   readonly directory: string;
@@ -42,11 +28,11 @@ export interface NodeOptions extends CommonNodeOptions {
 
 type Results = readonly (ApplyOutcome | undefined)[];
 
-/** Between two attempts to get a copy: it doubles up to the maximum. */
+/** Bounds of the exponential backoff between attempts to fetch a copy. */
 const RETRY_MIN_MS = 50;
 const RETRY_MAX_MS = 10_000;
 
-const REBUILD_HINT = 'begin a new cluster from the best file, with `zlayer-sqlite check`, `backup` and `restore`';
+const REBUILD_HINT = 'start a new cluster from the best file, using `zlayer-sqlite check`, `backup` and `restore`';
 
 export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, undefined> {
   readonly isDurable = true;
@@ -63,7 +49,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   #applied: AppliedState = NOTHING_APPLIED;
   /** The inodes of `db` and `db-wal`. Null while this node itself may replace or remove them. */
   #fileIds: readonly (string | null)[] | null = null;
-  /** Entries and copies change the file one after the other. */
+  /** Serializes applying entries and installing copies. */
   #lastChange: Promise<unknown> = Promise.resolve();
 
   constructor(file: RemoteFile, options: NodeOptions) {
@@ -85,7 +71,8 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     if (found === 'intact' || (await this.#compare(found === 'corrupt'))) {
       this.#markers.markInUse();
     }
-    // The library then goes on from its snapshot, instead of refusing a state that is ahead of the log.
+    // If the file may be ahead of the log, report nothing as applied. The library then resumes from its snapshot,
+    // whereas it would reject a state that is ahead of its log.
     this.#applied = this.#markers.isAhead ? NOTHING_APPLIED : this.#file.applied;
     return this.#applied;
   }
@@ -96,7 +83,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
 
   validate(entry: unknown): void {
     checkBatch(entry);
-    // The library has decoded it for this alone.
+    // The library decoded this copy only for validation.
     releaseBuffer(entry);
   }
 
@@ -126,30 +113,38 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     return { applied, codecId: IN_PLACE_FORMAT, async *chunks() {}, close: async () => undefined };
   }
 
-  /** The copy is fetched here, not in `restore`: until then the node has its log and its vote, whatever becomes of donors. */
+  /**
+   * Fetches the copy here rather than in `restore`, so that the node keeps its log and can vote while no donor is
+   * available.
+   */
   verify(meta: SnapshotMeta): Promise<void> {
     return this.#catchUp(targetFor(meta), Number.POSITIVE_INFINITY);
   }
 
-  /** The file is behind only if it was removed, or replaced by an older one. */
+  /**
+   * `verify` has normally fetched the copy. The file is behind here only if it was removed or replaced by an older one.
+   */
   async restore(meta: SnapshotMeta): Promise<void> {
     await this.#catchUp(targetFor(meta), this.#copyTimeoutMs);
     this.#applied = { lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership };
   }
 
-  /** Writes to a removed file succeed, and the log would be purged although no restart finds them. */
+  /**
+   * Detects a removed or replaced file. Writes to an unlinked file succeed, so the log would otherwise be compacted
+   * although the data is lost at the next restart.
+   */
   async checkFiles(): Promise<void> {
     if (await this.#hasLostFiles()) {
-      throw new StorageError(`${this.#path} or its write-ahead log was removed or replaced while the node ran`);
+      throw new StorageError(`${this.#path} or its write-ahead log was removed or replaced while the node was running`);
     }
   }
 
-  /** Gives up a copy, for which the end of the node would wait. */
+  /** Aborts a copy in progress, which would otherwise delay shutdown. */
   readonly stop = (): void => this.#stopping.abort(new StoppedError(this.#options.id));
 
   async close(): Promise<void> {
     this.stop();
-    // In doubt the file is not sealed as intact.
+    // If the check itself fails, do not mark the file as intact.
     const hasLostFiles = await this.#hasLostFiles().catch(() => true);
     this.#fileIds = null;
     await this.#file.close();
@@ -165,7 +160,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     return known === this.#fileIds && found.some((id, at) => id === null || id !== known?.[at]);
   }
 
-  /** By `stat`, because opening and closing the files would drop SQLite's locks. */
+  /** Uses `stat`, because opening and closing the files would release SQLite's POSIX locks. */
   #readFileIds(): Promise<readonly (string | null)[]> {
     return retryTransient(() => Promise.all([fileId(this.#path), fileId(`${this.#path}-wal`)]));
   }
@@ -183,7 +178,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     const known = entries.filter(({ logId }) => logId.index <= index);
     if (known.some(({ logId }) => logId.term > term)) {
       throw new StorageError(
-        `the database has entries that this log has lost, as after \`recover-quorum\`: ${REBUILD_HINT}`,
+        `the database contains entries that the log has lost, for example through \`recover-quorum\`: ${REBUILD_HINT}`,
       );
     }
     if (known.length === entries.length) {
@@ -196,9 +191,9 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   }
 
   /**
-   * Replaces a suspect file by a copy, and resolves with whether the suspicion is settled. There is only one attempt: an
-   * operator may have looked at the files of all nodes, which must not wait for one another then.
-   * @throws StorageError if there is no copy for a corrupt file
+   * Replaces a suspect file with a copy, and resolves with true if the file is no longer suspect. It makes only one
+   * attempt: an operator may have opened the files of all nodes, which would then wait for each other forever.
+   * @throws StorageError if the file is corrupt and no copy is available
    */
   async #compare(isCorrupt: boolean): Promise<boolean> {
     const { membership } = this.#file.applied.membership;
@@ -208,19 +203,20 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     } catch (error) {
       this.#stopping.signal.throwIfAborted();
       if (isCorrupt) {
-        const what = `${this.#path} differs from the database of the other nodes, and there is no copy (${error})`;
-        throw new StorageError(`${what}: start this node again when another one runs, or ${REBUILD_HINT}`);
+        const what = `${this.#path} differs from the database of the other nodes, and no copy is available (${error})`;
+        throw new StorageError(`${what}: restart this node when another one is running, or ${REBUILD_HINT}`);
       }
-      const what = 'another program had the database open while the node was down; it is used as it is';
-      this.#logger.warn({}, `${what}, because it can't be compared with another one: ${error}`);
-      // The next start tries again, unless no other node exists.
+      const what = 'another program opened the database while the node was down';
+      this.#logger.warn({}, `${what}; using it unverified, because no other node can serve a copy: ${error}`);
+      // The next start retries the comparison, unless this is the only node.
       return membership.nodes.size <= 1;
     }
   }
 
   async #repair(corruption: Error, { lastApplied, membership: { membership } }: AppliedState): Promise<void> {
-    this.#logger.error({}, `node ${this.#options.id} replaces its database by a copy: ${corruption.message}`);
-    // If the origin of the group is the damaged one, all others are here, too: they must not copy its file.
+    this.#logger.error({}, `node ${this.#options.id} is replacing its database with a copy: ${corruption.message}`);
+    // If the node that wrote the batch is the corrupt one, all other nodes reach this point. They must not copy its
+    // file.
     const needsMajority = (await this.#file.condition()) === 'disputed';
     if (!needsMajority) {
       this.#markers.markSuspect('corrupt');
@@ -229,7 +225,9 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     this.#markers.markInUse();
   }
 
-  /** @throws StorageError when attempts have failed for `patienceMs` */
+  /**
+   * Fetches copies until the file reaches `target`. Throws a StorageError once attempts have failed for `timeoutMs`.
+   */
   async #catchUp(target: CopyTarget, timeoutMs: number): Promise<void> {
     const { signal } = this.#stopping;
     const isBehind = (): boolean => this.#fileIndex < target.atLeast;
@@ -239,12 +237,12 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
         await this.#serialized(async () => isBehind() && (await this.#fetch(target)));
       } catch (error) {
         signal.throwIfAborted();
-        const what = `node ${this.#options.id} needs a copy of the database, and gets none (${error})`;
+        const what = `node ${this.#options.id} cannot fetch a copy of the database (${error})`;
         failsSinceMs ??= nowMs();
         if (nowMs() - failsSinceMs >= timeoutMs) {
-          throw new StorageError(`${what}: start it again when the others run; if they say the same, ${REBUILD_HINT}`);
+          throw new StorageError(`${what}: restart it when the others are running; if they also fail, ${REBUILD_HINT}`);
         }
-        this.#logger.warn({}, `${what}; it tries again`);
+        this.#logger.warn({}, `${what}; retrying`);
         await pause(retryMs, signal);
       }
     }

@@ -1,4 +1,4 @@
-/** A transaction that goes on over several turns of the event loop, while all others of the cluster wait. */
+/** A transaction that spans several event-loop ticks. All other writes in the cluster wait until it ends. */
 import type { CallOptions } from 'zlayer-consensus';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
 import { awaitWithTimeout } from '../replica/waiting-transaction.ts';
@@ -7,23 +7,31 @@ import { sql } from '../sql/sql.ts';
 import { checkForeignKeys, Transaction } from './transaction.ts';
 import type { View } from './view.ts';
 
+/** Options of `Database.transactionAsync` and `Database.begin`. */
 export interface AsyncTransactionOptions extends CallOptions {
   /**
-   * How long it may stay open; then it is rolled back, and what is done with it throws a TimeoutError. Writes of all nodes
-   * wait as long, also when this node dies meanwhile. Default: 5000; at most an hour.
+   * Maximum time in milliseconds that the transaction may stay open. After that it is rolled back, and using it throws
+   * a TimeoutError. Writes on all nodes wait for up to this time, even if this node crashes. Default: 5000. Maximum:
+   * one hour.
    */
   readonly limitMs?: number | undefined;
-  /** With `false` they are checked at the end, so that a table can be made anew to which others refer. Default `true`. */
+  /**
+   * If false, foreign keys are checked only at commit and nothing cascades, so a referenced table can be dropped and
+   * recreated. Default: true.
+   */
   readonly enforcesForeignKeys?: boolean | undefined;
 }
 
-/** To be ended by `commit` or `rollBack`. After that, or after a failed commit or a timeout, every statement throws. */
+/**
+ * An open transaction, returned by `Database.begin`. End it with `commit` or `rollBack`. Every statement throws once it
+ * has ended, including after a failed commit or a timeout.
+ */
 export class AsyncTransaction extends Transaction {
   readonly #open: OpenTransaction;
   readonly #connection: () => Connection;
   readonly #before: View;
   readonly #options: AsyncTransactionOptions;
-  /** `null` if SQLite sees to the foreign keys. */
+  /** The value of `#changes()` at the start, or null if SQLite itself enforces foreign keys. */
   readonly #changesBefore: string | null;
 
   constructor(open: OpenTransaction, before: View, options: AsyncTransactionOptions) {
@@ -42,13 +50,14 @@ export class AsyncTransaction extends Transaction {
   }
 
   /**
-   * Resolves when a majority has it on the disk.
-   * @throws TimeoutError, SQLite's error of a deferred constraint: nothing was done
-   * @throws IndeterminateError: it may be done or not
+   * Commits the transaction. A transaction whose commit fails is rolled back.
+   * @returns a promise that resolves once the transaction is durable on a majority of the nodes
+   * @throws TimeoutError (`TIMEOUT`), or SQLite's error for a deferred constraint: the transaction was not applied
+   * @throws IndeterminateError (`INDETERMINATE`): the transaction may or may not be applied
    */
   async commit(): Promise<void> {
     try {
-      // A migrator with nothing to do comes at every start.
+      // Skip the full scan if nothing changed, as when a migrator finds nothing to do at startup.
       if (this.#changesBefore !== null && this.#changesBefore !== this.#changes()) {
         checkForeignKeys(this, this.#before, 'the transaction');
       }
@@ -60,23 +69,23 @@ export class AsyncTransaction extends Transaction {
     }
   }
 
-  /** Throws what a statement would throw if the transaction has ended. */
+  /** Throws the reason why the transaction ended, if it has ended. */
   assertOpen(): void {
     this.#connection();
   }
 
-  /** Does nothing if it has ended. */
+  /** Rolls the transaction back. Does nothing if it has already ended. */
   rollBack(): void {
     this.#open.rollBack();
   }
 
-  /** Tells whether rows or the schema were changed between two calls. */
+  /** Returns a value that changes whenever rows or the schema change. */
   #changes(): string {
     const version = this.get(sql`SELECT schema_version FROM pragma_schema_version`)?.['schema_version'];
     return `${this.#connection().counters.total()} ${version}`;
   }
 
-  /** Calls `run`, and commits if its promise resolves. */
+  /** Calls `run`, then commits if its promise resolves and rolls back otherwise. Resolves with the result of `run`. */
   async complete<T>(run: (transaction: Transaction) => Promise<T>): Promise<T> {
     const { signal } = this.#options;
     const onAbort = (): void => this.#open.lose(signal?.reason);

@@ -1,4 +1,4 @@
-/** A replicated database, as an application uses it. */
+/** The application's interface to a replicated database. */
 import type { DatabaseSync } from 'node:sqlite';
 import type { CallOptions, LogIndex, ReadOptions } from 'zlayer-consensus';
 import { checkOptionNames, type OptionNames } from 'zlayer-consensus/internal';
@@ -20,18 +20,19 @@ import {
 } from './transaction.ts';
 import { type Row, View } from './view.ts';
 
+/** Options of a write. */
 export interface TransactionOptions extends CallOptions {
   /**
-   * Chosen by the caller, and the same when it calls again because it does not know what became of the first call: it
-   * is done once, and each call resolves with the result of the first. That must be plain data then.
+   * An idempotency key. Pass the same key when retrying a call whose outcome is unknown: the transaction is applied
+   * once, and every call resolves with the result of the first. The result must be serializable.
    */
   readonly id?: string | undefined;
 }
 
 export interface DatabaseDefaults {
-  /** Of transactions. */
+  /** Default timeout of a transaction. */
   readonly timeoutMs: number;
-  /** Transactions with an `id` that the cluster remembers. */
+  /** Number of idempotency keys that the cluster retains. */
   readonly rememberedMax: number;
 }
 
@@ -46,11 +47,13 @@ const ASYNC_OPTIONS = { ...BEGIN_OPTIONS, ...TRANSACTION_OPTIONS };
 const WATCH_OPTIONS: OptionNames<WatchOptions> = { from: 'count?', signal: 'signal?' };
 
 /**
- * `get`, `all`, `iterate` and `prepare` read what this node has, at once: all that was written through it, and what
- * others wrote up to some moment ago. `read` waits until it is as fresh as wanted. Made by `openDatabase`.
+ * A replicated SQLite database, returned by `openDatabase`.
+ *
+ * `get`, `all`, `iterate` and `prepare` read the local file synchronously. They see every write acknowledged by this
+ * node, but may lag behind writes on other nodes. Use `read` for linearizable reads.
  */
 export class Database extends View {
-  /** Members, metrics and health. */
+  /** The underlying Raft node: membership, metrics and health. */
   readonly node: DatabaseNode;
   readonly #state: SqliteStateMachine;
   readonly #defaults: DatabaseDefaults;
@@ -62,38 +65,49 @@ export class Database extends View {
     this.#defaults = defaults;
   }
 
-  /** As `ConsensusNode.read`: by default it sees all that was acknowledged anywhere before the call. */
+  /**
+   * Runs a read at the requested consistency level, like `ConsensusNode.read`. By default the read is linearizable: it
+   * sees every write that any node acknowledged before the call (ReadIndex, thesis §6.4).
+   * @param query a synchronous function that reads from the view
+   * @param options consistency level, timeout in milliseconds and abort signal
+   * @returns the result of `query`
+   * @throws the error of `query`; TimeoutError (`TIMEOUT`); StoppedError (`STOPPED`)
+   */
   read<T>(query: (view: View) => T, options?: ReadOptions): Promise<T> {
     return this.node.read(query, options);
   }
 
   /**
-   * One statement as a transaction, which another node may run. Its values are copied at the call. Resolves and rejects
-   * as `transaction`.
+   * Runs one statement as a transaction. The statement may be executed on another node.
+   * @param query the statement; its values are copied before the call returns
+   * @param options idempotency key, timeout in milliseconds and abort signal
+   * @returns the number of changed rows and the last inserted row ID, once the write is durable on a majority
+   * @throws the same errors as `transaction`
    */
   run(query: Sql, options?: TransactionOptions): Promise<Changes> {
     return this.#send('run', query, options);
   }
 
-  /** As `run`, for a statement with RETURNING: resolves with its rows. */
+  /** Like `run`, but resolves with the rows of the statement's RETURNING clause. */
   write<Found = Row>(query: Sql, options?: TransactionOptions): Promise<NoInfer<Found>[]> {
     return this.#send('all', query, options);
   }
 
-  /** As `run`, for tools: resolves with what `execute` would return. */
+  /** Like `run`, but resolves with the same result as `execute`. Intended for ORM adapters. */
   executeWrite(query: Sql, options?: TransactionOptions): Promise<StatementResult> {
     return this.#send('execute', query, options);
   }
 
   /**
-   * All or nothing, and as if no other transaction ran at the same time on any node. Resolves with what `run` returns
-   * when a majority has it on the disk; every read of this node sees it then. What `run` throws undoes it, and is
-   * thrown here.
-   *
-   * `run` must be synchronous and have no effects but on the database: it is called again when another node was faster.
-   * Default of `timeoutMs`: `proposeTimeoutMs` of the configuration.
-   * @throws BusyError, TimeoutError, PayloadTooLargeError, StoppedError, the signal's reason: nothing was done
-   * @throws IndeterminateError: it may be done or not, or still may be
+   * Runs `run` as an atomic, serializable transaction. If `run` throws, the transaction is rolled back and the call
+   * rejects with that error.
+   * @param run a synchronous function without side effects outside the database. It is called again if another node's
+   * write reaches the log first.
+   * @param options idempotency key, abort signal, and timeout in milliseconds (default: `config.proposeTimeoutMs`)
+   * @returns the result of `run`, once the transaction is durable on a majority and visible to every read on this node
+   * @throws `BUSY`, `TIMEOUT`, `PAYLOAD_TOO_LARGE`, `NO_SPACE`, `STOPPED`, or the signal's reason: the transaction was
+   * not applied
+   * @throws IndeterminateError (`INDETERMINATE`): the transaction may have been applied, or may still be applied later
    */
   async transaction<T>(run: (transaction: Transaction) => T, options: TransactionOptions = {}): Promise<T> {
     checkOptionNames('a transaction', options, TRANSACTION_OPTIONS);
@@ -108,9 +122,12 @@ export class Database extends View {
   }
 
   /**
-   * As `transaction`, for a function that has to wait for something else: it is called once, and until its promise
-   * settles no other transaction of the cluster runs. So keep it short, and don't wait in it for another write.
-   * @throws TimeoutError when it was too late, and whatever `transaction` throws
+   * Like `transaction`, but for an async function. No other transaction in the cluster runs until its promise settles,
+   * so keep it short, and never await another write inside it.
+   * @param run called at most once
+   * @param options the options of `transaction`, plus `limitMs` and `enforcesForeignKeys`
+   * @returns the result of `run`, once the transaction is durable on a majority
+   * @throws TimeoutError (`TIMEOUT`) if `limitMs` is exceeded; the same errors as `transaction`
    */
   async transactionAsync<T>(
     run: (transaction: Transaction) => Promise<T>,
@@ -124,7 +141,13 @@ export class Database extends View {
     return await (await this.begin(others)).complete(runDeduplicated);
   }
 
-  /** The same in steps, as tools want it, without `id`. One that is not ended holds up all writes until its time is over. */
+  /**
+   * Begins a transaction that the caller must end with `commit` or `rollBack`. Until it ends or `limitMs` expires, it
+   * blocks all writes in the cluster.
+   * @param options the options of `transactionAsync`, except `id`
+   * @returns the open transaction
+   * @throws `BUSY`, `TIMEOUT`, `STOPPED`, or the signal's reason
+   */
   async begin(options: AsyncTransactionOptions = {}): Promise<AsyncTransaction> {
     checkOptionNames('begin', options, BEGIN_OPTIONS);
     const { signal, limitMs = 5000, timeoutMs = this.#defaults.timeoutMs, enforcesForeignKeys = true } = options;
@@ -134,25 +157,31 @@ export class Database extends View {
   }
 
   /**
-   * How far this node has applied the log: all that it reads. Another one reads as much with `{ consistency: { atLeast
-   * } }`. It keeps increasing across a restore, an import and `recover-quorum`, so it is not always the log index.
-   * @throws StoppedError after `close`
+   * The position up to which this node has applied the log. Pass it as `consistency.atLeast` to `read` on another node
+   * to see at least the same state. It keeps increasing across a restore, an import and `recover-quorum`, so it is not
+   * always equal to the log index.
+   * @throws StoppedError (`STOPPED`) after `close`
    */
   get position(): LogIndex {
     return this.#state.position;
   }
 
   /**
-   * Tells which tables have changed, whoever wrote, when this node reads it. Several changes may be told as one, and
-   * after a new schema, or a `from` before the first call of this node, all tables count as changed. A call counts as
-   * the first when the node had no watch for 10,000 entries of the log. Ends with the database, or by `return`, also
-   * while `next` waits.
+   * Reports changes to the given tables, made on any node, as soon as they are readable on this node. Several changes
+   * may be coalesced into one event. The iterator ends when the database is closed or `return` is called.
+   *
+   * All watched tables are reported as changed after a schema change, or if `from` is older than this node's change
+   * history. The history starts with the first `watch` call, and is discarded after 10,000 log entries without a
+   * watcher.
    *
    * ```ts
    * for await (const { tables, position } of database.watch(['item', 'sale'])) await refresh(tables);
    * ```
-   * @throws TypeError for a table that is not there, or is a virtual one; the signal's reason
-   * @throws FatalError from `next` if the node stops without `close`
+   * @param tables names of the tables to watch
+   * @param options position to resume from, and abort signal
+   * @returns an iterator of changed tables and positions
+   * @throws TypeError if a table does not exist or is virtual
+   * @throws from `next`: the signal's reason, or FatalError (`FATAL`) if the node stops without `close`
    */
   watch(tables: readonly string[], options: WatchOptions = {}): AsyncGenerator<TableChange, void> {
     checkOptionNames('watch', options, WATCH_OPTIONS);
@@ -160,10 +189,11 @@ export class Database extends View {
   }
 
   /**
-   * Copies the database into a file of its own, which is whole or not there, while reads and writes go on. It replaces
-   * what was at `path`; of several that go there at the same time, the one that ends last stays.
-   * @throws SnapshotError when the database is closed before all was copied, or the disk is full
-   * @throws ReplicaFileError `LOCKED` when the database at `path` is open
+   * Atomically writes a point-in-time copy of the database, while reads and writes continue.
+   * @param path the destination, which is replaced if it exists. Among concurrent backups to one path, the last to
+   * finish wins.
+   * @throws SnapshotError (`SNAPSHOT`) if the database is closed during the backup, or its own disk is full
+   * @throws ReplicaFileError (`LOCKED`) if the database at `path` is open
    */
   async backup(path: string): Promise<void> {
     const snapshot = await this.#state.snapshot();
@@ -174,12 +204,12 @@ export class Database extends View {
     }
   }
 
-  /** Hands over the leadership if this node has it, and closes the database. Safe to call twice. */
+  /** Transfers leadership if this node is the leader, and closes the database. Idempotent. */
   close(): Promise<void> {
     return this.node.shutdown();
   }
 
-  /** `await using database = ...` closes it. */
+  /** Closes the database at the end of an `await using` block. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
@@ -189,7 +219,7 @@ export class Database extends View {
     const { signal, timeoutMs = this.#defaults.timeoutMs, id } = options;
     const idempotency = id === undefined ? null : { id, rememberedMax: this.#defaults.rememberedMax };
     const statement = { method, query: copySql(query), idempotency };
-    // A cast: the caller knows what the method returns.
+    // Safe: `T` is the return type of `method`.
     const run = (writer: DatabaseSync): T => runStatement(Connection.of(writer), statement) as T;
     return await this.#state.transaction(run, { signal, timeoutMs, statement });
   }

@@ -1,4 +1,4 @@
-/** Brings the schema of the cluster to what a program needs: each migration runs once, whichever node comes first. */
+/** Schema migrations. Each runs once per cluster, on whichever node reaches it first. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Connection } from '../sql/connection.ts';
@@ -8,7 +8,9 @@ import type { DatabaseNode } from '../thread/database-node.ts';
 import { checkForeignKeys, runTransaction, type Transaction } from './transaction.ts';
 import type { View } from './view.ts';
 
-/** The SQL of each migration by its name, in whose order they run: `{ '001-items': 'CREATE TABLE item (text)' }`. */
+/**
+ * SQL scripts by name. They run in lexicographic order of their names: `{ '001-items': 'CREATE TABLE item (text)' }`.
+ */
 export interface Migrations {
   readonly [name: string]: string;
 }
@@ -16,20 +18,22 @@ export interface Migrations {
 const CREATE = sql`CREATE TABLE IF NOT EXISTS zlayer_migration (name TEXT PRIMARY KEY, text TEXT NOT NULL)`;
 const HAS_TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_migration'`;
 
-/** A day: an index of a large table takes its time, and the cluster may have just begun. */
+/** One day. Indexing a large table is slow, and the cluster may still be forming. */
 export const START_TIMEOUT_MS: number = 24 * 3600 * 1000;
 
 const FOREIGN_KEYS = /^\s*PRAGMA\s+(?:defer_)?foreign_keys\s*=\s*\w+\s*;/gim;
-/** From where they are switched on up to the next switch. */
+/** Matches from a pragma that enables foreign keys up to the next foreign key pragma, or the end of the script. */
 const WHILE_ON = /^\s*PRAGMA\s+foreign_keys\s*=\s*(?:on|1|true|yes)\b.*?(?=^\s*PRAGMA\s+foreign_keys|$(?!.))/gims;
 const MAY_CASCADE = /\b(?<!\bON\s+)(?:DELETE|UPDATE|REPLACE)\s/i;
 
 /**
- * Runs those that the cluster has not run yet, each as a transaction. Others that it has run are left alone: while a new
- * release is brought to one node after the other, nodes of the old one start again, too.
+ * Runs each pending migration in its own transaction. Applied migrations that are not in `migrations` are ignored,
+ * because nodes of the old release may restart during a rolling upgrade.
  *
- * Foreign keys are checked at the end of each: otherwise `DROP TABLE` would delete the rows that refer to the table.
- * @throws TypeError when the cluster has run another text under the same name; SQLite's error when one fails
+ * Foreign keys are checked only at the end of each migration. Otherwise `DROP TABLE` would cascade to the rows that
+ * reference the table.
+ * @throws TypeError if a migration with the same name but different SQL was applied; SQLite's error if a migration
+ * fails
  */
 export async function migrate(
   node: DatabaseNode,
@@ -41,7 +45,7 @@ export async function migrate(
   const missing = await node.read((view) => all.filter(([name, text]) => !hasRun(view, name, text)), options);
   for (const [name, text] of missing) {
     const run = (transaction: Transaction): void => {
-      // Another node may have been faster.
+      // Another node may have applied the migration in the meantime.
       if (hasRun(transaction, name, text)) {
         return;
       }
@@ -54,12 +58,16 @@ export async function migrate(
   }
 }
 
-/** ORMs switch them off around what makes a table anew. That would do nothing within a transaction, and is not needed. */
+/**
+ * Removes the foreign key pragmas with which ORMs surround a table rebuild. They have no effect inside a transaction,
+ * and migrations already run with foreign keys disabled.
+ * @throws TypeError if the script re-enables foreign keys and then runs a statement that might rely on a cascade
+ */
 export function stripForeignKeyPragmas(text: string): string {
   if (text.match(WHILE_ON)?.some((part) => MAY_CASCADE.test(part))) {
     throw new TypeError(
-      'PRAGMA foreign_keys = ON does not hold in a migration, so no DELETE, UPDATE or REPLACE after it would cascade: ' +
-        'move it to the end, and change the rows that refer to others by statements of their own',
+      'PRAGMA foreign_keys = ON has no effect in a migration, so a later DELETE, UPDATE or REPLACE would not cascade: ' +
+        'move it to the end, and update the referencing rows explicitly',
     );
   }
   return text.replace(FOREIGN_KEYS, '');
@@ -71,16 +79,17 @@ function hasRun(view: View, name: string, text: string): boolean {
   }
   const found = view.get<{ text: string }>(sql`SELECT text FROM zlayer_migration WHERE name = ${name}`);
   if (found !== undefined && found.text !== text) {
-    throw new TypeError(`migration ${name} was changed after it had run: undo that, and add another one`);
+    throw new TypeError(`migration ${name} was modified after it was applied: revert it and add a new migration`);
   }
   return found !== undefined;
 }
 
-/** Migrations as tools keep them: a file of SQL for each, or a directory with a `migration.sql`. */
-
 /**
- * Reads `NAME.sql`, as Drizzle and most others write it, and `NAME/migration.sql`, as Prisma does; nothing else.
- * @throws the file system's error when the directory is not there
+ * Reads migrations from a directory. Recognizes `NAME.sql` (Drizzle and most other tools) and `NAME/migration.sql`
+ * (Prisma), and ignores all other files.
+ * @param directory the directory to read
+ * @returns the SQL of each migration by name
+ * @throws the file system's error if the directory cannot be read
  */
 export function readMigrations(directory: string): Migrations {
   const migrations = readdirSync(directory, { withFileTypes: true }).flatMap((entry) => {

@@ -1,17 +1,21 @@
-/** What the function of a transaction gets: reads that see its own writes, and writes. */
+/** The transaction object that callers receive, single-statement transactions, and idempotency keys. */
 import type { StatementResultingChanges } from 'node:sqlite';
 import { msgpackCodec } from 'zlayer-consensus';
 import type { AcquireOptions, Connection } from '../sql/connection.ts';
 import { type Sql, sql } from '../sql/sql.ts';
 import { View } from './view.ts';
 
-/** How many rows were changed, and the row id that the same transaction inserted last; 0 if it has inserted none. */
+/** The number of changed rows, and the last row ID inserted by the same transaction (0 if it inserted none). */
 export type Changes = StatementResultingChanges;
 
-/** Numbered, since rows may have no id. The number of a foreign key changes when its table is made anew. */
+/**
+ * Lists foreign key violations. They are numbered because WITHOUT ROWID tables have no row ID. The foreign key's own ID
+ * is omitted because it changes when a table is recreated.
+ */
 const ORPHANS = sql`SELECT "table", parent, quote(rowid), row_number() OVER (PARTITION BY "table", parent, rowid)
   FROM pragma_foreign_key_check`;
 
+/** Read and write access inside a transaction. Reads see its own writes. Every method throws once it has ended. */
 export class Transaction extends View {
   readonly #connection: () => Connection;
 
@@ -20,17 +24,18 @@ export class Transaction extends View {
     this.#connection = connection;
   }
 
+  /** Runs one statement, and returns the number of changed rows and the last inserted row ID. */
   run(query: Sql): Changes {
     return this.#connection().run(query);
   }
 
-  /** Runs all statements of a text, without values. */
+  /** Runs all statements of a script. Parameters are not supported. */
   exec(text: string): void {
     this.#connection().exec(text);
   }
 }
 
-/** Calls `run` within the transaction that `connection` is in. What it was given does nothing any more after that. */
+/** Calls `run` inside the SQLite transaction that is open on `connection`. Its `Transaction` is unusable afterwards. */
 export function runTransaction<T>(
   connection: Connection,
   run: (transaction: Transaction) => T,
@@ -45,8 +50,9 @@ export function runTransaction<T>(
 }
 
 /**
- * `before` reads the database without the transaction: rows that were orphans there may stay so.
- * @throws TypeError when other rows refer to none; `what` has left them
+ * Checks that a transaction has added no foreign key violations. Violations that are already visible in `before`, the
+ * state before the transaction, are tolerated.
+ * @throws TypeError for a new violation; `what` names the transaction in the message
  */
 export function checkForeignKeys(transaction: Transaction, before: View, what: string): void {
   let known: ReadonlySet<string> | undefined;
@@ -54,8 +60,8 @@ export function checkForeignKeys(transaction: Transaction, before: View, what: s
     known ??= new Set(before.all(ORPHANS).map((row) => JSON.stringify(row)));
     if (!known.has(JSON.stringify(orphan))) {
       throw new TypeError(
-        `${what} leaves rows of ${orphan['table']} that refer to none of ${orphan['parent']}: nothing cascades in it, ` +
-          'so let it delete or correct the rows that PRAGMA foreign_key_check lists',
+        `${what} leaves rows of ${orphan['table']} that reference missing rows of ${orphan['parent']}: cascades are ` +
+          'disabled in it, so delete or update the rows that PRAGMA foreign_key_check lists',
       );
     }
   }
@@ -67,22 +73,22 @@ export function callSynchronously<T>(run: (transaction: Transaction) => T, trans
   if (!(result instanceof Promise)) {
     return result;
   }
-  // The caller is told already.
+  // The caller gets the TypeError below, so suppress the unhandled rejection.
   result.catch(() => undefined);
-  throw new TypeError('the function of a transaction returned a promise: it must be synchronous');
+  throw new TypeError('the transaction function returned a promise: it must be synchronous');
 }
 
-/** A transaction of one statement. It is only text and values, so any node can run it. */
+/** A single-statement transaction. It is serializable data, so any node can execute it. */
 
 export interface Statement {
-  /** Of `Transaction`. */
+  /** The `Transaction` method to call. */
   readonly method: 'run' | 'all' | 'execute';
   readonly query: Sql;
-  /** Null if it has no id. */
+  /** Null if the caller passed no `id`. */
   readonly idempotency: Idempotency | null;
 }
 
-/** Within the transaction that `connection` is in. */
+/** Runs a statement inside the SQLite transaction that is open on `connection`. */
 export function runStatement(connection: Connection, { method, query, idempotency }: Statement): unknown {
   const run = (transaction: Transaction): unknown => transaction[method](query);
   const runDeduplicated =
@@ -91,13 +97,12 @@ export function runStatement(connection: Connection, { method, query, idempotenc
 }
 
 /**
- * Does a transaction once, however often its caller repeats it. The id and the result are rows that are written with the
- * change, so that every node knows them, and only if the change is there. The oldest are forgotten as new ones come.
+ * The idempotency key of a transaction. The key and the result are inserted into `zlayer_done` by the same transaction,
+ * so they are replicated if and only if its changes are. The oldest keys are deleted as new ones are added.
  */
-
 export interface Idempotency {
   readonly id: string;
-  /** Ids that are remembered, of all nodes together. */
+  /** Number of keys to retain, across the whole cluster. */
   readonly rememberedMax: number;
 }
 
@@ -105,7 +110,7 @@ const RESULTS = msgpackCodec<never, unknown>();
 const CREATE = sql`CREATE TABLE IF NOT EXISTS zlayer_done
   (number INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, result BLOB NOT NULL)`;
 
-/** Returns what `run` returns, or what it returned when it was done under this id. */
+/** Calls `run` and stores its result, or returns the stored result if the key has been used before. */
 export function runOnce<T>(
   transaction: Transaction,
   run: (transaction: Transaction) => T,
@@ -115,7 +120,7 @@ export function runOnce<T>(
   return done === null ? remember(transaction, callSynchronously(run, transaction), idempotency) : done.result;
 }
 
-/** The same within a transaction that stays open. */
+/** Like `runOnce`, for an async transaction. */
 export async function runOnceAsync<T>(
   transaction: Transaction,
   run: (transaction: Transaction) => Promise<T>,
@@ -128,7 +133,7 @@ export async function runOnceAsync<T>(
 function recall<T>(transaction: Transaction, { id }: Idempotency): { readonly result: T } | null {
   transaction.run(CREATE);
   const done = transaction.get<{ result: Uint8Array }>(sql`SELECT result FROM zlayer_done WHERE id = ${id}`);
-  // A cast: the caller uses an id for one purpose only.
+  // Safe as long as the caller uses each key for only one operation.
   return done === undefined ? null : { result: RESULTS.decodeResponse(done.result) as T };
 }
 

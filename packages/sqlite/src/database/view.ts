@@ -1,27 +1,32 @@
-/** Reads of one state of the database. All are synchronous, and throw SQLite's own errors, with the statement as `sql`. */
+/** Synchronous reads of one state of the database. */
 import { checkOptionNames, type OptionNames } from 'zlayer-consensus/internal';
 import type { Connection, StatementResult } from '../sql/connection.ts';
 import type { Sql, SqlValue } from '../sql/sql.ts';
 
+/** A result row, keyed by column name. */
 export interface Row {
   readonly [column: string]: SqlValue;
 }
 
+/** Options of `View.prepare`. */
 export interface PrepareOptions {
-  /** Read all integers as `bigint`? Otherwise one beyond 2^53 is an error. Default `false`. */
+  /** If true, all integers are read as `bigint`. Otherwise an integer beyond 2^53 throws. Default: false. */
   readonly readBigInts?: boolean;
 }
 
 const PREPARE_OPTIONS: OptionNames<PrepareOptions> = { readBigInts: 'flag?' };
 
-/** A statement with a `?` for each value, to be run with others each time. */
+/** A reusable statement with a `?` placeholder for each value. The methods behave like those of `View`. */
 export interface Prepared<Values extends readonly SqlValue[], Found> {
   get(...values: Values): Found | undefined;
   all(...values: Values): Found[];
   iterate(...values: Values): IterableIterator<Found>;
 }
 
-/** The caller says of what type the rows are; nobody checks it. */
+/**
+ * Synchronous read access. The row type is asserted by the caller and is not checked. Errors are SQLite's own, with the
+ * statement in their `sql` property. A statement that writes throws a TypeError outside a transaction.
+ */
 export class View {
   readonly #connection: () => Connection;
 
@@ -29,29 +34,35 @@ export class View {
     this.#connection = connection;
   }
 
-  /** The first row, if there is one. */
+  /** Runs `query` and returns its first row, or undefined if there is none. */
   get<Found = Row>(query: Sql): NoInfer<Found> | undefined {
     return this.#connection().get(query) as Found | undefined;
   }
 
+  /** Runs `query` and returns all of its rows. */
   all<Found = Row>(query: Sql): NoInfer<Found>[] {
     return this.#connection().all(query) as Found[];
   }
 
   /**
-   * Row by row, for what does not fit into memory. To be read without `await` in between: it throws a TypeError once the
-   * database has gone on.
+   * Runs `query` and returns its rows one at a time, for results that do not fit in memory. Do not `await` during the
+   * iteration: the iterator throws a TypeError once the database has changed.
    */
   iterate<Found = Row>(query: Sql): IterableIterator<NoInfer<Found>> {
     return this.#connection().iterate(query) as IterableIterator<Found>;
   }
 
-  /** For tools that don't know what a statement is: whatever it gives, with the names and types of the columns. */
+  /** Runs a statement of any kind, and returns its columns, rows and changes. Intended for ORM adapters. */
   execute(query: Sql): StatementResult {
     return this.#connection().execute(query);
   }
 
-  /** `prepare<[id: number], Item>('SELECT * FROM item WHERE id = ?')` */
+  /**
+   * Creates a reusable statement: `prepare<[id: number], Item>('SELECT * FROM item WHERE id = ?')`.
+   * @param text one SQL statement, which is compiled on first use
+   * @param options whether integers are read as `bigint`
+   * @returns an object that runs the statement with positional values
+   */
   prepare<Values extends readonly SqlValue[] = SqlValue[], Found = Row>(
     text: string,
     options: PrepareOptions = {},

@@ -1,16 +1,17 @@
 /**
- * Memory for the pages of one group after the other. V8 collects its whole heap whenever some dozens of megabytes of
- * buffers were made, however briefly they lived, and a busy node goes through that many several times a second.
+ * A bump allocator for the pages of one batch at a time. V8 runs a full garbage collection after every few dozen
+ * megabytes of buffer allocations, however short-lived, and a busy node would allocate that much several times per
+ * second.
  */
 
-/** No more is kept. What is taken beyond it is made anew each time. */
+/** Maximum size of the arena. Allocations beyond it get their own buffer. */
 const RETAINED_BYTES_MAX = 8 * 1024 * 1024;
 
 export class BufferArena {
   #buffer = new ArrayBuffer(0);
   #allocatedBytes = 0;
 
-  /** The bytes may have any content. They are the caller's until `reuse`. */
+  /** Returns bytes with arbitrary content, which the caller owns until `reset`. */
   allocate(byteCount: number): Uint8Array {
     const start = this.#allocatedBytes;
     this.#allocatedBytes += byteCount;
@@ -18,7 +19,7 @@ export class BufferArena {
     return fits ? new Uint8Array(this.#buffer, start, byteCount) : new Uint8Array(byteCount);
   }
 
-  /** Nobody needs any more what was taken. */
+  /** Invalidates all allocations, and grows the arena if they did not fit. */
   reset(): void {
     if (this.#buffer.byteLength < Math.min(this.#allocatedBytes, RETAINED_BYTES_MAX)) {
       this.#buffer = new ArrayBuffer(Math.min(2 * this.#allocatedBytes, RETAINED_BYTES_MAX));

@@ -1,8 +1,9 @@
-/** The connection that writes. It keeps SQLite's write lock by staying in a write transaction, also without changes. */
+/** The two SQLite connections of a node: one that writes and one that reads. */
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { Connection } from '../sql/connection.ts';
 import type { WalSalt } from './wal-format.ts';
 
+/** The write connection. It holds SQLite's write lock by staying in a write transaction, even an empty one. */
 export class WriteLock {
   readonly database: DatabaseSync;
   readonly #connection: Connection;
@@ -20,12 +21,13 @@ export class WriteLock {
     this.#rollBack = this.database.prepare('ROLLBACK');
   }
 
-  /** Has to come first. */
+  /** Switches to WAL mode. Must be called before any other method. */
   enableWal(): void {
-    // A checkpoint syncs the log before it writes into the file, and the file before the log begins anew: with that, no
-    // commit needs a sync of its own. Checkpoints are made only where the caller wants them.
+    // A checkpoint syncs the WAL before it writes to the database, and syncs the database before it restarts the WAL,
+    // so commits need no sync of their own. Automatic checkpoints are off because they could make a pending batch
+    // permanent.
     this.database.exec('PRAGMA journal_mode = wal; PRAGMA synchronous = normal; PRAGMA wal_autocheckpoint = 0');
-    // With SQLite's 2 MB, a group of 256 random writes pushes out what the next one needs.
+    // With SQLite's default cache of 2 MB, a batch of 256 random writes evicts the pages that the next batch needs.
     this.database.exec('PRAGMA cache_size = -16384');
     this.#connection.counters.enableReset();
   }
@@ -34,7 +36,7 @@ export class WriteLock {
     return Number(this.database.prepare('PRAGMA page_size').get()?.['page_size']);
   }
 
-  /** For a log whose index has no salt yet. */
+  /** Returns a salt for a WAL whose index has none yet. */
   randomSalt(): WalSalt {
     const drawn = this.database.prepare('SELECT random() & 0xffffffff AS salt1, random() & 0xffffffff AS salt2').get();
     return { salt1: Number(drawn?.['salt1']), salt2: Number(drawn?.['salt2']) };
@@ -45,13 +47,13 @@ export class WriteLock {
     this.#begin.get();
   }
 
-  /** Commits what was changed and lets go of the lock. */
+  /** Commits and releases the lock. */
   commit(): void {
     this.#connection.release();
     this.#commit.get();
   }
 
-  /** SQLite may have rolled back by itself, on a full disk for instance. */
+  /** Rolls back, unless SQLite has already done so, for example because the disk is full. */
   rollBack(): void {
     this.#connection.release();
     if (this.database.isTransaction) {
@@ -60,8 +62,8 @@ export class WriteLock {
   }
 
   /**
-   * Copies the log into the file, without the lock. Returns whether all of it was copied and the log begins anew;
-   * readers of older states prevent that, and are not waited for.
+   * Copies the WAL into the database file. The lock must not be held. Returns true if the WAL was fully copied and
+   * truncated. Readers of older states prevent that, and the call does not wait for them.
    */
   checkpoint(): boolean {
     this.database.exec('PRAGMA busy_timeout = 0');
@@ -73,12 +75,12 @@ export class WriteLock {
   }
 }
 
-/** Whether SQLite gave up waiting for a lock (SQLITE_BUSY, in any of its kinds). */
+/** True for SQLITE_BUSY and its extended codes: SQLite timed out waiting for a lock. */
 export function isBusy(error: unknown): boolean {
   return error instanceof Error && 'errcode' in error && (Number(error.errcode) & 0xff) === 5;
 }
 
-/** A connection that always is in a read transaction, so that it sees one state until it is told to go on. */
+/** The read connection. It stays in a read transaction, so it sees the same state until `renew` is called. */
 
 export class ReadTransaction {
   readonly database: DatabaseSync;
@@ -92,20 +94,20 @@ export class ReadTransaction {
     this.connection = Connection.of(this.database);
     this.database.exec('PRAGMA query_only = on');
     this.#begin = this.database.prepare('BEGIN');
-    // SQLite takes the state with the first read, not with BEGIN.
+    // SQLite takes its snapshot at the first read, not at BEGIN.
     this.#firstRead = this.database.prepare('SELECT 1 FROM sqlite_schema LIMIT 1');
     this.#end = this.database.prepare('COMMIT');
     this.renew();
   }
 
-  /** Goes on to the newest commit. */
+  /** Advances to the latest commit. */
   renew(): void {
     this.release();
     this.#begin.run();
     this.#firstRead.get();
   }
 
-  /** Sees nothing until `renew`, and holds up no checkpoint. */
+  /** Ends the read transaction until the next `renew`, so that it does not block a checkpoint. */
   release(): void {
     this.connection.release();
     if (this.database.isTransaction) {
@@ -114,19 +116,16 @@ export class ReadTransaction {
   }
 }
 
-/**
- * Keeps two different schemas from having the same version.
- *
- * SQLite counts schema changes in the file, and a connection that remembers a schema of the same count takes it for the
- * present one. A group that is undone takes its count back, and the next schema would get it again. So a group that
- * changes the schema gets a version drawn at random.
- */
-
-/** Node.js 24 refuses to set the version unless this is switched off; Node.js 22 has no such switch. */
+/** Node.js 24 does not allow setting the schema version in defensive mode. Node.js 22 has no such mode. */
 interface Defensive {
   readonly enableDefensive?: (isEnabled: boolean) => void;
 }
 
+/**
+ * Prevents two different schemas from having the same version. SQLite increments the version on each schema change, and
+ * a connection keeps its cached schema while the version matches. Undoing a batch reverts the version, so the next
+ * schema would reuse it. A batch that changes the schema therefore gets a random version.
+ */
 export class SchemaVersion {
   readonly #database: DatabaseSync & Defensive;
   readonly #read: StatementSync;
@@ -142,7 +141,7 @@ export class SchemaVersion {
     return this.#read.get()?.['schema_version'];
   }
 
-  /** To be called at the end of a transaction that began with `before`. */
+  /** Randomizes the version if it differs from `before`. Call it at the end of a transaction. */
   makeUnique(before: unknown): void {
     if (this.read() === before) {
       return;

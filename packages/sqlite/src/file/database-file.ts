@@ -1,22 +1,25 @@
 /**
- * An empty database, the same bytes on every node: SQLite itself would write its version into the first page, and the
- * nodes of a cluster need not have the same.
+ * Creates and atomically replaces database files.
+ *
+ * A new database is written by hand so that it has the same bytes on every node. SQLite would store its own version in
+ * the first page, and versions may differ between nodes. See https://sqlite.org/fileformat2.html, "The Database
+ * Header".
  *
  * ```text
- *     0  "SQLite format 3" and 0          https://sqlite.org/fileformat2.html, "The Database Header"
- *    16  bytes of a page, 1 for 65536 : u16
- *    18  2, 2: written and read with a write-ahead log
- *    21  64, 32, 32: parts of a page that a row may fill
+ *     0  "SQLite format 3" and a zero byte
+ *    16  page size, 1 for 65536 : u16
+ *    18  2, 2: write and read versions for WAL mode
+ *    21  64, 32, 32: payload fractions
  *    24  change counter: 1 : u32
- *    28  pages: 1 : u32
+ *    28  page count: 1 : u32
  *    44  schema format: 4 : u32
- *    52  largest root page: 1 : u32       not 0: pages that were freed can be given back ...
- *    56  text is UTF-8: 1 : u32
- *    64  1 : u32                          ... with PRAGMA incremental_vacuum
- *    92  change counter for which the next number holds: 1 : u32
- *    96  version of SQLite that wrote the file: 3022000 : u32
- *   100  13: a table without rows, which is the schema
- *   105  where its rows begin: at the end of the page : u16
+ *    52  largest root page: 1 : u32       non-zero enables auto-vacuum and the pointer map
+ *    56  text encoding: 1 (UTF-8) : u32
+ *    64  incremental vacuum: 1 : u32
+ *    92  version-valid-for number: 1 : u32
+ *    96  SQLite version: 3022000 : u32
+ *   100  13: an empty table leaf page, the schema table
+ *   105  start of its cell content area: the end of the page : u16
  * ```
  */
 import {
@@ -39,7 +42,7 @@ import { ReplicaFileError } from '../errors.ts';
 import { randomId } from '../system/random-id.ts';
 
 const SQLITE_VERSION = 3_022_000;
-/** Of the databases that nodes make. */
+/** Page size of the databases that nodes create. */
 export const PAGE_BYTES = 4096;
 export const HEADER_BYTES = 100;
 
@@ -48,7 +51,7 @@ export interface DatabaseFileOptions {
   readonly pageBytes?: number;
 }
 
-/** Makes the file, whole or not at all; throws when it exists. */
+/** Atomically creates an empty database. Throws if the file exists. */
 export function createDatabaseFile(path: string, options: DatabaseFileOptions = {}): void {
   const unfinished = `${path}-new`;
   writeFileSync(unfinished, emptyDatabase(options.pageBytes ?? PAGE_BYTES), { flush: true });
@@ -60,13 +63,13 @@ export function createDatabaseFile(path: string, options: DatabaseFileOptions = 
   syncDirectoryOf(path);
 }
 
-/** How many bytes SQLite uses of the file that begins with this header; 0 for bytes that are no header. */
+/** Returns the database size in bytes according to its header, or 0 if the header is blank. */
 export function readDatabaseBytes(header: Buffer): number {
   const pageBytes = header.readUInt16BE(16);
   return (pageBytes === 1 ? 65_536 : pageBytes) * readUsedPages(header);
 }
 
-/** How many pages SQLite uses, by the first one. There are more while a database is imported. */
+/** Returns the page count in SQLite's header. The file is longer while an import or a large batch is staged. */
 export function readUsedPages(firstPage: Uint8Array): number {
   return new DataView(firstPage.buffer, firstPage.byteOffset).getUint32(28);
 }
@@ -83,20 +86,18 @@ function emptyDatabase(pageBytes: number): Uint8Array {
   view.setUint32(44, 4);
   view.setUint32(96, SQLITE_VERSION);
   view.setUint8(100, 13);
-  // For a page of 65536 bytes 0 stands for its end.
+  // For 65536-byte pages, the format encodes the end of the page as 0.
   view.setUint16(105, pageBytes % 65_536);
   return page;
 }
 
-/** Puts a copy of a node's file in the place of another one, or of none; or nothing at all. */
-
-/** One sync of a gigabyte would hold up those of the replicated log, and so all writes. */
+/** A copy is synced in steps of this size. One huge sync would delay the syncs of the Raft log, and so all writes. */
 const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
-/** Result codes of SQLite. */
+/** SQLite result codes. */
 const SQLITE_CORRUPT = 11;
 const SQLITE_NOTADB = 26;
 
-/** Both steps, for a path to which other calls and processes may write at the same time: the last one to end stays. */
+/** Runs `writeCopy` and `installCopy`. Safe for concurrent backups to the same path: the last one to finish wins. */
 export async function writeBackup(path: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
   const copy = `${copyOf(path)}-${randomId(8)}`;
   await writeCopy(path, chunks, copy);
@@ -104,9 +105,9 @@ export async function writeBackup(path: string, chunks: AsyncIterable<Uint8Array
 }
 
 /**
- * Writes the copy beside the node's file, which may be in use meanwhile. By default it has the same name each time, so
- * that crashes leave no more than one.
- * @throws SnapshotError when it is not a whole database
+ * Writes a copy to a temporary file next to `path`, which may be in use. The default name is fixed, so repeated crashes
+ * leave at most one such file.
+ * @throws SnapshotError if the copy is truncated or is not a database
  */
 export async function writeCopy(
   path: string,
@@ -126,7 +127,7 @@ export async function writeCopy(
     }
     await checkSize(file);
     await file.sync();
-    // It may be the first to tell that the disk is full.
+    // A full disk may not be reported until close.
     await file.close();
   } catch (error) {
     await rm(copy, { force: true });
@@ -137,9 +138,8 @@ export async function writeCopy(
 }
 
 /**
- * Replaces the file by the copy that `writeCopy` made. The node's own file must be closed. Throws as `LOCKED` when another
- * process has it open: the log beside it would be taken for that of the copy. After a crash the file is either the old one
- * or the new one.
+ * Atomically replaces the file at `path` with the output of `writeCopy`. This process must have closed the file.
+ * @throws ReplicaFileError `LOCKED` if another process has the file open, because its WAL would be applied to the copy
  */
 export function installCopy(path: string, copy: string = copyOf(path)): void {
   try {
@@ -151,13 +151,13 @@ export function installCopy(path: string, copy: string = copyOf(path)): void {
   syncDirectoryOf(path);
 }
 
-/** SQLite takes a file that was cut off for a smaller database, and finds out when it reads what is missing. */
+/** SQLite opens a truncated file without an error, and fails only when it reads a missing page. */
 async function checkSize(file: FileHandle): Promise<void> {
   const { size } = await file.stat();
   const { buffer } = await file.read(Buffer.alloc(HEADER_BYTES), 0, HEADER_BYTES, 0);
   const expected = readDatabaseBytes(buffer);
   if (expected === 0 || size < expected) {
-    throw new SnapshotError(`a copy of a database has ${size} bytes, not the ${expected} that it should have at least`);
+    throw new SnapshotError(`the database copy is incomplete: it has ${size} bytes, expected at least ${expected}`);
   }
 }
 
@@ -165,15 +165,18 @@ function copyOf(path: string): string {
   return `${path}-copy`;
 }
 
-/** SQLite removes log and index when the last connection closes, and only then. A journal it plays back and removes. */
+/**
+ * Gets rid of the old file's WAL or rollback journal by opening and closing it. SQLite replays and removes a journal on
+ * open, and removes the WAL and its index only when the last connection closes.
+ */
 function endLog(path: string): void {
-  // Opening makes a log, for which another process that replaces the file just then would be refused.
+  // Open only if necessary: opening creates a WAL, which would make a concurrent replacement fail with LOCKED.
   if (existsSync(path) && (existsSync(`${path}-wal`) || existsSync(`${path}-journal`))) {
     const database = new DatabaseSync(path);
     try {
       database.prepare('SELECT count(*) FROM sqlite_schema').get();
     } catch (error) {
-      // That may be why it is replaced. SQLite has opened the log all the same, unless that is empty.
+      // Corruption may be the reason for replacing the file. SQLite has opened the WAL anyway, unless it is empty.
       const code = Number(Object(error).errcode) % 256;
       if (code !== SQLITE_CORRUPT && code !== SQLITE_NOTADB) {
         throw error;
@@ -187,11 +190,11 @@ function endLog(path: string): void {
     }
   }
   if (existsSync(`${path}-wal`)) {
-    throw new ReplicaFileError('LOCKED', `another process has ${path} open: end it, then replace the file again`);
+    throw new ReplicaFileError('LOCKED', `cannot replace ${path}: another process has it open; stop that process`);
   }
 }
 
-/** A file's name survives a power cut only once its directory is synced. */
+/** Syncs the parent directory. A new or renamed file survives a power failure only after that. */
 
 export function syncDirectoryOf(path: string): void {
   const directory = openSync(dirname(path), 'r');

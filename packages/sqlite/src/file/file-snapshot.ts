@@ -1,6 +1,7 @@
 /**
- * The database as it was at one moment, read piece by piece while groups and checkpoints go on. Before a page changes
- * that was not read yet, it is put aside as it was: into a file without a name, which is gone with its descriptor.
+ * A copy-on-write snapshot of the database, which is read in chunks while batches and checkpoints continue. Before an
+ * unread page changes, its old contents are saved to a spill file. That file is unlinked, so it disappears when it is
+ * closed.
  */
 import { closeSync, openSync, readSync, unlinkSync, writeFileSync } from 'node:fs';
 import { SnapshotError } from 'zlayer-consensus';
@@ -11,12 +12,12 @@ import type { Page } from './wal-format.ts';
 export const CHUNK_BYTES: number = 1024 * 1024;
 
 export interface FileSnapshotOptions {
-  /** Of the file for pages that are put aside. Nothing must be there. */
+  /** Path of the spill file, which must not be in use. */
   readonly path: string;
   readonly pageBytes: number;
-  /** Pages of the database at that moment. */
+  /** Page count of the database when the snapshot is taken. */
   readonly pageCount: number;
-  /** Knows the newest version of every page. */
+  /** Reads the latest version of a page. */
   readonly pages: PageReader;
   readonly onClose: () => void;
 }
@@ -24,11 +25,11 @@ export interface FileSnapshotOptions {
 export class FileSnapshot {
   readonly #options: FileSnapshotOptions;
   readonly #descriptor: number;
-  /** Where in that file a page is, by its number. */
+  /** Offsets in the spill file, by page number. */
   readonly #spillOffsets = new Map<number, number>();
   #spillBytes = 0;
   #nextPage = 1;
-  /** Pages that were part of the database all the time. */
+  /** The smallest page count of the database since the snapshot was taken. */
   #minPageCount: number;
   #failure: unknown = null;
   #isOpen = true;
@@ -40,7 +41,10 @@ export class FileSnapshot {
     unlinkSync(options.path);
   }
 
-  /** To be called with each group, when `pages` still have, or find again, what it gave back. */
+  /**
+   * Saves the pages that a batch overwrites or truncates. Call it for each batch, while `pages` can still read the
+   * truncated pages.
+   */
   preserve({ written, replaced }: Batch): void {
     try {
       for (const page of replaced.pages) {
@@ -50,12 +54,12 @@ export class FileSnapshot {
         this.#preserve(this.#minPageCount, (number) => this.#options.pages.readPage(number));
       }
     } catch (error) {
-      // The disk may be full: that ends the copy, and nothing else.
+      // The disk may be full. That fails the snapshot, but not the batch.
       this.end(error);
     }
   }
 
-  /** The next pages, or null at the end. Throws when they can't be had any more. */
+  /** Returns the next pages, or null at the end. Throws a SnapshotError if the snapshot has failed. */
   readNext(pagesMax: number = CHUNK_BYTES / this.#options.pageBytes): Uint8Array | null {
     if (this.#failure !== null) {
       throw this.#failure;
@@ -78,13 +82,13 @@ export class FileSnapshot {
     return bytes;
   }
 
-  /** Ends it before all was read, unless it has ended. */
+  /** Fails and closes the snapshot. The first reason is retained. */
   end(reason: unknown): void {
-    this.#failure ??= new SnapshotError('the copy of the database could not be finished', reason);
+    this.#failure ??= new SnapshotError('the database copy was interrupted', reason);
     this.close();
   }
 
-  /** To be called once it is not needed any more. */
+  /** Releases the spill file. Idempotent. */
   close(): void {
     if (!this.#isOpen) {
       return;
@@ -104,13 +108,13 @@ export class FileSnapshot {
   }
 }
 
-/** The copies of one database that are being read: each of them hears of every group. */
+/** The open snapshots of one database. Each is notified of every batch. */
 
 export class FileSnapshots {
   readonly #path: string;
   readonly #all = new Set<FileSnapshot>();
 
-  /** `path`: of the database. */
+  /** `path` is the path of the database file. */
   constructor(path: string) {
     this.#path = path;
   }
@@ -125,7 +129,7 @@ export class FileSnapshots {
     return snapshot;
   }
 
-  /** `readGroup` is called only if somebody wants to know. */
+  /** Notifies all snapshots of a batch. `readBatch` is called only if a snapshot is open. */
   preserve(readBatch: () => Batch): void {
     if (this.#all.size === 0) {
       return;
@@ -136,7 +140,7 @@ export class FileSnapshots {
     }
   }
 
-  /** The database is closed. */
+  /** Fails all snapshots because the database is closing. */
   end(): void {
     for (const snapshot of this.#all) {
       snapshot.end('the database was closed');
@@ -144,9 +148,10 @@ export class FileSnapshots {
   }
 }
 
-/** Reads a frozen file to its end beside the writes of the application. */
-
-/** Leaves three quarters of the time to writes. */
+/**
+ * Reads a snapshot to its end. Pauses after each chunk, to leave three quarters of the thread's time to the
+ * application.
+ */
 export async function* readChunks(snapshot: FileSnapshot): AsyncIterable<Uint8Array> {
   for (;;) {
     const startMs = nowMs();

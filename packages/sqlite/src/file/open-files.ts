@@ -1,14 +1,14 @@
 /**
- * The three files of a database in WAL mode, opened beside SQLite's own descriptors.
+ * This package's own descriptors for the three files of a WAL-mode database: the database, the WAL and the WAL index.
  *
- * POSIX drops every lock that a process has on a file as soon as the process closes any descriptor of it, also SQLite's
- * locks (https://sqlite.org/howtocorrupt.html, section 2.2). So each file is opened once, and closed only when SQLite
- * has deleted the index, which it does when the last connection of all processes has closed.
+ * When a process closes any descriptor of a file, POSIX releases all of that process's locks on the file, including
+ * SQLite's (https://sqlite.org/howtocorrupt.html, section 2.2). So the descriptors are closed only after SQLite has
+ * deleted the index, which it does when the last connection of any process closes.
  */
 import type * as nodeFs from 'node:fs';
 import { BACKFILLED_AT, decodeIndexHeader, INDEX_HEADER_BYTES, type WalEnd } from './wal-format.ts';
 
-/** The calls of `node:fs` that are used; a test may stand in for some of them. */
+/** The `node:fs` functions in use. Tests replace them to inject faults. */
 export interface FileSystemCalls
   extends Pick<typeof nodeFs, 'openSync' | 'readSync' | 'fdatasync' | 'fdatasyncSync' | 'fstatSync' | 'closeSync'> {
   readonly writeSync: (
@@ -27,12 +27,15 @@ export class OpenFiles {
   readonly #database: number;
   readonly #wal: number;
   readonly #index: number;
-  /** The log once more. Linux tells each descriptor once of a write that failed: this one's may go unheard. */
+  /**
+   * A second descriptor for background syncs. Linux reports a write error once per descriptor, so ignoring an error on
+   * this one does not hide it from `syncWal`.
+   */
   readonly #backgroundWal: number;
   #syncing: Promise<void> | null = null;
   readonly #header = new Uint8Array(INDEX_HEADER_BYTES);
 
-  /** SQLite must have opened the database in WAL mode before, and read from it. */
+  /** SQLite must already have opened the database in WAL mode and read from it, so that all three files exist. */
   constructor(path: string, fs: FileSystemCalls) {
     this.#fs = fs;
     this.#database = fs.openSync(path, 'r');
@@ -45,17 +48,17 @@ export class OpenFiles {
     return this.#fs.fstatSync(this.#database).size;
   }
 
-  /** Fills `bytes` and returns them. What lies beyond the end of the file is zero. */
+  /** Fills and returns `bytes`. Bytes beyond the end of the file are zero. */
   readDatabase(offset: number, bytes: Uint8Array): Uint8Array {
     return this.#readOrZero(this.#database, offset, bytes);
   }
 
-  /** Fills `bytes` and returns them. Throws when the log is shorter. */
+  /** Fills and returns `bytes`. Throws if the WAL is too short. */
   readWal(offset: number, bytes: Uint8Array): Uint8Array {
     const readCount = this.#read(this.#wal, offset, bytes);
     if (readCount < bytes.byteLength) {
       throw new RangeError(
-        `the write-ahead log ends at byte ${offset + readCount}, before ${offset + bytes.byteLength}`,
+        `the WAL is truncated: it ends at byte ${offset + readCount}, expected ${offset + bytes.byteLength}`,
       );
     }
     return bytes;
@@ -71,31 +74,31 @@ export class OpenFiles {
     this.#fs.fdatasyncSync(this.#wal);
   }
 
-  /** Lets the disk begin in the background, so that a later sync has less to wait for. Promises nothing. */
+  /** Starts a background sync so that the next `syncWal` is faster. It gives no durability guarantee. */
   syncWalInBackground(): void {
     this.#syncing ??= new Promise<unknown>((resolve) => this.#fs.fdatasync(this.#backgroundWal, resolve)).then(() => {
       this.#syncing = null;
     });
   }
 
-  /** The newest commit, or null while the index is invalid. */
+  /** Returns the latest commit, or null while the index header is invalid. */
   readIndex(): WalEnd | null {
     return decodeIndexHeader(this.#readOrZero(this.#index, 0, this.#header));
   }
 
-  /** Frames that were copied into the database file; 0 after the index was rebuilt. */
+  /** Returns the number of checkpointed frames, which is 0 after the index was rebuilt. */
   readBackfilled(): number {
     return new DataView(this.#readOrZero(this.#index, BACKFILLED_AT, this.#header).buffer).getUint32(0, true);
   }
 
-  /** Makes the next connection that reads rebuild the index from the log. */
+  /** Forces the next reader to rebuild the index from the WAL. */
   invalidateIndex(): void {
     this.#fs.writeSync(this.#index, NO_INDEX, 0, NO_INDEX.byteLength, 0);
   }
 
   /**
-   * To be called after the last connection of this file has closed. As long as anybody else has the database open, its
-   * locks may be this process's, and the descriptors stay open until the process ends.
+   * Closes the descriptors. Call it after closing this node's connections. If any other connection is still open, it
+   * may belong to this process and hold locks, so the descriptors stay open until the process exits.
    */
   release(): void {
     if (this.#fs.fstatSync(this.#index).nlink > 0) {
@@ -116,7 +119,7 @@ export class OpenFiles {
     return bytes.fill(0, this.#read(descriptor, offset, bytes));
   }
 
-  /** Returns how many bytes were there. */
+  /** Returns the number of bytes read. */
   #read(descriptor: number, offset: number, bytes: Uint8Array): number {
     const byteCount = bytes.byteLength;
     let readCount = 0;

@@ -1,4 +1,4 @@
-/** Finds the newest copy of a page: in a frame of the log, or else in the database file. */
+/** Reads the latest version of a page from the WAL or the database file, and extracts batches from the WAL. */
 import { BufferArena } from './buffer-arena.ts';
 import type { OpenFiles } from './open-files.ts';
 import {
@@ -28,14 +28,14 @@ export class PageReader {
     this.#pageBytes = pageBytes;
   }
 
-  /** Notes the frames after `afterFrame`, up to `lastFrame`. */
+  /** Indexes the frames after `afterFrame`, up to and including `lastFrame`. */
   indexWal(afterFrame: number, lastFrame: number): void {
     for (let frame = afterFrame + 1; frame <= lastFrame; frame += 1) {
       this.#frameOfPage.set(this.#readHead(frame).pageNumber, frame);
     }
   }
 
-  /** The commit before the one that ends the log, or the empty log; null if the log has no commit at all. */
+  /** Returns the end of the WAL as it was before its last commit, or null if the WAL has no commits. */
   findCommitBefore(end: WalEnd): WalEnd | null {
     if (end.frameCount === 0) {
       return null;
@@ -49,26 +49,26 @@ export class PageReader {
     return { ...end, frameCount: 0, pageCount: this.#files.databaseBytes() / this.#pageBytes };
   }
 
-  /** Notes frames that were read. */
+  /** Indexes frames that were already read. */
   indexFrames(frames: readonly WalFrame[]): void {
     for (const { number, head } of frames) {
       this.#frameOfPage.set(head.pageNumber, number);
     }
   }
 
-  /** Notes a commit that is in the log from `firstFrame` on, page by page. */
+  /** Indexes a commit whose pages were written to consecutive frames, beginning at `firstFrame`. */
   indexCommit(firstFrame: number, pages: readonly Page[]): void {
     for (const [index, { number }] of pages.entries()) {
       this.#frameOfPage.set(number, firstFrame + index);
     }
   }
 
-  /** To be called when the log begins anew: all pages are in the database file. */
+  /** Call when the WAL restarts, at which point all pages are in the database file. */
   clearIndex(): void {
     this.#frameOfPage.clear();
   }
 
-  /** The frames after `afterFrame`, up to `lastFrame`. */
+  /** Reads the frames after `afterFrame`, up to and including `lastFrame`. */
   readFrames(afterFrame: number, lastFrame: number, arena: BufferArena): readonly WalFrame[] {
     const frameBytes = FRAME_HEADER_BYTES + this.#pageBytes;
     const offset = frameOffset(afterFrame + 1, this.#pageBytes);
@@ -96,7 +96,7 @@ export class PageReader {
     return { number: pageNumber, bytes };
   }
 
-  /** `count` pages from `first` on, one after the other. */
+  /** Reads `count` consecutive pages, beginning at page `first`, into one buffer. */
   readPages(first: number, count: number): Uint8Array {
     const bytes = this.#files.readDatabase((first - 1) * this.#pageBytes, new Uint8Array(count * this.#pageBytes));
     for (const number of this.#frameOfPage.keys()) {
@@ -112,23 +112,21 @@ export class PageReader {
   }
 }
 
-/** Reads from the log what one commit changed, and what was there before. */
-
-/** What one write changed. */
+/** The pages changed by one SQLite commit, which contains any number of application transactions. */
 export interface Batch {
   readonly written: PageCommit;
-  /** The pages as they were before: appended as a commit they undo the group. */
+  /** The previous contents of those pages. Appending them as a commit undoes the batch. */
   readonly replaced: PageCommit;
 }
 
 export interface ReadBatch extends Batch {
-  /** As the log has them. */
+  /** The WAL frames of the commit. */
   readonly frames: readonly WalFrame[];
 }
 
 /**
- * The commit that follows `before` and ends the log, or null if there is more than one. `pages` must know the log up to
- * `before`, and the database file must hold nothing newer.
+ * Reads the single commit between `before` and `end`. Returns null unless there is exactly one. `pages` must have
+ * indexed the WAL up to `before`, and the database file must contain nothing newer.
  */
 export function readBatch(
   pages: PageReader,
@@ -141,12 +139,12 @@ export function readBatch(
   if (commitFrame?.number !== end.frameCount) {
     return null;
   }
-  // A page that did not fit into SQLite's cache may be in the log more than once: the last one counts. It may even have
-  // been given back since; then it is beyond the end. Pages that were given back are still where they were before.
+  // A page that was spilled from SQLite's cache may appear in several frames, of which the last is current. It may also
+  // have been truncated since, and is then filtered out below. Truncated pages remain readable at their old location.
   const written = new Map(frames.map(({ head, bytes }) => [head.pageNumber, bytes]));
   const pagesAfter = Array.from(written, ([number, bytes]) => ({ number, bytes }));
   const known = [...written.keys()].filter((number) => number <= before.pageCount);
-  // A commit needs a page, also if it only gives back those of the group.
+  // A commit needs at least one page, even if undoing the batch only shrinks the database.
   const replaced = known.length > 0 ? known : [1];
   const pagesBefore = replaced.map((number) => pages.readPage(number, arena.allocate(pages.pageBytes)));
   return {
@@ -156,7 +154,7 @@ export function readBatch(
   };
 }
 
-/** A commit that the database has yet to get, with what it will replace there. */
+/** Pairs a commit that has not been appended yet with the pages that it will replace. */
 export function batchOf(
   database: Pick<PageReader, 'readPage'> & Pick<PageCommit, 'pageCount'>,
   written: PageCommit,

@@ -1,18 +1,18 @@
 /**
- * The database file of one node. SQLite writes a group into it, and pages of other nodes' groups are appended to
- * SQLite's own log as ordinary commits, so that every connection of every process sees one database.
+ * The database file of one node. Local batches are written by SQLite. The pages of other nodes' batches are appended to
+ * SQLite's write-ahead log (WAL) as ordinary commits, so every connection in every process sees a normal database.
  *
  * ```text
- *               write() gives a group
+ *               write() returns a batch
  *   settled  -------------------------->  pending
  *      ^  <--------------------------------  |
- *      |      keep(), undo()                 '  append() and checkpoint() must wait
+ *      |      confirm(), undo()              '  append() and checkpoint() are not allowed
  *   append(), checkpoint()
  * ```
  *
- * Between two groups the writer stays in a write transaction without changes: other programs can read the file, and
- * are told that it is locked when they want to write. The lock is free for a moment after each commit; whoever writes
- * in it is noticed, because the index then is not as it was left.
+ * Between batches, the writer stays in an empty write transaction, so other programs can read the file but get
+ * SQLITE_BUSY if they try to write. The lock is released briefly after each commit. A foreign write in that window is
+ * detected because the WAL index no longer matches.
  */
 import * as nodeFs from 'node:fs';
 import { endianness } from 'node:os';
@@ -44,7 +44,7 @@ export interface ReplicaFileOptions {
 
 export interface Written<T> {
   readonly result: T;
-  /** Null if nothing was changed; there is nothing to keep or undo then. */
+  /** Null if nothing changed, in which case there is nothing to confirm or undo. */
   readonly batch: Batch | null;
 }
 
@@ -55,12 +55,12 @@ export class ReplicaFile {
   readonly #schema: SchemaVersion;
   readonly #pageBytes: number;
   readonly #pages: PageReader;
-  /** The newest commit that is known here: the index must not name another. */
+  /** The latest commit made through this object. Any other commit in the WAL index is a foreign write. */
   #end: WalEnd;
   #pending: Batch | null = null;
   readonly #snapshots: FileSnapshots;
   readonly #frames = new BufferArena();
-  /** While a transaction is open. */
+  /** The schema version at `begin`. Null unless a transaction is open. */
   #schemaBefore: { readonly version: unknown } | null = null;
   #failure: ReplicaFileError | null = null;
 
@@ -74,13 +74,14 @@ export class ReplicaFile {
     this.#end = this.#readEnd();
     this.#pages = new PageReader(files, this.#pageBytes);
     this.#pages.indexWal(0, this.#end.frameCount);
-    // Somebody may have written between its first look and the lock.
+    // Another process may have committed between the reader's first read and taking the lock.
     reader.renew();
   }
 
   /**
-   * Opens a database that has at least one page (`createDatabaseFile`); what its log holds counts. Until it is closed,
-   * nothing else in this process may open and close the file: not another SQLite library, not `fs.copyFile`.
+   * Opens a database that has at least one page (see `createDatabaseFile`), including the commits in its WAL. Until it
+   * is closed, nothing else in this process may open and close the file, such as another SQLite library or
+   * `fs.copyFile`.
    */
   static open(path: string, options: ReplicaFileOptions = {}): ReplicaFile {
     const { busyTimeoutMs = 5000, fileSystem = nodeFs } = options;
@@ -89,7 +90,7 @@ export class ReplicaFile {
       process.emitWarning(warning);
     }
     if (nodeFs.statSync(path).size === 0) {
-      throw new RangeError(`${path} is empty: make it with createDatabaseFile`);
+      throw new RangeError(`${path} is empty: create it with createDatabaseFile`);
     }
     const lock = new WriteLock(path, busyTimeoutMs);
     let reader: ReadTransaction | null = null;
@@ -109,24 +110,24 @@ export class ReplicaFile {
   }
 
   /**
-   * For reads: sees the settled state, in one read transaction from one change to the next. Don't close it, and iterate
-   * with `connection`: it stays at its state as long as a statement of its own is being iterated.
+   * The raw read connection, which sees the settled state. Do not close it. Iterate through `connection` instead: an
+   * unfinished iterator on the raw connection would pin an old state.
    */
   get reader(): DatabaseSync {
     return this.#reader.database;
   }
 
-  /** The same, with statements that are checked and kept prepared. */
+  /** The read connection, with statement checks and caching. */
   get connection(): Connection {
     return this.#reader.connection;
   }
 
-  /** Frames in the log: the longer it is, the longer takes an `append`, and a start. */
+  /** Number of frames in the WAL. The cost of `append` and of opening the file grows with it. */
   get walFrames(): number {
     return this.#end.frameCount;
   }
 
-  /** Is it still what it should be? If not, every change throws. */
+  /** False after a write failure, a lost lock or a foreign write. Every change throws from then on. */
   get isUsable(): boolean {
     return this.#failure === null;
   }
@@ -141,19 +142,19 @@ export class ReplicaFile {
     return this.#pageBytes;
   }
 
-  /** Pages of the database, with those of a pending group. */
+  /** Page count of the database, including a pending batch. */
   get pageCount(): number {
     return this.#end.pageCount;
   }
 
-  /** The newest version of a page, pending or not. */
+  /** Reads the latest version of a page, including changes of a pending batch. */
   readPage(pageNumber: number, into?: Uint8Array): Page {
     return this.#pages.readPage(pageNumber, into);
   }
 
   /**
-   * Runs `run` in a write transaction and commits it, seen by `reader` only once it is kept. Rolls back when `run`
-   * throws. `run` must neither end the transaction nor keep the connection.
+   * Runs `run` in a write transaction and commits it as a pending batch, which `reader` sees only after `confirm`.
+   * Rolls back if `run` throws. `run` must not end the transaction or retain the connection.
    */
   write<T>(run: (writer: DatabaseSync) => T): Written<T> {
     const writer = this.begin();
@@ -165,12 +166,12 @@ export class ReplicaFile {
     }
   }
 
-  /** As `write` in steps: until `commit` or `rollBack` the file can only be read. */
+  /** Begins a write transaction. Until `commit` or `rollBack`, no other change is allowed. */
   begin(): DatabaseSync {
     this.#assertSettled();
     this.#assertUntouched();
     if (this.#files.readBackfilled() >= this.#end.frameCount) {
-      // SQLite may begin the log anew at any write from here on. All of it is in the file.
+      // The whole WAL is checkpointed, so SQLite may restart it at the next write.
       this.#pages.clearIndex();
     }
     this.#schemaBefore = { version: this.#schema.read() };
@@ -178,8 +179,9 @@ export class ReplicaFile {
   }
 
   /**
-   * Returns null if nothing was changed. When it throws, the transaction is still open unless the file is unusable. The
-   * pages of the group are in `memory`, which must not be reused while it is pending.
+   * Commits, and returns the pending batch or null if nothing changed. If this throws, the transaction is still open
+   * unless the file has become unusable. The batch's pages are allocated in `arena`, which must not be reset while it
+   * is pending.
    */
   commit(arena?: BufferArena): Batch | null {
     this.assertUsable();
@@ -198,7 +200,7 @@ export class ReplicaFile {
     return this.#pending;
   }
 
-  /** Takes back what was written since `begin`, if that was called. */
+  /** Rolls back the open transaction, if there is one. */
   rollBack(): void {
     if (this.#schemaBefore === null) {
       return;
@@ -208,14 +210,14 @@ export class ReplicaFile {
     this.#acceptWalEnd(this.#takeLock());
   }
 
-  /** Adds pages to the pending group, which may replace some that it has. SQLite does not know of them. */
+  /** Adds or replaces pages in the pending batch, bypassing SQLite. */
   extend({ pages, pageCount }: PageCommit): Batch {
     this.assertUsable();
     if (this.#pending === null) {
-      throw new RangeError('no group is pending');
+      throw new RangeError('no batch is pending');
     }
     const all = new Map([...this.#pending.written.pages, ...pages].map((page) => [page.number, page]));
-    // So that it is one commit, which can be taken back after a crash.
+    // Undo and rewrite the batch as a single commit, because recovery can undo only the last commit.
     this.#append(this.#pending.replaced);
     const written = { pages: [...all.values()].filter(({ number }) => number <= pageCount), pageCount };
     const batch = batchOf(this, written);
@@ -224,7 +226,7 @@ export class ReplicaFile {
     return batch;
   }
 
-  /** SQLite changes this only between two transactions: the lock is free for a moment. */
+  /** SQLite accepts this pragma only outside a transaction, so the write lock is released briefly. */
   enforceForeignKeys(isEnforced: boolean): void {
     this.assertUsable();
     this.#lock.commit();
@@ -232,14 +234,14 @@ export class ReplicaFile {
     this.#acceptWalEnd(this.#takeLock());
   }
 
-  /** The pending group counts: readers see it from now on. */
+  /** Makes the pending batch visible to this node's readers. */
   confirm(): void {
     this.assertUsable();
     this.#pending = null;
     this.#reader.renew();
   }
 
-  /** Takes the pending group back. Other processes may have seen it. */
+  /** Reverts the pending batch, if there is one. Other processes may already have read it. */
   undo(): void {
     this.assertUsable();
     if (this.#pending === null) {
@@ -250,30 +252,32 @@ export class ReplicaFile {
     this.#reader.renew();
   }
 
-  /** Makes the pages of another node's group the newest commit. */
+  /** Appends the pages of another node's batch as a new commit. */
   append(commit: PageCommit): void {
     this.#assertSettled();
     this.#append(commit);
     this.#reader.renew();
   }
 
-  /** Puts all that was appended on the disk. A failure is final: the kernel drops the pages, so a retry would succeed. */
+  /**
+   * Makes the WAL durable. A failure is permanent: the kernel drops the dirty pages, so a retry would falsely succeed.
+   */
   sync(): void {
     this.assertUsable();
     try {
       this.#files.syncWal();
     } catch (error) {
-      throw this.#fail('WRITE_FAILED', 'the log of the database could not be synced', error);
+      throw this.#fail('WRITE_FAILED', "cannot sync the database's write-ahead log", error);
     }
   }
 
-  /** Begins with that in the background, so that the next checkpoint waits for less. */
+  /** Starts syncing the WAL in the background, to shorten the next checkpoint. */
   syncInBackground(): void {
     this.#files.syncWalInBackground();
   }
 
   /**
-   * Copies the log into the database file. Returns whether the log begins anew; it does not as long as another
+   * Copies the WAL into the database file. Returns true if the WAL was restarted, which is impossible while another
    * connection reads an older state.
    */
   checkpoint(): boolean {
@@ -289,8 +293,8 @@ export class ReplicaFile {
   }
 
   /**
-   * The settled state of now, to be copied while everything goes on. What changes meanwhile is put aside until `thaw` or
-   * the end of the file.
+   * Opens a snapshot of the settled state, which can be read while writes continue. It is valid until the snapshot or
+   * the file is closed.
    */
   openSnapshot(): FileSnapshot {
     this.assertUsable();
@@ -303,7 +307,10 @@ export class ReplicaFile {
     return frozen;
   }
 
-  /** Takes back what is open or pending, and closes the file; SQLite makes a checkpoint if nobody else has it open. */
+  /**
+   * Reverts any open transaction or pending batch, and closes the file. SQLite checkpoints if this was the last
+   * connection.
+   */
   close(): void {
     if (this.isUsable) {
       this.rollBack();
@@ -316,8 +323,8 @@ export class ReplicaFile {
   }
 
   /**
-   * After a start: makes the newest commit of the log a pending group again, to be kept or undone. Null if what it
-   * replaced can't be had any more, because a checkpoint copied the group into the database file.
+   * After a restart, makes the last commit in the WAL pending again, so that it can be confirmed or undone. Returns
+   * null if a checkpoint has already overwritten the pages that are needed to undo it.
    */
   resume(): Batch | null {
     this.#assertSettled();
@@ -331,7 +338,7 @@ export class ReplicaFile {
     return this.#pending;
   }
 
-  /** Appends a commit to the log as SQLite does, and lets SQLite find it there. */
+  /** Writes a commit to the WAL in SQLite's format, then makes SQLite rebuild its index to find the commit. */
   #append(commit: PageCommit): void {
     this.#assertUntouched();
     this.#snapshots.preserve(() => batchOf(this, commit));
@@ -349,13 +356,13 @@ export class ReplicaFile {
     this.#acceptWalEnd(found);
   }
 
-  /** Writes the head of a log that begins anew, with the salt that SQLite has drawn for it. */
+  /** Writes the header of a restarted WAL, using the salt that SQLite chose for it. */
   #restartWal(): WalEnd {
     const { salt1, salt2 } = this.#end.salt;
     const salt = salt1 === 0 && salt2 === 0 ? this.#lock.randomSalt() : this.#end.salt;
     const { bytes, checksum } = encodeWalHeader(this.#pageBytes, salt);
     this.#writeWal(0, bytes);
-    // Without this a power cut could leave new frames behind the old head: https://sqlite.org/src/info/ff5be73dee
+    // Otherwise a power failure could leave new frames behind the old header: https://sqlite.org/src/info/ff5be73dee
     this.sync();
     return { ...this.#end, salt, checksum };
   }
@@ -364,11 +371,11 @@ export class ReplicaFile {
     try {
       this.#files.writeWal(offset, bytes);
     } catch (error) {
-      throw this.#fail('WRITE_FAILED', 'the log of the database could not be written', error);
+      throw this.#fail('WRITE_FAILED', "cannot write the database's write-ahead log", error);
     }
   }
 
-  /** Takes the lock again after it was free, and tells how far the log goes now. */
+  /** Reacquires the write lock and returns the current end of the WAL. */
   #takeLock(): WalEnd {
     try {
       this.#lock.take();
@@ -381,13 +388,15 @@ export class ReplicaFile {
   #readEnd(): WalEnd {
     const end = this.#files.readIndex();
     if (end === null) {
-      throw this.#fail('FOREIGN_WRITE', 'the index of the log is damaged');
+      throw this.#fail('FOREIGN_WRITE', 'the WAL index is corrupt');
     }
-    // The index of an empty log may not know the size of the database.
+    // The index of an empty WAL may not contain the page count.
     return end.pageCount > 0 ? end : { ...end, pageCount: this.#files.databaseBytes() / this.#pageBytes };
   }
 
-  /** Accepts what was found if it is what was left, or the same with a log that begins anew. */
+  /**
+   * Adopts `found` as the end of the WAL. Fails with `FOREIGN_WRITE` if it contains a commit that was not made here.
+   */
   #acceptWalEnd(found: WalEnd): void {
     if (!hasSameContent(this.#end, found)) {
       throw this.#fail('FOREIGN_WRITE', CHANGED);
@@ -398,10 +407,10 @@ export class ReplicaFile {
     this.#end = found;
   }
 
-  /** The group that SQLite has just committed, which must be all that is new. */
+  /** Reads the batch that SQLite has just committed, which must be the only new commit. */
   #takeBatch(found: WalEnd, arena?: BufferArena): Batch {
     const isSame = isSameWal(this.#end, found);
-    // SQLite begins the log anew by itself when all of it is in the file and nobody reads from it.
+    // SQLite restarts the WAL on its own when it is fully checkpointed and has no readers.
     if (!isSame) {
       this.#pages.clearIndex();
     }
@@ -419,14 +428,17 @@ export class ReplicaFile {
   #assertSettled(): void {
     this.assertUsable();
     if (this.#pending !== null) {
-      throw new RangeError('a group is pending: keep or undo it first');
+      throw new RangeError('a batch is pending: confirm or undo it first');
     }
     if (this.#schemaBefore !== null) {
       throw new RangeError('a transaction is open: commit it or roll it back first');
     }
   }
 
-  /** The lock should keep others out, but this process loses it when it closes a descriptor of the file. */
+  /**
+   * The write lock normally excludes other writers, but it is lost if anything in this process closes a descriptor of
+   * the file.
+   */
   #assertUntouched(): void {
     this.#acceptWalEnd(this.#readEnd());
   }
@@ -436,8 +448,6 @@ export class ReplicaFile {
     return this.#failure;
   }
 }
-
-/** Where the log may be written behind SQLite's back: all must see one index, and locks must be those of POSIX. */
 
 export interface Platform {
   readonly system: string;
@@ -452,18 +462,21 @@ export function currentPlatform(): Platform {
   return { system: process.platform, nodeVersion: process.versions.node, endianness: endianness() };
 }
 
-/** Throws where it can't work; returns a warning where nobody has tried it, else null. */
+/**
+ * Appending to the WAL directly requires POSIX locks and a little-endian WAL index. Throws `UNSUPPORTED` where that
+ * cannot work. Returns a warning for an untested platform, and null otherwise.
+ */
 export function checkPlatform({ system, nodeVersion, endianness: order }: Platform): string | null {
   const [major = 0, minor = 0] = nodeVersion.split('.').map(Number);
   const [majorMin, minorMin] = NODE_VERSION_MIN;
   if (major < majorMin || (major === majorMin && minor < minorMin)) {
-    throw new ReplicaFileError('UNSUPPORTED', `Node.js ${nodeVersion} is too old: 22.16 or newer is needed`);
+    throw new ReplicaFileError('UNSUPPORTED', `Node.js ${nodeVersion} is not supported: use 22.16 or newer`);
   }
   if (system === 'win32') {
     throw new ReplicaFileError('UNSUPPORTED', 'replicated SQLite does not run on Windows: use a container, or WSL');
   }
   if (order === 'BE') {
-    throw new ReplicaFileError('UNSUPPORTED', 'replicated SQLite needs a little-endian machine');
+    throw new ReplicaFileError('UNSUPPORTED', 'replicated SQLite requires a little-endian machine');
   }
-  return system === 'linux' ? null : `replicated SQLite is tested on Linux only, not on ${system}: don't rely on it`;
+  return system === 'linux' ? null : `replicated SQLite is tested on Linux only, not on ${system}`;
 }

@@ -1,19 +1,19 @@
 /**
- * SQLite's write-ahead log, as https://sqlite.org/walformat.html documents it:
+ * The formats of SQLite's write-ahead log (WAL) and of the header of its index: https://sqlite.org/walformat.html.
  *
  * ```text
- *   header     0  magic: 37 7F 06 82           checksums add up little-endian words; 83 for big-endian ones
+ *   header     0  magic: 37 7F 06 82           82 for little-endian checksums, 83 for big-endian
  *              4  format version: 3007000 : u32
- *              8  bytes of a page : u32
- *             12  a count that nobody reads : u32
- *             16  salt: two numbers that change whenever the log is begun anew : u64
- *             24  checksum of the 24 bytes before : u64
+ *              8  page size : u32
+ *             12  checkpoint sequence number, unused : u32
+ *             16  salt, which changes whenever the WAL restarts : u64
+ *             24  checksum of the preceding 24 bytes : u64
  *   frame      0  page number, from 1 : u32
- *              4  pages of the database after this commit; 0 in a frame that is not the last of its commit : u32
- *              8  the salt of the header : u64
- *             16  checksum, counted on from that of the frame before, of the first 8 bytes and the page : u64
- *             24  the page
- *   ...           one frame after the other; from the first that does not fit the header on, all is left over
+ *              4  database size in pages in the last frame of a commit, otherwise 0 : u32
+ *              8  salt from the header : u64
+ *             16  cumulative checksum, continued over the first 8 bytes and the page : u64
+ *             24  page contents
+ *   ...           more frames; the first one with a wrong salt or checksum ends the WAL
  * ```
  *
  * All integers are big-endian.
@@ -28,19 +28,19 @@ const FORMAT_VERSION = 3_007_000;
 const HEADER_CHECKED_BYTES = 24;
 const FRAME_CHECKED_BYTES = 8;
 
-/** A page as it is in the file; the first has the number 1. */
+/** A database page. Page numbers start at 1. */
 export interface Page {
   readonly number: number;
   readonly bytes: Uint8Array;
 }
 
-/** What a commit writes, and how many pages the database has afterwards. */
+/** The pages that a commit writes, and the page count of the database after it. */
 export interface PageCommit {
   readonly pages: readonly Page[];
   readonly pageCount: number;
 }
 
-/** SQLite's running checksum: two sums that depend on each other. */
+/** SQLite's cumulative checksum, which consists of two interdependent sums. */
 export interface WalChecksum {
   readonly s0: number;
   readonly s1: number;
@@ -51,10 +51,10 @@ export interface WalSalt {
   readonly salt2: number;
 }
 
-/** Where a sum begins. */
+/** The initial value of a checksum. */
 export const NO_CHECKSUM: WalChecksum = { s0: 0, s1: 0 };
 
-/** Bytes to be written, and the checksum from which the next frame goes on. */
+/** Bytes to write, and the checksum from which the next frame continues. */
 export interface EncodedWal {
   readonly bytes: Uint8Array;
   readonly checksum: WalChecksum;
@@ -62,18 +62,18 @@ export interface EncodedWal {
 
 export interface WalFrameHead {
   readonly pageNumber: number;
-  /** Pages of the database after the commit that this frame ends; 0 if it ends none. */
+  /** Page count of the database if this is the last frame of a commit, otherwise 0. */
   readonly pageCount: number;
   readonly salt: WalSalt;
   readonly checksum: WalChecksum;
 }
 
-/** Where the head of a frame begins; the first frame has the number 1. */
+/** Returns the byte offset of a frame. Frame numbers start at 1. */
 export function frameOffset(frameNumber: number, pageBytes: number): number {
   return WAL_HEADER_BYTES + (frameNumber - 1) * (FRAME_HEADER_BYTES + pageBytes);
 }
 
-/** The head of a log that begins anew. */
+/** Encodes the header of a new or restarted WAL. */
 export function encodeWalHeader(pageBytes: number, salt: WalSalt): EncodedWal {
   const bytes = new Uint8Array(WAL_HEADER_BYTES);
   const view = new DataView(bytes.buffer);
@@ -88,7 +88,7 @@ export function encodeWalHeader(pageBytes: number, salt: WalSalt): EncodedWal {
   return { bytes, checksum };
 }
 
-/** The frames of one commit, which go on from `checksum`; at least one page, all of one size. */
+/** Encodes the frames of one commit, continuing from `checksum`. Requires at least one page, all of the same size. */
 export function encodeCommit(
   commit: PageCommit,
   salt: WalSalt,
@@ -97,7 +97,7 @@ export function encodeCommit(
 ): EncodedWal {
   const [first] = commit.pages;
   if (first === undefined) {
-    throw new RangeError('a commit in the log needs at least one page');
+    throw new RangeError('a WAL commit must contain at least one page');
   }
   const pageBytes = first.bytes.byteLength;
   const frameBytes = FRAME_HEADER_BYTES + pageBytes;
@@ -121,7 +121,7 @@ export function encodeCommit(
   return { bytes, checksum: sum };
 }
 
-/** Reads the head of the frame that begins at `at`. */
+/** Decodes the header of the frame at offset `at`. */
 export function decodeFrameHead(bytes: Uint8Array, at = 0): WalFrameHead {
   const view = new DataView(bytes.buffer, bytes.byteOffset + at, FRAME_HEADER_BYTES);
   return {
@@ -132,9 +132,9 @@ export function decodeFrameHead(bytes: Uint8Array, at = 0): WalFrameHead {
   };
 }
 
-/** Adds an even number of words, as this machine reads them: all that Node.js runs on are little-endian or refused. */
+/** Continues a checksum over an even number of words in native byte order. `checkPlatform` ensures little-endian. */
 export function addWords(words: Int32Array, { s0, s1 }: WalChecksum): WalChecksum {
-  // Signed, so that V8 keeps them in registers.
+  // Signed 32-bit arithmetic lets V8 keep the sums in registers.
   let sum0 = s0 | 0;
   let sum1 = s1 | 0;
   for (let index = 0; index < words.length; index += 2) {
@@ -145,25 +145,25 @@ export function addWords(words: Int32Array, { s0, s1 }: WalChecksum): WalChecksu
 }
 
 /**
- * The header of SQLite's WAL index, the file `-shm`: what every connection takes for the newest commit. It is read here
- * and never written, except that zeros make it invalid: the next reader then rebuilds the whole index from the log, as
- * after a crash (https://sqlite.org/walformat.html, "The WAL-Index File Format" and "Recovery").
+ * The header of the WAL index (the `-shm` file) identifies the latest commit for all connections. This package only
+ * reads it, or overwrites it with zeros. Zeros make the next reader rebuild the index from the WAL, as after a crash
+ * (see "The WAL-Index File Format" and "Recovery" in SQLite's documentation).
  *
  * ```text
  *    0  version: 3007000 : u32
- *   12  1 once there is an index : u8
- *   13  1 if the log has big-endian checksums : u8
- *   14  bytes of a page, 1 for 65536 : u16
- *   16  frames up to the newest commit : u32
- *   20  pages of the database after it : u32
- *   24  checksum of its last frame : u64
- *   32  salt, byte by byte as in the log : u64
- *   40  checksum of the 40 bytes before : u64
- *   48  all of it once more
- *   96  frames that were copied into the database file : u32
+ *   12  1 if initialized : u8
+ *   13  1 if the WAL has big-endian checksums : u8
+ *   14  page size, 1 for 65536 : u16
+ *   16  number of committed frames : u32
+ *   20  database size in pages : u32
+ *   24  checksum of the last committed frame : u64
+ *   32  salt, in the byte order of the WAL : u64
+ *   40  checksum of the preceding 40 bytes : u64
+ *   48  second copy of bytes 0 to 47
+ *   96  number of checkpointed frames : u32
  * ```
  *
- * Integers are in the machine's byte order, which is little-endian here.
+ * Integers are in native byte order, which is little-endian on all supported platforms.
  */
 
 const COPY_BYTES = 48;
@@ -173,19 +173,19 @@ const INDEX_VERSION = 3_007_000;
 export const INDEX_HEADER_BYTES: number = 2 * COPY_BYTES;
 export const BACKFILLED_AT = 96;
 
-/** How far the log goes: a state of the database. */
+/** The end of the WAL, which identifies a state of the database. */
 export interface WalEnd {
-  /** Frames up to the newest commit; 0 if the log is empty, or all of it is in the file and it begins anew. */
+  /** Number of committed frames; 0 if the WAL is empty or has been restarted. */
   readonly frameCount: number;
-  /** Pages of the database; 0 if only the size of the file tells. */
+  /** Page count of the database; 0 if it must be derived from the file size. */
   readonly pageCount: number;
-  /** Of the newest commit; stays when the log begins anew. */
+  /** Checksum of the last committed frame. It is preserved when the WAL restarts. */
   readonly checksum: WalChecksum;
-  /** For the next frame, or the next log if there is no frame. */
+  /** Salt for the next frame. */
   readonly salt: WalSalt;
 }
 
-/** The newest commit, or null while the header is invalid: it is being written, or the index is to be rebuilt. */
+/** Returns the latest commit, or null if the header is invalid because it is being written or awaits a rebuild. */
 export function decodeIndexHeader(bytes: Uint8Array): WalEnd | null {
   const copies = [bytes.subarray(0, COPY_BYTES), bytes.subarray(COPY_BYTES, INDEX_HEADER_BYTES)] as const;
   if (Buffer.compare(...copies) !== 0) {
@@ -198,7 +198,7 @@ export function decodeIndexHeader(bytes: Uint8Array): WalEnd | null {
   }
   const version = view.getUint32(0, true);
   if (version !== INDEX_VERSION || view.getUint8(13) !== 0) {
-    throw new RangeError(`this SQLite has a WAL index of version ${version}, which is not known here`);
+    throw new RangeError(`unsupported WAL index format (version ${version})`);
   }
   return {
     frameCount: view.getUint32(16, true),
@@ -208,13 +208,13 @@ export function decodeIndexHeader(bytes: Uint8Array): WalEnd | null {
   };
 }
 
-/** Whether nothing was committed between the two: they are the same, or the log only began anew. */
+/** True if nothing was committed between the two states, although the WAL may have been restarted. */
 export function hasSameContent(left: WalEnd, found: WalEnd): boolean {
   const isSameCommit = left.checksum.s0 === found.checksum.s0 && left.checksum.s1 === found.checksum.s1;
   return isSameCommit && left.pageCount === found.pageCount && (isSameWal(left, found) || found.frameCount === 0);
 }
 
-/** Whether the frames of one are also frames of the other. */
+/** True if the WAL was not restarted between the two states. */
 export function isSameWal(left: WalEnd, found: WalEnd): boolean {
   return left.salt.salt1 === found.salt.salt1 && left.salt.salt2 === found.salt.salt2;
 }

@@ -1,6 +1,7 @@
 /**
- * Makes an existing database the beginning of a replicated one. Its pages travel in pieces, behind the end of the empty
- * database, where SQLite does not look. The last piece has the first pages: with it, all count at once.
+ * Imports an existing database into an empty cluster. Its pages are replicated in chunks and staged beyond the end of
+ * the empty database, where SQLite ignores them. The last batch writes the first pages, which makes all of them live at
+ * once.
  */
 import { existsSync, rmSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
@@ -18,31 +19,31 @@ import type { DatabaseNode } from '../thread/database-node.ts';
 import { writeOffset } from './position-offset.ts';
 
 export interface ImportOptions {
-  /** The existing database. */
+  /** Path of the existing database. */
   readonly source: string;
-  /** Where a copy of it may be kept for a while. */
+  /** Path for a temporary copy of it. */
   readonly copy: string;
   readonly signal: AbortSignal | undefined;
   readonly logger: Logger;
 }
 
-/** Such a piece fits into one entry of the log, and need not travel in parts. */
+/** Small enough for a chunk to fit in one log entry. */
 const CHUNK_PAGES: number = (3 * ENTRY_BYTES_MAX) / 4 / PAGE_BYTES;
-/** How long other nodes wait for the next piece before they write. */
+/** How long other nodes wait for the next chunk before they write. */
 const HOLD_MS = 5000;
-/** Between two looks whether another node has brought its file. */
+/** How often a node without the source file checks whether another node has imported it. */
 const POLL_INTERVAL_MS = 100;
-/** A day. */
+/** One day. */
 const TIMEOUT_MS = 24 * 3600 * 1000;
 
 const TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name NOT LIKE 'zlayer^_%' ESCAPE '^'`;
 
-/** Another node has written since the last piece. */
+/** Another node has written since the previous chunk. */
 class InterruptedError extends Error {}
 
 /**
- * Resolves when the database has tables: those of `source`, or others that it had before. A node that has no such file
- * waits for one that has.
+ * Resolves once the database has tables, either imported from `source` or already present. A node that lacks the source
+ * file waits for another node to import it.
  */
 export async function importDatabase(
   node: DatabaseNode,
@@ -50,7 +51,7 @@ export async function importDatabase(
   { source, copy, signal, logger }: ImportOptions,
 ): Promise<void> {
   const options = { signal, timeoutMs: TIMEOUT_MS };
-  // This node may have been killed while it sent the file, and another one have done that since.
+  // Remove any copy left by a crash during an import that another node has since completed.
   removeCopy(copy);
   let hasWarned = false;
   while (await node.read((view) => view.get(TABLE) === undefined, options)) {
@@ -60,7 +61,7 @@ export async function importDatabase(
       if (!hasWarned) {
         logger.warn(
           { from: source },
-          `there is no ${source}: waiting for a node that has it; if none has, correct 'from'`,
+          `${source} does not exist: waiting for another node to import it; if no node has it, correct 'from'`,
         );
       }
       hasWarned = true;
@@ -76,7 +77,7 @@ async function send(file: ImportedFile, addPages: (add: AddPages) => Promise<voi
     await addPages((batch) => {
       const isNext =
         previousId === null ? batch.connection.get(TABLE) === undefined : previousId === batch.next.previousId;
-      // Whoever wrote meanwhile may have used the pages that were sent.
+      // A write by another node may have overwritten the staged pages.
       if (!isNext) {
         throw new InterruptedError();
       }
@@ -108,8 +109,7 @@ async function send(file: ImportedFile, addPages: (add: AddPages) => Promise<voi
   }
 }
 
-/** A copy of an existing database, in the shape in which nodes have theirs, from which its pages are taken. */
-
+/** A temporary copy of the source database, converted to the page size and vacuum mode that nodes use. */
 export class ImportedFile {
   readonly #file: ReplicaFile;
   readonly #path: string;
@@ -120,8 +120,8 @@ export class ImportedFile {
   }
 
   /**
-   * Copies the database `source`, which may be in use, to `path`, where nothing must be that counts.
-   * @throws TypeError when it has no tables, or its texts are not UTF-8; SQLite's error when it is no database
+   * Copies the database `source`, which may be in use, to `path`. Overwrites `path`.
+   * @throws TypeError if `source` has no tables or is not UTF-8; SQLite's error if it is not a database
    */
   static copy(source: string, path: string): ImportedFile {
     removeCopy(path);
@@ -129,14 +129,14 @@ export class ImportedFile {
     try {
       const { encoding } = database.prepare('PRAGMA encoding').get() ?? {};
       if (encoding !== 'UTF-8') {
-        throw new TypeError(`${source} has texts in ${encoding}: make them UTF-8 first`);
+        throw new TypeError(`${source} uses the encoding ${encoding}: convert it to UTF-8 first`);
       }
       const table = database.prepare("SELECT 1 FROM sqlite_schema WHERE name NOT LIKE 'zlayer^_%' ESCAPE '^'").get();
       if (table === undefined) {
         throw new TypeError(`${source} has no tables`);
       }
       database.exec(`PRAGMA page_size = ${PAGE_BYTES}`);
-      // For the copy. If the database has it already, this would write into it.
+      // This sets the mode for VACUUM INTO. If auto-vacuum is already enabled, the pragma would write to the source.
       if (database.prepare('PRAGMA auto_vacuum').get()?.['auto_vacuum'] === 0) {
         database.exec('PRAGMA auto_vacuum = incremental');
       }
@@ -153,7 +153,7 @@ export class ImportedFile {
       throw error;
     }
     file.confirm();
-    // So that its last change is a small one.
+    // Create the position row now, so that the final update of that row changes few pages.
     imported.finish({ previousId: NO_BATCH_ID, appliedBefore: new Uint8Array(0), holdMs: 0 });
     return imported;
   }
@@ -162,17 +162,17 @@ export class ImportedFile {
     return this.#file.pageCount;
   }
 
-  /** From `first` on, `count` at most. */
+  /** Reads up to `count` pages, beginning at page `first`. */
   readPages(first: number, count: number): readonly Page[] {
     const length = Math.max(0, Math.min(count, this.pageCount - first + 1));
     return Array.from({ length }, (_, index) => this.#file.readPage(first + index));
   }
 
-  /** Gives the copy its place in the replicated log, and returns what that changed. */
+  /** Writes the log position into the copy, and returns the changed pages. */
   finish(next: NextPosition): { readonly batchId: string; readonly changed: PageCommit } {
     const { result: batchId, batch } = this.#file.write((writer) => movePosition(writer, next));
     if (batch === null) {
-      throw new TypeError('a group without its position');
+      throw new TypeError('internal error: writing the position changed no pages');
     }
     this.#file.confirm();
     return { batchId, changed: batch.written };

@@ -1,9 +1,10 @@
 /**
- * Keeps the positions that applications see increasing when a new cluster begins with an existing database.
+ * Keeps `Database.position` increasing when a new cluster starts from an existing database.
  *
- * The log of that cluster begins at index 1, but applications remember positions of the old one. A watch that resumed from
- * one would skip all changes up to it. So the import stores the index that a recovery of the library would jump to, the
- * time in microseconds, and it is added to every log index. A later recovery moves the log itself beyond it.
+ * The new log starts at index 1, but applications may remember positions from the old cluster, and a watch that resumed
+ * from one would skip all changes up to it. So the import stores an offset that is added to every log index. The offset
+ * is the index to which the library's recovery would jump: the current time in microseconds. A later recovery moves the
+ * log itself past the offset, which then no longer applies.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import type { LogIndex } from 'zlayer-consensus';
@@ -16,13 +17,13 @@ import { decodeAppliedState } from '../state-machine/entries.ts';
 const HAS_TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_offset'`;
 const READ = sql`SELECT value FROM zlayer_offset`;
 
-/** 0 for a database that was not imported. */
+/** Returns the stored offset, or 0 if the database was not imported. */
 export function readOffset(connection: Connection): number {
   return connection.get(HAS_TABLE) === undefined ? 0 : Number(Object(connection.get(READ)).value);
 }
 
 /**
- * To be called in the copy that is imported, while it still has the position of its old cluster.
+ * Stores a new offset. Call it on the copy being imported, while that still has its position from the old cluster.
  * @throws RangeError if the wall clock is behind that position
  */
 export function writeOffset(writer: DatabaseSync): void {
@@ -37,7 +38,7 @@ export function positionOf(index: LogIndex, offset: number): number {
   return index < offset ? index + offset : index;
 }
 
-/** The index that a node at `appliedIndex` must reach to be at `position`. Positions of earlier clusters are reached. */
+/** Returns the log index at which a node reaches `position`. A position from an earlier cluster is already reached. */
 export function indexOf(position: number, offset: number, appliedIndex: LogIndex): LogIndex {
   return appliedIndex < offset ? Math.max(0, position - offset) : position;
 }

@@ -1,6 +1,7 @@
 /**
- * What `zlayer-sqlite restore` leaves in the directory of a node. A row in it names its source, and comes into the
- * cluster that begins with it: only there may the file be removed.
+ * The file that `zlayer-sqlite restore` leaves in a node's directory. It contains a row with the digest of its source,
+ * which is imported along with the data. A node deletes the file only after finding the same digest in the cluster's
+ * database.
  */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,7 +10,7 @@ import { IdentityError, StorageError } from 'zlayer-consensus';
 import type { View } from '../database/view.ts';
 
 export const RESTORED_NAME = 'db-restored';
-/** Its name until it is whole, and has that row. */
+/** The file's temporary name, until it is complete and contains the digest. */
 export const UNFINISHED_NAME = 'db-restoring';
 
 const HAS_TABLE = "SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_restored'";
@@ -24,22 +25,22 @@ export function markRestored(path: string, digest: string): void {
   }
 }
 
-/** @throws StorageError when the node would start empty, although it was meant to be restored */
+/** @throws StorageError if a restore was interrupted, because the node would otherwise start empty */
 export function checkFinished(directory: string): void {
   if (existsSync(join(directory, UNFINISHED_NAME))) {
     throw new StorageError(`a restore into ${directory} did not finish: repeat it, or empty the directory`);
   }
 }
 
-/** @throws IdentityError unless the cluster has begun with the same source as the file at `path` */
+/** @throws IdentityError unless the cluster was initialized from the same source as the file at `path` */
 export function checkRestored(path: string, cluster: View): void {
   const database = new DatabaseSync(path, { readOnly: true });
   try {
     const own = readDigest(database);
     if (own === undefined || own !== readDigest(cluster)) {
       throw new IdentityError(
-        `the cluster did not begin with ${path}: another node was empty, or had another file. To begin with it, stop ` +
-          'all nodes and restore it into a new directory on every node; to join the cluster as it is, move it away',
+        `the cluster was not initialized from ${path}: another node was empty or had a different file. To use this ` +
+          'file, stop all nodes and restore it into a new directory on every node; to join the cluster, move it away',
       );
     }
   } finally {

@@ -1,4 +1,4 @@
-/** Copies databases out of the directories of nodes, and into them. To be called from another process. */
+/** The `backup` and `restore` commands. They must not run in the process of a node. */
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,10 +10,10 @@ import { FileView } from './inspect-file.ts';
 
 const CHUNK_PAGES = 256;
 
-/** Copies a node's file as it is at one moment, all or nothing. The node goes on, and makes no checkpoints meanwhile. */
+/** Atomically writes a point-in-time copy of a node's file. The node keeps running, but cannot checkpoint meanwhile. */
 export async function backupFile(source: string, path: string): Promise<void> {
   if (existsSync(path)) {
-    throw new TypeError(`${path} exists already: remove it, or name another file`);
+    throw new TypeError(`${path} already exists: remove it, or choose another path`);
   }
   const file = new FileView(source);
   try {
@@ -24,8 +24,8 @@ export async function backupFile(source: string, path: string): Promise<void> {
 }
 
 /**
- * Puts a copy of any database where `openDatabase` finds it, all or nothing. The directory must be empty but for what an
- * unfinished call left, or not there yet.
+ * Atomically places a copy of any SQLite database where `openDatabase` will import it. The directory must be missing or
+ * empty, except for the leftovers of an interrupted restore.
  * @throws StorageError if a node or another restore has locked the directory
  */
 export async function restoreFile(source: string, directory: string): Promise<void> {
@@ -38,10 +38,10 @@ export async function restoreFile(source: string, directory: string): Promise<vo
 }
 
 async function restoreLocked(source: string, directory: string): Promise<void> {
-  // It may be a mount point.
+  // The directory may be the root of a mounted volume.
   const names = readdirSync(directory).filter((name) => name !== 'lost+found' && !name.startsWith('lock.'));
   if (names.some((name) => !name.startsWith(UNFINISHED_NAME))) {
-    throw new TypeError(`${directory} is not empty: a node has its data there`);
+    throw new TypeError(`${directory} is not empty: restore into a new directory`);
   }
   const copy = join(directory, UNFINISHED_NAME);
   const database = new DatabaseSync(source, { readOnly: true });

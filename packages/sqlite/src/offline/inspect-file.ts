@@ -1,6 +1,6 @@
 /**
- * A node's database file as another process sees it, page by page, at one moment: the node may go on meanwhile. Not for a
- * process with a node of its own, as the descriptors stay open.
+ * Reads a point-in-time view of a node's database file from another process, while the node keeps running. Do not use
+ * it in the process of a node: its file descriptors are never closed.
  */
 import * as nodeFs from 'node:fs';
 import { DatabaseSync, type SQLOutputValue } from 'node:sqlite';
@@ -11,20 +11,19 @@ import type { Page } from '../file/wal-format.ts';
 import { hasSameContent, type WalEnd } from '../file/wal-format.ts';
 import { NO_BATCH_ID } from '../replica/position.ts';
 
-/** Whether a database is sound, and what identifies its state: equal groups must mean equal pages, on all nodes. */
-
+/** The integrity and identity of a database. Files with the same batch ID must have identical pages. */
 export interface Inspection {
   readonly path: string;
-  /** Names the newest group of transactions that it has; 32 zeros if it never was a node's. */
+  /** ID of the latest batch; 32 zeros if the database was never replicated. */
   readonly batchId: string;
   readonly pageCount: number;
   /** CRC-32 of each page. */
   readonly checksums: Uint32Array;
-  /** What SQLite finds wrong with it; empty if nothing. */
+  /** Problems reported by SQLite's integrity and foreign key checks. */
   readonly problems: readonly string[];
 }
 
-/** Reads all of it, twice: a node that runs on it goes on, but makes no checkpoints meanwhile. */
+/** Reads the whole file twice. A running node cannot checkpoint in the meantime. */
 export function inspectFile(path: string): Inspection {
   const file = new FileView(path);
   try {
@@ -40,20 +39,17 @@ export function inspectFile(path: string): Inspection {
 function findProblems(file: FileView): readonly string[] {
   const found = `${file.get('PRAGMA integrity_check')}`;
   const table = file.get('PRAGMA foreign_key_check');
-  return [
-    ...(found === 'ok' ? [] : [found]),
-    ...(table === undefined ? [] : [`rows of ${table} refer to others that are not there`]),
-  ];
+  return [...(found === 'ok' ? [] : [found]), ...(table === undefined ? [] : [`${table} has foreign key violations`])];
 }
 
-/** The numbers of the pages in which two states differ. */
+/** Returns the numbers of the pages that differ. */
 export function findDifferences(left: Inspection, right: Inspection): readonly number[] {
   const length = Math.max(left.pageCount, right.pageCount);
   const numbers = Array.from({ length }, (_, index) => index + 1);
   return numbers.filter((number) => left.checksums[number - 1] !== right.checksums[number - 1]);
 }
 
-/** How long to wait for a lock, ms. */
+/** How long to wait for a lock. */
 const BUSY_TIMEOUT_MS = 5000;
 
 const READING = { ...nodeFs, openSync: (path: nodeFs.PathLike): number => nodeFs.openSync(path, 'r') };
@@ -64,14 +60,14 @@ export class FileView {
   readonly #database: DatabaseSync;
   readonly #pages: PageReader;
 
-  /** A connection that may write would make a checkpoint at its end, and with it a group final that may not be. */
+  /** Opens the file read-only. A writable connection would checkpoint on close, making a pending batch permanent. */
   constructor(path: string) {
     this.#database = new DatabaseSync(path, { readOnly: true, timeout: BUSY_TIMEOUT_MS });
     if (this.get('PRAGMA journal_mode') !== 'wal') {
-      throw new TypeError(`${path} is neither a node's nor a backup of one`);
+      throw new TypeError(`${path} is not a node's database or a backup of one: it is not in WAL mode`);
     }
     this.pageBytes = Number(this.get('PRAGMA page_size'));
-    // It makes the log and its index if they are not there.
+    // The first read creates the WAL and its index if they do not exist.
     this.get('SELECT count(*) FROM sqlite_schema');
     const files = new OpenFiles(path, READING);
     const end = this.#hold(files);
@@ -80,7 +76,7 @@ export class FileView {
     this.#pages.indexWal(0, end.frameCount);
   }
 
-  /** The first value of the first row. */
+  /** Returns the first column of the first row. */
   get(text: string): SQLOutputValue | undefined {
     return Object.values(this.#database.prepare(text).get() ?? {})[0];
   }
@@ -89,12 +85,12 @@ export class FileView {
     return this.#pages.readPage(pageNumber);
   }
 
-  /** Lets the node make checkpoints again. */
+  /** Ends the read transaction, so that the node can checkpoint again. */
   close(): void {
     this.#database.close();
   }
 
-  /** Begins to read at the newest commit, and returns where that is. */
+  /** Begins a read transaction and returns the commit that it sees. Retries if the node commits concurrently. */
   #hold(files: OpenFiles): WalEnd {
     for (;;) {
       const before = files.readIndex();

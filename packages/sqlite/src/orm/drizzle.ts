@@ -26,7 +26,7 @@ export type { OrmOptions } from './session.ts';
 
 type Method = Parameters<AsyncRemoteCallback>[2];
 
-/** How long migrations may take, ms. */
+/** Time limit for running all pending migrations. */
 const MIGRATION_MS = 600_000;
 
 /** The fields of a Drizzle database that a transaction is built from. Its types hide the first two. */
@@ -37,9 +37,11 @@ interface DrizzleInternals {
 }
 
 /**
- * Results of `db.run` have `changes` and `lastInsertRowid`. A `batch` is one transaction. A `tx`, nested or not, rejects
- * every query once its callback has settled. It also rejects queries and nested transactions while one of its nested
- * transactions is open.
+ * Creates a Drizzle database. Results of `db.run` have `changes` and `lastInsertRowid`. A `batch` is one transaction. A
+ * `tx`, nested or not, rejects every query once its callback has settled. It also rejects queries and nested
+ * transactions while one of its nested transactions is open.
+ * @param database an open database, which the caller remains responsible for closing
+ * @param config Drizzle's configuration, plus `OrmOptions`
  */
 export function drizzle<Schema extends Record<string, unknown> = Record<string, never>>(
   database: Database,
@@ -53,7 +55,7 @@ export function drizzle<Schema extends Record<string, unknown> = Record<string, 
       (batch) => runBatch(database, batch),
       config,
     );
-  // Drizzle's own transactions send BEGIN and SAVEPOINT through one callback, which can't tell whose query it gets.
+  // Drizzle's own transactions send all statements through one callback, which cannot identify their transaction.
   const complete = async <T>(handle: SessionTransaction, run: (tx: Tx) => Promise<T>): Promise<T> => {
     try {
       // Casts: see `DrizzleInternals`; the schema is that of `config`.
@@ -74,7 +76,7 @@ export function drizzle<Schema extends Record<string, unknown> = Record<string, 
   return db;
 }
 
-/** As Drizzle's own, once in the cluster: all nodes may call it at the same time. */
+/** Runs Drizzle's migrator in one transaction, with a limit of 10 minutes. All nodes may call it concurrently. */
 export async function migrate(database: Database, config: MigrationConfig): Promise<void> {
   await database.transactionAsync(
     async (transaction) => {
@@ -105,8 +107,8 @@ async function runBatch(
   );
 }
 
-/** Drizzle wants rows as arrays, and for `get` the first one alone. */
+/** Drizzle expects rows as arrays, and only the first row for `get`. */
 function toRemote({ rows, changes }: StatementResult, method: Method): { rows: SqlValue[] | SqlValue[][] } {
-  // A cast: without a row there is `undefined`, which the type does not tell.
+  // The cast hides `undefined` for an empty result, which Drizzle expects although its type does not allow it.
   return { ...changes, rows: method === 'get' ? (rows[0] as SqlValue[]) : rows };
 }

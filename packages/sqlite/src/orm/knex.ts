@@ -15,7 +15,7 @@ export type { OrmOptions } from './session.ts';
 /** Knex has no types for its dialects. */
 const Dialect: typeof Knex.Client = createRequire(import.meta.url)('knex/lib/dialects/better-sqlite3');
 
-/** What Knex notes of a query, as far as it is used here. */
+/** The fields of Knex's query object that this client uses. */
 interface KnexQuery {
   readonly sql: string;
   /** Such as 'select' or 'raw'. The statements that control Knex's own transactions have none. */
@@ -36,7 +36,12 @@ const NESTED_CONTROL = /^(?:SAVEPOINT|RELEASE|ROLLBACK TO)\b/;
 /** Knex creates one client for each transaction, which identifies the nested transaction that a query belongs to. */
 const nestedByClient = new WeakMap<object, SessionTransaction>();
 
-/** To be spread into a configuration that has more, such as `migrations`. */
+/**
+ * Returns a Knex configuration. Spread it into your own to add settings such as `migrations`.
+ * @param database an open database, which the caller remains responsible for closing
+ * @param options read consistency and transaction time limit
+ * @throws TypeError for an unknown option
+ */
 export function knexConfig(database: Database, options: OrmOptions = {}): Knex.Config {
   checkOrmOptions('knexConfig', options);
   class ReplicatedClient extends Dialect {
@@ -60,7 +65,7 @@ export function knexConfig(database: Database, options: OrmOptions = {}): Knex.C
       session.rollBack();
     }
 
-    /** Transactions wait for each other, and reads for none of them. */
+    /** Connections are cheap. A large pool keeps reads from queueing behind transactions that wait for each other. */
     override poolDefaults(): ReturnType<Knex.Client['poolDefaults']> {
       return { ...super.poolDefaults(), min: 0, max: 1000 };
     }
@@ -97,7 +102,7 @@ async function controlNested(client: object, session: ExclusiveSession, text: st
   }
 }
 
-/** As Knex does it for other drivers. */
+/** Converts dates and booleans as Knex's better-sqlite3 dialect does. */
 function toValue(binding: unknown): unknown {
   if (binding instanceof Date) {
     return binding.valueOf();

@@ -26,6 +26,7 @@ import { checkOrmOptions, ExclusiveSession, type OrmOptions, toObjects } from '.
 
 export type { OrmOptions } from './session.ts';
 
+/** A Kysely dialect for a replicated database. The caller remains responsible for closing the database. */
 export class ReplicatedDialect implements Dialect {
   readonly #database: Database;
   readonly #options: OrmOptions;
@@ -59,12 +60,12 @@ class ReplicatedAdapter extends SqliteAdapter {
     return true;
   }
 
-  /** So that migrations run in a transaction, for which other nodes wait. */
+  /** Makes Kysely run migrations in a transaction, which also excludes the migrators of other nodes. */
   override get supportsTransactionalDdl(): boolean {
     return true;
   }
 
-  /** Comes before that transaction. Foreign keys are checked at its end, so that a table can be made anew. */
+  /** Runs before the migration transaction. Defers foreign key checks to its end, so that tables can be recreated. */
   override async acquireMigrationLock(db: Kysely<unknown>): Promise<void> {
     await sql`PRAGMA foreign_keys = OFF`.execute(db);
   }
@@ -74,12 +75,12 @@ class ReplicatedAdapter extends SqliteAdapter {
   }
 }
 
-/** Savepoints are those of Kysely's own driver: statements. */
+/** Inherits Kysely's savepoint methods, which send ordinary statements. */
 class ReplicatedDriver extends SqliteDriver {
   readonly #open: () => ExclusiveSession;
 
   constructor(open: () => ExclusiveSession) {
-    super({ database: () => Promise.reject(new TypeError('the database is open already')) });
+    super({ database: () => Promise.reject(new TypeError('the database is already open')) });
     this.#open = open;
   }
 
@@ -105,7 +106,7 @@ class ReplicatedDriver extends SqliteDriver {
     sessionOf(connection).release();
   }
 
-  /** The database is closed by whoever opened it. */
+  /** The application owns the database and closes it. */
   override async destroy(): Promise<void> {}
 }
 
@@ -118,7 +119,7 @@ class ReplicatedConnection implements DatabaseConnection {
 
   async executeQuery<Row>({ sql: text, parameters }: CompiledQuery): Promise<QueryResult<Row>> {
     const result = await this.session.execute(text, parameters);
-    // A cast: the rows are of the type that the query has.
+    // Kysely derives the row type from the query.
     const rows = toObjects(result) as Row[];
     if (result.changes === null) {
       return { rows };

@@ -1,6 +1,6 @@
 /**
  * `zlayer-sqlite/prisma`: a driver adapter for [Prisma Client](https://www.prisma.io/docs/orm/overview/databases/database-drivers).
- * The files of `prisma migrate` are run by the `migrations` of `openDatabase`, see `readMigrations`.
+ * Apply the files of `prisma migrate` with the `migrations` option of `openDatabase`.
  *
  * ```ts
  * const prisma = new PrismaClient({ adapter: new PrismaReplicated(database) });
@@ -29,6 +29,7 @@ export type { OrmOptions } from './session.ts';
 
 const NAME = 'zlayer-sqlite';
 
+/** A Prisma driver adapter for a replicated database. The caller remains responsible for closing the database. */
 export class PrismaReplicated implements SqlDriverAdapterFactory {
   readonly provider = 'sqlite';
   readonly adapterName: string = NAME;
@@ -79,12 +80,12 @@ class Adapter extends Queryable<Session> implements SqlDriverAdapter {
     return new OpenTransaction(await mapped(() => this.session.begin()));
   }
 
-  /** The database is closed by whoever opened it. */
+  /** The application owns the database and closes it. */
   async dispose(): Promise<void> {}
 }
 
 class OpenTransaction extends Queryable<SessionTransaction> implements Transaction {
-  /** Prisma is not to send BEGIN and COMMIT itself. */
+  /** Stops Prisma from sending BEGIN and COMMIT itself. */
   readonly options = { usePhantomQuery: true };
 
   async commit(): Promise<void> {
@@ -108,7 +109,7 @@ class OpenTransaction extends Queryable<SessionTransaction> implements Transacti
   }
 }
 
-/** Errors as Prisma has them. */
+/** Runs `action` and converts its errors to Prisma's. */
 async function mapped<T>(action: () => Promise<T>): Promise<T> {
   try {
     return await action();
@@ -117,9 +118,9 @@ async function mapped<T>(action: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Values on their way between Prisma Client and SQLite, as the adapters that Prisma has for SQLite turn them. */
+// Value conversions. They match those of Prisma's own SQLite adapters.
 
-/** By the types that Prisma gives the columns of its tables, and others that mean the same. */
+/** Prisma's column types, by declared SQLite type. */
 const TYPES: ReadonlyMap<string, ColumnType> = new Map<string, ColumnType>([
   ['DECIMAL', ColumnTypeEnum.Numeric],
   ['FLOAT', ColumnTypeEnum.Float],
@@ -135,7 +136,7 @@ const TYPES: ReadonlyMap<string, ColumnType> = new Map<string, ColumnType>([
   ['JSONB', ColumnTypeEnum.Json],
 ]);
 
-/** An argument as a column holds it. */
+/** Converts a Prisma argument to a SQLite value. */
 export function toSqlValue(value: unknown, type: ArgType | undefined): unknown {
   if (typeof value === 'boolean') {
     return value ? 1 : 0;
@@ -162,7 +163,7 @@ export function toSqlValue(value: unknown, type: ArgType | undefined): unknown {
   }
 }
 
-/** What integers are read as `bigint` in. */
+/** Converts a result whose integers were read as `bigint`. */
 export function toResultSet({ columns, rows }: StatementResult): SqlResultSet {
   const types = columns.map(({ type }, index) => TYPES.get(type?.toUpperCase() ?? '') ?? typeOfValues(rows, index));
   return {
@@ -172,7 +173,7 @@ export function toResultSet({ columns, rows }: StatementResult): SqlResultSet {
   };
 }
 
-/** Of a column without a declared type, such as `count(*)`. */
+/** Infers the type of a column that has no declared type, such as `count(*)`. */
 function typeOfValues(rows: readonly (readonly SqlValue[])[], column: number): ColumnType {
   const value = rows.find((row) => row[column] !== null)?.[column];
   if (typeof value === 'string') {
@@ -203,9 +204,9 @@ function toText(date: Date): string {
   return date.toISOString().replace('Z', '+00:00');
 }
 
-/** What SQLite says in the words of Prisma, which makes its codes of them: `P2002` for a value that is there already. */
-
-/** Errors of SQLite become Prisma's; others stay what they are. */
+/**
+ * Converts a SQLite error to the form from which Prisma derives codes such as `P2002`. Returns other errors unchanged.
+ */
 export function toPrismaError(error: unknown): unknown {
   if (!(error instanceof Error && 'errcode' in error)) {
     return error;
@@ -214,10 +215,10 @@ export function toPrismaError(error: unknown): unknown {
   return new DriverAdapterError({ originalMessage: message, ...mapError(Number(error.errcode), message) });
 }
 
-/** The codes are the extended ones of https://sqlite.org/rescode.html. */
+/** See https://sqlite.org/rescode.html. SQLite reports table and column names only in the message. */
 function mapError(extendedCode: number, message: string): MappedError {
   const [, subject = ''] = message.split(': ');
-  // As in `UNIQUE constraint failed: item.shelf, item.name`.
+  // For example: `UNIQUE constraint failed: item.shelf, item.name`.
   const fields = subject.split(', ').map((column) => column.slice(column.indexOf('.') + 1));
   switch (extendedCode) {
     case 1555:

@@ -1,5 +1,5 @@
 /**
- * The database as ORMs use it: one statement at a time, without saying whether it reads or writes.
+ * The common layer under the ORM adapters. ORMs send one statement at a time, without declaring whether it writes.
  *
  * - `Session` has no state, so any number of callers can share it.
  * - `SessionTransaction` is bound to one transaction permanently.
@@ -16,15 +16,18 @@ import type { Transaction } from '../database/transaction.ts';
 import { isRejectedWrite, type StatementResult } from '../sql/connection.ts';
 import { copySql, type Sql, type SqlValue } from '../sql/sql.ts';
 
+/** Options that all ORM adapters accept. */
 export interface OrmOptions {
-  /** Of reads outside of transactions, as `ConsensusNode.read` takes it. Default: 'linearizable'. */
+  /** Consistency of reads outside transactions, as in `ConsensusNode.read`. Default: 'linearizable'. */
   readonly consistency?: ReadConsistency | undefined;
-  /** How long a transaction may stay open, ms: all writes of the cluster wait for it. Default: 5000. */
+  /**
+   * Maximum time in milliseconds that a transaction may stay open, blocking all writes in the cluster. Default: 5000.
+   */
   readonly limitMs?: number | undefined;
 }
 
 export interface ExecuteOptions {
-  /** Read all integers as `bigint`? Default `false`. */
+  /** If true, all integers are read as `bigint`. Default: false. */
   readonly readsBigInts?: boolean;
 }
 
@@ -36,7 +39,7 @@ export interface Executor {
 /** A spelling that these two do not match reaches the connection, which rejects it. */
 const COMMAND = /^\s*(begin|commit|end|rollback)(?:\s+(?:deferred|immediate|exclusive))?(?:\s+transaction)?\s*;?\s*$/i;
 const FOREIGN_KEYS = /^\s*pragma\s+foreign_keys\s*(?:=\s*(?:(on|1|true|yes)|(off|0|false|no))\s*)?;?\s*$/i;
-/** Others are tried as reads first. */
+/** Statements that certainly write. Any other statement is first tried as a read. */
 const WRITE = /^\s*(?:insert|update|delete|replace|create|alter|drop|analyze|reindex)\b/i;
 
 const NOTHING: StatementResult = { columns: [], rows: [], changes: null };
@@ -45,12 +48,12 @@ const HINT = "use a migration, or the database's transactionAsync with enforcesF
 
 const ORM_OPTIONS: OptionNames<OrmOptions> = { consistency: true, limitMs: true };
 
-/** @throws TypeError for an option that does not exist */
+/** @throws TypeError for an unknown option */
 export function checkOrmOptions(owner: string, options: OrmOptions): void {
   checkOptionNames(owner, options, ORM_OPTIONS);
 }
 
-/** Runs each statement as a transaction of its own. */
+/** Runs each statement in its own transaction. */
 export class Session implements Executor {
   readonly #database: Database;
   readonly #options: OrmOptions;
@@ -68,7 +71,7 @@ export class Session implements Executor {
     );
   }
 
-  /** Runs all statements of a text as one transaction. */
+  /** Runs all statements of a script in one transaction. */
   async executeScript(text: string): Promise<void> {
     const script = stripForeignKeyPragmas(text);
     const run = (transaction: Transaction): void => transaction.exec(script);
@@ -103,7 +106,7 @@ export class Session implements Executor {
       : this.#withoutForeignKeys((transaction) => transaction.execute(query));
   }
 
-  /** They are checked at the end, and delete nothing. */
+  /** Runs a transaction in which foreign keys are checked only at commit, and nothing cascades. */
   #withoutForeignKeys<T>(run: (transaction: Transaction) => T): Promise<T> {
     const options = { limitMs: this.#options.limitMs, enforcesForeignKeys: false };
     return this.#database.transactionAsync(async (transaction) => run(transaction), options);
@@ -187,14 +190,17 @@ export class SessionTransaction implements Executor {
   }
 }
 
-/** One caller has it until `release`. Meanwhile BEGIN and PRAGMA foreign_keys hold for that caller's next statements. */
+/**
+ * A session reserved for one caller until `release`. BEGIN and PRAGMA foreign_keys apply to that caller's next
+ * statements.
+ */
 export class ExclusiveSession implements Executor {
   readonly #database: Database;
   readonly #options: OrmOptions;
   #session: Session;
   /** `isRaw`: it was started by the statement BEGIN, not by the ORM. */
   #open: { readonly executor: SessionTransaction; readonly isRaw: boolean } | null = null;
-  /** Were foreign keys switched off, and nothing was run since? */
+  /** True if foreign keys were disabled and no statement has run since. */
   #hasUnusedSwitch = false;
 
   constructor(database: Database, options: OrmOptions) {
@@ -210,7 +216,8 @@ export class ExclusiveSession implements Executor {
       return NOTHING;
     }
     this.#hasUnusedSwitch &&= pragma !== undefined;
-    // Only the ORM may end its transaction: it would not notice, and the statements that follow would commit one by one.
+    // Only the ORM may end a transaction that it began. It would not notice a raw COMMIT, and its later statements
+    // would autocommit.
     const command = this.#open?.isRaw === false ? undefined : COMMAND.exec(text)?.[1]?.toLowerCase();
     if (command === undefined) {
       return await (this.#open?.executor ?? this.#session).execute(text, values);
@@ -227,7 +234,7 @@ export class ExclusiveSession implements Executor {
 
   async begin({ isRaw = false }: { readonly isRaw?: boolean } = {}): Promise<void> {
     if (this.#open !== null) {
-      throw new TypeError('a transaction is open already');
+      throw new TypeError('a transaction is already open');
     }
     this.#hasUnusedSwitch = false;
     this.#open = { executor: await this.#session.begin(), isRaw };
@@ -244,7 +251,7 @@ export class ExclusiveSession implements Executor {
   async commit(): Promise<void> {
     const open = this.#open;
     if (open === null) {
-      throw new TypeError('no transaction is open: one whose commit has failed is rolled back');
+      throw new TypeError('no transaction is open; note that a failed commit rolls the transaction back');
     }
     this.#open = null;
     await open.executor.commit();
@@ -256,16 +263,18 @@ export class ExclusiveSession implements Executor {
     this.#open = null;
   }
 
-  /** @throws TypeError when its user relies on a transaction or a pragma that ends here, and would lose rows */
+  /** @throws TypeError if the caller expects a transaction or pragma to outlive the session, which could lose rows */
   release(): void {
     const [hasTransaction, hasUnusedSwitch] = [this.#open !== null, this.#hasUnusedSwitch];
     this.rollBack();
     this.#switchForeignKeys(true);
     if (hasTransaction) {
-      throw new TypeError("BEGIN holds for one connection, which is not the next query's: use the ORM's transactions");
+      throw new TypeError(
+        "BEGIN applies to one connection, but the next query uses another: use the ORM's transactions",
+      );
     }
     if (hasUnusedSwitch) {
-      throw new TypeError(`PRAGMA foreign_keys holds for one connection, which is not the next query's: ${HINT}`);
+      throw new TypeError(`PRAGMA foreign_keys applies to one connection, but the next query uses another: ${HINT}`);
     }
   }
 
@@ -275,19 +284,19 @@ export class ExclusiveSession implements Executor {
   }
 }
 
-/** The rows as objects, by the names of their columns. */
+/** Converts rows to objects keyed by column name. */
 export function toObjects({ columns, rows }: StatementResult): Record<string, SqlValue>[] {
   return rows.map((row) => Object.fromEntries(columns.map(({ name }, index) => [name, row[index] ?? null])));
 }
 
 function toSql(text: string, values: readonly unknown[] = [], { readsBigInts = false }: ExecuteOptions = {}): Sql {
-  // A cast: what no column holds is refused when the statement is run.
+  // Safe: `checkSql` rejects unsupported values before the statement runs.
   return { text, values: values as readonly SqlValue[], readsBigInts };
 }
 
 /**
- * The result of PRAGMA foreign_keys where it can't change the setting; null for any other statement. SQLite would ignore
- * OFF, and a table that is then dropped and recreated would take the rows that refer to it along.
+ * Handles PRAGMA foreign_keys where it cannot change the setting, and returns null for any other statement. OFF throws:
+ * SQLite would silently ignore it, and a subsequent DROP TABLE would cascade to the referencing rows.
  */
 function foreignKeysResult(text: string, isEnforced: boolean): StatementResult | null {
   const [pragma, on, off] = FOREIGN_KEYS.exec(text) ?? [];
@@ -295,7 +304,7 @@ function foreignKeysResult(text: string, isEnforced: boolean): StatementResult |
     return null;
   }
   if (off !== undefined && isEnforced) {
-    throw new TypeError(`foreign keys can't be switched off within a transaction, nor for the next ones: ${HINT}`);
+    throw new TypeError(`foreign keys cannot be disabled within a transaction or on a shared connection: ${HINT}`);
   }
   const columns = [{ name: 'foreign_keys', type: null }];
   return (on ?? off) === undefined ? { ...NOTHING, columns, rows: [[isEnforced ? 1 : 0]] } : NOTHING;

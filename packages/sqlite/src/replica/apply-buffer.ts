@@ -1,6 +1,7 @@
 /**
- * Groups of other nodes that go into the file as one commit. Each commit makes SQLite read all of its log again, and most
- * groups change the same few pages: one by one, a node that is behind would hardly gain on those that write.
+ * Coalesces consecutive batches from other nodes into one WAL commit. Each appended commit makes SQLite reread the
+ * whole WAL, and most batches change the same few pages. Applying them one at a time, a lagging node would barely catch
+ * up.
  */
 import type { PageSource } from '../batch/batch-codec.ts';
 import { decodeAnyBatch } from '../batch/large-batch.ts';
@@ -8,10 +9,10 @@ import { BufferArena } from '../file/buffer-arena.ts';
 import type { ReplicaFile } from '../file/replica-file.ts';
 import type { Page, PageCommit } from '../file/wal-format.ts';
 
-/** No more wait in memory. */
+/** The buffer is flushed once it holds this many pages. */
 const PAGES_MAX = 1024;
 
-/** The file as it will be. */
+/** Reads see the file as it will be after the buffered batches are appended. */
 export class ApplyBuffer implements PageSource {
   readonly #file: ReplicaFile;
   readonly #pages = new Map<number, Page>();
@@ -43,7 +44,7 @@ export class ApplyBuffer implements PageSource {
     return { number: pageNumber, bytes: into };
   }
 
-  /** Adds all of a group or nothing, and returns its pages, which are valid until the next call. As `decodeAnyGroup`. */
+  /** Atomically adds a batch. Returns the result of `decodeAnyBatch`, whose pages are valid until the next call. */
   add(changes: Uint8Array): PageCommit | null {
     if (this.#pages.size >= PAGES_MAX) {
       this.append();
@@ -56,7 +57,7 @@ export class ApplyBuffer implements PageSource {
       return null;
     }
     const { pages, pageCount } = commit;
-    // A commit has no pages behind its end.
+    // The batch shrinks the database, and a commit cannot contain pages beyond its end.
     if (pageCount < this.pageCount) {
       this.append();
     }
@@ -67,7 +68,7 @@ export class ApplyBuffer implements PageSource {
     return commit;
   }
 
-  /** Gives the file what was added. If that fails, it is still to be given. */
+  /** Appends the buffered pages to the file. If that fails, they remain buffered. */
   append(): void {
     if (this.#pageCount !== null) {
       this.#file.append({ pages: [...this.#pages.values()], pageCount: this.#pageCount });

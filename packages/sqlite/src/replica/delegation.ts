@@ -1,10 +1,13 @@
 /**
- * Statements that one node runs for another. A node that has to wait for its turn offers its statements in the log; whoever
- * writes next runs them in its own group, whose entry brings the results. What is not answered, because it failed for
- * instance, the node runs itself when its turn comes: so errors never travel, and nobody waits for a certain node.
+ * Lets one node execute single statements on behalf of another.
  *
- * Each counts once. An offer ends with the first group that answers its sender or comes from it. A node takes an offer only
- * if it has seen all groups since that was made, and its own group counts only if no other one comes in between.
+ * A node that is waiting for the write token offers its statements in a log entry. The next writer executes them in its
+ * own batch, whose entry carries the results. The sender executes any statement that got no result, for example because
+ * it failed, once it holds the token. So errors are never serialized, and no node depends on a particular peer.
+ *
+ * Each statement is applied at most once. An offer ends with the first accepted batch that carries results for its
+ * sender or was written by its sender. A node takes an offer only if it has seen every batch since the offer was made,
+ * and its own batch is accepted only if no other batch intervenes.
  */
 import { msgpackCodec } from 'zlayer-consensus';
 import { runStatement, type Statement } from '../database/transaction.ts';
@@ -15,14 +18,14 @@ import type { Run } from './replica.ts';
 import { ORDINARY, WaitingTransaction } from './waiting-transaction.ts';
 
 interface Offer {
-  /** Counts the offers of a sender. */
+  /** Sequence number among the sender's offers. */
   readonly number: number;
-  /** The newest group that the sender had. */
+  /** ID of the sender's latest batch when it made the offer. */
   readonly baseId: string;
   readonly statements: readonly Uint8Array[];
 }
 
-/** To the first statements of an offer. */
+/** The results of a prefix of an offer's statements. */
 interface OfferResult {
   readonly to: string;
   readonly number: number;
@@ -31,7 +34,7 @@ interface OfferResult {
 
 export interface DelegatedWork {
   readonly transactions: readonly WaitingTransaction[];
-  /** For the entry, once they have run. */
+  /** Encodes the results for the log entry. Call it after the transactions have run. */
   readonly offerResults: () => Uint8Array | undefined;
 }
 
@@ -39,16 +42,16 @@ export const NO_DELEGATED_WORK: DelegatedWork = { transactions: [], offerResults
 
 const OFFERS = msgpackCodec<Offer, readonly OfferResult[]>();
 const STATEMENTS = msgpackCodec<Statement, unknown>();
-/** Of the statements of an offer, and of their results. The sender runs the rest itself. */
+/** Size limit for the statements of an offer, and separately for their results. The sender executes the rest itself. */
 const BYTES_MAX = 128 * 1024;
-/** An offer that was made more groups ago is not taken. */
+/** An offer expires after this many batches. */
 const RECENT_MAX = 16;
 
 export class Delegation {
   readonly #ownId: string;
-  /** The newest groups, oldest first, each with the senders whose offers it has ended. */
+  /** The most recent batches, oldest first, each with the senders whose offers it ended. */
   #recent: { readonly previousId: string; readonly served: readonly string[] }[] = [];
-  /** Of other nodes, by sender. */
+  /** Open offers of other nodes, by sender. */
   readonly #open = new Map<string, Offer>();
   #offered: readonly WaitingTransaction[] = [];
   #number = 0;
@@ -57,12 +60,15 @@ export class Delegation {
     this.#ownId = ownId;
   }
 
-  /** What another node may do at any moment. */
+  /** This node's offered transactions, which another node may execute at any time. */
   get offered(): readonly WaitingTransaction[] {
     return this.#offered;
   }
 
-  /** Offers the first of them, up to one that can't travel. Nothing if there is none, or an offer is open. */
+  /**
+   * Encodes an offer of the longest delegable prefix of `waiting`. Returns undefined if that is empty or an offer is
+   * open.
+   */
   offer(waiting: readonly WaitingTransaction[], baseId: string): Uint8Array | undefined {
     const statements = this.#offered.length === 0 ? encodeStatements(waiting) : [];
     if (statements.length === 0) {
@@ -73,7 +79,7 @@ export class Delegation {
     return OFFERS.encodeRequest({ number: this.#number, baseId, statements });
   }
 
-  /** To be called with each entry without a group. `batchId`: the newest one here. */
+  /** Call for each entry that has no batch. `batchId` is the ID of this node's latest batch. */
   onOffer({ sender, delegation }: Envelope, batchId: string): void {
     if (delegation === undefined || sender === this.#ownId) {
       return;
@@ -85,7 +91,10 @@ export class Delegation {
     }
   }
 
-  /** To be called with each group that counts. Settles what it did for this node, and returns whom it answers. */
+  /**
+   * Call for each accepted batch. Resolves this node's delegated transactions, and returns the senders that got
+   * results.
+   */
   onBatch({ sender, delegation }: Envelope, previousId: string): readonly string[] {
     const offerResults = delegation === undefined ? [] : OFFERS.decodeResponse(delegation);
     const resultRecipients = offerResults.map(({ to }) => to);
@@ -106,7 +115,7 @@ export class Delegation {
     return resultRecipients;
   }
 
-  /** For the next group of this node, and no other: if that fails or loses, they are not tried here again. */
+  /** Takes all open offers for this node's next batch. If that batch fails or loses, this node does not retry them. */
   take(): DelegatedWork {
     const offerResults: OfferResult[] = [];
     const transactions = [...this.#open].flatMap(([to, { number, statements }]) => {
@@ -119,7 +128,7 @@ export class Delegation {
     return offerResults.length === 0 ? NO_DELEGATED_WORK : { transactions, offerResults: encode };
   }
 
-  /** This node will miss some groups. */
+  /** Drops all offers. Call it when this node is about to skip batches. */
   reset(): void {
     this.#recent = [];
     this.#open.clear();
@@ -141,7 +150,7 @@ function encodeStatements(waiting: readonly WaitingTransaction[]): readonly Uint
   return statements;
 }
 
-/** What is wrong with one, its caller hears when it runs here. */
+/** Returns null for an invalid statement. It is then executed locally, which reports the error to its caller. */
 function tryEncode(statement: Statement): Uint8Array | null {
   try {
     checkSql(statement.query);
@@ -151,7 +160,7 @@ function tryEncode(statement: Statement): Uint8Array | null {
   }
 }
 
-/** Each adds to `results`. After one has failed the others do nothing, so that they keep their order. */
+/** Creates transactions that append to `results`. After one fails, the rest do nothing, which preserves their order. */
 function transactionsOf(statements: readonly Uint8Array[], results: Uint8Array[]): readonly WaitingTransaction[] {
   let byteCount = 0;
   return statements.map((bytes, index) => {
@@ -162,7 +171,7 @@ function transactionsOf(statements: readonly Uint8Array[], results: Uint8Array[]
       const result = STATEMENTS.encodeResponse(runStatement(Connection.of(writer), STATEMENTS.decodeRequest(bytes)));
       byteCount += result.byteLength;
       if (byteCount > BYTES_MAX) {
-        throw new RangeError('the results are too large to travel');
+        throw new RangeError('the results of delegated statements exceed the size limit');
       }
       results.push(result);
     };

@@ -1,20 +1,20 @@
 /**
- * An entry of the log: who sent it, whether that node wants to write again, and a group.
+ * The outer format of a log entry: its sender, whether the sender wants the write token, and an optional batch.
  *
  * ```text
- *   0  names the process that sent it : 8 bytes
- *   8  1 if it wants to write again, plus 2 if there are errands, plus 4 if the group asks for no time : u8
- *   9  only then: their bytes : u32, and the errands, as errands.ts has them
- *      the group, as replica.ts has it; nothing if only the rest is to be told
+ *   0  ID of the sending process : 8 bytes
+ *   8  flags: 1 wants the token, 2 has delegation data, 4 the batch has no hold time : u8
+ *   9  with flag 2: length : u32, then the delegation data (see delegation.ts)
+ *      the batch (see replica.ts); empty if the entry is only an announcement
  * ```
  */
 export interface Envelope {
   /** 16 hexadecimal digits. */
   readonly sender: string;
   readonly wantsToken: boolean;
-  /** Is `holdMs` of the group known to be 0, without a look at the file? */
+  /** True if the batch's `holdMs` is known to be 0, so the receiver need not read it from the file. */
   readonly hasNoHold?: boolean;
-  /** Without a group, an offer; with one, the answers to offers. */
+  /** An offer if the entry has no batch; otherwise the results of offers. */
   readonly delegation?: Uint8Array | undefined;
   readonly batch: Uint8Array;
 }

@@ -1,11 +1,11 @@
-/** A transaction that stays open while its node goes on with other things. Nobody else writes until it ends. */
+/** The lifecycle of a transaction that stays open across event-loop ticks, while its node holds the write token. */
 import type { DatabaseSync } from 'node:sqlite';
 import { TimeoutError } from 'zlayer-consensus';
 import { ReplicaFileError } from '../errors.ts';
 import { after } from '../system/pause.ts';
 import type { TransactionHandle } from './waiting-transaction.ts';
 
-/** What is to be done when it ends; each is called once at most. */
+/** Callbacks for the end of the transaction. Each is called at most once. */
 export interface Ending {
   readonly commit: (writer: DatabaseSync) => TransactionHandle<void>;
   readonly rollBack: () => void;
@@ -13,7 +13,7 @@ export interface Ending {
 }
 
 export class OpenTransaction {
-  /** Rejects when it is rolled back against the will of its owner, as when its time is over; never resolves. */
+  /** Rejects if the transaction is rolled back without its owner's request, for example on timeout. Never resolves. */
   readonly lost: Promise<never>;
   readonly #writer: DatabaseSync;
   readonly #limitMs: number;
@@ -24,7 +24,7 @@ export class OpenTransaction {
 
   constructor(writer: DatabaseSync, limitMs: number, ending: Ending) {
     const { promise, reject } = Promise.withResolvers<never>();
-    // Its owner may be waiting for something else, and hears of it from `writer`.
+    // The owner need not await this promise, because `writer` throws the same reason.
     promise.catch(() => undefined);
     [this.lost, this.#onLost] = [promise, reject];
     this.#writer = writer;
@@ -33,7 +33,7 @@ export class OpenTransaction {
     this.#cancelTimer = after(limitMs, () => this.timeOut());
   }
 
-  /** Throws when the transaction has ended, saying why. */
+  /** The write connection. Once the transaction has ended, this throws the reason. */
   get writer(): DatabaseSync {
     if (this.#endedBy !== null) {
       throw this.#endedBy.reason;
@@ -41,7 +41,7 @@ export class OpenTransaction {
     return this.#writer;
   }
 
-  /** @throws SQLite's error, of a deferred constraint for instance; it is rolled back then */
+  /** @throws SQLite's error, for example for a deferred constraint, after rolling the transaction back */
   commit(): TransactionHandle<void> {
     if (this.#endedBy !== null) {
       throw this.#endedBy.reason;
@@ -65,7 +65,7 @@ export class OpenTransaction {
     this.#rollBack();
   }
 
-  /** As `rollBack`, and tells its owner. */
+  /** Rolls the transaction back and rejects `lost` with `reason`. */
   lose(reason: unknown): void {
     if (this.#endedBy !== null) {
       return;
@@ -89,7 +89,7 @@ export class OpenTransaction {
     try {
       this.#ending.rollBack();
     } catch (error) {
-      // The next change says that the file can't be used.
+      // The file remembers its failure and reports it on the next change.
       if (!(error instanceof ReplicaFileError)) {
         throw error;
       }

@@ -1,23 +1,23 @@
 /**
- * Where in the replicated log a database is: one row of its own, which every group changes in its transaction. So it
- * is always as true as the data beside it, also when a group is undone or the end of SQLite's log is lost.
+ * The position of a database in the replicated log. It is stored in one row that every batch updates in the same SQLite
+ * transaction, so it stays consistent with the data when a batch is undone or the tail of the WAL is lost.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
 
 export interface Position {
-  /** Names the newest group in the database; 32 zeros before the first. */
+  /** Random ID of the latest batch; 32 zeros before the first batch. */
   readonly batchId: string;
-  /** The group that the database had before it. */
+  /** ID of the batch before it. */
   readonly previousId: string;
-  /** How far the origin had applied the log when it ran that group, as it was given; null before the first. */
+  /** The encoded applied state of the writing node when it executed the batch; null before the first batch. */
   readonly appliedBefore: Uint8Array | null;
-  /** How long other nodes let the origin of the group go on alone, ms; 0 for most groups. */
+  /** How long the writing node holds the write token after this batch; 0 for the default. */
   readonly holdMs: number;
 }
 
-/** What a group that is about to be written says of itself. */
+/** The position of a batch that has no ID yet. */
 export type NextPosition = Omit<Position, 'batchId'>;
 
 export const NO_BATCH_ID: string = '0'.repeat(32);
@@ -34,11 +34,11 @@ const READ = sql`SELECT batch_id AS batchId, previous_id AS previousId, applied_
 
 export function readPosition(connection: Connection): Position {
   const row = connection.get(HAS_TABLE) === undefined ? undefined : connection.get(READ);
-  // A cast: these are the columns of READ.
+  // Safe: READ selects exactly these fields.
   return (row as Position | undefined) ?? NO_POSITION;
 }
 
-/** Gives the group that is being written an id, and returns it. */
+/** Updates the position row for the batch being written, and returns the batch's new ID. */
 export function movePosition(writer: DatabaseSync, { previousId, appliedBefore, holdMs }: NextPosition): string {
   const connection = Connection.of(writer);
   connection.prepareOwn(CREATE).get();

@@ -1,14 +1,15 @@
 /**
- * One node's part in a replicated database: runs groups, and applies entries of the log in their order.
+ * One replica of the database: executes local batches and applies log entries in order.
  *
- * An entry names the group that its origin had before it. All nodes take it if that is the newest one they have, and
- * refuse it if not, so that they decide alike without asking one another. An origin that hears of another group first
- * undoes its own; whoever called runs it again. So transactions are serializable, whichever node runs them.
+ * Replication is optimistic. Each entry names the batch on top of which it was executed. Every node accepts the entry
+ * if that is its own latest batch, and rejects it otherwise, so all nodes decide the same without coordination. If
+ * another node's batch is accepted first, the writer undoes its own batch and its transactions are retried.
+ * Transactions are therefore serializable, on whichever node they run.
  *
  * ```text
- *   0  id of the group before : 16 bytes
- *  16  id of this group : 16 bytes
- *  32  what changed: see group-bytes.ts, and stored-group.ts for what is too large
+ *   0  ID of the previous batch : 16 bytes
+ *  16  ID of this batch : 16 bytes
+ *  32  page changes: see batch-codec.ts and large-batch.ts
  * ```
  */
 import type { DatabaseSync } from 'node:sqlite';
@@ -28,29 +29,29 @@ const ID_BYTES = 16;
 
 export interface Executed {
   readonly outcomes: readonly Outcome[];
-  /** To be appended to the log, if need be more than once, until `apply` has decided on it. */
+  /** Append this to the log, repeatedly if necessary, until `apply` has confirmed or undone the batch. */
   readonly entry: Uint8Array;
 }
 
 export interface ExecuteOptions {
-  /** With `false` a table can be made anew to which others refer. Default `true`. */
+  /** If false, a referenced table can be dropped and recreated. Default: true. */
   readonly enforcesForeignKeys?: boolean;
-  /** How long other nodes are to write nothing after the group, ms. Default: 0. */
+  /** How long this node holds the write token after the batch. Default: 0, the normal token timeout. */
   readonly holdMs?: number;
 }
 
-/** A group that has only its position yet. */
+/** A batch that so far contains only its position row. */
 export interface EmptyBatch {
   readonly next: NextPosition;
   readonly batchId: string;
-  /** Pages that SQLite uses, of `pageCount` that the file has. */
+  /** The page count in SQLite's header. `pageCount` also includes staged pages. */
   readonly usedPages: number;
   readonly pageCount: number;
-  /** Sees what is settled. */
+  /** Reads the settled state. */
   readonly connection: Connection;
 }
 
-/** Pages of a group, in which the position is that of `batchId`. */
+/** The pages of a batch, whose position row contains `batchId`. */
 export interface AddedPages extends PageCommit {
   readonly batchId: string;
 }
@@ -58,27 +59,27 @@ export interface AddedPages extends PageCommit {
 export type AddPages = (batch: EmptyBatch) => AddedPages;
 
 /**
- * What an entry did here:
- * - `kept`: it is the group that this node has run, and it counts now;
- * - `applied`: it is another node's group;
- * - `undone`: the same, and a group of this node lost to it, which has to run again;
- * - `refused`: another group came first, here as on all nodes;
- * - `known`: it is the newest group that the file has;
- * - `ahead`: it is a part of a group that comes later.
+ * The effect of a log entry on this node:
+ * - `confirmed`: the entry is this node's pending batch, which is now accepted;
+ * - `applied`: the entry is another node's batch, and was applied;
+ * - `undone`: this node's pending batch was undone and must be retried, usually because another batch was applied;
+ * - `rejected`: the entry has no batch, or its batch lost to an earlier one; all nodes reject it;
+ * - `duplicate`: the file already contains the batch;
+ * - `staged`: the entry is one part of a large batch, which a later entry applies.
  */
 export type ApplyOutcome = 'confirmed' | 'applied' | 'undone' | 'rejected' | 'duplicate' | 'staged';
 
 export class Replica {
   readonly #file: ReplicaFile;
   readonly #buffer: ApplyBuffer;
-  /** Holds the pages of the pending group. */
+  /** Holds the pages of the pending batch. */
   readonly #arena = new BufferArena();
   #position: Position;
   #changedPages: readonly number[] = [];
   #enforcesForeignKeys = true;
   #pendingId: string | null = null;
   #pendingPages: readonly number[] = [];
-  /** Is the pending group not in the file at the moment? */
+  /** True if the pending batch has been temporarily removed from the file. */
   #isStashed = false;
   #isVerified: boolean;
 
@@ -89,43 +90,43 @@ export class Replica {
     this.#isVerified = isVerified;
   }
 
-  /** For a file whose newest group is in the log, because it came from there. */
+  /** Opens a file as it is. `isVerified` states that its latest batch is known to be in the log. */
   static open(file: ReplicaFile, isVerified: boolean = true): Replica {
     return new Replica(file, readPosition(file.connection), isVerified);
   }
 
   /**
-   * For a file that a process left, in whatever way. Its newest group may not be in the log, unless it is `sureGroupId`: it
-   * is undone if possible, and the log is to be applied again from `position` on.
+   * Opens a file after a shutdown or crash. Unless its latest batch is `verifiedBatchId`, that batch may never have
+   * reached the log, so it is undone if possible. The caller must then replay the log from `position`.
    */
   static recover(file: ReplicaFile, verifiedBatchId: string = NO_BATCH_ID): Replica {
     const position = undoUnverified(file, verifiedBatchId);
     return new Replica(file, position, position.batchId === verifiedBatchId);
   }
 
-  /** Of the newest group that counts. */
+  /** The position of the latest accepted batch. */
   get position(): Position {
     return this.#position;
   }
 
-  /** Is the log known to hold the newest group? After a crash it is not, until that has been applied again. */
+  /** True if the latest batch is known to be in the log. After a crash it is false until replay reaches that batch. */
   get isVerified(): boolean {
     return this.#isVerified;
   }
 
-  /** Are there groups that count, and that the file gets only with `flush`? */
+  /** True if accepted batches are buffered and will reach the file only with `flush`. */
   get isAheadOfFile(): boolean {
     return !this.#buffer.isEmpty;
   }
 
-  /** The numbers of the pages that the newest entry changed, unless it was refused or known. */
+  /** The numbers of the pages changed by the latest accepted batch. */
   get changedPages(): readonly number[] {
     return this.#changedPages;
   }
 
   /**
-   * Runs transactions as one group, which is pending until `apply` keeps or undoes it. One that only reads or fails
-   * needs its place in the log, too: nobody knows before whether what it has read was the newest.
+   * Executes transactions as one batch, which stays pending until `apply` confirms or undoes it. Even a transaction
+   * that only reads or fails must go through the log, which alone determines whether it read the latest state.
    */
   execute(runs: readonly Run[], appliedBefore: Uint8Array, options: ExecuteOptions = {}): Executed {
     const writer = this.begin(options);
@@ -138,16 +139,18 @@ export class Replica {
     }
   }
 
-  /** As `execute` in steps. Until `commit` or `rollBack` the transaction is rolled back when another group is applied. */
+  /** Begins a batch. If another batch is applied before `commit` or `rollBack`, the open transaction is rolled back. */
   begin({ enforcesForeignKeys = true }: ExecuteOptions = {}): DatabaseSync {
     this.flush();
     this.#enforceForeignKeys(enforcesForeignKeys);
     return this.#file.begin();
   }
 
-  /** Makes what was written a pending group, and returns its entry. When it throws, the transaction is to be rolled back. */
+  /**
+   * Commits the open transaction as a pending batch and returns its entry. If this throws, the caller must roll back.
+   */
   commit(writer: DatabaseSync, appliedBefore: Uint8Array, holdMs: number = 0): Uint8Array {
-    // Otherwise the position would be a commit of its own, of which the log never hears.
+    // If SQLite has rolled back, the position update would autocommit without ever reaching the log.
     connectionWithin(Connection.of(writer));
     const id = movePosition(writer, { previousId: this.#position.batchId, appliedBefore, holdMs });
     this.#arena.reset();
@@ -156,7 +159,7 @@ export class Replica {
     return entry;
   }
 
-  /** As `execute` without transactions, for a group that has pages which SQLite did not write. */
+  /** Like `execute`, but for a batch of raw pages instead of transactions. Imports use it. */
   executeWithPages(addPages: AddPages, appliedBefore: Uint8Array, holdMs: number): Executed {
     this.flush();
     const next = { previousId: this.#position.batchId, appliedBefore, holdMs };
@@ -177,7 +180,7 @@ export class Replica {
     this.#enforceForeignKeys(true);
   }
 
-  /** Takes the pending group back: its entry will never be in the log. */
+  /** Reverts the pending batch. Call it only if the log will never accept its entry. */
   undo(): void {
     this.#file.undo();
     this.#pendingId = null;
@@ -185,8 +188,8 @@ export class Replica {
   }
 
   /**
-   * Gives the file the state of the log, at once: a pending group is taken out, and comes back when the log has decided for
-   * it.
+   * Removes the pending batch from the file, so that the file matches the log. If the log later accepts the batch, it
+   * is reapplied from its entry.
    */
   stash(): void {
     if (this.#pendingId === null) {
@@ -196,7 +199,10 @@ export class Replica {
     this.#isStashed = true;
   }
 
-  /** What to append to the log for the pending group if its entry is too large: the last one counts, after all others. */
+  /**
+   * Splits the oversized entry of the pending batch into several entries. The last one must be appended after all
+   * others.
+   */
   split(entry: Uint8Array): readonly Uint8Array[] {
     this.stash();
     const { parts, reference } = splitBatch(entry.subarray(2 * ID_BYTES), this.#file);
@@ -208,9 +214,11 @@ export class Replica {
   }
 
   /**
-   * To be called with each entry, in the order of the log. Whoever names the `next` one applies that at once, and does not
-   * look at the file before: it may get both together. With `mayWait`, which is for a group whose `holdMs` is 0, the file
-   * may get another node's group only with `flush`.
+   * Applies one entry. Call it for every entry, in log order.
+   * @param next the following entry, which lets both be written as one commit. If it is given, the caller must apply it
+   * immediately, without reading the file in between.
+   * @param mayWait allows another node's batch to stay buffered until `flush`. Pass it only if the batch's `holdMs` is
+   * 0.
    */
   apply(entry: Uint8Array, next: Uint8Array | null = null, mayWait: boolean = false): ApplyOutcome {
     try {
@@ -221,7 +229,7 @@ export class Replica {
     }
   }
 
-  /** Gives the file all groups that count. */
+  /** Writes all accepted batches to the file. */
   flush(): void {
     this.#buffer.append();
   }
@@ -240,7 +248,7 @@ export class Replica {
       }
       return 'rejected';
     }
-    // Otherwise this node alone would take a group that it has put on top of one which no other node has.
+    // Otherwise this node alone would accept a batch that it executed on top of one that no other node has.
     this.#assertVerified();
     if (part !== null) {
       this.rollBack();
@@ -278,7 +286,7 @@ export class Replica {
 
   #propose(id: string, batch: Batch | null): Uint8Array {
     if (batch === null) {
-      throw new TypeError('a group without its position');
+      throw new TypeError('internal error: writing the position changed no pages');
     }
     this.#pendingId = id;
     this.#pendingPages = numbersOf(batch.written);
@@ -309,17 +317,19 @@ export class Replica {
     return this.#pendingId === null ? 'applied' : 'undone';
   }
 
-  /** Another program may have made a checkpoint after this process died, with a group that never got into the log. */
+  /**
+   * After a crash, another program may have checkpointed a batch that never reached the log, which prevents undoing it.
+   */
   #assertVerified(): void {
     if (this.#isVerified) {
       return;
     }
     const { batchId } = this.#position;
-    throw new ReplicaFileError('DIVERGED', `the database has group ${batchId}, which the log does not: copy it anew`);
+    throw new ReplicaFileError('DIVERGED', `the database contains batch ${batchId}, which is not in the log`);
   }
 }
 
-/** Is it certain to count when `entry` does? */
+/** True if `next` is guaranteed to be accepted once `entry` has been accepted. */
 function follows(next: Uint8Array, entry: Uint8Array): boolean {
   const id = entry.subarray(ID_BYTES, 2 * ID_BYTES);
   const isAt = (start: number): boolean => Buffer.compare(next.subarray(start, start + ID_BYTES), id) === 0;
@@ -330,7 +340,7 @@ function numbersOf({ pages }: PageCommit): readonly number[] {
   return pages.map(({ number }) => number);
 }
 
-/** Undoes the newest group if it is still in the file's own log, and returns the position after that. */
+/** Undoes the latest batch if it is unverified and not yet checkpointed. Returns the resulting position. */
 function undoUnverified(file: ReplicaFile, verifiedBatchId: string): Position {
   const newest = readPosition(file.connection);
   const isVerified = newest.batchId === NO_BATCH_ID || newest.batchId === verifiedBatchId;
@@ -343,19 +353,20 @@ function undoUnverified(file: ReplicaFile, verifiedBatchId: string): Position {
   if (previous.batchId === newest.previousId) {
     return previous;
   }
-  // The newest commit was itself what undid a group that had lost: that remains so.
+  // The last commit was not a single batch, but an undo or several coalesced batches. Restore it.
   file.append(batch.written);
   return newest;
 }
 
-/** Runs several transactions in one of SQLite's: each fails alone, and sees what those before it did. */
-
 export type Run = (writer: DatabaseSync) => void;
 
-/** What a transaction threw, or null. */
+/** The error that a transaction threw, or null if it succeeded. */
 export type Outcome = { readonly error: unknown } | null;
 
-/** Throws when SQLite has rolled back everything, as it does on a full disk. */
+/**
+ * Runs each transaction in its own savepoint, so that it sees the earlier ones and can fail on its own. Throws if
+ * SQLite rolls back the enclosing transaction, for example on a full disk.
+ */
 export function runTransactions(writer: DatabaseSync, runs: readonly Run[]): readonly Outcome[] {
   const connection = Connection.of(writer);
   const [begin, release] = [connection.prepareOwn('SAVEPOINT zlayer'), connection.prepareOwn('RELEASE zlayer')];

@@ -1,10 +1,10 @@
 /**
- * Transactions of one node, run in groups: while the log decides on one group, the next transactions gather. Those of a
- * group that lost to another node's run again, before all that came later.
+ * Executes a node's transactions in batches. While one batch is being replicated, new transactions queue up for the
+ * next. If a batch loses to another node's batch, its transactions are retried ahead of newer ones.
  *
- * The leader has the shortest way to the log and would win every time. So nodes that write at the same time take turns, see
- * turns.ts. A node that needs more time than others asks for it: its group says how long they are to write nothing.
- * Statements need not wait for the turn of their node, see errands.ts.
+ * The leader reaches the log fastest and would win every conflict, so concurrent writers pass a write token between
+ * them (write-token.ts). A node that needs the token for longer than usual first writes a batch that requests a hold
+ * time. Single statements can be delegated to the next writer instead of waiting for the token (delegation.ts).
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { IndeterminateError, NoSpaceError, TimeoutError } from 'zlayer-consensus';
@@ -30,47 +30,51 @@ import {
 } from './waiting-transaction.ts';
 import { COMMIT_MS, HoldEstimator, WriteToken } from './write-token.ts';
 
-/** What the queue of transactions is given. */
-
-/** The replicated log, as far as it is needed to write. */
+/** The operations on the replicated log that the queue needs. */
 export interface EntryLog {
-  /** Appends an entry, at least once, unless the node stops. */
+  /** Appends an entry at least once, unless the node stops. */
   readonly append: (entry: Uint8Array) => void;
-  /** How far this node has applied the log, in the words of the log. */
+  /** Returns this node's applied state, encoded. The queue treats it as opaque. */
   readonly appliedState: () => Uint8Array;
 }
 
 export interface TransactionQueueOptions extends WaitQueueOptions {
-  /** How long this node waits for another one whose turn it is; with 0 it never does. Default: 100. */
+  /** How long to wait for a node that holds the write token; 0 disables waiting. Default: 100. */
   readonly tokenTimeoutMs?: number;
 }
 
 export interface StartOptions {
-  /** Run alone, and without foreign keys? Default `false`. */
+  /** If true, the transaction runs in its own batch with foreign keys disabled. Default: false. */
   readonly isMigration?: boolean;
-  /** What the function does, if another node may do it instead. */
+  /** A serializable equivalent of the function, which makes the transaction delegable. */
   readonly statement?: Statement | null;
 }
 
-const STILL_OFFERED = 'the statement failed here, but another node may run it yet';
+const STILL_OFFERED = 'the statement failed on this node, but another node may still execute it';
 
 export class TransactionQueue {
-  /** Null while the file is replaced. */
+  /** Null while the file is being replaced. */
   #replica: Replica | null;
   readonly #log: EntryLog;
   readonly #waitQueue: WaitQueue;
   readonly #holdEstimator: HoldEstimator;
   readonly #token: WriteToken;
   readonly #delegation: Delegation;
-  /** An entry from which others learn whether this node wants to write: one of its own, or a group that has lost. */
+  /**
+   * The entry in flight that shows whether this node wants the token: an announcement, or a batch that is known to
+   * lose.
+   */
   #announcement: Uint8Array | null = null;
   #cancelTokenTimer: (() => void) | null = null;
-  /** The group on which the log has not decided, with what its transactions will be told. */
+  /** The batch in flight, with the outcomes that its transactions will report if it is confirmed. */
   #batch: readonly WaitingTransaction[] = [];
   #outcomes: readonly Outcome[] = [];
   #entry: Uint8Array | null = null;
   #open: OpenTransaction | null = null;
-  /** Callers who were just answered come back at once, if they do. Null when they had the time to. */
+  /**
+   * Non-null for one timer tick after a batch is confirmed. Callers often send their next write at once, so the token
+   * is not released until then.
+   */
   #cancelLinger: (() => void) | null = null;
   #hasFollowUp = false;
   #isScheduled = false;
@@ -87,8 +91,8 @@ export class TransactionQueue {
   }
 
   /**
-   * `run` is called again when another node was faster: it must have no effects but on the database.
-   * @throws BusyError when too many transactions wait
+   * Queues a transaction. `run` is called again if another node's batch wins, so it must only affect the database.
+   * @throws BusyError if the queue is full
    */
   start<T>(
     run: (writer: DatabaseSync) => T,
@@ -99,20 +103,20 @@ export class TransactionQueue {
       last = { value: run(writer) };
     };
     const kind = { isMigration, statement, holdMs: 0, addPages: null };
-    // A cast: it has run when it is done.
+    // Safe: the result is read only after `run` has succeeded.
     return this.#add(keepResult, kind, () => (last as unknown as { readonly value: T }).value);
   }
 
   /**
-   * Resolves with a transaction that may stay open for `limitMs`, and is rolled back then. All others wait for its end, on
-   * every node. If this one dies, they go on when the time is over.
-   * @throws BusyError when too many transactions wait
+   * Acquires the write token and opens a transaction, which is rolled back after `limitMs`. All nodes wait for it to
+   * end. If this node crashes, the others resume writing when the limit expires.
+   * @throws BusyError if the queue is full
    */
   startOpen(limitMs: number, options: ExecuteOptions = {}): TransactionHandle<OpenTransaction> {
     return this.#add(nothing, { ...ORDINARY, holdMs: limitMs + COMMIT_MS }, () => this.#begin(limitMs, options));
   }
 
-  /** Resolves when the log has a group with these pages, after which other nodes write nothing for `holdMs`. */
+  /** Queues a batch of raw pages, after which this node holds the write token for `holdMs`. */
   startPages(addPages: AddPages, holdMs: number): TransactionHandle<void> {
     return this.#add(nothing, { ...ORDINARY, holdMs, addPages }, nothing);
   }
@@ -121,15 +125,15 @@ export class TransactionQueue {
     return this.#open !== null;
   }
 
-  /** To be called with each entry, in the order of the log. `next` and `mayWait`: as for `Replica.apply`. */
+  /** Call for every entry, in log order. See `Replica.apply` for `next` and `mayWait`. */
   apply(entry: Uint8Array, next: Uint8Array | null = null, mayWait: boolean = false): ApplyOutcome {
     const replica = this.#replica;
     if (replica === null) {
-      throw new TypeError('an entry is applied while the file is replaced');
+      throw new TypeError('cannot apply an entry while the database file is being replaced');
     }
     const envelope = decodeEnvelope(entry);
     const { batchId } = replica.position;
-    // A caller who is answered by this group must be able to read it, whatever becomes of the file.
+    // Do not buffer a batch that may resolve a delegated statement: its caller must be able to read the write.
     const waits =
       mayWait && envelope.wantsToken && envelope.hasNoHold === true && this.#delegation.offered.length === 0;
     const hasBatch = envelope.batch.byteLength > 0;
@@ -154,7 +158,7 @@ export class TransactionQueue {
     return applied;
   }
 
-  /** The log will never take this entry: its transactions run again in smaller groups, and fail alone. */
+  /** Reports that the log will never accept `entry`. Its transactions are retried in smaller batches, or fail. */
   reject(entry: Uint8Array, error: unknown): void {
     if (entry === this.#announcement) {
       this.#announcement = null;
@@ -168,19 +172,19 @@ export class TransactionQueue {
     this.#fail(batch, error);
   }
 
-  /** A file that has failed is replaced when the next entry is applied, and nobody else may be writing. */
+  /** Appends an empty entry. A failed file is repaired when the next entry is applied, but the cluster may be idle. */
   requestEntry(): void {
     this.#announce(false);
   }
 
-  /** Whether this entry has yet to come from the log. */
+  /** True if this node is still waiting for `entry` to be decided. */
   isPending(entry: Uint8Array): boolean {
     return entry === this.#entry || entry === this.#announcement;
   }
 
   /**
-   * Before the file is closed or replaced. What the log has not decided is rejected as `INDETERMINATE`: a copy of another
-   * node's file may hold it. Other transactions wait until `attach`.
+   * Call before the file is closed or replaced. Transactions in flight are rejected with `INDETERMINATE`, because a
+   * copy from another node may contain them. Queued transactions wait until `attach`.
    */
   detach(): void {
     this.#token.reset();
@@ -188,7 +192,7 @@ export class TransactionQueue {
     this.#cancelTokenTimer?.();
     this.#cancelLinger?.();
     this.#cancelLinger = null;
-    const error = new IndeterminateError('the database was closed or replaced before the log had the transaction');
+    const error = new IndeterminateError('the database was closed or replaced while the transaction was in flight');
     this.#open?.lose(error);
     this.#waitQueue.reject([...this.#batch, ...this.#delegation.offered], error);
     this.#delegation.reset();
@@ -201,7 +205,7 @@ export class TransactionQueue {
     this.#schedule();
   }
 
-  /** Rejects all transactions, now and later, with `error`: they were not done. */
+  /** Rejects all queued and future transactions with `error`. Those in flight are rejected as in `detach`. */
   close(error: Error): void {
     this.#open?.lose(error);
     this.detach();
@@ -229,14 +233,14 @@ export class TransactionQueue {
     return { started: { done, abort }, waiting };
   }
 
-  /** A caller that was answered has had its turn. */
+  /** Resolves delegated statements. A node that received results leaves the token queue. */
   #settleDelegated(envelope: Envelope, previousId: string): void {
     for (const sender of this.#delegation.onBatch(envelope, previousId)) {
       this.#token.observe({ sender, wantsToken: false }, 'none');
     }
   }
 
-  /** A group counts: that of this node, or another one, to which it has lost. */
+  /** Ends the batch in flight, if any: either it was confirmed, or it lost to another node's batch. */
   #endBatch(isConfirmed: boolean): void {
     const [batch, outcomes, own] = [this.#batch, this.#outcomes, this.#entry];
     this.#clearBatch();
@@ -255,12 +259,14 @@ export class TransactionQueue {
         this.#holdEstimator.onLost();
       }
       this.#waitQueue.requeue(batch);
-      // It will lose, and tells others by that who is to have the next turn.
+      // The losing entry doubles as a request for the token, so no separate announcement is needed.
       this.#announcement ??= own !== null && own.byteLength <= ENTRY_BYTES_MAX ? own : null;
     }
   }
 
-  /** If one of these transactions takes the others with it, it is found by running fewer at a time. */
+  /**
+   * Handles the failure of a whole batch. If one transaction may have caused it, halving the batch isolates that one.
+   */
   #fail(batch: readonly WaitingTransaction[], error: unknown): void {
     const { offered } = this.#delegation;
     const [first] = batch;
@@ -268,7 +274,8 @@ export class TransactionQueue {
       this.#waitQueue.reject(offered, new IndeterminateError(STILL_OFFERED, { cause: error }));
       this.#waitQueue.reject(batch, error);
     } else if (batch.length === 1 && first !== undefined) {
-      // It might succeed on another node after its caller was told that it failed: an empty group ends the offer first.
+      // Another node could still execute the offered statement after its caller got the error. So end the offer first,
+      // with an empty batch.
       first.isLocalOnly = true;
       this.#waitQueue.requeueHalved([emptyTransaction(), first]);
     } else {
@@ -283,7 +290,7 @@ export class TransactionQueue {
     this.#entry = null;
   }
 
-  /** Transactions that are started in one turn become one group. */
+  /** Schedules the next batch in a microtask, so that transactions started in the same tick share it. */
   #schedule(): void {
     if (this.#isScheduled) {
       return;
@@ -310,7 +317,7 @@ export class TransactionQueue {
       this.#execute(replica, this.#waitQueue.takeBatch());
       return;
     }
-    // The next one to write is as fast by itself.
+    // Delegation gains nothing for the node that is next in line for the token.
     const mayOffer = this.#token.queuePosition > 1 && this.#announcement === null;
     const offer = mayOffer ? this.#delegation.offer(this.#waitQueue.all, replica.position.batchId) : undefined;
     if (offer !== undefined || !this.#token.isQueued) {
@@ -319,7 +326,7 @@ export class TransactionQueue {
     this.#cancelTokenTimer = after(waitMs, () => this.#schedule());
   }
 
-  /** Lets others know whether this node wants to write. */
+  /** Appends an entry without a batch, which requests or releases the write token. */
   #announce(wantsToken: boolean, delegation?: Uint8Array): void {
     if (this.#announcement === null) {
       this.#announcement = encodeEnvelope({
@@ -356,13 +363,13 @@ export class TransactionQueue {
       if (this.#token.isExtended || executed.entry.byteLength <= ENTRY_BYTES_MAX) {
         this.#append(batch, executed, offerResults());
       } else {
-        // It travels in parts, and others would always be faster.
+        // The batch must be sent in parts, and without a hold time it would always lose to smaller batches.
         replica.undo();
         this.#holdEstimator.recordLarge(executed.entry.byteLength);
         this.#requestHold(replica, batch);
       }
     } catch (error) {
-      // The whole group was rolled back: by a deferred constraint, for instance, which SQLite checks at the end.
+      // The whole batch was rolled back, for example by a deferred constraint, which SQLite checks at commit.
       this.#fail(batch, error);
       if (error instanceof ReplicaFileError) {
         this.requestEntry();
@@ -370,7 +377,7 @@ export class TransactionQueue {
     }
   }
 
-  /** Others are told first that this node needs more than they wait; then the group runs. */
+  /** Requeues the batch, and first writes an empty batch that requests a longer hold on the token. */
   #requestHold(replica: Replica, batch: readonly WaitingTransaction[]): void {
     this.#waitQueue.requeue(batch);
     this.#append([], replica.execute([], this.#log.appliedState(), { holdMs: this.#holdEstimator.holdMs }));
@@ -387,13 +394,13 @@ export class TransactionQueue {
     this.#log.append(this.#entry);
   }
 
-  /** This node has the turn: nobody else writes. */
+  /** Opens a transaction. This node must hold the write token. */
   #begin(limitMs: number, options: ExecuteOptions): OpenTransaction {
     const replica = this.#replica;
     if (replica === null) {
-      throw new TypeError('a transaction is begun while the file is replaced');
+      throw new TypeError('cannot begin a transaction while the database file is being replaced');
     }
-    // It runs again if others did not wait for its commit.
+    // An open transaction cannot be rerun. If its commit loses because the hold time expired, the retry times out.
     const tooLate = (): never => {
       throw new TimeoutError('the transaction', limitMs);
     };
@@ -416,9 +423,9 @@ export class TransactionQueue {
   }
 }
 
-/** Runs what waits as one group, in the way that its kind needs. */
-
-/** `applied`: how far this node has applied the log. Of transactions that are run alone there may be one only. */
+/**
+ * Executes a batch according to the kind of its first transaction. A transaction with `isAlone` must be the only one.
+ */
 export function executeBatch(replica: Replica, batch: readonly WaitingTransaction[], applied: Uint8Array): Executed {
   const [first] = batch;
   const { isMigration, holdMs, addPages } = first?.kind ?? ORDINARY;
@@ -429,12 +436,10 @@ export function executeBatch(replica: Replica, batch: readonly WaitingTransactio
   return replica.execute(runs, applied, { holdMs, enforcesForeignKeys: !isMigration });
 }
 
-/** Tells errors of the machine from those of a transaction. */
-
-/** Result codes of SQLite: out of memory, failed I/O, damaged file, full disk. */
+/** SQLITE_NOMEM, SQLITE_IOERR, SQLITE_CORRUPT and SQLITE_FULL. */
 const CODES: ReadonlySet<number> = new Set([7, 10, 11, 13]);
 
-/** Would it happen to any transaction? */
+/** True if the error was not caused by a particular transaction, so retrying in smaller batches would not help. */
 export function isSystemFault(error: unknown): boolean {
   if (error instanceof ReplicaFileError || error instanceof NoSpaceError) {
     return true;

@@ -1,43 +1,47 @@
-/** A transaction that waits to be run, or for the log to decide on it. */
+/** Transactions that wait to be executed or replicated, their queue, and their timeouts. */
 import { BusyError, type CallOptions, IndeterminateError, TimeoutError } from 'zlayer-consensus';
 import { whenAborted } from 'zlayer-consensus/internal';
 import type { Statement } from '../database/transaction.ts';
 import { after } from '../system/pause.ts';
 import type { AddPages, Outcome, Run } from './replica.ts';
 
-/** A transaction that was handed in. */
+/** The caller's handle to a queued transaction. */
 export interface TransactionHandle<T> {
-  /** Resolves with what it returned once the log has it, and rejects with what it threw. */
+  /** Settles with the transaction's result or error, once the log has accepted its batch. */
   readonly done: Promise<T>;
-  /** Rejects with `reason` if nothing was done, or as `INDETERMINATE` when the log may take it yet. */
+  /**
+   * Rejects `done` with `reason` if the transaction will not be applied, or with `INDETERMINATE` if it still may be.
+   */
   readonly abort: (reason: unknown) => void;
 }
 
-/** How it differs from others. */
+/** How a transaction must be executed. */
 export interface Kind {
-  /** Is it run alone, and without foreign keys? */
+  /** If true, it runs in its own batch with foreign keys disabled. */
   readonly isMigration: boolean;
-  /** How long other nodes write nothing after it, ms. If it is not 0, it is run alone. */
+  /** How long the node holds the write token afterwards. If this is not 0, the transaction runs in its own batch. */
   readonly holdMs: number;
-  /** For a group of pages instead of a transaction. */
+  /** Set for a batch of raw pages. */
   readonly addPages: AddPages | null;
-  /** What it does, if another node could do that as well. */
+  /** Set if the transaction can be delegated to another node. */
   readonly statement: Statement | null;
 }
 
-/** With a result if another node has run it. */
+/** Has `result` if another node executed the transaction. */
 type Ending = Outcome | { readonly result: unknown };
 
 export const ORDINARY: Kind = { isMigration: false, holdMs: 0, addPages: null, statement: null };
 
-const ABORTED_IN_FLIGHT = 'the time was over or the caller gave up, but the log may take the transaction yet';
+const ABORTED_IN_FLIGHT = 'the transaction timed out or was aborted while in flight, and may still be applied';
 
 export class WaitingTransaction {
   readonly run: Run;
   readonly kind: Kind;
-  /** Nobody waits for it: should its group lose to another, it is not run again. */
+  /** True if no caller is waiting for the transaction, so it is not retried if its batch loses. */
   isSettled = false;
-  /** It has failed here while it was offered. If it were offered again, it could never be told so. */
+  /**
+   * True if the transaction failed locally while it was offered. Offering it again could postpone its error forever.
+   */
   isLocalOnly = false;
   readonly #settle: (ending: Ending) => void;
 
@@ -52,12 +56,12 @@ export class WaitingTransaction {
     return this.kind.isMigration || this.kind.holdMs > 0;
   }
 
-  /** `isSent`: has the log got it, or another node? Then the outcome is unknown, whatever the reason. */
+  /** `isSent` is true if the transaction was proposed or offered. Its outcome is then unknown, whatever the reason. */
   abort(reason: unknown, { isSent }: { readonly isSent: boolean }): void {
     this.end({ error: isSent && this.kind.holdMs === 0 ? new IndeterminateError(ABORTED_IN_FLIGHT) : reason });
   }
 
-  /** Only the first call counts. */
+  /** Settles the transaction. Later calls are ignored. */
   end(ending: Ending): void {
     if (!this.isSettled) {
       this.isSettled = true;
@@ -66,7 +70,7 @@ export class WaitingTransaction {
   }
 }
 
-/** `done` resolves with `result()`, or with the result from another node. */
+/** Creates a waiting transaction. `done` resolves with `result()`, or with the result from another node. */
 export function awaitTransaction<T>(
   run: Run,
   kind: Kind,
@@ -79,7 +83,7 @@ export function awaitTransaction<T>(
     } else if ('error' in ending) {
       reject(ending.error);
     } else {
-      // A cast: it ran the same statement.
+      // Safe: the other node executed the same statement.
       resolve(ending.result as T);
     }
   });
@@ -92,15 +96,14 @@ export function emptyTransaction(): WaitingTransaction {
   return new WaitingTransaction(nothing, ORDINARY, nothing);
 }
 
-/** The transactions that have yet to run, and which of them make the next group. */
-
 export interface WaitQueueOptions {
-  /** Transactions that may wait; the next ones are refused as `BUSY`. Default: 10,000. */
+  /** Maximum number of queued transactions. Further ones are rejected with `BUSY`. Default: 10,000. */
   readonly waitingMax?: number;
-  /** Transactions that run as one group, for which nobody else can write. Default: 256. */
+  /** Maximum number of transactions per batch, which bounds how long other nodes wait for the token. Default: 256. */
   readonly batchMax?: number;
 }
 
+/** The transactions that have yet to be executed, in order. It decides which of them form the next batch. */
 export class WaitQueue {
   readonly #waitingMax: number;
   readonly #batchMax: number;
@@ -119,7 +122,7 @@ export class WaitQueue {
 
   add(waiting: WaitingTransaction): void {
     if (this.#all.length >= this.#waitingMax) {
-      throw new BusyError('waitingMax', `${this.#waitingMax} transactions are waiting already: try again later`);
+      throw new BusyError('waitingMax', `overloaded: ${this.#waitingMax} transactions are queued; retry later`);
     }
     this.#all.push(waiting);
   }
@@ -136,12 +139,12 @@ export class WaitQueue {
     return this.#all.splice(0, alone < 0 ? this.#batchLimit : Math.min(this.#batchLimit, Math.max(alone, 1)));
   }
 
-  /** Before all that came later. Those that are over leave the line. */
+  /** Puts a batch back at the front of the queue, and drops settled transactions. */
   requeue(batch: readonly WaitingTransaction[]): void {
     this.#all = [...batch, ...this.#all].filter(({ isSettled }) => !isSettled);
   }
 
-  /** Groups are half as large as this one until `noteKept`. */
+  /** Requeues a batch, and limits batches to half its size until one is confirmed. */
   requeueHalved(batch: readonly WaitingTransaction[]): void {
     this.requeue(batch);
     this.#batchLimit = Math.ceil(batch.length / 2);
@@ -159,14 +162,12 @@ export class WaitQueue {
   }
 }
 
-/** Waits for a transaction as long as its caller wants to. */
-
-/** Timers of Node.js take no more. */
+/** The longest delay that Node.js timers support. */
 const TIMEOUT_MAX_MS = 2 ** 31 - 1;
 
-/** @throws TypeError, RangeError */
+/** @throws TypeError if `milliseconds` is not a number; RangeError if it is out of range */
 export function checkTime(name: string, milliseconds: number, maxMs: number = TIMEOUT_MAX_MS): void {
-  // A text passes the comparisons, and is joined with what should be added to it.
+  // A numeric string would pass the comparisons below, and later be concatenated instead of added.
   if (typeof milliseconds !== 'number') {
     throw new TypeError(
       `${name} must be a number of milliseconds, not of type ${typeof milliseconds}: use Number(...)`,
@@ -178,7 +179,7 @@ export function checkTime(name: string, milliseconds: number, maxMs: number = TI
   throw new RangeError(`${name} must be positive and at most ${maxMs}, not ${milliseconds}`);
 }
 
-/** Gives up when the time is over or the signal is aborted. Without `timeoutMs` it may wait for ever. */
+/** Starts a transaction and awaits it. Aborts it on timeout or when the signal fires. There is no default timeout. */
 export async function awaitWithTimeout<T>(
   start: () => TransactionHandle<T>,
   { signal, timeoutMs }: CallOptions,

@@ -1,42 +1,43 @@
 /**
- * Whose turn it is to write. All nodes read it from the log, and so agree without asking one another:
+ * The write token, which determines the node that writes next. Every node derives the same queue of writers from the
+ * log, and the head of that queue holds the token:
  *
  * ```text
- *   a group counts                 its node comes last if it wants to write again, and is out if not
- *   a group lost to another one    its node comes last, unless it waits already
- *   an entry without a group       says the same: its node comes last, or is out
+ *   a batch is accepted         its sender moves to the back if it wants the token again, and leaves otherwise
+ *   a batch loses               its sender joins at the back, unless it is already queued
+ *   an entry has no batch       its sender joins at the back, or leaves
  * ```
  *
- * This is only for speed. A node that writes when it is not its turn, because it was restarted for instance, is no danger:
- * of two groups made at the same time, the log takes one.
+ * The token only avoids wasted work; safety does not depend on it. If a node writes without the token, for example
+ * after a restart, the log still accepts only one of two conflicting batches.
  */
 import { nowMs } from '../system/pause.ts';
 import { randomId } from '../system/random-id.ts';
 import type { Envelope } from './envelope.ts';
 
-/** What became of the group of an entry. */
+/** What happened to the batch in an entry; 'none' if the entry had no batch. */
 export type BatchOutcome = 'accepted' | 'lost' | 'none';
 
 export class WriteToken {
-  /** Names this process. */
+  /** Random ID of this process. */
   readonly ownId: string = randomId(8);
   readonly #tokenTimeoutMs: number;
   #waiting: readonly string[] = [];
-  /** Since when the first one has had its turn. */
+  /** When the current holder received the token. */
   #sinceMs = 0;
-  /** When a group counted last, whoever wrote it. */
+  /** When the last batch of any node was accepted. */
   #writtenMs = 0;
-  /** How long it has, if that is more than others have; 0 if not. */
+  /** The hold time that the current holder requested, or 0. */
   #extendedMs = 0;
 
-  /** `patienceMs`: how long the others wait for the one whose turn it is. */
+  /** `tokenTimeoutMs` is how long to wait for a holder that has not requested a hold time. */
   constructor(tokenTimeoutMs: number) {
     this.#tokenTimeoutMs = tokenTimeoutMs;
   }
 
-  /** To be called with each entry. `askedMs`: how long its node wants to go on alone, 0 for most. */
+  /** Call for every entry. `requestedMs` is the hold time of its batch, usually 0. */
   observe({ sender, wantsToken }: Omit<Envelope, 'batch'>, outcome: BatchOutcome, requestedMs: number = 0): void {
-    // Another node wrote it, into a column that holds anything.
+    // The value comes from another node, through a column that SQLite does not type-check.
     const extendedMs = Number.isFinite(requestedMs) ? Math.min(requestedMs, LIMIT_MAX_MS + COMMIT_MS) : 0;
     const others = this.#waiting.filter((name) => name !== sender);
     const [first] = this.#waiting;
@@ -52,14 +53,14 @@ export class WriteToken {
     if (outcome === 'accepted') {
       this.#writtenMs = nowMs();
     }
-    // While others write, the time of one that has died goes on.
+    // Batches of other nodes do not restart the timer, or a crashed holder would never time out.
     if ((outcome === 'accepted' && sender === first) || this.#waiting[0] !== first) {
       this.#sinceMs = nowMs();
       this.#extendedMs = extendedMs;
     }
   }
 
-  /** May this node write now? Otherwise look again after so many milliseconds, or when an entry was applied. */
+  /** Returns 0 if this node may write now. Otherwise returns how long to wait, unless an entry is applied sooner. */
   waitMs(): number {
     while (this.#waiting.length > 0 && !this.isHeld) {
       const limitMs = Math.max(this.#extendedMs, this.#tokenTimeoutMs);
@@ -67,7 +68,7 @@ export class WriteToken {
       if (waitMs > 0) {
         return waitMs;
       }
-      // It has died, or has nothing to write and could not say so.
+      // The holder has crashed, or failed to release the token.
       this.#waiting = this.#waiting.slice(1);
       this.#sinceMs = Math.max(this.#sinceMs + limitMs, this.#writtenMs);
       this.#extendedMs = 0;
@@ -75,54 +76,57 @@ export class WriteToken {
     return 0;
   }
 
-  /** Is it this node's turn? Others wait for it then. */
+  /** True if this node holds the token, so other nodes are waiting for it. */
   get isHeld(): boolean {
     return this.#waiting[0] === this.ownId;
   }
 
-  /** Did this node ask to go on alone? */
+  /** True if this node holds the token with a hold time that it requested. */
   get isExtended(): boolean {
     return this.isHeld && this.#extendedMs > 0;
   }
 
-  /** Do all know that this node wants to write? */
+  /** True if the log shows that this node wants the token. */
   get isQueued(): boolean {
     return this.#waiting.includes(this.ownId);
   }
 
-  /** How many nodes write before this one. */
+  /** The number of nodes ahead of this one. */
   get queuePosition(): number {
     return this.isQueued ? this.#waiting.indexOf(this.ownId) : this.#waiting.length;
   }
 
-  /** After another state was installed, of which the order is not known. */
+  /** Clears the queue. Call it when entries are skipped by installing a copy. */
   reset(): void {
     this.#waiting = [];
   }
 }
 
-/** How long the next group of a node has to go on alone, as far as that is known from its first attempts. */
-
-/** What the entry of a group may take on its way through the log. */
+/** Allowance for replicating and committing one entry. */
 export const COMMIT_MS = 500;
-/** The longest that a transaction may stay open, and that nodes wait for one. */
+/** Upper bound on the duration of an open transaction, and on how long other nodes wait for it. */
 export const LIMIT_MAX_MS = 3_600_000;
-/** How fast a large group goes through the log at the least. */
+/** A conservative estimate of the replication throughput for large batches. */
 const LARGE_BYTES_PER_MS = 512;
-/** The most for which a node asks that lost again and again. */
+/** Upper bound on the hold time that a node requests after repeated losses. */
 const SLOW_MAX_MS = 60_000;
 
+/**
+ * Estimates how long a node must hold the token for its next batch to succeed. A batch that executes or replicates for
+ * longer than the token timeout would otherwise lose to other writers on every attempt. The first estimate is based on
+ * the previous attempt, and it doubles with each further loss.
+ */
 export class HoldEstimator {
   readonly #tokenTimeoutMs: number;
   #runMs = 0;
   #requiredMs = 0;
 
-  /** `patienceMs`: how long others wait for any group; with 0 they don't, and nobody asks for more. */
+  /** `tokenTimeoutMs` is the default hold time. If it is 0, nodes do not wait, and a loss never leads to a request. */
   constructor(tokenTimeoutMs: number) {
     this.#tokenTimeoutMs = tokenTimeoutMs;
   }
 
-  /** For what the node has to ask before it runs the group; 0 for most. */
+  /** The hold time to request before executing the batch, or 0 if the default is enough. */
   get holdMs(): number {
     return this.#requiredMs > 0 ? Math.ceil(COMMIT_MS + this.#requiredMs) : 0;
   }
@@ -131,12 +135,12 @@ export class HoldEstimator {
     this.#runMs = runMs;
   }
 
-  /** The group is too large for one entry. */
+  /** Records that the batch is too large for one entry. */
   recordLarge(byteCount: number): void {
     this.#requiredMs = 2 * this.#runMs + byteCount / LARGE_BYTES_PER_MS;
   }
 
-  /** Another group came first: perhaps because nobody waited as long as this one ran. */
+  /** Records that the batch lost, possibly because the token timed out while it was executing. */
   onLost(): void {
     const isSlow = this.#tokenTimeoutMs > 0 && this.#runMs > this.#tokenTimeoutMs / 2;
     const slowMs = Math.max(2 * this.#requiredMs, isSlow ? 2 * this.#runMs : 0);

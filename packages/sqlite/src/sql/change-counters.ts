@@ -18,7 +18,7 @@ export class ChangeCounters {
   readonly #database: DatabaseSync;
   /** `get` returns `total_changes()`. As with any statement, `run` returns the other two values. */
   readonly #probe: StatementSync;
-  /** Null on a connection that only reads. */
+  /** Null on the read connection. */
   #reset: StatementSync | null = null;
   #totalAtReset = 0n;
 
@@ -30,13 +30,13 @@ export class ChangeCounters {
     this.#probe.setReadBigInts(true);
   }
 
-  /** To be called once on the connection that writes, outside of a transaction. */
+  /** Call once on the write connection, outside a transaction. */
   enableReset(): void {
     this.#database.exec(`CREATE TEMP TABLE ${COUNTERS_TABLE} (id INTEGER PRIMARY KEY)`);
     this.#reset = this.#database.prepare(`REPLACE INTO temp.${COUNTERS_TABLE} VALUES (${NO_ROW_ID})`);
   }
 
-  /** To be called before the first statement of each transaction. */
+  /** Call before the first statement of each transaction. */
   reset(): void {
     this.#reset?.get();
     this.#totalAtReset = this.total();
@@ -44,7 +44,7 @@ export class ChangeCounters {
 
   /** SQLite's `total_changes()`: the rows that all callers have changed on this connection. */
   total(): bigint {
-    // A cast: integers are read as bigint.
+    // Safe: the statement reads integers as bigint.
     return this.#probe.get()?.['total'] as bigint;
   }
 

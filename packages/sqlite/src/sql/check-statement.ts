@@ -43,7 +43,7 @@ const SQLITE = {
   SAVEPOINT: 32,
 };
 
-/** These only report something. */
+/** Read-only pragmas. */
 const REPORTING_PRAGMAS: ReadonlySet<string> = new Set([
   'collation_list',
   'compile_options',
@@ -62,15 +62,15 @@ const REPORTING_PRAGMAS: ReadonlySet<string> = new Set([
   'table_list',
   'table_xinfo',
 ]);
-/** These change the file, which is replicated. */
+/** Pragmas that change the file, and are therefore replicated. */
 const FILE_PRAGMAS: ReadonlySet<string> = new Set(['application_id', 'incremental_vacuum', 'user_version']);
-/** These are fixed in the file, to this value. Setting another one would affect the connection only. */
+/** Pragmas whose value is fixed in the file. Setting another value would affect only the connection. */
 const FIXED_PRAGMAS: ReadonlyMap<string, string> = new Map([
   ['encoding', 'utf8'],
   ['page_size', '4096'],
 ]);
 
-/** Before a statement: white space, comments, and the ends of statements before it. */
+/** White space, comments and semicolons before a statement. */
 const GAP = /^(?:[\s;]+|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$))*/;
 /** A string, a quoted name or a comment. */
 const QUOTED = /'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)/g;
@@ -101,7 +101,7 @@ export class StatementChecker {
       throw new TypeError(
         unusable(
           'VACUUM',
-          'all of the file would go through the log; `exec` PRAGMA incremental_vacuum in a transaction',
+          'it would replicate the whole file; `exec` PRAGMA incremental_vacuum in a transaction instead',
         ),
       );
     }
@@ -113,6 +113,7 @@ export class StatementChecker {
       this.#require(callsTotalChanges(statement.sourceSQL) ? { type: 'total-changes' } : null);
       return { statement, isSavepoint: preparing.isSavepoint };
     } catch (error) {
+      // SQLite reports a denied function as a generic SQLITE_ERROR, so only its message identifies a denial.
       const isDenied = error instanceof Error && error.message.startsWith('not authorized');
       throw isDenied && preparing.reason !== null ? new TypeError(preparing.reason) : error;
     } finally {
@@ -146,7 +147,7 @@ export class StatementChecker {
   }
 }
 
-/** The text from its first statement on; empty if there is none. */
+/** Strips white space, comments and semicolons from the start of `text`. */
 export function skipGap(text: string): string {
   return text.slice(GAP.exec(text)?.[0].length);
 }
@@ -183,7 +184,7 @@ function reasonToRejectPragma(name: string, value: string | null): string | null
     return isSame ? null : unusable(`setting PRAGMA ${name}`, `it is always ${fixed}`);
   }
   const isAllowed = REPORTING_PRAGMAS.has(name) || FILE_PRAGMAS.has(name);
-  return isAllowed ? null : unusable(`PRAGMA ${name}`, 'it would hold for one node only');
+  return isAllowed ? null : unusable(`PRAGMA ${name}`, 'it would apply to one node only');
 }
 
 function unusable(subject: string, reason: string): string {
@@ -230,24 +231,24 @@ function callsTotalChanges(text: string): boolean {
   return /\btotal_changes\s*\(\s*\*?\s*\)/i.test(bare);
 }
 
-// The rest of this file stands in for the authorizer where Node.js lacks it. In doubt it rejects.
+// The rest of this file emulates the authorizer where Node.js lacks it. It rejects ambiguous statements.
 
 /** The first words of all statements in which `actionOfKeywords` finds something. */
 const CONTROL = /^(?:explain|pragma|begin|commit|end|rollback|savepoint|release|attach|detach)\b/i;
-/** A word or a sign, after white space and comments. */
+/** A word or a single character, after white space and comments. */
 const TOKEN = /(?:\s|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$))*(\w+|\S|$)/gy;
-/** Enough for the longest beginning that is examined. */
+/** Enough tokens for the longest statement prefix that is examined. */
 const HEAD_TOKENS = 14;
 const EXPLAIN = /^explain (?:query plan )?/;
 const PRAGMA = /^pragma (?:\w+ \. )?(\w*)(?: [=(]([^;]*))?/;
 const SAVEPOINT = /^(?:savepoint|release(?: savepoint)?|rollback(?: transaction)? to(?: savepoint)?) (?:["'[`] )?(\w*)/;
 /** Only these statements can write to the temporary database without naming its only table. */
 const MAY_MAKE_TEMPORARY = /^(?:create|analyze|pragma)\b/i;
-/** Its number among the databases of a connection. */
+/** The index of `temp` among the databases of a connection. */
 const TEMPORARY_DATABASE = 1;
 
 function actionOfKeywords(text: string): Action | null {
-  // Tokens know no strings: from a `/*` in one, they would be read on through all of a script.
+  // TOKEN does not recognize string literals, so a `/*` inside one would make it scan the rest of the script.
   if (!CONTROL.test(text)) {
     return null;
   }
@@ -267,7 +268,10 @@ function actionOfKeywords(text: string): Action | null {
   return CONTROL.test(head) ? { type: 'transaction' } : null;
 }
 
-/** There are many ways to spell the temporary database, so SQLite is asked: https://sqlite.org/opcode.html#Transaction */
+/**
+ * The temporary database can be spelled in many ways, so this inspects the compiled statement:
+ * https://sqlite.org/opcode.html#Transaction
+ */
 function actionOnTemporary(database: DatabaseSync, text: string): Action | null {
   const namesTable = text.toLowerCase().includes(COUNTERS_TABLE) && !/^explain\b/i.test(text);
   const steps = namesTable || MAY_MAKE_TEMPORARY.test(text) ? database.prepare(`EXPLAIN ${text}`).all() : [];

@@ -1,5 +1,5 @@
 /**
- * A connection of SQLite as this package uses it: statements are checked, and prepared once for each text.
+ * Wraps a SQLite connection, and checks and caches its statements.
  *
  * Every statement of the plain API and of the ORM adapters runs here, so this is where callers are isolated from each
  * other: see `acquire`, check-statement.ts and change-counters.ts.
@@ -10,19 +10,20 @@ import { type CheckedStatement, StatementChecker, skipGap } from './check-statem
 import { PreparedStatements } from './prepare.ts';
 import { checkSql, type Sql, type SqlValue } from './sql.ts';
 
+/** A column of a result. */
 export interface Column {
   readonly name: string;
-  /** As the table declares it; null for a computed one. */
+  /** The declared type, or null for an expression. */
   readonly type: string | null;
 }
 
-/** What a statement did, of which nobody knows what it is. */
+/** The result of a statement of any kind. */
 export interface StatementResult {
-  /** None if the statement gives no rows. */
+  /** Empty if the statement does not return rows. */
   readonly columns: readonly Column[];
-  /** With a value for each column. */
+  /** Each row is an array with one value per column. */
   readonly rows: SqlValue[][];
-  /** Null if the statement gives rows. */
+  /** Null if the statement returns rows. */
   readonly changes: StatementResultingChanges | null;
 }
 
@@ -31,7 +32,7 @@ export interface AcquireOptions {
   readonly allowsSavepoints: boolean;
 }
 
-/** The result code of SQLite for a write on a connection that only reads. */
+/** SQLite's result code for a write on a read-only connection. */
 const SQLITE_READONLY = 8;
 
 const connections = new WeakMap<DatabaseSync, Connection>();
@@ -53,7 +54,7 @@ export class Connection {
     this.counters = new ChangeCounters(database);
   }
 
-  /** Always the same one for a database, so that its statements stay prepared. */
+  /** Returns the one wrapper of `database`, so that all users share its statement cache. */
   static of(database: DatabaseSync): Connection {
     return connections.get(database) ?? new Connection(database);
   }
@@ -68,7 +69,7 @@ export class Connection {
     this.#owner = owner;
     return () => {
       if (this.#owner !== owner) {
-        throw new TypeError('the transaction is over: its function must do all of its work before it returns');
+        throw new TypeError('the transaction has ended: its function must finish all work before it returns');
       }
       return connectionWithin(this);
     };
@@ -99,9 +100,9 @@ export class Connection {
       }
       statement.setReturnArrays(true);
       try {
-        // A cast: the type does not tell what `setReturnArrays` does.
+        // Safe: `setReturnArrays` makes the rows arrays, which the types do not reflect.
         const rows = allRows(statement, query) as SqlValue[][];
-        // Not before: SQLite notices another schema only when it runs the statement, and prepares it again.
+        // Read the columns last: SQLite detects a schema change and recompiles only when it runs the statement.
         return { columns: statement.columns().map(({ name, type }) => ({ name, type })), rows, changes: null };
       } finally {
         statement.setReturnArrays(false);
@@ -109,7 +110,7 @@ export class Connection {
     });
   }
 
-  /** With a statement of its own, because the same text may be read again before the last row. */
+  /** Prepares a separate statement, because the same SQL may run again before the iteration ends. */
   iterate(query: Sql): IterableIterator<unknown> {
     checkSql(query);
     const { statement } = this.#prepare(query);
@@ -117,7 +118,7 @@ export class Connection {
     return withStatement(query.text, () => this.#rows.follow(statement.iterate(...query.values)));
   }
 
-  /** A statement of this package itself, which is not checked. */
+  /** Prepares and caches an internal statement, bypassing the checks. */
   prepareOwn(text: string): StatementSync {
     let statement = this.#own.get(text);
     if (statement === undefined) {
@@ -127,7 +128,7 @@ export class Connection {
     return statement;
   }
 
-  /** Runs all statements of a text. */
+  /** Runs all statements of a script. */
   exec(text: string): void {
     for (let rest = skipGap(text); rest !== ''; ) {
       const { sourceSQL } = this.#prepareFirst(rest).statement;
@@ -165,18 +166,21 @@ export class Connection {
     const own = skipGap(text);
     const checked = this.#prepareFirst(own);
     if (skipGap(own.slice(checked.statement.sourceSQL.length)) !== '') {
-      throw new TypeError(`more than one statement, of which SQLite would run the first only: ${text}`);
+      throw new TypeError(`the SQL contains more than one statement, but only the first would run: ${text}`);
     }
     return checked;
   }
 
-  /** SQLite reads up to the end of the first statement, which `sourceSQL` is then. */
+  /** Prepares the first statement of `text`. Its `sourceSQL` shows how much of the text was consumed. */
   #prepareFirst(text: string): CheckedStatement {
     return withStatement(text, () => this.#checker.prepare(text, this.#owner?.allowsSavepoints === true));
   }
 }
 
-/** SQLite ends a transaction itself after ON CONFLICT ROLLBACK, for instance. What follows would be one of its own. */
+/**
+ * Throws unless a transaction is open. SQLite can roll back on its own, for example for ON CONFLICT ROLLBACK, and later
+ * statements would then autocommit.
+ */
 export function connectionWithin(connection: Connection): Connection {
   if (!connection.database.isTransaction) {
     throw new TypeError('SQLite has rolled the transaction back');
@@ -184,7 +188,7 @@ export function connectionWithin(connection: Connection): Connection {
   return connection;
 }
 
-/** Lets SQLite's own errors tell the statement, as their field `sql`. */
+/** Runs `action`, and attaches the statement to any error as its `sql` property. */
 function withStatement<T>(text: string, action: () => T): T {
   try {
     return action();
@@ -193,13 +197,15 @@ function withStatement<T>(text: string, action: () => T): T {
       throw error;
     }
     if ('errcode' in error && Number(error.errcode) % 256 === SQLITE_READONLY) {
-      throw new WriteRejectedError(`a read can't write, use \`run\` or \`transaction\`: ${text}`, { cause: error });
+      throw new WriteRejectedError(`cannot write during a read; use \`run\` or \`transaction\`: ${text}`, {
+        cause: error,
+      });
     }
     throw Object.assign(error, { sql: text });
   }
 }
 
-/** Was it a write on a connection that only reads? */
+/** True if the error was caused by a write on the read connection. */
 export function isRejectedWrite(error: unknown): boolean {
   return error instanceof WriteRejectedError;
 }
@@ -212,13 +218,13 @@ function numberIfSafe(value: number | bigint): number | bigint {
 }
 
 /**
- * Rows that are being read one by one. As long as SQLite has not reached the last one, its connection stays at the state
- * that it had, and with it all other reads: so whoever owns the connection ends them before it goes on.
+ * Tracks open row iterators. An unfinished iterator pins its connection, and all reads on it, to an old state. So the
+ * owner of the connection ends all iterators before it advances.
  */
-export class OpenRows {
+class OpenRows {
   readonly #open = new Set<Iterator<unknown>>();
 
-  /** The same rows, of which the next one throws a TypeError after `end`. */
+  /** Wraps `rows` in an iterator that throws a TypeError after `end`. */
   follow(rows: Iterator<unknown>): Generator<unknown, undefined> {
     this.#open.add(rows);
     return this.#read(rows);
@@ -235,7 +241,7 @@ export class OpenRows {
     try {
       for (;;) {
         if (!this.#open.has(rows)) {
-          throw new TypeError('the database went on while rows were iterated: do so without `await`, or use `all`');
+          throw new TypeError('the database changed during iteration: iterate without `await`, or use `all`');
         }
         const { done, value } = rows.next();
         if (done === true) {
@@ -252,14 +258,14 @@ export class OpenRows {
 }
 
 /**
- * All rows of a statement, also of one that was prepared before its table got other columns. `all` of Node.js 22 counts
- * the columns before SQLite prepares it again, and then leaves out the last ones or throws; its `iterate` does not.
+ * Works around a bug in Node.js 22: `all` counts the columns before SQLite recompiles a statement after a schema
+ * change, and then omits columns or throws. `iterate` is not affected.
  */
 
 const ALL_SEES_NEW_COLUMNS = seesNewColumn();
 
 export function allRows(statement: StatementSync, { text, values }: Sql): unknown[] {
-  // `iterate` is slower, and only a star can come to mean other columns.
+  // `iterate` is slower, and only a statement with `*` can change its columns.
   if (ALL_SEES_NEW_COLUMNS || !text.includes('*')) {
     return statement.all(...values);
   }
@@ -267,12 +273,12 @@ export function allRows(statement: StatementSync, { text, values }: Sql): unknow
   try {
     return [...rows];
   } finally {
-    // After an error the statement would stay open.
+    // Otherwise the statement would stay open after an error.
     rows.return?.();
   }
 }
 
-/** Tried, not looked up: each line of Node.js gets the fix with another version. */
+/** Detects the bug at runtime, because each Node.js release line gets the fix in a different version. */
 function seesNewColumn(): boolean {
   const database = new DatabaseSync(':memory:');
   try {

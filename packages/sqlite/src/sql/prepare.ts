@@ -1,20 +1,20 @@
-/**
- * The first statement of a script, at a cost that does not depend on what follows it: Node.js copies all the text that
- * `prepare` is given, so it is given a beginning only.
- */
+/** Prepares statements from long scripts efficiently, and caches prepared statements. */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 
-/** Of the first beginning that is tried. */
+/** Length of the first prefix that is tried. */
 export const PREFIX_LENGTH_MIN = 256;
-/** SQLite's result codes for invalid SQL and for a denial by the authorizer. After others it may have rolled back. */
+/** SQLite's result codes for invalid SQL and for an authorizer denial. Other errors may have caused a rollback. */
 const SQLITE_ERROR = 1;
 const SQLITE_AUTH = 23;
 
-/** Returns and throws what `database.prepare(text)` would. */
+/**
+ * Equivalent to `database.prepare(text)`, but its cost does not depend on the text after the first statement. Node.js
+ * copies the whole string that it is given, so this passes prefixes of doubling length.
+ */
 export function prepareFirst(database: DatabaseSync, text: string): StatementSync {
   let semicolonAt = text.indexOf(';', PREFIX_LENGTH_MIN);
   while (semicolonAt >= 0 && semicolonAt + 2 < text.length) {
-    // With one more sign, or a statement that ends at this semicolon would reach the cut.
+    // Include one more character, so that a statement that ends at this semicolon ends before the cut.
     const statement = tryPrefix(database, text.slice(0, semicolonAt + 2));
     if (statement !== null) {
       return statement;
@@ -25,8 +25,9 @@ export function prepareFirst(database: DatabaseSync, text: string): StatementSyn
 }
 
 /**
- * The cut may be in a comment, a string or a trigger, and `DELETE FROM item -- a;` is valid without the WHERE in its next
- * line. So a statement counts only if SQLite has found its end before the cut, and wrong SQL only in the whole text.
+ * The cut may fall inside a comment, a string or a trigger, and `DELETE FROM item -- a;` is valid without the WHERE on
+ * its next line. So a statement is accepted only if it ends before the cut, and syntax errors are reported only for the
+ * full text.
  */
 function tryPrefix(database: DatabaseSync, prefix: string): StatementSync | null {
   try {
@@ -44,20 +45,18 @@ function tryPrefix(database: DatabaseSync, prefix: string): StatementSync | null
   }
 }
 
-/**
- * Statements that stay prepared, by their text; others are prepared again when they are needed.
- *
- * Only the garbage collector frees a statement, and it does not know how large one is: up to some 60 bytes for each sign,
- * in an INSERT of many rows. One that was never kept is freed soon, one that was kept for a while may stay for long. So a
- * long one that finds no room is not kept, instead of pushing out others.
- */
-
-/** A statement goes when so many others were offered after it, kept or not. */
+/** A statement is evicted after this many later offers, whether or not they were cached. */
 export const PREPARED_MAX = 500;
-/** Of all texts together; beyond it only short ones are kept. */
+/** Limit on the total length of cached SQL. Beyond it, only short statements are cached. */
 export const PREPARED_LENGTH_MAX = 500_000;
 export const SHORT_LENGTH_MAX = 1000;
 
+/**
+ * A cache of prepared statements, keyed by their SQL. Only the garbage collector frees a statement, and it does not
+ * know the native size, which reaches about 60 bytes per character for a multi-row INSERT. A statement that was never
+ * cached is collected soon, while an evicted one may linger. So a long statement that does not fit is not cached,
+ * rather than evicting others.
+ */
 export class PreparedStatements {
   readonly #cache = new Map<string, { readonly statement: StatementSync; readonly offerNumber: number }>();
   #offerCount = 0;
@@ -67,7 +66,7 @@ export class PreparedStatements {
     return this.#cache.get(text)?.statement;
   }
 
-  /** For a text that is not there. */
+  /** Caches a statement if it fits. `text` must not be cached already. */
   offer(text: string, statement: StatementSync): void {
     this.#offerCount += 1;
     const [oldest] = this.#cache;

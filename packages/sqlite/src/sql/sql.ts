@@ -1,21 +1,21 @@
-/** Statements with their values apart from the text, so that no value can be taken for SQL. */
+/** SQL statements whose values are kept separate from their text, which prevents SQL injection. */
 
-/** What a column can hold. */
+/** A value that SQLite can store. */
 export type SqlValue = null | number | bigint | string | Uint8Array;
 
-/** A statement with its values; made by `sql`. */
+/** A statement and its parameter values, usually created with the `sql` tag. */
 export interface Sql {
-  /** With a `?` for each value. */
+  /** The SQL, with a `?` placeholder for each value. */
   readonly text: string;
   readonly values: readonly SqlValue[];
-  /** Are all integers read as `bigint`? Otherwise one beyond 2^53 is an error. */
+  /** If true, all integers are read as `bigint`. Otherwise an integer beyond 2^53 throws. */
   readonly readsBigInts: boolean;
 }
 
-/** By the parts of the text, which are the same object each time: joined anew, a text would be looked up more slowly. */
+/** Joined text by call site. Reusing the same string object makes statement cache lookups faster. */
 const texts = new WeakMap<TemplateStringsArray, string>();
 
-/** A statement with values in it, for all calls that take SQL: sql`SELECT * FROM item WHERE id = ${id}`. */
+/** Template tag that binds interpolated values as parameters: sql`SELECT * FROM item WHERE id = ${id}`. */
 export function sql(parts: TemplateStringsArray, ...values: readonly SqlValue[]): Sql {
   let text = texts.get(parts);
   if (text === undefined) {
@@ -26,28 +26,26 @@ export function sql(parts: TemplateStringsArray, ...values: readonly SqlValue[])
 }
 
 /**
- * Versions of Node.js differ in what they make of values that no column holds.
- * @throws TypeError for such a value, and for a plain text instead of a statement
+ * Validates parameter values, because Node.js versions treat unsupported values differently.
+ * @throws TypeError for an unsupported value, or if `query` is a plain string
  */
 export function checkSql(query: Sql): void {
   const given: unknown = query;
   if (typeof given === 'string') {
-    throw new TypeError(`write sql\`...\` instead of a text: ${given}`);
+    throw new TypeError(`expected sql\`...\` instead of a string: ${given}`);
   }
   for (const [index, value] of query.values.entries()) {
     if (isSqlValue(value)) {
       continue;
     }
-    const advice = ADVICE.get(typeof value) ?? 'write a text, a number, null or bytes';
-    throw new TypeError(
-      `value ${index + 1} is of type ${typeof value}, which no column holds: ${advice}: ${query.text}`,
-    );
+    const advice = ADVICE.get(typeof value) ?? 'use a string, number, bigint, Uint8Array or null';
+    throw new TypeError(`parameter ${index + 1} has unsupported type ${typeof value}; ${advice}: ${query.text}`);
   }
 }
 
 /**
- * For a statement that runs later: its caller may use the bytes for something else meanwhile.
- * @throws TypeError as `checkSql`
+ * Copies a statement that will run later, because the caller may reuse its buffers in the meantime.
+ * @throws TypeError as `checkSql` does
  */
 export function copySql(query: Sql): Sql {
   checkSql(query);
@@ -56,8 +54,8 @@ export function copySql(query: Sql): Sql {
 }
 
 const ADVICE: ReadonlyMap<string, string> = new Map([
-  ['boolean', 'write 1 or 0'],
-  ['undefined', 'write null'],
+  ['boolean', 'use 1 or 0'],
+  ['undefined', 'use null'],
 ]);
 
 function isSqlValue(value: unknown): boolean {

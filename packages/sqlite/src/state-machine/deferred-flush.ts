@@ -1,9 +1,10 @@
 /**
- * Groups of a node that goes on writing are checked at once, and get into the file together: when somebody in this process
- * needs them, or after a moment for other programs. Each commit that is appended makes SQLite read all of its log again.
+ * Delays writing other nodes' batches to the file, because each appended commit makes SQLite reread the whole WAL.
+ * While another node keeps writing, its batches are verified immediately but buffered. They are flushed when this
+ * process needs the file, or after a short delay for the benefit of other programs.
  *
- * The library takes such groups for applied. So if the file can't take them, that is a loss which only a copy ends, and
- * until then nobody may take the file for as new as the library says.
+ * The library considers buffered batches applied. If the flush fails, the file is therefore behind the applied index,
+ * and reads that promise freshness must fail until a copy replaces the file.
  */
 import { after } from '../system/pause.ts';
 
@@ -12,7 +13,7 @@ export const FLUSH_DELAY_MS = 100;
 export class DeferredFlush {
   readonly #flush: () => void;
   readonly #onFailure: () => void;
-  /** Null unless a flush is due. */
+  /** Null unless a flush is scheduled. */
   #cancelTimer: (() => void) | null = null;
   #failure: { readonly error: unknown } | null = null;
 
@@ -25,12 +26,12 @@ export class DeferredFlush {
     return this.#failure !== null;
   }
 
-  /** To be called when the file lacks a group. */
+  /** Call when a batch has been buffered. */
   schedule(): void {
     this.#cancelTimer ??= after(FLUSH_DELAY_MS, () => this.tryNow());
   }
 
-  /** Never throws: whoever goes on may find an older state. */
+  /** Flushes if a flush is scheduled. Never throws, so the caller may see an older state afterwards. */
   tryNow(): void {
     if (this.#cancelTimer === null) {
       return;
@@ -45,7 +46,7 @@ export class DeferredFlush {
     }
   }
 
-  /** Throws unless the file has all that was applied afterwards. */
+  /** Flushes, and throws unless the file then contains every applied batch. */
   now(): void {
     this.tryNow();
     this.assertNotFailed();
@@ -57,7 +58,7 @@ export class DeferredFlush {
     }
   }
 
-  /** The file was replaced by a copy. */
+  /** Call after the file has been replaced with a copy. */
   clearFailure(): void {
     this.#failure = null;
   }

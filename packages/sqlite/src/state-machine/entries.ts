@@ -1,20 +1,18 @@
-/** How far a node has applied the log, as the database keeps it: JSON, in which maps are lists of pairs. */
+/** Helpers for log entries and applied state, shared by the consensus thread and the application thread. */
 import type { AppliedState, Entry } from 'zlayer-consensus';
 
-/** What the thread of a node and that of its database both know of the entries of the log. */
-
-/** Of snapshots, which are database files. */
+/** Identifies snapshots that consist of a database file. */
 export const SNAPSHOT_CODEC_ID = 'zlayer-sqlite/1';
 
-/** A request of another kind would stop all nodes. */
+/** Rejects a proposal that is not a byte array, before it reaches the log. */
 export function checkBatch(entry: unknown): asserts entry is Uint8Array {
   if (entry instanceof Uint8Array) {
     return;
   }
-  throw new TypeError('this is no group of transactions: call `transaction` of the database instead of `propose`');
+  throw new TypeError('the proposal is not a transaction batch: use `Database.transaction` instead of `propose`');
 }
 
-/** How far a node is when it has applied the entry, too. */
+/** Returns the applied state after one more entry. */
 export function appliedAfter(applied: AppliedState, { logId, timeMs, membership }: Entry): AppliedState {
   const known = membership === null ? applied.membership : { logId, membership };
   return { lastApplied: logId, lastTimeMs: timeMs, membership: known };
@@ -29,13 +27,14 @@ export const NOTHING_APPLIED: AppliedState = {
   },
 };
 
+/** Encodes an applied state as JSON, with maps as lists of pairs. */
 export function encodeAppliedState({ lastApplied, lastTimeMs, membership }: AppliedState): Uint8Array {
   const { logId, membership: config } = membership;
   const text = JSON.stringify({ lastApplied, lastTimeMs, logId, ...config, nodes: [...config.nodes] });
   return Buffer.from(text);
 }
 
-/** Reads what `encodeAppliedState` wrote; the database is trusted as the log is. */
+/** Decodes the output of `encodeAppliedState` without validation: the database is as trusted as the log. */
 export function decodeAppliedState(bytes: Uint8Array): AppliedState {
   const { lastApplied, lastTimeMs, logId, nodes, ...config } = JSON.parse(Buffer.from(bytes).toString());
   return { lastApplied, lastTimeMs, membership: { logId, membership: { ...config, nodes: new Map(nodes) } } };

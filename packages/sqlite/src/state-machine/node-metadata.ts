@@ -1,7 +1,7 @@
 /**
- * What a node notes beside its database file, which is the same on all nodes and so can't hold it: whose it is, and how
- * far the log was applied when it had a certain group. That stays true for ever, so that a note may be older than the
- * file: it says nothing of a file whose newest group is another one.
+ * Per-node metadata, stored in `db-node` because the database file must be identical on all nodes. It records which log
+ * the database belongs to, and the applied state at a certain batch. That pair never becomes false, so the metadata may
+ * lag behind the database. It then says nothing about the database's later batches.
  */
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { type AppliedState, IdentityError, StorageError, type StoreIdentity } from 'zlayer-consensus';
@@ -9,10 +9,10 @@ import { syncDirectoryOf } from '../file/database-file.ts';
 import { NO_BATCH_ID } from '../replica/position.ts';
 import { decodeAppliedState, encodeAppliedState, NOTHING_APPLIED } from './entries.ts';
 
-/** Of the note, the database file and the entries of the log. */
+/** Format version of the metadata, the database file and the log entries. */
 const FORMAT = 1;
 
-/** Where the file was when the log had been applied up to `applied`. */
+/** The latest batch at the time when the log had been applied up to `applied`. */
 export interface SavedPosition {
   readonly batchId: string;
   readonly applied: AppliedState;
@@ -29,7 +29,7 @@ export class NodeMetadata {
     this.#position = position;
   }
 
-  /** Before the file is made. */
+  /** Call before the database file is created. */
   static create(databasePath: string, identity: StoreIdentity): NodeMetadata {
     const metadata = new NodeMetadata(pathOf(databasePath), nameOf(identity), {
       batchId: NO_BATCH_ID,
@@ -40,8 +40,8 @@ export class NodeMetadata {
   }
 
   /**
-   * @throws IdentityError when the file was kept beside another log
-   * @throws StorageError when a newer version of this package has made it
+   * @throws IdentityError if the database belongs to a different log
+   * @throws StorageError if a newer version of this package wrote the database
    */
   static open(databasePath: string, identity: StoreIdentity): NodeMetadata {
     const path = pathOf(databasePath);
@@ -50,13 +50,13 @@ export class NodeMetadata {
     const { format, owner: found = 'no node', batchId, applied } = JSON.parse(text);
     if (format > FORMAT) {
       throw new StorageError(
-        `${databasePath} has format ${format}, this version of zlayer-sqlite knows ${FORMAT}: install a newer one`,
+        `${databasePath} has format ${format}, but this zlayer-sqlite supports ${FORMAT}: install a newer version`,
       );
     }
     if (found !== owner) {
       throw new IdentityError(
-        `${databasePath} was kept for ${found}, but the log is that of ${owner}: if the log was restored or belongs ` +
-          `here, move ${databasePath} away; if the log was lost, remove all that this node has and add it as a new one`,
+        `${databasePath} belongs to ${found}, but the log belongs to ${owner}: if the log was restored or is the right ` +
+          `one, move ${databasePath} away; if the log was lost, delete this node's data and add it as a new node`,
       );
     }
     return new NodeMetadata(path, owner, { batchId, applied: decodeAppliedState(Buffer.from(applied)) });
@@ -71,7 +71,7 @@ export class NodeMetadata {
     this.#write();
   }
 
-  /** Whole or not at all. */
+  /** Replaces the file atomically. */
   #write(): void {
     const { batchId, applied } = this.#position;
     const metadata = {

@@ -1,6 +1,7 @@
 /**
- * A SQLite database as the replicated state of a node of zlayer-consensus: the log carries groups of transactions, and
- * a snapshot is the database file itself.
+ * A SQLite database as a state machine of zlayer-consensus. Log entries carry batches of transactions, and a snapshot
+ * is a copy of the database file. It runs on the application thread; copy/in-place-state.ts adapts it for the consensus
+ * thread.
  */
 import { existsSync, rmSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
@@ -49,12 +50,12 @@ import {
 } from './entries.ts';
 import { NodeMetadata } from './node-metadata.ts';
 
-/** Parts of a large group that are on their way at the same time. */
+/** Maximum number of parts of a large batch in flight. */
 const PARTS_MAX = 8;
-/** Between two attempts to append the same entry. */
+/** Delay before an entry is proposed again. */
 const RETRY_MS = 20;
 
-/** What the caller has to know at once, instead of waiting for another attempt. */
+/** Errors that are reported to the caller immediately instead of being retried. */
 const FINAL: ReadonlySet<ErrorCode> = new Set(['PAYLOAD_TOO_LARGE', 'NO_SPACE']);
 
 type BatchDecoder = Pick<Codec<Uint8Array, ApplyOutcome>, 'decodeRequest'>;
@@ -65,15 +66,16 @@ export interface Proposer {
 }
 
 /**
- * - `sound`: nothing speaks against the file;
- * - `unsure`: its newest group was not seen in the log since a crash, or another program has written into it;
- * - `disputed`: a group did not fit, so that either this file is wrong or that of the group's origin.
+ * - `valid`: no problem with the file is known;
+ * - `unverified`: its latest batch has not been seen in the log since a crash, or the file has failed, for example
+ *   because another program wrote to it;
+ * - `disputed`: a batch did not match the file, so either this file or that of the batch's writer is corrupt.
  */
 export type FileCondition = 'valid' | 'unverified' | 'disputed';
 
 export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome, View> {
   readonly isDurable = true;
-  /** Unlike `read` it promises no freshness. */
+  /** Reads the local file. Unlike `read`, it does not fail if the file is behind the applied index. */
   readonly view: View = new View(() => this.connection);
   readonly #path: string;
   readonly #queue: TransactionQueue;
@@ -84,7 +86,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   #nodeId: NodeId | null = null;
   #applied: AppliedState = NOTHING_APPLIED;
   #node: Proposer | null = null;
-  /** Why the file has to be replaced; nothing is written until then. */
+  /** The reason why the file must be replaced. Nothing is written until then. */
   #corruption: ReplicaFileError | null = null;
   readonly #checkpoints = new CheckpointPolicy();
   readonly #flush: DeferredFlush = new DeferredFlush({
@@ -94,12 +96,12 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     },
     onFailure: () => this.#queue.requestEntry(),
   });
-  /** Null unless somebody wants to know, or did a short while ago. */
+  /** Null unless there is a watcher, or there recently was one. */
   #changes: TableChanges | null = null;
-  /** Resolve when a snapshot that is being read has been closed. */
+  /** One promise per open snapshot, which resolves when that snapshot is closed. */
   readonly #views = new Set<Promise<void>>();
 
-  /** `path`: the database file, which is made if it is not there. */
+  /** `path` is the database file, which `open` creates if it does not exist. */
   constructor(path: string) {
     this.#path = path;
     this.#queue = new TransactionQueue(null, {
@@ -108,7 +110,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     });
   }
 
-  /** For reads of what is committed and applied here. Another one after a snapshot was installed. */
+  /** The connection for reading applied state. Do not retain it: installing a snapshot replaces it. */
   get connection(): Connection {
     if (this.#file === null && this.#nodeId !== null) {
       throw new StoppedError(this.#nodeId);
@@ -135,7 +137,9 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     return this.#corruption === null ? 'valid' : 'disputed';
   }
 
-  /** As many of these pages as the file has, right or wrong: a copy need not bring those that are right. */
+  /**
+   * Reads those of the requested pages that exist, without verifying them. A copy skips the pages that already match.
+   */
   readPages(first: number, count: number): Uint8Array {
     this.#flush.tryNow();
     const file = this.#openFile();
@@ -143,41 +147,42 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     return Buffer.concat(Array.from({ length }, (_, index) => file.readPage(first + index).bytes));
   }
 
-  /** To be called with the node that was built with this state machine, before the first transaction. */
+  /** Sets the node that proposes entries. Call it before the first transaction. */
   connect(node: Proposer): void {
     this.#node = node;
   }
 
   /**
-   * Resolves with what `run` returns once the log has the transaction, and rejects with what it throws. `run` is called
-   * again when another node was faster: it must have no effects but on the database. Without `timeoutMs` it may wait for
-   * ever.
-   * @throws BusyError, TimeoutError, StoppedError, the signal's reason: it was not done
-   * @throws IndeterminateError: it may be done or not
+   * Runs a transaction, and settles with the result or error of `run` once the log has accepted its batch. `run` is
+   * called again if another node's batch wins, so it must only affect the database. There is no default timeout.
+   * @throws BusyError, TimeoutError, StoppedError, or the signal's reason: the transaction was not applied
+   * @throws IndeterminateError: the transaction may or may not be applied
    */
   transaction<T>(run: (writer: DatabaseSync) => T, options: CallOptions & StartOptions = {}): Promise<T> {
     return awaitWithTimeout(() => this.#queue.start(run, options), options);
   }
 
-  /** Resolves with a transaction that may stay open for `limitMs`, when all others of the cluster wait for it. */
+  /** Opens a transaction that blocks all other writes in the cluster for up to `limitMs`. */
   async openTransaction(limitMs: number, options: CallOptions & ExecuteOptions): Promise<OpenTransaction> {
     checkTime('limitMs', limitMs, LIMIT_MAX_MS);
     return await awaitWithTimeout(() => this.#queue.startOpen(limitMs, options), options);
   }
 
-  /** Resolves when the log has a group with these pages, after which other nodes write nothing for `holdMs`. */
+  /** Replicates a batch of raw pages, after which this node holds the write token for `holdMs`. */
   addPages(addPages: AddPages, holdMs: number, options: CallOptions): Promise<void> {
     return awaitWithTimeout(() => this.#queue.startPages(addPages, holdMs), options);
   }
 
-  /** Tells which of these tables have changed, as soon as this node has applied it. */
+  /** Reports changes to `tables` as this node applies them. */
   watch(tables: readonly string[], options: WatchOptions): AsyncGenerator<TableChange, void> {
     this.#flush.now();
     this.#changes ??= new TableChanges(this.#openFile(), this.#applied.lastApplied.index);
     return this.#changes.watch(tables, options);
   }
 
-  /** To be called before a requested shutdown. Watches that are left when the state is closed throw a `FatalError`. */
+  /**
+   * Ends all watches normally. Call it before a requested shutdown; `close` fails the remaining ones with `FatalError`.
+   */
   endWatches(): void {
     this.#changes?.end(null);
   }
@@ -195,7 +200,8 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     this.#file = ReplicaFile.open(this.#path);
     this.#replica = Replica.recover(this.#file, saved.batchId);
     const { batchId, previousId, appliedBefore } = this.#replica.position;
-    // The log may be cut up to the note, and the origin of the next group may not have applied as much.
+    // Prefer the saved state: the log may be compacted up to it, and the writer of the next batch may have applied
+    // less.
     if (batchId === saved.batchId || previousId === saved.batchId) {
       this.#applied = saved.applied;
     } else if (appliedBefore !== null) {
@@ -245,7 +251,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   #applyBatch(batch: Uint8Array, index: number, next: Uint8Array | null): ApplyOutcome {
     const file = this.#openFile();
     const { walFrames } = file;
-    // For watchers the file is looked at after each group.
+    // Watchers need the file's pointer map after each batch, so batches are not buffered while there are any.
     const applied = this.#changes === null ? this.#queue.apply(batch, next, true) : this.#queue.apply(batch);
     if (this.#replica?.isAheadOfFile) {
       this.#flush.schedule();
@@ -264,7 +270,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     return applied;
   }
 
-  /** Puts all that was applied on the disk: a start goes on from here, and needs none of the log before. */
+  /** Makes all applied batches durable, so that a restart needs no earlier log entries. */
   persist(): void {
     this.#flush.now();
     this.#openFile().sync();
@@ -274,7 +280,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     }
   }
 
-  /** Of what the log has decided, while everything goes on. */
+  /** Opens a snapshot of the accepted batches. Writes continue while it is read. */
   async snapshot(): Promise<StateSnapshot> {
     this.#flush.now();
     const fileSnapshot = this.#openFile().openSnapshot();
@@ -299,10 +305,10 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
 
   async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     if (codecId !== SNAPSHOT_CODEC_ID) {
-      throw new SnapshotError(`a snapshot of ${codecId} is no SQLite database`);
+      throw new SnapshotError(`cannot restore a snapshot in format ${codecId}: expected ${SNAPSHOT_CODEC_ID}`);
     }
     await writeCopy(this.#path, chunks);
-    // Somebody may be making a backup, which ends with the file.
+    // Wait for backups in progress, which would fail if the file were replaced.
     await Promise.all(this.#views);
     this.#install({ lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership });
     this.persist();
@@ -315,7 +321,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     }
     this.#flush.tryNow();
     this.#queue.close(new StoppedError(this.#nodeId));
-    this.#changes?.end(new FatalError(this.#nodeId, 'its log and `node.metrics()` have the cause'));
+    this.#changes?.end(new FatalError(this.#nodeId, 'see its log or `node.metrics()` for the cause'));
     try {
       if (this.#file.isUsable && this.#corruption === null && !this.#flush.hasFailed) {
         this.persist();
@@ -326,7 +332,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     }
   }
 
-  /** In one turn, so that no read finds the database closed. */
+  /** Swaps in the copy synchronously, so that no read finds the database closed. */
   #install(applied: AppliedState): void {
     let isVerified = this.condition !== 'unverified';
     this.#queue.detach();
@@ -346,7 +352,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     }
   }
 
-  /** An empty database, beside which nothing of an older one may lie. */
+  /** Creates an empty database, after removing any WAL that an older database left behind. */
   #create(identity: StoreIdentity): NodeMetadata {
     for (const end of ['-wal', '-shm']) {
       rmSync(`${this.#path}${end}`, { force: true });
@@ -393,8 +399,8 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   }
 
   /**
-   * A second copy of an entry does nothing: it is proposed until it is done, or the log has decided on `entry`, whatever
-   * became of the first.
+   * Proposes `next` until it succeeds and `isDone` returns true, or until `entry` is decided. Retrying after an unknown
+   * outcome is safe, because a duplicate entry has no effect.
    */
   async #proposeFor(entry: Uint8Array, next: Uint8Array, isDone: () => boolean): Promise<void> {
     let mayBeInLog = false;
@@ -420,14 +426,15 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
 }
 
 /**
- * When the file's log is copied into the database. That waits for the disk three times; but each group of another node
- * makes SQLite read all of the log again. So it is done when this reading has cost about as much, or the log is long.
+ * Decides when to checkpoint. A checkpoint costs three disk syncs, but postponing it is not free either: each appended
+ * commit makes SQLite reread the whole WAL. So a checkpoint is due when the frames reread since the last one have cost
+ * about as much as the syncs, or when the WAL is long.
  */
 const READ_FRAMES_MAX = 10_000;
 const LOG_FRAMES_MAX = 2000;
-/** If somebody reads an old state the log stays, and the next attempt waits for so many more. */
+/** Minimum number of new frames between attempts. A reader of an old state can prevent the WAL from restarting. */
 const NEW_FRAMES_MIN = 250;
-/** The longest of those waits is for the log itself, which goes to the disk in the background in steps of this size. */
+/** The WAL sync is the slowest of the three, so the WAL is synced in the background after this many new frames. */
 const SYNC_FRAMES = 400;
 
 export class CheckpointPolicy {
@@ -445,7 +452,7 @@ export class CheckpointPolicy {
     this.#syncedFrames = walFrames;
   }
 
-  /** Is a step in the background due? It counts as taken then. */
+  /** Returns true if a background sync is due, and records it as started. */
   takeSync(walFrames: number): boolean {
     const isDue = walFrames - this.#syncedFrames >= SYNC_FRAMES;
     this.#syncedFrames = isDue ? walFrames : this.#syncedFrames;

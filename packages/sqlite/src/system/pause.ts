@@ -1,18 +1,18 @@
-/** Real time, kept apart from the rest of the package. */
+/** The package's only access to the real clock and timers. */
 import { setTimeout as resolveLater } from 'node:timers/promises';
 
-/** Resolves after so many milliseconds; with 0 after the event loop had its turn. */
+/** Resolves after a delay. Even a delay of 0 yields to the event loop. */
 export async function pause(milliseconds: number, signal?: AbortSignal): Promise<void> {
   await resolveLater(milliseconds, undefined, { signal });
 }
 
-/** Calls `action` after so many milliseconds, unless the function that it returns is called before. */
+/** Calls `action` after a delay. Returns a function that cancels the timer. */
 export function after(milliseconds: number, action: () => void): () => void {
   const timer = setTimeout(action, milliseconds);
   return () => clearTimeout(timer);
 }
 
-/** Milliseconds since some moment, which go on whatever is done to the clock. */
+/** Returns monotonic time in milliseconds. */
 export function nowMs(): number {
   return performance.now();
 }

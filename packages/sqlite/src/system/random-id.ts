@@ -1,7 +1,7 @@
-/** Real randomness, kept apart from the rest of the package. */
+/** The package's only access to Node.js's random number generator. */
 import { randomBytes } from 'node:crypto';
 
-/** As many hexadecimal digits as two for each byte. */
+/** Returns `byteCount` random bytes as a hexadecimal string. */
 export function randomId(byteCount: number): string {
   return randomBytes(byteCount).toString('hex');
 }

@@ -1,4 +1,4 @@
-/** The node under a database. */
+/** The application's handle to the Raft node of a database. */
 import type {
   AddLearnerOptions,
   AddMemberOptions,
@@ -25,25 +25,30 @@ const READ_OPTIONS: OptionNames<ReadOptions> = {
 };
 
 /**
- * Health, metrics and members, as `ConsensusNode` has them; but it runs in another thread, so that the application may block
- * its own, and each call returns a promise.
+ * The health, metrics and membership methods of `ConsensusNode`, with the same parameters and errors. The node normally
+ * runs in a worker thread, so that a blocked application does not cause elections. Every method therefore returns a
+ * promise.
  */
 export class DatabaseNode {
   readonly #call: Call;
   readonly #state: SqliteStateMachine;
-  /** Shared by the reads of one turn. It was not asked for yet, so it covers all that was acknowledged before them. */
+  /**
+   * Shared by the reads of one tick. It has not been sent yet, so it covers all writes acknowledged before those reads.
+   */
   #nextReadIndex: Promise<void> | null = null;
   #closing: Promise<void> | null = null;
 
-  /** Made by `openDatabase`. */
+  /** Internal: use `openDatabase`. */
   constructor(call: Call, state: SqliteStateMachine) {
     this.#call = call;
     this.#state = state;
   }
 
-  /** Calls `query` when the state of this node is as fresh as wanted. It must be synchronous. */
+  /**
+   * Calls the synchronous function `query` once the local state meets the requested consistency. See `Database.read`.
+   */
   async read<T>(query: (view: View) => T, options: ReadOptions = {}): Promise<T> {
-    // The node would, but a stale read does not get there.
+    // The node validates options too, but a stale read never reaches it.
     checkOptionNames('read', options, READ_OPTIONS);
     const isStale = options.consistency === 'stale' && options.maxAgeMs === undefined;
     if (Object.entries(options).every(([name, value]) => name === 'consistency' && value === 'linearizable')) {
@@ -58,62 +63,69 @@ export class DatabaseNode {
     }
     // The promise is discarded, so a later rejection would end the process.
     result.catch(() => undefined);
-    throw new TypeError('the query returned a promise: it must be synchronous, or later writes mix in');
+    throw new TypeError('the query returned a promise: it must be synchronous to read a consistent state');
   }
 
+  /** Reports whether the node is ready, and the reasons if it is not. */
   async health(): Promise<NodeHealth> {
-    // Casts, here and below: these are the results of `nodeHandlers`.
+    // Safe, here and below: the casts match the results of `nodeHandlers`.
     return (await this.#call('health', [])) as NodeHealth;
   }
 
+  /** Returns the node's current Raft metrics. */
   async metrics(): Promise<RaftMetrics> {
     const metrics = (await this.#call('metrics', [])) as { readonly stopped: SerializedError | null };
     return { ...metrics, stopped: metrics.stopped && deserializeError(metrics.stopped) } as RaftMetrics;
   }
 
+  /** Adds a non-voting member. See `ConsensusNode.addLearner`. */
   addLearner(nodeId: NodeId, address: string, options?: AddLearnerOptions): Promise<void> {
     return this.#change('addLearner', [nodeId, address], options);
   }
 
+  /** Adds a voting member. See `ConsensusNode.addVoter`. */
   addVoter(nodeId: NodeId, address: string, options?: AddMemberOptions): Promise<void> {
     return this.#change('addVoter', [nodeId, address], options);
   }
 
+  /** Replaces the set of voters. See `ConsensusNode.changeMembership`. */
   changeMembership(voterIds: readonly NodeId[], options?: ChangeMembershipOptions): Promise<void> {
     return this.#change('changeMembership', [voterIds], options);
   }
 
+  /** Removes a voter or learner. See `ConsensusNode.removeMember`. */
   removeMember(nodeId: NodeId, options?: RemoveMemberOptions): Promise<void> {
     return this.#change('removeMember', [nodeId], options);
   }
 
+  /** Transfers leadership to another voter. See `ConsensusNode.transferLeadership`. */
   transferLeadership(to: NodeId | null = null, options?: CallOptions): Promise<void> {
     return this.#change('transferLeadership', [to], options);
   }
 
-  /** As `ConsensusNode.acceptLogLoss`. **This can lose acknowledged writes.** */
+  /** See `ConsensusNode.acceptLogLoss`. **This can lose acknowledged writes.** */
   acceptLogLoss(options?: CallOptions): Promise<void> {
     return this.#change('acceptLogLoss', [], options);
   }
 
-  /** As `ConsensusNode.acceptClockJump`. */
+  /** See `ConsensusNode.acceptClockJump`. */
   acceptClockJump(options?: CallOptions): Promise<void> {
     return this.#change('acceptClockJump', [], options);
   }
 
-  /** For the database: appends a group of transactions to the log. */
+  /** Internal: appends a batch of transactions to the log. */
   async propose(entry: Uint8Array): Promise<ApplyOutcome> {
     const sent = new Uint8Array(entry);
     return (await this.#call('propose', [sent], { transfer: [sent.buffer] })) as ApplyOutcome;
   }
 
-  /** For the database. */
+  /** Internal: use `Database.close`. */
   shutdown(): Promise<void> {
     this.#closing ??= this.#change('shutdown', []);
     return this.#closing;
   }
 
-  /** A number in `atLeast` is a `Database.position`. The node rejects invalid ones. */
+  /** Converts `atLeast` from a `Database.position` to a log index. Invalid values are left for the node to reject. */
   #withLogIndex(options: ReadOptions): ReadOptions {
     const atLeast: unknown = Object(options.consistency).atLeast;
     const isPosition = typeof atLeast === 'number' && Number.isSafeInteger(atLeast) && atLeast > 0;

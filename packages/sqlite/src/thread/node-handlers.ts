@@ -1,26 +1,16 @@
-/** What a node does for its database, by name: called in the same thread or from another one. */
-import {
-  type AddLearnerOptions,
-  type AddMemberOptions,
-  type CallOptions,
-  type ChangeMembershipOptions,
-  type ConsensusNode,
-  type NodeId,
-  type ReadOptions,
-  type RemoveMemberOptions,
-  resolveConfig,
-  startNode,
-} from 'zlayer-consensus';
-import { releaseBuffer } from 'zlayer-consensus/internal';
+/**
+ * Starts the Raft node and exposes its methods as handlers, which can be called from the same thread or another one.
+ */
+import { type AddLearnerOptions, type AddMemberOptions, type CallOptions, type ChangeMembershipOptions, type ConsensusNode, type NodeId, type ReadOptions, type RemoveMemberOptions, resolveConfig, startNode } from 'zlayer-consensus';
+import { type ApplyOutcome } from '../replica/replica.ts';
+import { type ApplyThrottle } from './apply-throttle.ts';
 import { type CopyRequest, Donor, type Requester } from '../copy/donor.ts';
+import { type Handlers, serializeError } from './thread-rpc.ts';
 import { InPlaceState, type NodeOptions } from '../copy/in-place-state.ts';
-import type { ApplyOutcome } from '../replica/replica.ts';
-import type { ApplyThrottle } from './apply-throttle.ts';
-import type { RemoteFile } from './remote-file.ts';
-import type { Handlers } from './thread-rpc.ts';
-import { serializeError } from './thread-rpc.ts';
+import { type RemoteFile } from './remote-file.ts';
+import { releaseBuffer } from 'zlayer-consensus/internal';
 
-/** Starts the node over a file, and returns its calls. `onFatal` is called when it has stopped for good. */
+/** Starts a node on `file` and returns its handlers. `onFatal` is called if the node stops with a fatal error. */
 export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFatal?: () => void): Promise<Handlers> {
   const stateMachine = new InPlaceState(file, options);
   options.signal?.addEventListener('abort', stateMachine.stop);
@@ -50,11 +40,11 @@ function nodeHandlers(node: ConsensusNode<Uint8Array, ApplyOutcome>, throttle: A
   return {
     propose(_signal, entry: Uint8Array) {
       const applied = throttle.during(() => node.propose(entry));
-      // The node has encoded it by now.
+      // `propose` has already encoded the entry.
       releaseBuffer(entry);
       return applied;
     },
-    // A lease might be over before the state is read in the other thread.
+    // Lease reads are upgraded, because the lease could expire before the other thread reads the state.
     waitUntilFresh: (signal, { consistency = 'linearizable', ...options }: ReadOptions) =>
       throttle.during(() =>
         node.read(() => undefined, {

@@ -1,4 +1,4 @@
-/** A thread with a node of zlayer-consensus: the application may block its own without costing a leadership. */
+/** Entry point of the consensus thread. It keeps sending heartbeats while the application's event loop is blocked. */
 import { parentPort } from 'node:worker_threads';
 import type { Logger } from 'zlayer-consensus';
 import type { NodeOptions } from '../copy/in-place-state.ts';
@@ -7,11 +7,11 @@ import { RemoteFile } from './remote-file.ts';
 import { type Handlers, ThreadRpc } from './thread-rpc.ts';
 
 if (parentPort === null) {
-  throw new TypeError('this module is the main one of a thread');
+  throw new TypeError('this module must be run as a worker thread');
 }
 
 const handlers: { [name: string]: Handlers[string] } = {
-  /** The other calls of the node are there when this is done. */
+  /** Starts the node and registers its remaining handlers. */
   async start(signal, options: NodeOptions, hasLogger: boolean): Promise<void> {
     const onFatal = (): void => void calls.call('onNodeFatal', []);
     Object.assign(handlers, await startNodeOver(file, { ...options, signal, ...(hasLogger && { logger }) }, onFatal));
@@ -24,7 +24,7 @@ const file = new RemoteFile(calls.call);
 const forward =
   (level: keyof Logger): Logger[keyof Logger] =>
   (fields, message) =>
-    // As in the library, a logger that throws stops nothing.
+    // As in the library, errors thrown by the logger are ignored.
     void calls.call('log', [level, JSON.parse(JSON.stringify(fields)), message]).catch(() => undefined);
 const logger: Logger = {
   debug: forward('debug'),

@@ -1,4 +1,4 @@
-/** The database file as the thread of the node sees it: the other end of `stateHandlers`. */
+/** The consensus thread's proxy for the database file, and the handlers that serve it on the application thread. */
 import type { AppliedState, Codec, Entry, StateSnapshot, StoreIdentity } from 'zlayer-consensus';
 import { releaseBuffer } from 'zlayer-consensus/internal';
 import type { ApplyOutcome } from '../replica/replica.ts';
@@ -6,7 +6,7 @@ import { appliedAfter, NOTHING_APPLIED, SNAPSHOT_CODEC_ID } from '../state-machi
 import type { FileCondition, SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { Call, Handlers } from './thread-rpc.ts';
 
-/** A snapshot that is being read on the other side. */
+/** A handle to a snapshot that is open on the application thread. */
 export interface SnapshotHead extends Pick<StateSnapshot, 'applied'> {
   readonly id: number;
 }
@@ -27,7 +27,7 @@ export class RemoteFile {
 
   async open(codec: Codec<Uint8Array, ApplyOutcome>, identity: StoreIdentity): Promise<void> {
     this.#codec = codec;
-    // Casts, here and below: these are the results of `stateHandlers`.
+    // Safe, here and below: the casts match the results of `stateHandlers`.
     this.#applied = (await this.#call('open', [identity])) as AppliedState;
   }
 
@@ -39,10 +39,10 @@ export class RemoteFile {
     return results;
   }
 
-  /** What is decoded has memory of its own, which the other thread can be given. */
+  /** Decodes the payload into a buffer of its own, which can be transferred to the other thread. */
   #batchIn({ kind, payload }: Entry): Uint8Array<ArrayBuffer> {
     const request: unknown = kind === 'normal' ? this.#codec?.decodeRequest(payload) : null;
-    // A cast: the codec shares no memory.
+    // Safe: the codec never returns shared memory.
     return request instanceof Uint8Array ? (request as Uint8Array<ArrayBuffer>) : new Uint8Array(0);
   }
 
@@ -62,7 +62,7 @@ export class RemoteFile {
     return (await this.#call('snapshot', [])) as SnapshotHead;
   }
 
-  /** The next piece, or null at the end. */
+  /** Returns the next chunk, or null at the end. */
   async readSnapshot(id: number): Promise<Uint8Array | null> {
     return (await this.#call('readSnapshot', [id])) as Uint8Array | null;
   }
@@ -71,7 +71,7 @@ export class RemoteFile {
     await this.#call('closeSnapshot', [id]);
   }
 
-  /** Replaces the file, all or nothing. */
+  /** Replaces the file atomically. */
   async restore(applied: AppliedState, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     this.#restoring = chunks[Symbol.asyncIterator]();
     try {
@@ -83,7 +83,7 @@ export class RemoteFile {
     }
   }
 
-  /** The next part of the file that is being restored, or null at its end. */
+  /** Returns the next chunk of the file being restored, or null at the end. */
   async nextChunk(): Promise<Uint8Array | null> {
     const next = await this.#restoring?.next();
     return next === undefined || next.done === true ? null : next.value;
@@ -94,23 +94,21 @@ export class RemoteFile {
   }
 }
 
-/** In the thread of the application: what `RemoteFile` asks of the database. */
-
 interface OpenSnapshot {
   readonly snapshot: StateSnapshot;
   readonly chunks: AsyncIterator<Uint8Array>;
 }
 
-/** `RemoteFile` has decoded the payloads. */
+/** An identity codec, because `RemoteFile` has already decoded the payloads. */
 const DECODED = { decodeRequest: (batch: Uint8Array): Uint8Array => batch };
 
-/** `call` leads to the thread of the node. */
+/** Returns the handlers that serve `RemoteFile` on the application thread. `call` calls the consensus thread. */
 export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
   const snapshots = new Map<number, OpenSnapshot>();
   let lastId = 0;
   const readRestored = async function* (): AsyncGenerator<Uint8Array, void> {
     for (;;) {
-      // A cast: this is the result of `nextChunk`.
+      // Safe: this is the result of `RemoteFile.nextChunk`.
       const chunk = (await call('nextChunk', [])) as Uint8Array | null;
       if (chunk === null) {
         return;

@@ -1,4 +1,7 @@
-/** Starts the node of a database: in a thread of its own, unless it needs functions of the application. */
+/**
+ * Starts the Raft node of a database in a worker thread. If the options contain functions, which cannot be sent to a
+ * worker, the node runs on the application thread.
+ */
 
 import { Worker } from 'node:worker_threads';
 import { consoleLogger, FatalError, type Logger, StoppedError, stopOnSignals } from 'zlayer-consensus';
@@ -22,7 +25,7 @@ export async function startDatabaseNode(
     }
     return await call(name, ...rest);
   }, state);
-  // Signals come to the main thread only.
+  // Only the main thread receives process signals.
   const removeSignalHandlers = stopsOnSignals ? stopOnSignals(() => node.shutdown()) : null;
   return node;
 }
@@ -35,7 +38,7 @@ async function startHere(options: NodeOptions, state: SqliteStateMachine): Promi
 }
 
 function callHere(handlers: Handlers): Call {
-  // A cast: as between threads, the callers know the arguments.
+  // As with calls between threads, the caller is responsible for the argument types.
   return async (name, args, { signal } = {}) => handlers[name]?.(signal, ...(args as never[]));
 }
 
@@ -43,12 +46,13 @@ async function startInThread({ logger, signal, ...options }: NodeOptions, state:
   const isSource = import.meta.url.endsWith('.ts');
   const module = isSource ? new URL('./node-thread.ts', import.meta.url) : new URL('./node-thread.js', import.meta.url);
   const worker = new Worker(module, {
-    // The thread would close files of this process at its end.
+    // Otherwise the worker would close its file descriptors on exit, which can release this process's locks.
     trackUnmanagedFds: false,
-    // It makes few objects and many buffers. With the usual size, only full collections would come in time to free those.
+    // The worker allocates few objects but many buffers. With the default size, only full collections would free those
+    // buffers in time.
     resourceLimits: { maxYoungGenerationSizeMb: 6 },
   });
-  // The thread keeps the process alive while its node runs, which counts as one, and while a call waits for it.
+  // The worker keeps the process alive while this is positive: 1 for the running node, plus 1 per call in flight.
   let holdCount = 1;
   const release = (): void => {
     holdCount -= 1;
@@ -63,14 +67,14 @@ async function startInThread({ logger, signal, ...options }: NodeOptions, state:
     log: (_signal, level: keyof Logger, fields: object, message: string) => logger?.[level](fields, message),
     onNodeFatal: () => {
       setFailureExitCode();
-      // It resolves when the stores are closed. The thread stays, to tell why the node has stopped.
+      // This resolves once the stores are closed. The worker stays up to report why the node stopped.
       calls.call('shutdown', []).then(release, release);
     },
   });
   worker.on('error', (error) => calls.end(new FatalError(options.id, 'its thread failed', error)));
   worker.on('exit', () => {
     calls.end(new StoppedError(options.id));
-    // Nothing is written any more.
+    // No more entries will be applied.
     state.close().catch((error: unknown) => logError('its database could not be closed', error));
   });
   try {
@@ -98,7 +102,7 @@ async function startInThread({ logger, signal, ...options }: NodeOptions, state:
   };
 }
 
-/** As `startNode` does, but in a thread that sets the exit code of the thread only. */
+/** Sets the exit code as `startNode` does. Inside a worker, `startNode` sets only the worker's exit code. */
 function setFailureExitCode(): void {
   process.exitCode ??= 1;
 }

@@ -1,21 +1,23 @@
-/** Calls between two threads, in both directions. Arguments and results are what `structuredClone` takes. */
+/** Bidirectional calls between two threads. Arguments and results must be supported by `structuredClone`. */
 import type { MessagePort, Transferable, Worker } from 'node:worker_threads';
 import { ConsensusError, type ErrorCode } from 'zlayer-consensus';
 import { whenAborted } from 'zlayer-consensus/internal';
 import { ReplicaFileError, type ReplicaFileErrorCode } from '../errors.ts';
 
-/** By name. The signal stands for the caller's, if it has one. Both sides are of one release, and agree on arguments. */
+/**
+ * Handlers by name. `signal` mirrors the caller's signal. Arguments are not validated, as both sides run the same code.
+ */
 export interface Handlers {
   readonly [name: string]: (signal: AbortSignal | undefined, ...args: never[]) => unknown;
 }
 
 export interface CallSettings {
   readonly signal?: AbortSignal | undefined;
-  /** These belong to the other thread from then on. */
+  /** Objects whose ownership moves to the other thread. */
   readonly transfer?: readonly Transferable[];
 }
 
-/** Calls a handler elsewhere; rejects with what it throws, or with the reason of the signal. */
+/** Calls a handler. Rejects with the handler's error or with the signal's reason. */
 export type Call = (name: string, args: readonly unknown[], settings?: CallSettings) => Promise<unknown>;
 
 type Message =
@@ -72,7 +74,7 @@ export class ThreadRpc {
     }
   };
 
-  /** The other thread has ended: calls reject with `error`, now and later. */
+  /** Rejects all pending and future calls with `error`. Call it when the other thread has exited. */
   end(error: Error): void {
     this.#endedBy ??= error;
     for (const { reject } of this.#waiting.values()) {
@@ -107,8 +109,7 @@ export class ThreadRpc {
   }
 }
 
-/** Errors between threads: a clone of an error of ours lacks what makes it one, such as its code. */
-
+/** An error in transit between threads. `structuredClone` would drop custom properties such as `code`. */
 export type SerializedError =
   | { readonly type: 'cloned'; readonly error: unknown }
   | { readonly type: 'file'; readonly code: ReplicaFileErrorCode; readonly message: string }

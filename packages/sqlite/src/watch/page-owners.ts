@@ -1,10 +1,10 @@
 /**
- * Finds the table to which a page belongs. A database from which pages can be given back has pages with pointers, from each
- * page to the one that refers to it (https://sqlite.org/fileformat2.html, "Pointer Map or Ptrmap Pages"):
+ * Maps pages to the tables that own them. An auto-vacuum database has a pointer map that records the parent of each
+ * page (https://sqlite.org/fileformat2.html, "Pointer Map or Ptrmap Pages"):
  *
  * ```text
- *   0  what the page is : u8    1 root, 2 free, 3 and 4 rest of a long row, 5 other part of a table or index
- *   1  the page that refers to it, 0 for a root and a free page : u32
+ *   0  page type : u8    1 root, 2 free, 3 and 4 overflow, 5 non-root b-tree page
+ *   1  parent page, 0 for root and free pages : u32
  * ```
  */
 import type { Page } from '../file/wal-format.ts';
@@ -15,13 +15,13 @@ export interface Pages {
 }
 
 const POINTER_BYTES = 5;
-/** The page at this byte is never used: SQLite has its locks there. */
+/** Offset of SQLite's lock-byte page, which never holds data. */
 const LOCK_BYTE = 0x40000000;
 const FREE = 2;
-/** Of the first page the bytes 20: how many of each page are not used. */
+/** Offset in the database header of the number of reserved bytes per page. */
 const RESERVED_AT = 20;
 
-/** The root pages of what these pages belong to; those that are free belong to nothing. */
+/** Returns the root pages of the b-trees that contain the given pages. Free pages are ignored. */
 export function findRoots(pages: Pages, pageNumbers: Iterable<number>): ReadonlySet<number> {
   const finder = new RootFinder(pages);
   return new Set(Array.from(pageNumbers, (number) => finder.find(number)).filter((root) => root !== null));
@@ -31,7 +31,7 @@ class RootFinder {
   readonly #pages: Pages;
   readonly #pagesOfMap: number;
   readonly #maps = new Map<number, DataView>();
-  /** By each page that was passed on the way, so that the way is gone once. */
+  /** Caches the root of every page visited, so that each path is walked only once. */
   readonly #roots = new Map<number, number | null>();
 
   constructor(pages: Pages) {
@@ -51,7 +51,7 @@ class RootFinder {
       } else if (parent === 0) {
         root = page;
       }
-      // A circle would be a damaged file.
+      // A cycle can occur only in a corrupt file.
       else {
         root = passed.has(parent) ? null : this.#roots.get(parent);
       }
@@ -63,7 +63,7 @@ class RootFinder {
     return root;
   }
 
-  /** The first page, the pages of pointers, and that of the locks have none: they count as roots. */
+  /** Page 1, pointer map pages and the lock-byte page have no entry, and are treated as roots. */
   #readPointer(pageNumber: number): { readonly kind: number; readonly parent: number } {
     const first = pageNumber - ((pageNumber - 2) % (this.#pagesOfMap + 1));
     const lockPage = LOCK_BYTE / this.#pages.pageBytes + 1;

@@ -1,6 +1,6 @@
 /**
- * Which tables have changed, and when: for each table the newest position of the log that changed it. So whoever asks late
- * is told once of many changes, and nothing piles up.
+ * Tracks the position of the latest change to each table. A slow watcher gets one event for many changes, so memory use
+ * does not grow with the backlog.
  */
 import type { LogIndex } from 'zlayer-consensus';
 import { whenAborted } from 'zlayer-consensus/internal';
@@ -9,20 +9,23 @@ import type { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
 import { findRoots, type Pages } from './page-owners.ts';
 
+/** An event of `Database.watch`. */
 export interface TableChange {
-  /** Of those that are watched. */
+  /** The watched tables that changed. */
   readonly tables: readonly string[];
   /** All changes up to this `Database.position` were reported. Pass `{ from: position }` to resume, on any node. */
   readonly position: LogIndex;
 }
 
+/** Options of `Database.watch`. */
 export interface WatchOptions {
-  /** Tell what changed after this position. Default: what changes from now on. */
+  /** Report changes after this position. Default: the current position. */
   readonly from?: LogIndex | undefined;
+  /** Aborting it makes the iterator throw the signal's reason. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** A group that was applied. */
+/** An applied batch. */
 export interface AppliedBatch {
   readonly index: LogIndex;
   readonly pageNumbers: readonly number[];
@@ -36,24 +39,24 @@ interface Watcher extends IdleWatcher {
   hasLeft: boolean;
 }
 
-/** Changes are noted for so many entries of the log after the last watcher has left: it may come back with `from`. */
+/** Tracking continues for this many log entries after the last watcher leaves, because it may resume with `from`. */
 export const UNWATCHED_ENTRIES_MAX = 10_000;
 
 const TABLES = sql`SELECT tbl_name AS name, rootpage AS root FROM sqlite_schema WHERE rootpage > 0`;
-/** In the first page: a number that changes with the schema. */
+/** Offset of the schema cookie in the database header. */
 const SCHEMA_VERSION_AT = 40;
 
 export class TableChanges {
   #position: LogIndex;
-  /** What changed up to here is not known: it may have been every table. */
+  /** Changes up to this position are unknown, so every table is assumed to have changed. */
   #allChangedAt: LogIndex;
   #schemaVersion = 0;
-  /** It changes only with the schema. */
+  /** The position offset (see position-offset.ts), which changes only together with the schema. */
   #offset = 0;
   #tableOfRoot: ReadonlyMap<unknown, string> = new Map();
   readonly #changedAt = new Map<string, LogIndex>();
   readonly #idleWatchers = new IdleWatchers();
-  /** Also those that are not waiting: they are not held, since their callers may drop them. */
+  /** Counts all watchers. Only idle ones are referenced, so that abandoned iterators can be garbage collected. */
   #watcherCount = 0;
   #lastLeftAt: LogIndex;
   #ended: { readonly failure: Error | null } | null = null;
@@ -66,12 +69,12 @@ export class TableChanges {
     this.#lastLeftAt = position;
   }
 
-  /** Has nobody watched for so long that changes need not be noted any more? */
+  /** True if there has been no watcher for so long that tracking can stop. */
   get isAbandoned(): boolean {
     return this.#watcherCount === 0 && this.#position - this.#lastLeftAt > UNWATCHED_ENTRIES_MAX;
   }
 
-  /** To be called with each group, when `file` has it. */
+  /** Call for each batch, after it has been written to `file`. */
   record(file: WatchedFile, { index, pageNumbers }: AppliedBatch): void {
     if (readSchemaVersion(file) !== this.#schemaVersion) {
       this.recordAll(file, index);
@@ -88,7 +91,7 @@ export class TableChanges {
     this.#position = position;
   }
 
-  /** To be called when the file was replaced. A new schema also counts as a change of all tables. */
+  /** Marks all tables as changed. Call it after the file has been replaced or the schema has changed. */
   recordAll(file: WatchedFile, index: LogIndex): void {
     this.#readSchema(file);
     const position = positionOf(index, this.#offset);
@@ -98,19 +101,19 @@ export class TableChanges {
     this.#idleWatchers.wakeAll();
   }
 
-  /** Ends with the node, and throws the reason of the signal. Throws a TypeError at once for what is no table. */
+  /** Starts a watch: see `Database.watch`. Throws a TypeError synchronously for an unknown table. */
   watch(tables: readonly string[], { from = this.#position, signal }: WatchOptions): AsyncGenerator<TableChange, void> {
     const known = new Set(this.#tableOfRoot.values());
     const unknown = tables.find((table) => !known.has(table));
     if (unknown !== undefined) {
-      throw new TypeError(`there is no table ${unknown} that could be watched`);
+      throw new TypeError(`cannot watch ${unknown}: the table does not exist or is virtual`);
     }
     const watcher = { tables: [...tables], signal, hasLeft: false };
     this.#watcherCount += 1;
     return withEndCallback(this.#follow(watcher, from), () => this.#leave(watcher));
   }
 
-  /** Ends all watches, which throw `failure` if there is one. Only the first call counts. */
+  /** Ends all watches, which throw `failure` unless it is null. Later calls are ignored. */
   end(failure: Error | null): void {
     this.#ended ??= { failure };
     this.#idleWatchers.wakeAll();
@@ -152,13 +155,16 @@ export class TableChanges {
   #readSchema(file: WatchedFile): void {
     this.#schemaVersion = readSchemaVersion(file);
     this.#offset = readOffset(file.connection);
-    // Casts: these are the columns of TABLES.
+    // Safe: TABLES selects exactly these fields.
     const rows = file.connection.all(TABLES) as readonly { readonly name: string; readonly root: number }[];
     this.#tableOfRoot = new Map(rows.map(({ name, root }) => [root, name]));
   }
 }
 
-/** A generator itself hears of `return` and `throw` only at its next `yield`, and not at all before the first `next`. */
+/**
+ * Calls `onEnd` as soon as `return` or `throw` is called. The generator itself would see them only at its next `yield`,
+ * and not at all before the first `next`.
+ */
 function withEndCallback<T>(generator: AsyncGenerator<T, void>, onEnd: () => void): AsyncGenerator<T, void> {
   for (const name of ['return', 'throw'] as const) {
     const end = generator[name].bind(generator);
@@ -175,18 +181,17 @@ function readSchemaVersion(file: Pages): number {
   return new DataView(buffer, byteOffset).getUint32(SCHEMA_VERSION_AT);
 }
 
-/** Watchers that wait for a change, by their tables: a write costs nothing for those that it does not concern. */
-
 export interface IdleWatcher {
   readonly tables: readonly string[];
   readonly signal: AbortSignal | undefined;
 }
 
+/** Watchers that are waiting for a change, indexed by table, so that a write wakes only the affected ones. */
 export class IdleWatchers {
   readonly #wakers = new Map<IdleWatcher, () => void>();
   readonly #ofTable = new Map<string, Set<IdleWatcher>>();
 
-  /** Resolves when it is woken, or its signal aborts. */
+  /** Resolves when the watcher is woken or its signal aborts. */
   wait(watcher: IdleWatcher): Promise<void> {
     const { tables, signal } = watcher;
     for (const table of tables) {
@@ -201,7 +206,7 @@ export class IdleWatchers {
     });
   }
 
-  /** Does nothing for one that is awake. */
+  /** Does nothing if the watcher is not waiting. */
   wake(watcher: IdleWatcher): void {
     this.#wakers.get(watcher)?.();
     this.#wakers.delete(watcher);
@@ -220,7 +225,7 @@ export class IdleWatchers {
     for (const watcher of this.#wakers.keys()) {
       this.wake(watcher);
     }
-    // Tables may be gone.
+    // Some tables may have been dropped.
     this.#ofTable.clear();
   }
 }

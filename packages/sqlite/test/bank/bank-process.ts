@@ -1,6 +1,6 @@
 /**
- * A node of the bank: transfers money between random accounts, several at a time, until it is told to stop. A transfer of
- * which it does not know what became is repeated with the same id. Tells of each that is done.
+ * One node of the bank workload. It runs concurrent transfers between random accounts until it is stopped, and reports
+ * each completed operation to its parent. Transfers with an idempotency key are retried until they succeed.
  */
 import { on } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
@@ -11,11 +11,11 @@ import type { Sql, View } from '../../src/index.ts';
 import { openDatabase } from '../../src/open-database.ts';
 import { sql } from '../../src/sql/sql.ts';
 
-/** A transfer that was answered, or a read. */
+/** An acknowledged transfer or a completed read. */
 export interface Completion {
   /** Begins with `callAt`; null for a read. */
   readonly id: string | null;
-  /** How many transfers there were then. */
+  /** The number of transfers that the operation observed. */
   readonly number: number;
   readonly callAt: number;
   readonly returnAt: number;
@@ -23,7 +23,7 @@ export interface Completion {
 
 const WORKERS = 4;
 const ACCOUNTS = 10;
-/** Of transactions that stay open: others wait as long if this process is killed meanwhile. */
+/** Time limit of async transactions. Other nodes wait this long if this process is killed during one. */
 const LIMIT_MS = 1000;
 const CONFIG = { electionTimeoutMinMs: 600, electionTimeoutMaxMs: 1200, heartbeatIntervalMs: 100 };
 
@@ -37,7 +37,7 @@ process.once('message', () => {
 const [options = '', run = ''] = process.argv.slice(2);
 const database = await openDatabase({
   ...JSON.parse(options),
-  // Snapshots now and then.
+  // Take snapshots frequently.
   config: { ...CONFIG, snapshotLogsSinceLast: 50, maxInSnapshotLogToKeep: 5 },
   logger: {
     debug: () => undefined,
@@ -54,7 +54,7 @@ const database = await openDatabase({
   },
 });
 
-/** Fails if it is there already. */
+/** Fails if the ID already exists. */
 const insertTransfer = (id: string): Sql => sql`INSERT INTO transfer VALUES (${id})`;
 
 function transfer(transaction: Transaction, id: string): number {
@@ -67,7 +67,7 @@ function transfer(transaction: Transaction, id: string): number {
   return Number(transaction.run(insertTransfer(id)).lastInsertRowid);
 }
 
-/** Too much for one entry of the log. */
+/** A transfer that is too large for one log entry. */
 function transferWithStatement(transaction: Transaction, id: string): number {
   transaction.run(sql`DELETE FROM statement`);
   transaction.run(sql`INSERT INTO statement VALUES (hex(randomblob(700000)))`);
@@ -81,7 +81,7 @@ async function transferSlowly(transaction: Transaction, id: string): Promise<num
   return number;
 }
 
-/** Null if it failed; it may be done all the same. */
+/** Resolves with null on a transient failure, after which the operation may still have been applied. */
 async function attempt(call: Promise<number>): Promise<number | null> {
   try {
     return await call;
@@ -124,7 +124,7 @@ async function work(worker: number): Promise<void> {
   }
 }
 
-/** Microseconds of a clock that all processes of a machine share. */
+/** Returns microseconds on a monotonic clock that all local processes share. */
 function now(): number {
   return Number(process.hrtime.bigint() / 1000n);
 }
@@ -134,7 +134,7 @@ function random(max: number): number {
 }
 
 await Promise.all(Array.from({ length: WORKERS }, (_, worker) => work(worker)));
-// Each step waits for all nodes: to settle what was given up, to apply all there is, to close.
+// The parent synchronizes all nodes between steps: settle abandoned writes, apply the whole log, then close.
 const longTimeout = { timeoutMs: 120_000 };
 await orders.next();
 for (const step of [() => attempt(database.transaction(count, longTimeout)), () => database.read(count, longTimeout)]) {

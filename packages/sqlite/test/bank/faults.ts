@@ -1,4 +1,4 @@
-/** What is done to the files of the bank besides killing their nodes. */
+/** File-level faults for the bank workload. */
 import { execFile } from 'node:child_process';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { promisify } from 'node:util';
@@ -7,7 +7,9 @@ import { PAGE_BYTES } from '../../src/file/database-file.ts';
 import { decodeFrameHead, FRAME_HEADER_BYTES, frameOffset } from '../../src/file/wal-format.ts';
 import { tearTail } from '../model/crash.ts';
 
-/** As a power cut: the log ends, or goes on with other bytes, anywhere behind what may have been synced. */
+/**
+ * Simulates a power failure: truncates or garbles the WAL at a random offset after the part that may have been synced.
+ */
 export function tearLog(random: Random, path: string): boolean {
   if (!existsSync(`${path}-wal`)) {
     return false;
@@ -20,7 +22,7 @@ export function tearLog(random: Random, path: string): boolean {
     const [at, end] = [frameOffset(frame, PAGE_BYTES), frameOffset(frame + 1, PAGE_BYTES)];
     const { pageNumber, pageCount } = decodeFrameHead(wal, at);
     const page = wal.subarray(at + FRAME_HEADER_BYTES, end);
-    // A snapshot syncs the log while the position names its group, and a checkpoint before it copies a page.
+    // A snapshot syncs the WAL while the position row names its batch. A checkpoint syncs it before copying a page.
     isSaved = page.includes('lastApplied') ? page.includes(batchId) : isSaved;
     isCopied ||= page.equals(file.subarray((pageNumber - 1) * PAGE_BYTES, pageNumber * PAGE_BYTES));
     if (pageCount > 0) {
@@ -35,7 +37,7 @@ export function tearLog(random: Random, path: string): boolean {
   return true;
 }
 
-/** The `sqlite3` program reads the sum, and tries to make money. Resolves with what came of it. */
+/** Runs the `sqlite3` program to read the total and try to change balances. Resolves with a summary of the outcome. */
 export async function attemptForeignWrite(path: string): Promise<string> {
   const commands = [
     '.timeout 10000',

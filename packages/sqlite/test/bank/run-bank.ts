@@ -1,4 +1,4 @@
-/** Three processes that transfer money all the time, while one after the other is killed and started again. */
+/** The bank workload: three processes transfer money continuously while they are killed and restarted. */
 import assert from 'node:assert/strict';
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -14,22 +14,22 @@ import type { Completion } from './bank-process.ts';
 import { attemptForeignWrite, tearLog } from './faults.ts';
 
 const IDS = [1, 2, 3] as const;
-/** Between a kill and a start, and the other way round. */
+/** Number of transfers between a kill and a restart, and between a restart and the next kill. */
 const TRANSFERS_BETWEEN = 10;
 
 export interface BankReport {
-  /** Transfers that were told as done. */
+  /** Number of acknowledged transfers. */
   readonly acknowledged: number;
   readonly kills: number;
-  /** How often what else happened. */
+  /** Counts of other events, by name. */
   readonly tally: ReadonlyMap<string, number>;
 }
 
 export interface BankOptions {
   readonly kills: number;
-  /** The Node.js of each node. Default: this one. */
+  /** The Node.js executable of each node. Default: the current one. */
   readonly programs?: readonly string[] | undefined;
-  /** Does the `sqlite3` program try to write into the files? Default `false`. */
+  /** If true, the `sqlite3` program tries to write to the files. Default: false. */
   readonly meddles?: boolean;
 }
 
@@ -46,10 +46,10 @@ export async function runBank(
     for (let kill = 0; kill < kills; kill += 1) {
       await bank.transfer(TRANSFERS_BETWEEN);
       if (meddles) {
-        // A node finds what was written while it was down only if another one runs.
+        // A node can repair a foreign write made while it was down only if another node is running.
         await bank.whenAllServe();
       }
-      // Now and then all at once, as by a power cut.
+      // Occasionally kill all nodes, as in a power failure.
       const victims = random.once(8) ? IDS : [random.pick<number>(IDS)];
       await Promise.all(victims.map((id) => bank.end(id, 'SIGKILL')));
       for (const id of victims) {
@@ -119,7 +119,7 @@ class Bank {
     });
     node.on('exit', (code) => {
       if (code !== null && code !== 0) {
-        this.#failure = new Error(`node ${id} ended by itself: see above`);
+        this.#failure = new Error(`node ${id} exited unexpectedly: see its output above`);
       }
       this.#onEvent();
     });
@@ -139,7 +139,7 @@ class Bank {
     }
   }
 
-  /** Resolves after so many more transfers. */
+  /** Resolves after `count` more transfers. */
   async transfer(count: number): Promise<void> {
     for (const enough = this.acknowledged.size + count; this.acknowledged.size < enough; ) {
       await this.#nextEvent();
@@ -153,7 +153,7 @@ class Bank {
     }
   }
 
-  /** Lets all nodes end what they have begun. */
+  /** Lets all nodes finish their operations and exit. */
   async stop(): Promise<void> {
     const nodes = [...this.#nodes.values()];
     for (const order of ['stop', 'read']) {
@@ -181,7 +181,10 @@ class Bank {
     }
   }
 
-  /** All files are the same, no money came or went, and all that was told is there, in an order that fits all answers. */
+  /**
+   * Checks that all files are identical, the total is unchanged, no acknowledged transfer is missing, and the history
+   * is linearizable.
+   */
   check(): void {
     const first = inspectFile(this.pathOf(1));
     for (const inspection of IDS.map((id) => inspectFile(this.pathOf(id)))) {

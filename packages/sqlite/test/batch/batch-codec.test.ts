@@ -8,7 +8,7 @@ import { change, newPath, openReplica, readTexts } from '../support/replica.ts';
 
 const COUNT = 'WITH RECURSIVE count (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM count WHERE n < 1000)';
 
-/** Two files that are the same, with a thousand rows. */
+/** Opens two identical files with a thousand rows. */
 function openTwo(t: TestContext): readonly [ReplicaFile, ReplicaFile] {
   const [{ file, path }, copy] = [openReplica(t), newPath(t)];
   change(file, `${COUNT} INSERT INTO item (text) SELECT 'row ' || n FROM count`);
@@ -18,8 +18,8 @@ function openTwo(t: TestContext): readonly [ReplicaFile, ReplicaFile] {
   return [ReplicaFile.open(path), ReplicaFile.open(copy)];
 }
 
-describe('the bytes of a group', () => {
-  test('give another node the same rows, and say only what changed', (t) => {
+describe('the batch codec', () => {
+  test('reproduces the rows on another node and encodes only the changed bytes', (t) => {
     const [origin, other] = openTwo(t);
     const bytes = encodeBatch(change(origin, "UPDATE item SET text = 'ROW 500' WHERE id = 500"));
     assert.ok(bytes.byteLength < 40, `${bytes.byteLength} bytes`);
@@ -31,21 +31,21 @@ describe('the bytes of a group', () => {
     }
   });
 
-  test('are refused by a database that is not as the origin was', (t) => {
+  test('throws DIVERGED if the database differs from that of the writer', (t) => {
     const [origin, other] = openTwo(t);
     change(other, "UPDATE item SET text = 'row xxx' WHERE id = 501");
     other.confirm();
     const bytes = encodeBatch(change(origin, "UPDATE item SET text = 'ROW 500' WHERE id = 500"));
-    assert.throws(() => decodeBatch(bytes, other), { code: 'DIVERGED', message: /page \d+ is not what it is/ });
+    assert.throws(() => decodeBatch(bytes, other), { code: 'DIVERGED', message: /checksum mismatch in page \d+/ });
     change(other, `${COUNT} INSERT INTO item (text) SELECT n FROM count`);
     other.confirm();
-    assert.throws(() => decodeBatch(bytes, other), { code: 'DIVERGED', message: /was made for/ });
+    assert.throws(() => decodeBatch(bytes, other), { code: 'DIVERGED', message: /the batch expects/ });
     for (const file of [origin, other]) {
       file.close();
     }
   });
 
-  test('are refused with a reason when they are damaged, wherever that is', (t) => {
+  test('throws a ReplicaFileError for truncation or corruption at any offset', (t) => {
     const [origin, other] = openTwo(t);
     const bytes = encodeBatch(change(origin, "UPDATE item SET text = 'ROW 500' WHERE id = 500"));
     for (let length = 0; length < bytes.byteLength; length += 1) {

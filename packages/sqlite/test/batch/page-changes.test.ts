@@ -5,8 +5,8 @@ import { applyChanges, findChanges } from '../../src/batch/batch-codec.ts';
 
 const ZEROS = new Uint8Array(32);
 
-describe('the changes of a page', () => {
-  test('are the bytes that differ, and what is between two that are near', () => {
+describe('findChanges', () => {
+  test('returns the differing ranges and merges nearby ones', () => {
     const after = ZEROS.slice();
     after.set([1], 3);
     after.set([2], 9);
@@ -18,7 +18,7 @@ describe('the changes of a page', () => {
     assert.deepEqual(findChanges(after, after), []);
   });
 
-  test('make the one version out of the other', () => {
+  test('returns changes that turn the old page into the new one', () => {
     const random = new Random(1);
     for (let round = 0; round < 2000; round += 1) {
       const before = Uint8Array.from({ length: 512 }, () => random.below(3));

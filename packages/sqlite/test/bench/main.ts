@@ -24,7 +24,7 @@ const nodes = peers.map((address, index) => {
 });
 const targets = { leader: nodes.slice(0, 1), follower: nodes.slice(1, 2), all: nodes };
 
-/** The rate of each node. They share `inFlight`. */
+/** Returns the operations per second of each node. `inFlight` is divided among the nodes. */
 function measure(callers: readonly ChildProcess[], load: Load): Promise<number[]> {
   const measureNode = async (node: ChildProcess): Promise<number> => {
     node.send({ ...load, inFlight: Math.ceil(load.inFlight / callers.length) });

@@ -1,4 +1,4 @@
-/** A node that does for a while what its parent says, and answers how often that was done. */
+/** A benchmark node. It runs the load that its parent sends, and responds with the operations per second. */
 import { openDatabase, sql } from '../../src/index.ts';
 
 export interface Load {

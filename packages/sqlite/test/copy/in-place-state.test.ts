@@ -39,7 +39,7 @@ async function writeUntilCompacted(...databases: readonly Database[]): Promise<v
   }
 }
 
-/** As a bad disk would, which leaves no trace in the time of the file. */
+/** Simulates bit rot, which does not change the file's mtime. */
 function corruptPage(path: string): void {
   const bytes = readFileSync(path);
   bytes.write('THE', bytes.indexOf('the counter'));
@@ -54,7 +54,7 @@ function hideTraces(path: string): void {
 }
 
 describe('the database file', () => {
-  test('is its own snapshot, of which a node that was away gets the pages that differ', async (t) => {
+  test('serves as its own snapshot, from which a lagging node fetches only the differing pages', async (t) => {
     const { open, first, second, third, path } = await startThree(t, { config: COMPACT_EARLY });
     await third.close();
     await writeUntilCompacted(first, second);
@@ -72,7 +72,7 @@ describe('the database file', () => {
     await assert.rejects(backupStorage({ directory, file: join(directory, 'backup') }), /zlayer-sqlite backup/);
   });
 
-  test('is fetched again if it was removed, or written into while the node was down', async (t) => {
+  test('is fetched again if it was removed or modified while the node was down', async (t) => {
     const { open, first, third, path } = await startThree(t, { ...IN_THIS_THREAD, config: COMPACT_EARLY });
     await writeUntilCompacted(third);
     await third.close();
@@ -86,13 +86,13 @@ describe('the database file', () => {
     assert.deepEqual(await counterOf(await open(3)), await counterOf(first));
   });
 
-  test('is replaced when another program could write into it, also if no other node writes', async (t) => {
+  test('is replaced after a foreign write, even if no other node writes', async (t) => {
     const { promise: isReplaced, resolve } = Promise.withResolvers<void>();
     const info = (fields: object): unknown => 'sentPages' in fields && resolve();
     const { first, third, path } = await startThree(t, { ...IN_THIS_THREAD, logger: { ...SILENT, info } });
     const other = new OtherProcess(t, path);
     await other.run('SELECT * FROM counter');
-    // This costs the process its locks.
+    // Closing a descriptor releases this process's POSIX locks.
     readFileSync(`${path}-shm`);
     assert.equal((await other.run('DELETE FROM counter')).error, null);
     await other.end();
@@ -103,15 +103,17 @@ describe('the database file', () => {
     assert.deepEqual(await counterOf(third), await counterOf(first));
   });
 
-  test('that is known to be corrupt is not used after a restart, until there is a copy', async (t) => {
+  test('is not used after a restart if it is known to be corrupt, until a copy is available', async (t) => {
     const { open, first, second, third, path } = await startThree(t);
     const other = new OtherProcess(t, path);
     await other.run('SELECT * FROM counter');
     const expected = await counterOf(first);
     const { promise: isNoticed, resolve } = Promise.withResolvers<void>();
     await third.close();
-    const back = await open(3, { logger: { ...SILENT, warn: (_fields, text) => /gets none/.test(text) && resolve() } });
-    // This costs the process its locks. The copy can't be installed as long as the other program has the file open.
+    const back = await open(3, {
+      logger: { ...SILENT, warn: (_fields, text) => /cannot fetch a copy/.test(text) && resolve() },
+    });
+    // This releases the process's locks. The copy cannot be installed while the other program has the file open.
     readFileSync(`${path}-shm`);
     assert.equal((await other.run('DELETE FROM counter')).error, null);
     await back.run(COUNT).catch(() => undefined);
@@ -123,7 +125,7 @@ describe('the database file', () => {
     assert.deepEqual(await counterOf(await open(3)), expected);
   });
 
-  test('that could not be compared at one start is compared at the next', async (t) => {
+  test('is compared at the next start if no other node was available', async (t) => {
     const { open, first, second, third, path } = await startThree(t);
     const expected = await counterOf(first);
     await Promise.all([first.close(), second.close(), third.close()]);
@@ -131,15 +133,15 @@ describe('the database file', () => {
     await other.run('DELETE FROM counter');
     await other.end();
     const controller = new AbortController();
-    // The last step of a start that finds no other node is to wait for a leader.
+    // After this warning, the start only waits for a leader.
     const warn = (_fields: object, text: string): unknown =>
-      /used as it is/.test(text) && setImmediate(() => controller.abort());
+      /using it unverified/.test(text) && setImmediate(() => controller.abort());
     await assert.rejects(open(3, { logger: { ...SILENT, warn }, signal: controller.signal }));
     await Promise.all([open(1), open(2)]);
     assert.deepEqual(await counterOf(await open(3)), expected);
   });
 
-  test('is replaced when a page is not what a majority has, and the node goes on', async (t) => {
+  test('is replaced without stopping the node if a page differs from that of the majority', async (t) => {
     const { open, first, third, path } = await startThree(t);
     await third.close();
     corruptPage(path);
@@ -150,7 +152,7 @@ describe('the database file', () => {
     await back.run(COUNT);
   });
 
-  test('of a damaged node that has written is not copied by the others', async (t) => {
+  test('is not copied from a corrupt node that has written a batch', async (t) => {
     const events = new EventEmitter();
     const warn = (_fields: object, message: string): unknown => /no majority/.test(message) && events.emit('rejected');
     const { open, first, third, path } = await startThree(t, { ...IN_THIS_THREAD, logger: { ...SILENT, warn } });
@@ -161,11 +163,11 @@ describe('the database file', () => {
     await back.run(COUNT);
     await isRejected;
     assert.equal(first.get(sql`SELECT name FROM counter`)?.['name'], 'the counter');
-    // So that a restart does not skip the entry.
+    // The entry must stay unapplied, or a restart would skip it.
     assert.ok(first.position < back.position);
   });
 
-  test('may be ahead of the log after a copy, also across a restart, and otherwise never', async (t) => {
+  test('may be ahead of the log only after a copy, including across a restart', async (t) => {
     const { open, first, third, path } = await startThree(t);
     await third.close();
     await first.run(COUNT);
@@ -179,7 +181,7 @@ describe('the database file', () => {
     assert.deepEqual(await counterOf(back), await counterOf(first));
   });
 
-  test('loses a group that the log never got before anybody reads it', async (t) => {
+  test('drops a batch that never reached the log before the application can read it', async (t) => {
     const { open, first, third, path } = await startThree(t);
     await third.close();
     const file = ReplicaFile.open(path);

@@ -6,4 +6,4 @@ const { values } = parseArgs({
   options: { seed: { type: 'string', default: '1' }, points: { type: 'string', default: '10000' } },
 });
 await runCrashPoints(Number(values.seed), Number(values.points));
-console.log(`${values.points} crash points from seed ${values.seed}: each node came back with the right bytes`);
+console.log(`${values.points} crash points from seed ${values.seed}: every node recovered to the expected file`);

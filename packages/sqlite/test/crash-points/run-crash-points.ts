@@ -1,7 +1,7 @@
 /**
- * Two nodes write at the same time over a log in memory. After each step the files of one are copied as a crash or a power
- * cut would leave them. A node that starts on the copy must need no entry from before its last snapshot, and end with the
- * bytes of a node that has only applied the log.
+ * Two nodes write concurrently through an in-memory log. After each step, one node's files are copied as a crash or
+ * power failure would leave them. A node started on that copy must need no entry from before its last snapshot, and
+ * must end up byte-identical to a node that only applied the log.
  */
 import assert from 'node:assert/strict';
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
@@ -65,7 +65,7 @@ async function step(random: Random, node: Node, log: readonly Entry[]): Promise<
   if (random.once(2)) {
     const text = `CREATE TABLE IF NOT EXISTS item (id INTEGER PRIMARY KEY, body);
       REPLACE INTO item VALUES (${random.below(5)}, randomblob(${random.below(30_000)})); PRAGMA incremental_vacuum`;
-    // Some still wait when the node is closed.
+    // Some transactions are still pending when the node is closed.
     machine.transaction((writer) => writer.exec(text)).catch(({ code }) => assert.match(code, /STOPPED|INDETERMINATE/));
   }
   machine.apply(log.slice(indexOf(node), indexOf(node) + random.below(6)));
@@ -83,7 +83,7 @@ async function checkCrash(
   { witness, log }: { readonly witness: Node; readonly log: readonly Entry[] },
 ): Promise<void> {
   const [from, to, isPowerCut] = [node.path, `${node.path}-crashed`, !random.once(4)];
-  // What the crashed node has proposed last may never have arrived.
+  // The crashed node's last proposals may never have reached the log.
   const arrived = log.slice(0, Math.max(indexOf(node), indexOf(witness)));
   crash(random, {
     from,
@@ -96,7 +96,7 @@ async function checkCrash(
   });
   copyFileSync(`${from}-node`, `${to}-node`);
   const restarted = await start(to, []);
-  assert.ok(indexOf(restarted) >= node.snapshotIndex, 'it needs entries that were cut');
+  assert.ok(indexOf(restarted) >= node.snapshotIndex, 'the node needs compacted entries');
   for (const each of [restarted, witness]) {
     each.machine.apply(arrived.slice(indexOf(each)));
   }

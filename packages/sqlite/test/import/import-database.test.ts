@@ -10,7 +10,7 @@ import { newPath } from '../support/replica.ts';
 
 const ROWS = 3000;
 
-/** A database as an application has it, of some 5 MB in small pages. */
+/** Creates a typical application database of about 5 MB, with a small page size. */
 function makeShop(t: TestContext): string {
   const path = newPath(t);
   const database = new DatabaseSync(path);
@@ -33,8 +33,8 @@ function checkShop(database: Database): void {
   assert.deepEqual({ ...database.get(sql`PRAGMA integrity_check`) }, { integrity_check: 'ok' });
 }
 
-describe('a cluster that begins with an existing database', () => {
-  test('has all of it on every node, also if only some have the file', async (t) => {
+describe('importing an existing database', () => {
+  test('replicates all data, even if only some nodes have the file', async (t) => {
     const open = await newCluster(t, 3, IN_THIS_THREAD);
     const from = makeShop(t);
     const migrations = { '001': 'ALTER TABLE item ADD COLUMN price INTEGER DEFAULT 5' };
@@ -53,7 +53,7 @@ describe('a cluster that begins with an existing database', () => {
     }
   });
 
-  test('removes the copy that a node left when it was killed, also if another one has brought the file', async (t) => {
+  test('removes the temporary copy left by a crash, even if another node completed the import', async (t) => {
     const open = await newCluster(t, 1, { ...IN_THIS_THREAD, from: makeShop(t) });
     await (await open(1)).close();
     for (const end of ['', '-journal', '-wal', '-shm']) {
@@ -64,7 +64,7 @@ describe('a cluster that begins with an existing database', () => {
     assert.deepEqual(left, []);
   });
 
-  test('says that it waits when the file is not there', async (t) => {
+  test('logs that it is waiting if the file does not exist', async (t) => {
     const open = await newCluster(t, 1, IN_THIS_THREAD);
     const abort = new AbortController();
     const ignore = (): void => undefined;
@@ -74,15 +74,15 @@ describe('a cluster that begins with an existing database', () => {
       }
     };
     const logger = { debug: ignore, info: ignore, warn, error: ignore };
-    await assert.rejects(open(1, { from: 'shpo.db', logger, signal: abort.signal }), /there is no shpo.db: waiting/);
+    await assert.rejects(open(1, { from: 'shpo.db', logger, signal: abort.signal }), /shpo.db does not exist: waiting/);
   });
 
-  test('takes it once, and an empty or unusable one never', async (t) => {
+  test('happens only once, and rejects an empty or unusable file', async (t) => {
     const open = await newCluster(t, 1, IN_THIS_THREAD);
     const from = makeShop(t);
     const database = await open(1, { from });
     await database.run(sql`DELETE FROM sale`);
-    // A backup is such a database, too.
+    // A backup can be imported, too.
     const backup = newPath(t);
     await database.backup(backup);
     await database.close();
@@ -93,7 +93,7 @@ describe('a cluster that begins with an existing database', () => {
     await assert.rejects(openOther(1, { from: empty }), /has no tables/);
     const foreign = newPath(t);
     new DatabaseSync(foreign).exec("PRAGMA encoding = 'UTF-16'; CREATE TABLE item (text)");
-    await assert.rejects(openOther(1, { from: foreign }), /UTF-16le: make them UTF-8/);
+    await assert.rejects(openOther(1, { from: foreign }), /UTF-16le: convert it to UTF-8/);
     await assert.rejects(openOther(1, { from: new URL(import.meta.url).pathname }), {
       message: 'file is not a database',
     });

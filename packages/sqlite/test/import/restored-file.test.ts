@@ -11,7 +11,7 @@ import { newPath } from '../support/replica.ts';
 
 const CREATE = 'CREATE TABLE IF NOT EXISTS item (text)';
 const OPTIONS = { ...IN_THIS_THREAD, migrations: { '001': CREATE } };
-const REJECTED = { code: 'IDENTITY', message: /did not begin with .*db-restored.*every node/ };
+const REJECTED = { code: 'IDENTITY', message: /was not initialized from .*db-restored.*every node/ };
 
 function fileWith(t: TestContext, text: string): string {
   const path = newPath(t);
@@ -31,7 +31,7 @@ async function putRestored(t: TestContext, file: string, path: string): Promise<
   renameSync(join(directory, 'db-restored'), path);
 }
 
-/** A cluster needs all of its nodes to form. This is as if node 3, restored from `file`, had died right after that. */
+/** Simulates node 3, restored from `file`, crashing right after bootstrap, which requires all nodes. */
 async function formWithoutThird(t: TestContext, open: OpenNode, file: string): Promise<Database> {
   const [first, , third] = await Promise.all([open(1), open(2), open(3)]);
   await third.close();
@@ -40,7 +40,7 @@ async function formWithoutThird(t: TestContext, open: OpenNode, file: string): P
 }
 
 describe('a node that was restored', () => {
-  test('begins the cluster with its file or is refused, if the others start empty at the same time', async (t) => {
+  test('either initializes the cluster or fails, if the others start empty at the same time', async (t) => {
     const open = await newCluster(t, 3, OPTIONS);
     await restoreFile(fileWith(t, 'a'), open.directoryOf(1));
     const first = open(1);
@@ -53,7 +53,7 @@ describe('a node that was restored', () => {
     assert.equal(existsSync(restoredOf(open, 1)), restored.status === 'rejected');
   });
 
-  test('is refused by a cluster that has begun without it, until its file is taken away', async (t) => {
+  test('fails to join a cluster that was initialized without it, until its file is removed', async (t) => {
     const open = await newCluster(t, 3, OPTIONS);
     await formWithoutThird(t, open, fileWith(t, 'a'));
     await assert.rejects(open(3), REJECTED);
@@ -62,14 +62,14 @@ describe('a node that was restored', () => {
     assert.deepEqual(await textsOf(await open(3)), []);
   });
 
-  test('brings its file to a cluster that has no tables yet', async (t) => {
+  test('imports its file into a cluster that has no tables yet', async (t) => {
     const open = await newCluster(t, 3, IN_THIS_THREAD);
     const first = await formWithoutThird(t, open, fileWith(t, 'a'));
     await open(3);
     assert.deepEqual(await textsOf(first), ['a']);
   });
 
-  test('joins a cluster that has begun with the same file, and has gone on', async (t) => {
+  test('joins a cluster that was initialized from the same file and has changed since', async (t) => {
     const open = await newCluster(t, 3, OPTIONS);
     const file = fileWith(t, 'a');
     await Promise.all([1, 2, 3].map((id) => restoreFile(file, open.directoryOf(id))));
@@ -79,7 +79,7 @@ describe('a node that was restored', () => {
     assert.ok([1, 2, 3].every((id) => !existsSync(restoredOf(open, id))));
   });
 
-  test('is refused by a cluster that has begun with another file, also with a backup of that cluster', async (t) => {
+  test('fails to join a cluster that was initialized from another file, even with a backup of that cluster', async (t) => {
     const open = await newCluster(t, 3, OPTIONS);
     const file = fileWith(t, 'a');
     await Promise.all([1, 2, 3].map((id) => restoreFile(file, open.directoryOf(id))));
@@ -93,11 +93,11 @@ describe('a node that was restored', () => {
 });
 
 describe('a restore that was killed', () => {
-  test('lets no node start with what it left, and can be repeated', async (t) => {
+  test('prevents the node from starting, and can be repeated', async (t) => {
     const open = await newCluster(t, 1, OPTIONS);
     const [file, other, directory] = [fileWith(t, 'a'), newPath(t), open.directoryOf(1)];
     await restoreFile(file, other);
-    // All but its last step.
+    // Simulate a crash before the final rename.
     cpSync(join(other, 'db-restored'), join(directory, 'db-restoring'));
     await assert.rejects(open(1), { code: 'STORAGE', message: /restore .* did not finish: repeat it/ });
     await restoreFile(file, directory);
@@ -106,7 +106,7 @@ describe('a restore that was killed', () => {
   });
 });
 
-test('a new volume counts as empty for a restore', async (t) => {
+test('restore treats a directory with only lost+found as empty', async (t) => {
   const directory = newPath(t);
   mkdirSync(join(directory, 'lost+found'), { recursive: true });
   await restoreFile(fileWith(t, 'a'), directory);

@@ -1,7 +1,7 @@
 /**
- * Runs files of https://sqlite.org/sqllogictest on three nodes: `npm run logic -w zlayer-sqlite -- /PATH/*.test`. Statements
- * go through the leader, a follower answers the queries. Where an answer is not that of the file, plain SQLite is asked:
- * the files were recorded with a much older one.
+ * Runs https://sqlite.org/sqllogictest files on three nodes: `npm run logic -w zlayer-sqlite -- /PATH/*.test`.
+ * Statements run on the leader and queries on a follower. The files were recorded with a much older SQLite, so a result
+ * that differs from the file is compared with that of plain SQLite.
  */
 import { hash } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';

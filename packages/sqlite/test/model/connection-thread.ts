@@ -1,4 +1,4 @@
-/** The other side of `ConnectionThread`. */
+/** The worker behind `ConnectionThread`. */
 import { workerData } from 'node:worker_threads';
 import {
   type Connection,
@@ -9,7 +9,7 @@ import {
   type ThreadResponse,
 } from './connections.ts';
 
-// What ConnectionThread passes.
+// Safe: `ConnectionThread` passes this type.
 const { port, responded } = workerData as ThreadData;
 const connections = new Map<number, Connection>();
 

@@ -1,4 +1,4 @@
-/** Connections to a node's database from this thread and from another one, used alike and without waiting for turns. */
+/** One synchronous interface for database connections on this thread and on a worker thread. */
 import { DatabaseSync } from 'node:sqlite';
 import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from 'node:worker_threads';
 
@@ -7,7 +7,7 @@ export type Row = Readonly<Record<string, unknown>>;
 export interface Connection {
   /** Runs statements without results. */
   exec(sql: string): void;
-  /** The first row of a query. */
+  /** Returns the first row of a query. */
   get(sql: string): Row;
   close(): void;
 }
@@ -32,7 +32,7 @@ export class LocalConnection implements Connection {
   }
 }
 
-/** What the thread is asked to do with one of its connections; opening it if it is new. */
+/** An operation on one of the worker's connections, which is opened on first use. */
 export interface ThreadRequest {
   readonly connection: number;
   readonly path: string;
@@ -47,11 +47,11 @@ export interface ThreadResponse {
 
 export interface ThreadData {
   readonly port: MessagePort;
-  /** Not 0 as soon as an answer is there. */
+  /** Becomes non-zero when a response is available. */
   readonly responded: Int32Array;
 }
 
-/** A thread with connections of its own. The caller stands still until it has answered. */
+/** A worker thread with its own connections. Calls block until it responds. */
 export class ConnectionThread {
   readonly #port: MessagePort;
   readonly #responded = new Int32Array(new SharedArrayBuffer(4));
@@ -85,10 +85,10 @@ export class ConnectionThread {
   #send(request: ThreadRequest): Row {
     Atomics.store(this.#responded, 0, 0);
     this.#port.postMessage(request);
-    // The thread may still be about to wake whoever waited for its last answer.
+    // Loop, because the notification for the previous response may arrive late.
     while (Atomics.load(this.#responded, 0) === 0) {
       if (Atomics.wait(this.#responded, 0, 0, 60_000) === 'timed-out') {
-        throw new Error('the thread does not answer');
+        throw new Error('the worker did not respond');
       }
     }
     const { row, error }: ThreadResponse = receiveMessageOnPort(this.#port)?.message ?? { row: {}, error: 'nothing' };

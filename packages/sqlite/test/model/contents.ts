@@ -1,6 +1,6 @@
 /**
- * What the database should hold, kept without SQLite, and the statements that change both alike. Every group leaves a
- * version and a nonce of its own in the file, so that any reader can tell which state it sees, and compare all of it.
+ * A model of the database contents, and random statements that change the model and the database alike. Every batch
+ * stores a version and a unique nonce, so any reader can identify the state that it sees and verify all of it.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import type { Random } from '../../../../test/support/random.ts';
@@ -11,16 +11,16 @@ interface Row {
 }
 
 export interface Contents {
-  /** Groups that were kept up to here. */
+  /** Number of confirmed batches so far. */
   readonly version: number;
-  /** Names the group, also among those that were undone. */
+  /** Identifies the batch, including among undone batches. */
   readonly nonce: number;
-  /** The one column of the table `shape`, which is made anew now and then. */
+  /** The only column of the table `shape`, which is occasionally recreated. */
   readonly column: string;
   readonly rows: ReadonlyMap<number, Row>;
 }
 
-/** Everything a reader sees, as one text, and what the group that made it left as `expected`. */
+/** Computes a fingerprint of all data, and reads the fingerprint that the last batch stored as `expected`. */
 export const FINGERPRINT_SQL = `SELECT nonce, expected, nonce || ' ' || version || ' ' || (SELECT
   count(*) || ' ' || coalesce(sum(value * (id % 1009 + 1)), 0) || ' ' ||
   coalesce(sum(length(body) * (id % 97 + 1) + coalesce(unicode(substr(body, -1)), 0)), 0) FROM item) AS fingerprint
@@ -47,11 +47,11 @@ export function fingerprintOf({ version, nonce, rows }: Contents): string {
   return `${nonce} ${version} ${rows.size} ${values} ${bodies}`;
 }
 
-/** Changes the database by a few random statements, and returns what it should hold then. */
+/** Runs a few random statements, and returns the expected contents. */
 export function changeAtRandom(random: Random, database: DatabaseSync, before: Contents, nonce: number): Contents {
   const rows = new Map(before.rows);
   let { column } = before;
-  // With few pages in its cache SQLite writes into the log before it commits.
+  // A small cache makes SQLite spill pages to the WAL before it commits.
   database.exec(`PRAGMA cache_size = ${random.once(10) ? 5 : 2000}`);
   for (let count = 1 + random.below(random.once(20) ? 40 : 4); count > 0; count -= 1) {
     const kind = random.below(20);
@@ -76,7 +76,7 @@ export function changeAtRandom(random: Random, database: DatabaseSync, before: C
 function insertRow(random: Random, database: DatabaseSync, rows: Map<number, Row>): void {
   const id = random.below(100_000);
   const row = { value: random.below(1000), length: random.below(random.once(6) ? 9000 : 100) };
-  // Now and then the log gets longer than one block of its index, which holds 4,062 frames.
+  // Occasionally make the WAL longer than one block of its index, which holds 4,062 frames.
   if (random.once(3000)) {
     row.length = 2_200_000;
   }
@@ -104,7 +104,7 @@ function deleteRows(random: Random, database: DatabaseSync, rows: Map<number, Ro
   }
 }
 
-/** Another table of the same name: a connection that takes the old schema for the present one sees the old column. */
+/** Recreates the table with a new column name. A connection with a stale schema cache would see the old name. */
 function replaceTable(database: DatabaseSync, nonce: number): string {
   database.exec(`DROP TABLE shape; CREATE TABLE shape (c${nonce}); INSERT INTO shape VALUES (1)`);
   return `c${nonce}`;

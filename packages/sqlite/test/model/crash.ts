@@ -1,16 +1,16 @@
-/** What a crash leaves of a database: copies of its file and log, without the index, as a disk may have them. */
+/** Simulates a crash by copying the database and its WAL, without the index, in a state that the disk could be in. */
 import { copyFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import type { Random } from '../../../../test/support/random.ts';
 import { decodeFrameHead, FRAME_HEADER_BYTES, frameOffset, WAL_HEADER_BYTES } from '../../src/file/wal-format.ts';
 
-/** Up to where the log was copied into the file by checkpoints, each of which syncs what it copies. */
+/** How much of the WAL has been checkpointed, and therefore synced. */
 export interface Copied {
-  /** Names the log: frames of another one count for nothing. */
+  /** Identifies the WAL. `frames` is meaningless once the salt has changed. */
   readonly salt: string;
   readonly frames: number;
 }
 
-/** The salt of the log as it is on the disk; empty if there is no log. */
+/** Returns the salt of the WAL on disk, or an empty string if there is no WAL. */
 export function readSalt(path: string): string {
   if (!existsSync(`${path}-wal`)) {
     return '';
@@ -22,16 +22,16 @@ export interface Crash {
   readonly from: string;
   readonly to: string;
   readonly pageBytes: number;
-  /** Of the newest commit. */
+  /** Number of committed frames. */
   readonly frameCount: number;
   readonly copied: Copied;
-  /** Whether the machine dies, too, and with it what the disk did not have. */
+  /** If true, unsynced data may be lost. */
   readonly isPowerCut: boolean;
-  /** `false` if the frames were only synced, by no checkpoint. Default `true`. */
+  /** False if the frames were only synced, not checkpointed. Default: true. */
   readonly tearsPages?: boolean;
 }
 
-/** Copies the files; after a power cut the log ends at any byte that was not synced, or goes on with other bytes. */
+/** Copies the files. After a power failure, the WAL is truncated or garbled from a random unsynced offset. */
 export function crash(random: Random, options: Crash): void {
   const { from, to, pageBytes, frameCount, copied, isPowerCut, tearsPages = true } = options;
   copyFileSync(from, to);
@@ -50,7 +50,7 @@ export function crash(random: Random, options: Crash): void {
   writeFileSync(`${to}-wal`, tearTail(random, wal, cut));
 }
 
-/** A checkpoint that did not end may have left anything in the pages that it copies: the log still has them all. */
+/** An interrupted checkpoint may leave garbage in the pages that it was copying. The WAL still has all of them. */
 function tearCopiedPages(random: Random, path: string, log: Uint8Array, pageBytes: number): void {
   const file = readFileSync(path);
   const frameBytes = FRAME_HEADER_BYTES + pageBytes;
@@ -63,7 +63,7 @@ function tearCopiedPages(random: Random, path: string, log: Uint8Array, pageByte
   writeFileSync(path, file);
 }
 
-/** The log up to `cut`, then its end, zeros, or bytes that were elsewhere in it. */
+/** Returns the WAL up to `cut`, followed by nothing, by zeros, or by bytes from elsewhere in it. */
 export function tearTail(random: Random, wal: Buffer, cut: number): Buffer {
   const head = wal.subarray(0, cut);
   const kind = random.below(3);

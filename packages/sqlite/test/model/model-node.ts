@@ -1,4 +1,4 @@
-/** One node's file, with what the model knows about it. */
+/** One node's file, and what the model knows about it. */
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import type { StatementSync } from 'node:sqlite';
@@ -37,22 +37,24 @@ export class ModelNode {
     return this.#file;
   }
 
-  /** Which group was the last one for the application on this node. */
+  /** Returns the nonce of the latest batch that the application sees. */
   readNonce(): unknown {
     return this.#readNonce.get()?.['nonce'];
   }
 
-  /** All that the application on this node sees. */
+  /** Returns the fingerprint of everything that the application sees. */
   readState(): Seen {
     return readSeen(this.#readState.get());
   }
 
-  /** What no power cut can take from it. */
+  /** The version that must survive a power failure. */
   get durableVersion(): number {
     return this.#durableVersion;
   }
 
-  /** A checkpoint by the node itself, or by another connection in one of SQLite's ways. `version` is settled. */
+  /**
+   * Checkpoints through the node, or through the connection `by` in the mode `kind`. `version` is the settled version.
+   */
   checkpoint(by: Connection | null, kind: string, version: number): void {
     if (by === null) {
       this.#file.checkpoint();
@@ -70,13 +72,13 @@ export class ModelNode {
     }
   }
 
-  /** Ends as a process should, and starts again. Others may have the file open all the time. */
+  /** Closes cleanly and reopens. Other connections may stay open throughout. */
   restart(): void {
     this.#file.close();
     [this.#file, this.#readState, this.#readNonce] = open(this.#path);
   }
 
-  /** Ends, and starts again with a copy of another node's file, which holds `version`. */
+  /** Restarts on a copy of another node's file, which is at `version`. */
   async replace(copy: AsyncIterable<Uint8Array>, version: number): Promise<void> {
     this.#file.close();
     this.#durableVersion = version;
@@ -85,7 +87,9 @@ export class ModelNode {
     [this.#file, this.#readState, this.#readNonce] = open(this.#path);
   }
 
-  /** Ends without a warning. What is left goes on under another name: SQLite has the files open in this process. */
+  /**
+   * Simulates a crash. The node restarts on a copy, because SQLite still has the original files open in this process.
+   */
   crash(random: Random, isPowerCut: boolean): void {
     const [from, to] = [this.#path, `${this.#path}+`];
     const frameCount = this.#file.walFrames;
@@ -102,7 +106,7 @@ export class ModelNode {
 export function readSeen(row: unknown): Seen {
   // A row of FINGERPRINT_SQL.
   const { nonce, fingerprint, expected } = row as Seen & { readonly expected: string };
-  assert.equal(fingerprint, expected, 'a state is not whole');
+  assert.equal(fingerprint, expected, 'a state is inconsistent');
   return { nonce, fingerprint };
 }
 

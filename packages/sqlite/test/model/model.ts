@@ -1,6 +1,6 @@
 /**
- * Two nodes that replicate each other's groups, and everybody who may touch their files meanwhile. Which steps are
- * taken follows from the seed alone; each ends with a look at both nodes, which must show exactly what was kept.
+ * Two nodes that replicate each other's batches, and other connections that use their files concurrently. The seed
+ * determines the steps. After each step, both nodes must show exactly the confirmed batches.
  */
 import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync } from 'node:fs';
@@ -25,7 +25,7 @@ import { ModelNode, readSeen, type Seen } from './model-node.ts';
 import type { ProcessReader } from './process-reader.ts';
 import { verifyFile } from './verify-file.ts';
 
-/** What the steps were, by kind. */
+/** Number of steps, by kind. */
 export type Tally = Map<string, number>;
 
 export interface ModelOptions {
@@ -58,9 +58,9 @@ export class Model {
   readonly #hasOtherProcess: boolean;
   readonly #hasOtherThread: boolean;
   readonly #snapshots: Snapshot[] = [];
-  /** What the replicated log holds; the group of version 1 comes first. */
+  /** The replicated log, beginning with the batch of version 1. */
   readonly #log: PageCommit[] = [];
-  /** Of every group that ever ran, by nonce. */
+  /** The fingerprint of every batch that was executed, by nonce. */
   readonly #fingerprints = new Map<number, string>([[0, fingerprintOf(FIRST_CONTENTS)]]);
   readonly #confirmedNonces: number[] = [0];
   #contents: Contents = FIRST_CONTENTS;
@@ -72,7 +72,7 @@ export class Model {
     this.#random = new Random(options.seed);
     const pageBytes = this.#random.pick([512, 512, 1024, 1024, 4096, 16_384]);
     this.#checkpointsPerMille = this.#random.pick([50, 100]);
-    // On a busy machine these are slow: whoever is waited for has to wait for the processor.
+    // Only some runs use another process or thread, because waiting for them is slow on a busy machine.
     this.#hasOtherProcess = this.#random.once(4);
     this.#hasOtherThread = this.#random.once(4);
     const paths = [join(options.directory, 'a'), join(options.directory, 'b')] as const;
@@ -116,7 +116,7 @@ export class Model {
     assert.equal(this.#random.pick(this.#nodes).readState().fingerprint, fingerprintOf(this.#contents));
   }
 
-  /** All readers gone and all in the files: they must be the same, byte by byte. */
+  /** Closes all readers, checkpoints, and checks that the files are byte-identical. */
   async end(): Promise<void> {
     this.#settle(true);
     await this.#readElsewhere(null);
@@ -130,7 +130,7 @@ export class Model {
     assert.deepEqual(left, right);
   }
 
-  /** Runs a group on one node. It fails, stays pending for a while, loses to another one, or is replicated. */
+  /** Executes a batch on one node. It fails, stays pending for a while, loses to another batch, or is replicated. */
   #write(): void {
     if (this.#pending !== null && this.#random.once(2)) {
       this.#settle(this.#random.once(2));
@@ -175,7 +175,7 @@ export class Model {
     }
   }
 
-  /** The log has the pending group, or will never have it. */
+  /** Confirms or undoes the pending batch. */
   #settle(isConfirmed: boolean): void {
     if (this.#pending === null) {
       return;
@@ -211,7 +211,7 @@ export class Model {
     this.#snapshots.push({ node, connection, seen: this.#see(connection) });
   }
 
-  /** Closes snapshots until only so many are left. */
+  /** Closes snapshots until `left` remain. */
   #closeSnapshots(left: number): void {
     while (this.#snapshots.length > left) {
       const [snapshot] = this.#snapshots.splice(this.#random.below(this.#snapshots.length), 1);
@@ -246,9 +246,9 @@ export class Model {
     by?.close();
   }
 
-  /** Another program that wants to write is told that the file is locked. */
+  /** Checks that another connection cannot write. */
   #writeFromOutside(): void {
-    this.#count('writes by others refused');
+    this.#count('foreign writes rejected');
     const connection = new LocalConnection(this.#random.pick(this.#nodes).path, 0);
     assert.throws(() => connection.exec('DELETE FROM item'), /database is locked/);
     connection.close();
@@ -273,21 +273,21 @@ export class Model {
     this.#closeSnapshots(0);
     const waiting = this.#pendingOn(node) === null ? null : this.#pending;
     if (waiting !== null && this.#random.once(2)) {
-      // The log has the group, but this node did not hear of it.
+      // The batch was committed, but the node crashed before it found out.
       this.#other(node).file.append(waiting.batch.written);
       this.#confirm(waiting.batch, waiting.contents);
     }
     if (waiting !== null) {
       this.#pending = null;
     }
-    // How much the crash draws depends on how long the log is, and that on how fast others read.
+    // Use a separate generator: the number of values drawn depends on the WAL's length, and so on the readers' timing.
     node.crash(new Random(this.#random.below(2 ** 32)), isPowerCut);
     this.#catchUp(node, isPowerCut ? null : (waiting?.contents ?? this.#contents).nonce);
     this.#verifyFile(node);
     await this.#readElsewhere(this.#random.pick(this.#nodes).path);
   }
 
-  /** One node gets a copy of the other's file, which is read page by page while both go on. */
+  /** Replaces one node's file with a copy of the other's, which is read in chunks while both keep writing. */
   async #replace(): Promise<void> {
     const node = this.#random.pick(this.#nodes);
     const [copy, { version, nonce }] = [this.#other(node).file.openSnapshot(), this.#contents];
@@ -322,7 +322,7 @@ export class Model {
     await this.#readElsewhere(this.#random.pick(this.#nodes).path);
   }
 
-  /** Undoes what the log does not have, and applies what the node lost. */
+  /** Undoes a batch that is not in the log, and reapplies the batches that the node lost. */
   #catchUp(node: ModelNode, nonce: number | null): void {
     const found = node.readState();
     assert.equal(found.fingerprint, this.#fingerprints.get(found.nonce));
@@ -342,7 +342,7 @@ export class Model {
   }
 
   #verifyFile(node: ModelNode): void {
-    this.#count('judged');
+    this.#count('verified');
     verifyFile(node.file.reader, node.path, this.#newest(node));
   }
 
@@ -357,14 +357,14 @@ export class Model {
     }
   }
 
-  /** What a connection sees must be a group's work, be it kept or not. */
+  /** Checks that a connection sees the result of some batch, confirmed or not. */
   #see(connection: Connection): Seen {
     const seen = readSeen(connection.get(FINGERPRINT_SQL));
     assert.equal(seen.fingerprint, this.#fingerprints.get(seen.nonce));
     return seen;
   }
 
-  /** What others see on a node: the pending group, too. */
+  /** The fingerprint that other connections see on a node, including its pending batch. */
   #newest(node: ModelNode): string {
     return fingerprintOf(this.#pendingOn(node) ?? this.#contents);
   }

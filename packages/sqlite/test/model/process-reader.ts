@@ -1,4 +1,4 @@
-/** Starts `reader-process.ts` and tells it what to read. */
+/** Starts and controls `reader-process.ts`. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 
@@ -10,18 +10,20 @@ export class ProcessReader {
   constructor() {
     this.#process = fork(new URL('reader-process.ts', import.meta.url));
     this.#end = once(this.#process, 'exit').then(() => {
-      throw new Error('the process that reads has found a mistake: see above');
+      throw new Error('a check in the reader process failed: see its output above');
     });
-    // Heard of by the next `read`, or not at all if there is none.
+    // The next `read`, if there is one, reports the failure.
     this.#end.catch(() => undefined);
   }
 
-  /** How often the process had read when it was last told something. */
+  /** Number of reads that the process reported in its last response. */
   get reads(): number {
     return this.#reads;
   }
 
-  /** Resolves once the process has closed what it read before; rejects if it has found a mistake. */
+  /**
+   * Switches the process to `path`. Resolves once it has closed the previous file; rejects if one of its checks failed.
+   */
   async read(path: string | null): Promise<void> {
     const response = once(this.#process, 'message');
     this.#process.send({ path });

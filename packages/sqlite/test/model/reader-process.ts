@@ -1,7 +1,7 @@
 /**
- * Another process, which reads a node's database again and again, and checks that each state is whole and stays as it
- * is while a transaction lasts. Its parent sends the path to read, or null for none; the answer, once the file that was
- * read before is closed, is the number of reads until then.
+ * A process that reads a node's database in a loop, and checks that each state is consistent and stable within a
+ * transaction. Its parent sends the path to read, or null. After closing the previous file, it responds with the number
+ * of reads so far.
  */
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
@@ -23,8 +23,7 @@ async function read(path: string): Promise<void> {
     assert.deepEqual(query.get(), seen);
     database.exec('COMMIT');
     reads += 1;
-    // A reader that begins while the index is being rebuilt holds the node up; that should happen, but not at every
-    // step.
+    // A reader that starts while the index is being rebuilt delays the node. That should happen, but not at every step.
     await setTimeout((reads % 20) * 10);
   }
   database.close();

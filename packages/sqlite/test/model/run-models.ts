@@ -1,4 +1,4 @@
-/** Runs one world after the other, each of a seed of its own. */
+/** Runs models in sequence, each with its own seed. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -6,17 +6,17 @@ import { ConnectionThread } from './connections.ts';
 import { Model, type Tally } from './model.ts';
 import { ProcessReader } from './process-reader.ts';
 
-/** After so many steps both files are judged and compared, and a new world begins. */
+/** After this many steps, both files are verified and compared, and a new model starts. */
 const STEPS_PER_MODEL = 1000;
 
 export interface RunOptions {
-  /** Of the first world; the next ones count on. */
+  /** Seed of the first model. Later models use consecutive seeds. */
   readonly seed: number;
   readonly steps: number;
   readonly onModel?: (steps: number, tally: Tally) => void;
 }
 
-/** Resolves with how often what was done; rejects with the command that shows the failure again. */
+/** Resolves with the number of steps of each kind. A failure's message contains the command that reproduces it. */
 export async function runModels({ seed, steps, onModel }: RunOptions): Promise<Tally> {
   const [thread, processReader] = [new ConnectionThread(), new ProcessReader()];
   const tally: Tally = new Map();
@@ -47,6 +47,6 @@ async function runModel(model: Model, seed: number, steps: number): Promise<void
     await model.end();
   } catch (cause) {
     const command = `npm run model -w zlayer-sqlite -- --seed ${seed} --steps ${steps}`;
-    throw new Error(`failed in step ${step} of seed ${seed}; again with: ${command}`, { cause });
+    throw new Error(`failed in step ${step} of seed ${seed}; reproduce with: ${command}`, { cause });
   }
 }

@@ -1,4 +1,4 @@
-/** What SQLite says about a file: this Node.js's, and that of the `sqlite3` program if there is one. */
+/** Verifies a file with Node.js's SQLite and, if it is installed, with the `sqlite3` program. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import type { DatabaseSync } from 'node:sqlite';
@@ -6,7 +6,7 @@ import { FINGERPRINT_SQL } from './contents.ts';
 
 const hasProgram = spawnSync('sqlite3', ['--version']).status === 0;
 
-/** Throws unless the file is sound and holds what is expected. */
+/** Throws unless the file passes the integrity check and has the expected fingerprint. */
 export function verifyFile(database: DatabaseSync, path: string, fingerprint: string): void {
   assert.deepEqual({ ...database.prepare('PRAGMA integrity_check').get() }, { integrity_check: 'ok' });
   if (!hasProgram) {

@@ -23,7 +23,7 @@ const schema = {
   })),
 };
 
-/** As drizzle-kit writes them. */
+/** Migrations in the format of drizzle-kit. */
 const MIGRATIONS = {
   '0000_first': `CREATE TABLE \`shelf\` (\`id\` integer PRIMARY KEY NOT NULL, \`name\` text);
 --> statement-breakpoint
@@ -35,7 +35,7 @@ CREATE TABLE \`book\` (
 INSERT INTO \`shelf\` VALUES (1, 'first');
 --> statement-breakpoint
 INSERT INTO \`book\` (\`shelfId\`) VALUES (1);`,
-  '0001_anew': `PRAGMA foreign_keys=OFF;--> statement-breakpoint
+  '0001_recreate': `PRAGMA foreign_keys=OFF;--> statement-breakpoint
 CREATE TABLE \`__new_shelf\` (\`id\` integer PRIMARY KEY NOT NULL, \`name\` text NOT NULL);
 --> statement-breakpoint
 INSERT INTO \`__new_shelf\`("id", "name") SELECT "id", "name" FROM \`shelf\`;--> statement-breakpoint
@@ -69,7 +69,7 @@ describe('Drizzle', () => {
     const migrationsFolder = writeMigrations(t);
     await Promise.all(databases.map((database) => migrate(database, { migrationsFolder })));
     const nodes = databases.map((database) => drizzle(database, { schema }));
-    // The table to which books refer was made anew, and they are still there.
+    // The books have survived recreating the table that they reference.
     for (const db of nodes) {
       assert.equal(await db.$count(book), 1);
     }
@@ -88,7 +88,7 @@ describe('Drizzle', () => {
     }
   });
 
-  test('tells what a write did, and undoes what fails', async (t) => {
+  test('returns write results and rolls back failed transactions', async (t) => {
     const open = await newCluster(t, 1, IN_THIS_THREAD);
     const database = await open(1);
     await migrate(database, { migrationsFolder: writeMigrations(t) });

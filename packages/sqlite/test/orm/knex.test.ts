@@ -41,7 +41,7 @@ describe('Knex', () => {
   test('migrates, reads and writes on three nodes at once', async (t) => {
     const open = await newCluster(t, 3, IN_THIS_THREAD);
     const nodes = (await Promise.all([1, 2, 3].map((id) => open(id)))).map(connect);
-    // By itself Knex would look first and lock later.
+    // Without the transaction, Knex would list the pending migrations before it takes its lock.
     const options = { enforceForeignCheck: false };
     await Promise.all(nodes.map((db) => db.transaction((transaction) => transaction.migrate.latest(), options)));
     const sell = (db: Knex): Promise<void> =>
@@ -56,7 +56,7 @@ describe('Knex', () => {
     }
   });
 
-  test('tells what a write did, undoes what fails, and makes tables anew', async (t) => {
+  test('returns write results, rolls back failed transactions and recreates tables', async (t) => {
     const open = await newCluster(t, 1, IN_THIS_THREAD);
     const db = connect(await open(1));
     await db.migrate.up();
@@ -76,7 +76,7 @@ describe('Knex', () => {
       });
       await assert.rejects(nested, { message: 'only this' });
     });
-    // SQLite can't do this itself: Knex copies the table to which items refer.
+    // SQLite cannot alter a column, so Knex recreates the table that the items reference.
     await db.schema.alterTable('shelf', (table) => {
       table.dropNullable('name');
     });

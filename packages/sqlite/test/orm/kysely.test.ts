@@ -9,7 +9,7 @@ interface Tables {
   readonly item: { id: Generated<number>; name: string; stock: number };
 }
 
-/** An ordinary insert fails when it is run twice. */
+/** The insert violates a unique constraint if a migration runs twice. */
 const MIGRATIONS: Record<string, Migration> = {
   '001-items': {
     async up(db) {
@@ -53,7 +53,7 @@ describe('Kysely', () => {
     }
   });
 
-  test('tells what a write did, and undoes what fails', async (t) => {
+  test('returns write results and rolls back failed transactions', async (t) => {
     const open = await newCluster(t, 1, IN_THIS_THREAD);
     const db = new Kysely<Tables>({ dialect: new ReplicatedDialect(await open(1)) });
     await sql`CREATE TABLE item (id INTEGER PRIMARY KEY, name TEXT, stock INTEGER)`.execute(db);
@@ -81,7 +81,7 @@ describe('Kysely', () => {
   });
 });
 
-describe('a table that is made anew does not take the rows with it that refer to it', () => {
+describe('recreating a table retains the rows that reference it', () => {
   const OFF = 'PRAGMA foreign_keys = OFF';
   const REMAKE = [
     'CREATE TABLE other (id INTEGER PRIMARY KEY)',
@@ -115,10 +115,10 @@ describe('a table that is made anew does not take the rows with it that refer to
   test('after the pragma, in a transaction of the same connection', (t) =>
     keepsRows(t, (db) => db.connection().execute((one) => runAll(one, [OFF, 'BEGIN', ...REMAKE, 'COMMIT']))));
 
-  test('where the pragma would not hold, which is refused', (t) =>
+  test('by rejecting the pragma where it would have no effect', (t) =>
     keepsRows(t, async (db) => {
       const remake = (within: Kysely<unknown>) => runAll(within, [OFF, ...REMAKE]);
-      await assert.rejects(remake(db), /holds for one connection/);
+      await assert.rejects(remake(db), /applies to one connection/);
       await assert.rejects(db.transaction().execute(remake), /within a transaction/);
       const provider = { getMigrations: async () => ({ remake: { up: (it: Kysely<unknown>) => runAll(it, REMAKE) } }) };
       const given = await db

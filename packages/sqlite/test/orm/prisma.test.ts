@@ -5,7 +5,7 @@ import { PrismaReplicated } from '../../src/orm/prisma.ts';
 import { IN_THIS_THREAD, newCluster } from '../support/databases.ts';
 import { getPrismaClientClass } from './fixtures/prisma/class.ts';
 
-/** As `prisma migrate` writes it; `readMigrations` reads it from its file. */
+/** A migration in the format of `prisma migrate`. */
 const MIGRATIONS = {
   '20260101000000_init': `-- CreateTable
 CREATE TABLE "Shelf" (
@@ -41,7 +41,7 @@ describe('Prisma Client', () => {
     const databases = await Promise.all([1, 2, 3].map((id) => open(id, { migrations: MIGRATIONS })));
     const nodes = databases.map(connect);
     const shelf = await nodes[0]?.shelf.create({ data: { name: 'first', books: { create: { title: 'a' } } } });
-    // Reads, computes and writes: loses books unless it is alone.
+    // A read-modify-write, which gives wrong titles unless it is serializable.
     const add = (prisma: (typeof nodes)[number]): Promise<unknown> =>
       prisma.$transaction(async (transaction) => {
         const count = await transaction.book.count();
@@ -58,7 +58,7 @@ describe('Prisma Client', () => {
     }
   });
 
-  test('gets values back as they were, errors with its codes, and undoes what fails', async (t) => {
+  test('round-trips values, maps error codes and rolls back failed transactions', async (t) => {
     const open = await newCluster(t, 1, IN_THIS_THREAD);
     const prisma = connect(await open(1, { migrations: MIGRATIONS }));
     const at = new Date('2026-12-22T17:00:00.123Z');

@@ -1,4 +1,4 @@
-/** What works on one connection of plain SQLite either works here, or is refused. */
+/** Anything that works on a plain SQLite connection must either work in a session or be rejected. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import knex from 'knex';
@@ -16,7 +16,7 @@ async function openSession(t: TestContext) {
   return { database, session: new Session(database, {}) };
 }
 
-test('a transaction that SQLite has rolled back is not committed, and the node goes on', async (t) => {
+test('rejects the commit of a transaction that SQLite rolled back, and keeps the node running', async (t) => {
   const { database } = await openSession(t);
   const caught = database.transactionAsync(async (transaction) => {
     assert.throws(() => transaction.run(sql`INSERT OR ROLLBACK INTO shelf VALUES (1), (1)`), /UNIQUE/);
@@ -25,7 +25,7 @@ test('a transaction that SQLite has rolled back is not committed, and the node g
   assert.equal((await database.run(sql`INSERT INTO shelf VALUES (2)`)).changes, 1);
 });
 
-test('a second COMMIT does not pass for the one that has failed', async (t) => {
+test('rejects a second COMMIT after the first one failed', async (t) => {
   const session = new ExclusiveSession((await openSession(t)).database, {});
   await session.execute('BEGIN');
   await session.execute('INSERT INTO item VALUES (1)');
@@ -33,21 +33,21 @@ test('a second COMMIT does not pass for the one that has failed', async (t) => {
   await assert.rejects(session.execute('COMMIT'), /no transaction is open/);
 });
 
-test('what would be lost with the connection is refused', async (t) => {
+test('rejects statements whose effect would end with the connection', async (t) => {
   const { database, session } = await openSession(t);
   await assert.rejects(session.execute('BEGIN; INSERT INTO shelf VALUES (1); COMMIT'), /can't be used/);
   for (const text of ['SAVEPOINT a', 'SELECT last_insert_rowid()', 'INSERT INTO shelf VALUES (changes())']) {
     await assert.rejects(session.execute(text), /need a transaction|in the same transaction/);
   }
-  await assert.rejects(session.execute('PRAGMA foreign_keys = OFF'), /can't be switched off/);
+  await assert.rejects(session.execute('PRAGMA foreign_keys = OFF'), /cannot be disabled/);
   const db = knex(knexConfig(database));
-  await assert.rejects(db.raw('PRAGMA foreign_keys = OFF'), /holds for one connection/);
-  await assert.rejects(db.raw('BEGIN'), /holds for one connection/);
+  await assert.rejects(db.raw('PRAGMA foreign_keys = OFF'), /applies to one connection/);
+  await assert.rejects(db.raw('BEGIN'), /applies to one connection/);
   assert.deepEqual(await db.raw('PRAGMA foreign_keys'), [{ foreign_keys: 1 }]);
   await db.destroy();
 });
 
-test('a script that switches foreign keys off deletes no rows with a table', async (t) => {
+test('does not cascade DROP TABLE in a script that disables foreign keys', async (t) => {
   const { database, session } = await openSession(t);
   await session.executeScript(`CREATE TABLE book (id REFERENCES shelf ON DELETE CASCADE);
     INSERT INTO shelf VALUES (1); INSERT INTO book VALUES (1)`);

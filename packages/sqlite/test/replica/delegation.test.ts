@@ -16,7 +16,7 @@ const valuesOf = ({ file }: SharedLogNode): unknown[] =>
     .all()
     .map(({ balance }) => balance);
 
-/** The first node holds the turn until `release`, the second waits for it, and the third is free to offer. */
+/** The first node holds the token until `release`, the second is next in line, and the third may offer statements. */
 async function queueBehindHolder(t: TestContext) {
   const nodes = await openNodes(t, 3, FOREVER_MS);
   const [first, second, third] = nodes;
@@ -32,8 +32,8 @@ async function queueBehindHolder(t: TestContext) {
   return { nodes, second, third, release };
 }
 
-describe('statements of a node that waits for its turn', () => {
-  test('run in the group of another node, up to one that fails, and keep their order', async (t) => {
+describe('delegated statements', () => {
+  test("run in order in another node's batch, up to the first that fails", async (t) => {
     const { nodes, second, third, release } = await queueBehindHolder(t);
     const queries = [insert(1), insert(2), sql`DELETE FROM nowhere`, insert(3)];
     const results = Promise.all(queries.map((query) => third.send(query).done.then(JSON.stringify, ({ sql }) => sql)));
@@ -48,10 +48,10 @@ describe('statements of a node that waits for its turn', () => {
     assert.deepEqual(valuesOf(third), [1, 2, 3]);
   });
 
-  test('are in the file of their node when they are answered, also by a node that goes on writing', async (t) => {
+  test('are readable on their own node when they resolve, even if the executing node keeps writing', async (t) => {
     const { second, third, release } = await queueBehindHolder(t);
     const { done } = third.send(insert(1));
-    // It runs alone, so that the group before it says that there is more.
+    // This needs its own batch, so the batch before it requests the token again.
     second.startOpen(1);
     await release();
     while ((await Promise.race([done, setImmediate(null)])) === null) {
@@ -60,7 +60,7 @@ describe('statements of a node that waits for its turn', () => {
     assert.deepEqual(valuesOf(third), [1]);
   });
 
-  test('have an unknown outcome when they are given up', async (t) => {
+  test('reject with INDETERMINATE when they are aborted', async (t) => {
     const { second, third, release } = await queueBehindHolder(t);
     const { done, abort } = third.send(insert(1));
     await setImmediate();
@@ -70,7 +70,7 @@ describe('statements of a node that waits for its turn', () => {
     assert.deepEqual(valuesOf(second), [1]);
   });
 
-  test('that roll a whole group back fail alone, once a group has ended their offer', async (t) => {
+  test('report an error that rolls back the whole batch only after a batch has ended their offer', async (t) => {
     const { nodes, second, third, release } = await queueBehindHolder(t);
     const { done } = third.send(sql`INSERT OR ROLLBACK INTO account VALUES (1, 1), (1, 1)`);
     await release();
@@ -79,7 +79,7 @@ describe('statements of a node that waits for its turn', () => {
     assert.notDeepEqual(third.file.connection.get(sql`SELECT batch_id FROM zlayer_position`), before);
   });
 
-  test('that roll a whole group back are told so, also while the other nodes keep writing', async (t) => {
+  test('report an error that rolls back the whole batch while the other nodes keep writing', async (t) => {
     const nodes = await openNodes(t, 3, FOREVER_MS);
     let failedCount = 0;
     const calls = nodes.map(async (node) => {
@@ -90,14 +90,14 @@ describe('statements of a node that waits for its turn', () => {
     });
     const others = nodes.map(async (node) => {
       for (let count = 0; failedCount < 9; count += 1) {
-        assert.ok(count < 100, 'they are put off for ever');
+        assert.ok(count < 100, 'the failing statements are starved');
         await node.send(insert(count)).done;
       }
     });
     await applyUntil(nodes, Promise.all([...calls, ...others]));
   });
 
-  test('run at home if their results are large', async (t) => {
+  test('run on their own node if their results are large', async (t) => {
     const { nodes, second, third, release } = await queueBehindHolder(t);
     const { done } = third.send(sql`INSERT INTO account VALUES (1, 1) RETURNING zeroblob(200000)`);
     await release();
@@ -106,7 +106,7 @@ describe('statements of a node that waits for its turn', () => {
     assert.deepEqual(valuesOf(third), [1]);
   });
 
-  test('are taken only by a node that knows that nobody has run them', () => {
+  test('are taken only by a node that has seen every batch since the offer', () => {
     const nothing = (): void => undefined;
     const statement = { method: 'run', query: insert(1), idempotency: null } as const;
     const delegation = new Delegation('a').offer(
@@ -126,7 +126,7 @@ describe('statements of a node that waits for its turn', () => {
   });
 
   for (const seed of [1, 2]) {
-    test(`count once, although entries come twice or late and nodes lose patience (${seed})`, async (t) => {
+    test(`are applied once despite duplicate entries, delays and token timeouts (seed ${seed})`, async (t) => {
       const random = new Random(seed);
       const nodes = await openNodes(t, 4, 5);
       const sent: Promise<unknown>[] = [];

@@ -11,13 +11,13 @@ import { newPath, readTexts } from '../support/replica.ts';
 
 const NOTHING = new Uint8Array(0);
 const create: Run = (writer) => writer.exec('CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT)');
-/** Some 1.5 MB: two parts. */
+/** Inserts about 1.5 MB, which needs two parts. */
 const FILL = `WITH RECURSIVE number (value) AS (SELECT 1 UNION ALL SELECT value + 1 FROM number WHERE value < 500)
   INSERT INTO item (text) SELECT hex(randomblob(1500)) FROM number`;
 const fill: Run = (writer) => writer.exec(FILL);
 
-describe('a group that is too large for one entry', () => {
-  test('goes to all nodes, whoever else writes meanwhile', async (t) => {
+describe('a batch that is too large for one entry', () => {
+  test('is replicated while other nodes write concurrently', async (t) => {
     const open = await newCluster(t, 3, IN_THIS_THREAD);
     const migrations = { '001': 'CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT)' };
     const databases = await Promise.all([1, 2, 3].map((id) => open(id, { migrations })));
@@ -31,7 +31,7 @@ describe('a group that is too large for one entry', () => {
       }
     };
     await Promise.all(databases.flatMap((database) => [writeLarge(database), writeSmall(database)]));
-    // An index is one, too.
+    // Creating this index is also a large batch.
     await databases[1]?.run(sql`CREATE INDEX by_text ON item (text)`, options);
     for (const database of databases) {
       const count = sql`SELECT count(*) AS count, count(DISTINCT text) AS texts FROM item`;
@@ -41,7 +41,7 @@ describe('a group that is too large for one entry', () => {
     }
   });
 
-  test('may be a migration, or an asynchronous transaction', async (t) => {
+  test('can be a migration or an asynchronous transaction', async (t) => {
     const open = await newCluster(t, 2, IN_THIS_THREAD);
     const migrations = { '001': `CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT); ${FILL}` };
     const databases = await Promise.all([1, 2].map((id) => open(id, { migrations })));
@@ -52,7 +52,7 @@ describe('a group that is too large for one entry', () => {
     }
   });
 
-  test('is left out by all nodes, and runs again, if a part of it is not there', (t) => {
+  test('is rejected by all nodes and undone by its writer if a part is missing', (t) => {
     const replicas = [newPath(t), newPath(t)].map((path) => {
       createDatabaseFile(path);
       const file = ReplicaFile.open(path);
@@ -67,7 +67,7 @@ describe('a group that is too large for one entry', () => {
     assert.deepEqual(applyAll(incomplete).slice(-4), ['staged', 'staged', 'undone', 'rejected']);
     const complete = origin.replica.split(origin.replica.execute([fill], NOTHING).entry);
     assert.deepEqual(applyAll(complete).slice(-4), ['staged', 'staged', 'confirmed', 'applied']);
-    // It was made before a part came, which made the database larger, and takes the place of that.
+    // This batch was executed before a part extended the file, and it discards that part.
     const small = other.replica.execute([(writer) => writer.exec("INSERT INTO item VALUES (0, '')")], NOTHING).entry;
     const [part] = origin.replica.split(origin.replica.execute([fill], NOTHING).entry);
     assert.deepEqual(applyAll([part ?? NOTHING, small]), ['staged', 'staged', 'undone', 'confirmed']);

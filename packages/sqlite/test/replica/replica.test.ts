@@ -13,7 +13,9 @@ const insert =
   (writer) =>
     void writer.prepare('INSERT INTO item (text) VALUES (?)').run(text);
 
-/** A group that counts and one that does not, as a killed process left them, and an entry that came first. */
+/**
+ * Returns a crashed node's file with one confirmed and one pending batch, and a rival entry that beat the pending one.
+ */
 function leaveFile(t: TestContext): { readonly path: string; readonly kept: Uint8Array; readonly first: Uint8Array } {
   const { file, path } = openReplica(t);
   const replica = Replica.open(file);
@@ -34,7 +36,7 @@ function leaveFile(t: TestContext): { readonly path: string; readonly kept: Uint
   return { path: left, kept, first };
 }
 
-describe('groups that follow each other', () => {
+describe('consecutive batches', () => {
   const TEXTS = Array.from({ length: 20 }, (_, count) => `${count}`.repeat(300));
 
   function fallBehind(t: TestContext) {
@@ -61,7 +63,7 @@ describe('groups that follow each other', () => {
     return copy;
   }
 
-  test('are one commit on a node that is behind, and leave the same file', (t) => {
+  test('are coalesced into one commit on a lagging node, with an identical result', (t) => {
     const { file, catchUp, paths } = fallBehind(t);
     const append = t.mock.method(file, 'append');
     catchUp();
@@ -70,7 +72,7 @@ describe('groups that follow each other', () => {
     assert.deepEqual(readFileSync(paths.behind), readFileSync(paths.origin));
   });
 
-  test('are all there after a crash, and are not applied again', (t) => {
+  test('survive a crash and are not applied twice', (t) => {
     const { file, entries, catchUp, paths } = fallBehind(t);
     catchUp();
     const restarted = ReplicaFile.open(copyOf(t, paths.behind));
@@ -84,7 +86,7 @@ describe('groups that follow each other', () => {
     file.close();
   });
 
-  test('that wait for the file get into it before the parts of a large one', (t) => {
+  test('are flushed before the parts of a large batch are staged', (t) => {
     const { file, replica, entries, paths } = fallBehind(t);
     const origin = ReplicaFile.open(paths.origin);
     const writer = Replica.open(origin);
@@ -100,7 +102,7 @@ describe('groups that follow each other', () => {
     file.close();
   });
 
-  test('are in the file up to one that does not fit', (t) => {
+  test('are written to the file up to the first malformed one', (t) => {
     const { file, entries, catchUp } = fallBehind(t);
     entries[5] = entries[5]?.subarray(0, -1) ?? NOTHING;
     assert.throws(catchUp, { name: 'ReplicaFileError' });
@@ -109,8 +111,8 @@ describe('groups that follow each other', () => {
   });
 });
 
-describe('a node that was killed while the log had not decided', () => {
-  test('takes its group back, and applies what came first', (t) => {
+describe('a node that crashed with a pending batch', () => {
+  test('undoes it and applies the batch that won', (t) => {
     const { path, kept, first } = leaveFile(t);
     const file = ReplicaFile.open(path);
     const replica = Replica.recover(file);
@@ -123,7 +125,7 @@ describe('a node that was killed while the log had not decided', () => {
     file.close();
   });
 
-  test('takes back a group with pages that SQLite did not write', (t) => {
+  test('undoes a batch of raw pages', (t) => {
     const { file, path } = openReplica(t);
     const replica = Replica.open(file);
     replica.apply(replica.execute([insert('confirmed')], NOTHING).entry);
@@ -142,7 +144,7 @@ describe('a node that was killed while the log had not decided', () => {
     restarted.close();
   });
 
-  test('finds out when another program has put the group into the database file for good', (t) => {
+  test('throws DIVERGED if another program has checkpointed the batch', (t) => {
     const { path, kept, first } = leaveFile(t);
     const other = new DatabaseSync(path);
     other.prepare('SELECT count(*) FROM item').get();
@@ -150,16 +152,16 @@ describe('a node that was killed while the log had not decided', () => {
     const file = ReplicaFile.open(path);
     const replica = Replica.recover(file);
     assert.equal(replica.apply(kept), 'rejected');
-    assert.throws(() => replica.apply(first), { code: 'DIVERGED', message: /copy it anew/ });
+    assert.throws(() => replica.apply(first), { code: 'DIVERGED', message: /is not in the log/ });
     file.close();
   });
 
-  test('does not count a group that it puts on top of such a one', (t) => {
+  test('does not confirm a batch that it executed on top of the unverified one', (t) => {
     const { path, first } = leaveFile(t);
     ReplicaFile.open(path).close();
     const file = ReplicaFile.open(path);
     const replica = Replica.recover(file);
-    // A large group whose parts were overwritten has lost on all nodes, and proves nothing.
+    // A large batch whose parts were overwritten is rejected on all nodes, so it proves nothing.
     assert.equal(replica.apply(replica.split(first).at(-1) ?? NOTHING), 'rejected');
     const { entry } = replica.execute([insert('acknowledged, and on no other node')], NOTHING);
     assert.throws(() => replica.apply(entry), { code: 'DIVERGED' });

@@ -1,4 +1,4 @@
-/** Nodes that share a log in memory, which each of them applies when the test says so. */
+/** Nodes that share an in-memory log. The test controls when each node applies an entry. */
 import { DatabaseSync } from 'node:sqlite';
 import type { TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
@@ -18,7 +18,7 @@ export class SharedLogNode {
   readonly path: string;
   readonly #log: Uint8Array[];
   readonly #tokenTimeoutMs: number;
-  /** Do entries travel in parts, as those that are too large? */
+  /** If true, every batch is split as if it were too large. */
   hasParts = false;
   #applied = 0;
   #file: ReplicaFile;
@@ -44,7 +44,7 @@ export class SharedLogNode {
     return this.#queue.start(run);
   }
 
-  /** A statement, which another node may run. */
+  /** Starts a delegable statement. */
   send(query: Sql): TransactionHandle<unknown> {
     const statement = { method: 'all', query, idempotency: null } as const;
     return this.#queue.start((writer) => runStatement(Connection.of(writer), statement), { statement });
@@ -54,28 +54,28 @@ export class SharedLogNode {
     return this.#queue.startOpen(limitMs);
   }
 
-  /** To be closed then. */
+  /** Appends a batch that requests a hold time and is never followed up. The node can only be closed afterwards. */
   takeTokenAndCrash(holdMs: number): void {
     const { entry: batch } = Replica.open(this.#file).execute([], new Uint8Array(4), { holdMs });
     this.#log.push(encodeEnvelope({ sender: '0'.repeat(16), wantsToken: false, batch }));
   }
 
-  /** Entries that are in the log and not applied here. */
+  /** Number of entries that this node has not applied. */
   get behind(): number {
     return this.#log.length - this.#applied;
   }
 
-  /** As if one of the newest entries had been proposed twice. */
+  /** Duplicates a recent entry, as a retried proposal would. */
   repeat(age: number): void {
     this.#log.push(...this.#log.slice(-1 - age).slice(0, 1));
   }
 
-  /** As if the newest entry had come before the one that it follows. */
+  /** Swaps the last two entries of the log. */
   swapNewest(): void {
     this.#log.push(...this.#log.splice(-2).reverse());
   }
 
-  /** Applies the next entry, if there is one. With `mayWait` the file need not get it at once. */
+  /** Applies the next entry, if there is one. With `mayWait`, its batch may stay buffered. */
   applyNext(mayWait: boolean = false): ApplyOutcome | null {
     const entry = this.#log[this.#applied];
     if (entry === undefined) {
@@ -85,9 +85,9 @@ export class SharedLogNode {
     return this.#queue.apply(entry, null, mayWait);
   }
 
-  /** Starts again with what is in its file; transactions that wait are never answered. */
+  /** Restarts from the file. Pending transactions never settle. */
   restart(): void {
-    // As long as another connection is open SQLite leaves the log of the file as a crash would.
+    // While another connection is open, closing does not checkpoint, so the WAL stays as after a crash.
     const other = new DatabaseSync(this.path);
     other.prepare('SELECT count(*) FROM sqlite_schema').get();
     this.#file.close();
@@ -112,7 +112,7 @@ export class SharedLogNode {
 
 const CREATE = 'CREATE TABLE account (id INTEGER PRIMARY KEY, balance INTEGER)';
 
-/** Nodes that all have an empty table of accounts. */
+/** Opens nodes that all have an empty `account` table. */
 export async function openNodes(
   t: TestContext,
   count: number,
@@ -136,7 +136,7 @@ export async function applyAll(nodes: readonly SharedLogNode[]): Promise<void> {
   } while (nodes.some(({ behind }) => behind > 0));
 }
 
-/** For what needs time besides: a node waits a moment before it gives its turn away. */
+/** Applies entries until `result` settles. Use it when timers are involved, as when a node releases the token. */
 export async function applyUntil<T>(nodes: readonly SharedLogNode[], result: Promise<T>): Promise<T> {
   let isSettled = false;
   const end = (): void => {

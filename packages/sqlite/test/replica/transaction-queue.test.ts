@@ -10,7 +10,7 @@ import { TransactionQueue } from '../../src/replica/transaction-queue.ts';
 import { openReplica } from '../support/replica.ts';
 import { applyAll, applyUntil, openNodes, type SharedLogNode } from './shared-log.ts';
 
-/** Reads, computes, writes: loses updates unless it is alone. */
+/** A read-modify-write, which loses updates unless it is serializable. */
 function deposit(writer: DatabaseSync, id: number, amount: number): number {
   const balance = Number(writer.prepare('SELECT balance FROM account WHERE id = ?').get(id)?.['balance'] ?? 0) + amount;
   writer.prepare('REPLACE INTO account VALUES (?, ?)').run(id, balance);
@@ -21,8 +21,8 @@ function readBalance(node: SharedLogNode): unknown {
   return node.file.reader.prepare('SELECT balance FROM account WHERE id = 1').get()?.['balance'];
 }
 
-describe('transactions of several nodes', () => {
-  test('started together are one entry, in which each fails alone', async (t) => {
+describe('transactions on several nodes', () => {
+  test('share one entry if they start in the same tick, and fail independently', async (t) => {
     const [node] = await openNodes(t, 1);
     const fail = (writer: DatabaseSync): never => {
       deposit(writer, 1, 1000);
@@ -37,13 +37,13 @@ describe('transactions of several nodes', () => {
     const results = await Promise.allSettled(runs);
     assert.deepEqual(
       results.map((result) => (result.status === 'fulfilled' ? result.value : String(result.reason))),
-      [5, 'Error: refused', 12],
+      [5, 'Error: rejected', 12],
     );
     assert.equal(readBalance(node), 12);
     node.file.close();
   });
 
-  test('are run again on the node that was slower, which all nodes find out alike', async (t) => {
+  test('are retried on the node whose batch lost, and all nodes agree on the winner', async (t) => {
     const nodes = await openNodes(t, 3);
     const [first, second, third] = nodes;
     const results = [first, second].map((node) => node?.run((writer) => deposit(writer, 1, 5)));
@@ -64,11 +64,11 @@ describe('transactions of several nodes', () => {
     }
   });
 
-  test('wait for those of a node that has lost, so that none loses for ever', async (t) => {
+  test('wait for a node whose batch lost, so that no node starves', async (t) => {
     t.mock.timers.enable({ apis: ['setTimeout'] });
     const [leader, follower] = await openNodes(t, 2, 60_000);
     assert.ok(follower !== undefined);
-    // Ends the time until which the leader expects its last caller back, and would ask for another turn.
+    // Let the leader's linger time expire, or its next batch would request the token again.
     t.mock.timers.tick(1);
     await setImmediate();
     const results = [leader.run((writer) => deposit(writer, 1, 1)), follower.run((writer) => deposit(writer, 1, 10))];
@@ -76,7 +76,7 @@ describe('transactions of several nodes', () => {
     assert.deepEqual([leader.applyNext(), leader.applyNext()], ['confirmed', 'rejected']);
     results.push(leader.run((writer) => deposit(writer, 1, 100)));
     await setImmediate();
-    // An entry that only asks for the next turn.
+    // This entry only requests the token.
     assert.deepEqual([leader.behind, leader.applyNext(), leader.behind], [1, 'rejected', 0]);
     await applyAll([leader, follower]);
     assert.deepEqual(await Promise.all(results), [1, 11, 111]);
@@ -86,7 +86,7 @@ describe('transactions of several nodes', () => {
   });
 
   for (let seed = 1; seed <= 8; seed += 1) {
-    test(`are all counted once, on whichever node they run and whoever restarts meanwhile (${seed})`, async (t) => {
+    test(`are applied once on any node, despite restarts (seed ${seed})`, async (t) => {
       const random = new Random(seed);
       const nodes = await openNodes(t, 3);
       let [acknowledged, started] = [0, 0];
@@ -120,7 +120,7 @@ describe('transactions of several nodes', () => {
     });
   }
 
-  test('are given up before they ran, or with an unknown outcome, and never run again', async (t) => {
+  test('are never retried after an abort, which is INDETERMINATE only if they were in flight', async (t) => {
     const [node, other] = await openNodes(t, 2);
     assert.ok(other !== undefined);
     const reason = new Error('took too long');
@@ -129,7 +129,7 @@ describe('transactions of several nodes', () => {
     transactions[0]?.abort(reason);
     await setImmediate();
     transactions[1]?.abort(reason);
-    // The group of the other node comes first in the log.
+    // The other node's batch reaches the log first.
     const faster = other.run((writer) => deposit(writer, 1, 1000));
     await setImmediate();
     node.swapNewest();
@@ -146,7 +146,7 @@ describe('transactions of several nodes', () => {
     }
   });
 
-  test('wait on all nodes for one that stays open, and for its time if it never ends', async (t) => {
+  test('wait for an open transaction on any node until it ends or is aborted', async (t) => {
     const [holder, other] = await openNodes(t, 2);
     assert.ok(other !== undefined);
     const begin = async (limitMs: number): Promise<OpenTransaction> => {
@@ -162,13 +162,13 @@ describe('transactions of several nodes', () => {
     await applyAll([holder, other]);
     await committed;
     assert.equal(await waiting, 11);
-    // What is rolled back tells others, too.
+    // A rollback also releases the token.
     const second = await begin(60_000);
     const next = other.run((writer) => deposit(writer, 1, 10));
     deposit(second.writer, 1, 1);
     second.rollBack();
     assert.equal(await applyUntil([holder, other], next), 21);
-    // Nobody waits for a caller who left while the log decided on their turn.
+    // So does aborting while the token request is in flight.
     const third = holder.startOpen(60_000);
     await setImmediate();
     third.abort(new Error('gone'));
@@ -180,7 +180,7 @@ describe('transactions of several nodes', () => {
     }
   });
 
-  test('of others go on when one that is open has died', async (t) => {
+  test('resume after the hold time if the token holder has crashed', async (t) => {
     const [dead, other] = await openNodes(t, 2);
     assert.ok(other !== undefined);
     dead.takeTokenAndCrash(20);
@@ -197,7 +197,7 @@ describe('transactions of several nodes', () => {
     }
   });
 
-  test('that take longer than others wait get the time that they need', async (t) => {
+  test('get a longer hold time if they run for longer than the token timeout', async (t) => {
     const [fast, slow] = await openNodes(t, 2, 0.001);
     assert.ok(slow !== undefined);
     const result = slow.run((writer) => deposit(writer, 1, 1000));
@@ -207,7 +207,7 @@ describe('transactions of several nodes', () => {
     fast.swapNewest();
     assert.deepEqual([slow.applyNext(), slow.applyNext()], ['undone', 'rejected']);
     await setImmediate();
-    // This entry has no transaction yet: it only tells the other node to wait.
+    // The third entry has no transactions: it only requests the hold time.
     assert.deepEqual([fast.applyNext(), fast.applyNext(), fast.applyNext()], ['confirmed', 'rejected', 'applied']);
     others.push(fast.run((writer) => deposit(writer, 1, 1)));
     assert.equal(await applyUntil([fast, slow], result), 1001);
@@ -217,7 +217,7 @@ describe('transactions of several nodes', () => {
     }
   });
 
-  test('are refused when too many wait', async (t) => {
+  test('are rejected with BUSY when the queue is full', async (t) => {
     const { file } = openReplica(t);
     const log = { append: () => undefined, appliedState: () => new Uint8Array(4) };
     const queue = new TransactionQueue(Replica.open(file), log, { waitingMax: 1 });

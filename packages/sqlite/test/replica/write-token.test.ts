@@ -3,7 +3,7 @@ import { describe, test } from 'node:test';
 import { decodeEnvelope, encodeEnvelope } from '../../src/replica/envelope.ts';
 import { type BatchOutcome, WriteToken } from '../../src/replica/write-token.ts';
 
-/** The views that two nodes have of the same log. */
+/** Two nodes that observe the same log. */
 class Two {
   readonly nodes: readonly [WriteToken, WriteToken] = [new WriteToken(60_000), new WriteToken(60_000)];
 
@@ -13,19 +13,19 @@ class Two {
     }
   }
 
-  /** Which of them may write. */
+  /** For each node, whether it may write now. */
   get mayWrite(): readonly boolean[] {
     return this.nodes.map((token) => token.waitMs() === 0);
   }
 }
 
-describe('turns', () => {
-  test('go from one node to the next while both write, and are nobody’s when none does', () => {
+describe('the write token', () => {
+  test('alternates between two writers, and is free when neither writes', () => {
     const two = new Two();
     assert.deepEqual(two.mayWrite, [true, true]);
     two.observe(0, true, 'accepted');
     two.observe(1, false, 'lost');
-    // This group was on its way before its node heard that it is not alone.
+    // This batch was already in flight when its node learned of the other writer.
     two.observe(0, true, 'accepted');
     assert.deepEqual(two.mayWrite, [false, true]);
     two.observe(1, true, 'accepted');
@@ -36,28 +36,28 @@ describe('turns', () => {
     assert.deepEqual(two.mayWrite, [true, true]);
   });
 
-  test('last as long as a node has asked for, and end with its next group', () => {
+  test('is held for the requested time, or until the next batch of its holder', () => {
     const two = new Two();
     two.observe(0, true, 'none');
     two.observe(1, true, 'accepted', 1_000_000);
     assert.deepEqual([two.mayWrite, two.nodes[1].isExtended], [[false, true], true]);
-    // It had asked for its turn before.
+    // A request that was sent before the hold began does not end it.
     two.observe(1, true, 'none');
     assert.ok(two.nodes[0].waitMs() > 60_000);
     two.observe(1, false, 'accepted');
     assert.deepEqual([two.mayWrite, two.nodes[1].isExtended], [[true, false], false]);
   });
 
-  test('last no longer than a transaction may, whatever a node asks for', () => {
+  test('caps the hold time at the transaction limit and ignores non-numbers', () => {
     const two = new Two();
     two.observe(1, true, 'accepted', 2 ** 40);
     assert.ok(two.nodes[0].waitMs() <= 3_600_500);
-    // A cast: the column of the file holds anything.
+    // SQLite does not enforce the column's type.
     two.observe(1, false, 'accepted', '1e9' as unknown as number);
     assert.deepEqual(two.mayWrite, [true, true]);
   });
 
-  test('pass by one that has died, also if others write all the time', () => {
+  test('skips a crashed holder even while other nodes keep writing', () => {
     const token = new WriteToken(5);
     token.observe({ sender: 'dead', wantsToken: true }, 'none');
     token.observe({ sender: token.ownId, wantsToken: true }, 'none');
@@ -69,7 +69,7 @@ describe('turns', () => {
     assert.ok(token.isHeld);
   });
 
-  test('are told in an entry, of which too few bytes say nothing', () => {
+  test('is requested in an envelope, which decodes to an empty announcement if truncated', () => {
     const sent = { sender: '0123456789abcdef', wantsToken: true, hasNoHold: true, batch: Buffer.from('group') };
     assert.deepEqual(decodeEnvelope(encodeEnvelope(sent)), sent);
     const nothing = { sender: '000000', wantsToken: false, hasNoHold: false, batch: new Uint8Array(0) };

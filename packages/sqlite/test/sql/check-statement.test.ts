@@ -83,13 +83,13 @@ for (const hasAuthorizer of HAS_AUTHORIZER ? [true, false] : [false]) {
   });
 }
 
-test('the authorizer rejects total_changes() in a view that exists already', { skip: !HAS_AUTHORIZER }, (t) => {
+test('the authorizer rejects total_changes() in an existing view', { skip: !HAS_AUTHORIZER }, (t) => {
   const { database, checker } = open(t, true);
   database.exec('CREATE VIEW imported AS SELECT total_changes()');
   assert.throws(() => checker.prepare('SELECT * FROM imported', true), /total_changes\(\) can't be used/);
 });
 
-test('the check of an ordinary statement does not search the rest of its script for the end of a comment', (t) => {
+test('checking an ordinary statement does not scan the rest of its script', (t) => {
   const { checker } = open(t, false);
   const script = "INSERT INTO item VALUES ('/api/*');".repeat(1000);
   const { mock } = t.mock.method(RegExp.prototype, 'exec');

@@ -13,13 +13,13 @@ function open(t: TestContext): Connection {
   return Connection.of(database).acquire({ allowsSavepoints: true })();
 }
 
-/** The statement with spaces after its first word, so that each of its signs is once where a script is cut first. */
+/** Returns padded variants of the statement, so that the first prefix cut falls on each of its characters in turn. */
 function shifted(statement: string): readonly string[] {
   return Array.from(statement, (_, at) => statement.replace(' ', ' '.repeat(PREFIX_LENGTH_MIN + 1 - at)));
 }
 
 describe('a script', () => {
-  test('of twice the length costs twice the text to prepare', (t) => {
+  test('is prepared at a cost that is linear in its length', (t) => {
     const [short = 0, long = 0] = [500, 1000].map((count) => {
       const connection = open(t);
       const { mock } = t.mock.method(connection.database, 'prepare');
@@ -29,14 +29,14 @@ describe('a script', () => {
     assert.ok(long < 2.1 * short, `${short}, then ${long}`);
   });
 
-  test('with a long statement full of semicolons prepares it a few times only', (t) => {
+  test('prepares a long statement full of semicolons only a few times', (t) => {
     const connection = open(t);
     const { mock } = t.mock.method(connection.database, 'prepare');
     connection.exec(`INSERT INTO item VALUES ('${';'.repeat(100_000)}'); ${INSERT}`);
     assert.ok(mock.callCount() < 20, `${mock.callCount()}`);
   });
 
-  test('runs whole statements, wherever it is cut', (t) => {
+  test('runs complete statements wherever the prefix is cut', (t) => {
     const connection = open(t);
     const { mock } = t.mock.method(connection.database, 'exec', () => undefined);
     const statements = [
@@ -59,7 +59,7 @@ describe('a script', () => {
     }
   });
 
-  test('fails with what is wrong in it, wherever it is cut', (t) => {
+  test('reports the right error wherever the prefix is cut', (t) => {
     const connection = open(t);
     const wrong = [
       ["INSERT INTO absent VALUES ('a;b');", 'no such table: absent'],
@@ -73,7 +73,7 @@ describe('a script', () => {
     }
   });
 
-  test('does not go on after a failure of the disk, which may have ended the transaction', (t) => {
+  test('stops after an I/O error, which may have ended the transaction', (t) => {
     const connection = open(t);
     const fail = (): never => {
       throw Object.assign(new Error('disk I/O error'), { errcode: 10 });

@@ -4,7 +4,7 @@ import { describe, type TestContext, test } from 'node:test';
 import { Connection } from '../../src/sql/connection.ts';
 import { PREPARED_LENGTH_MAX, PREPARED_MAX, SHORT_LENGTH_MAX } from '../../src/sql/prepare.ts';
 
-/** Returns what runs statement `number` with a text of `length`, and tells whether it had to be prepared. */
+/** Returns a function that runs statement `number`, padded to `length`, and returns true on a cache miss. */
 function open(t: TestContext): (number: number, length: number) => boolean {
   const database = new DatabaseSync(':memory:');
   t.after(() => database.close());
@@ -19,8 +19,8 @@ function open(t: TestContext): (number: number, length: number) => boolean {
 const HALF = PREPARED_LENGTH_MAX / 2;
 const LONG = SHORT_LENGTH_MAX + 1;
 
-describe('prepared statements', () => {
-  test('are limited in number: the oldest goes', (t) => {
+describe('the statement cache', () => {
+  test('evicts the oldest statement at its count limit', (t) => {
     const prepares = open(t);
     for (let number = 0; number <= PREPARED_MAX; number += 1) {
       prepares(number, 20);
@@ -28,14 +28,14 @@ describe('prepared statements', () => {
     assert.deepEqual([prepares(PREPARED_MAX, 20), prepares(1, 20), prepares(0, 20)], [false, false, true]);
   });
 
-  test('are limited in length: those that are there stay, and only short ones join them', (t) => {
+  test('admits only short statements at its length limit, without evicting others', (t) => {
     const prepares = open(t);
     const runAll = (): boolean[] => [HALF, HALF, LONG, SHORT_LENGTH_MAX].map((length, at) => prepares(at, length));
     runAll();
     assert.deepEqual(runAll(), [false, false, true, false]);
   });
 
-  test('make room in the end for a long one that comes again and again', (t) => {
+  test('eventually admits a long statement that is used repeatedly', (t) => {
     const prepares = open(t);
     prepares(0, PREPARED_LENGTH_MAX);
     const runs = Array.from({ length: 2 * PREPARED_MAX }, () => prepares(1, LONG));

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CheckpointPolicy } from '../../src/state-machine/sqlite-state-machine.ts';
 
-test('a checkpoint is due sooner on a node that appends many small groups of others', () => {
+test('a checkpoint is due sooner on a node that appends many small batches', () => {
   const plan = new CheckpointPolicy();
   assert.deepEqual([plan.isDue(1999), plan.isDue(2000)], [false, true]);
   for (let frames = 2; frames <= 250; frames += 2) {
@@ -13,7 +13,7 @@ test('a checkpoint is due sooner on a node that appends many small groups of oth
   assert.equal(plan.isDue(2002), false);
 });
 
-test('the log goes to the disk in steps before a checkpoint, and again after it', () => {
+test('background syncs are due at fixed intervals, counted from the last checkpoint', () => {
   const plan = new CheckpointPolicy();
   const stepsAmong = (...walFrames: number[]): number[] => walFrames.filter((frames) => plan.takeSync(frames));
   assert.deepEqual(stepsAmong(399, 450, 450, 849, 850), [450, 850]);

@@ -20,7 +20,7 @@ const INSERT = "INSERT INTO item VALUES (printf('%3000c', 'a'))";
 
 const countOn = (machine: SqliteStateMachine): unknown => machine.view.get(COUNT)?.['count'];
 
-/** As a connection of another program finds it. */
+/** Counts the rows as another program would see them. */
 function countIn(path: string): unknown {
   const database = new DatabaseSync(path);
   const count = database.prepare(COUNT.text).get()?.['count'];
@@ -28,7 +28,7 @@ function countIn(path: string): unknown {
   return count;
 }
 
-/** Two nodes on one log, whose time stands still. The file of the other one has no row, though it has applied three. */
+/** Two nodes on one log, with mocked timers. `other` has applied three inserts, which are all still buffered. */
 async function openGathering(t: TestContext) {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const log: Entry[] = [];
@@ -62,14 +62,14 @@ async function openGathering(t: TestContext) {
   return { origin, other, path, log, write, applyAll };
 }
 
-describe('groups of a node that goes on writing', () => {
-  test('are in the file for other programs after a moment', async (t) => {
+describe('buffered batches', () => {
+  test('become visible to other programs after the flush delay', async (t) => {
     const { path } = await openGathering(t);
     t.mock.timers.tick(FLUSH_DELAY_MS);
     assert.equal(countIn(path), 3);
   });
 
-  test('are read at once in the process of the node', async (t) => {
+  test("are immediately visible in the node's own process", async (t) => {
     const { other, write } = await openGathering(t);
     assert.equal(countOn(other), 3);
     await write(INSERT);
@@ -79,7 +79,7 @@ describe('groups of a node that goes on writing', () => {
     );
   });
 
-  test('are in the file before the log may be cut, and when it is closed', async (t) => {
+  test('are flushed before the log may be compacted, and on close', async (t) => {
     const { other, path, write } = await openGathering(t);
     other.persist();
     assert.equal(countIn(path), 3);
@@ -88,7 +88,7 @@ describe('groups of a node that goes on writing', () => {
     assert.equal(countIn(path), 4);
   });
 
-  test('are in a snapshot', async (t) => {
+  test('are included in a snapshot', async (t) => {
     const { other } = await openGathering(t);
     const copy = newPath(t);
     await writeCopy(copy, (await other.snapshot()).chunks());
@@ -96,7 +96,7 @@ describe('groups of a node that goes on writing', () => {
     assert.equal(countIn(copy), 3);
   });
 
-  test('are gathered again when nobody has watched for long, and a later watch misses nothing', async (t) => {
+  test('are buffered again after a long time without watchers, and a later watch misses nothing', async (t) => {
     const { other, path, log, write } = await openGathering(t);
     const writeMuchLater = async (): Promise<void> => {
       for (let count = 0; count < UNWATCHED_ENTRIES_MAX; count += 1) {
@@ -126,7 +126,7 @@ describe('groups of a node that goes on writing', () => {
     assert.deepEqual(await changedTables(), ['item', 'quiet']);
   });
 
-  test('do not hide that one of them asks for time', async (t) => {
+  test('do not hide a request for a hold time', async (t) => {
     const { origin, other, applyAll } = await openGathering(t);
     await Promise.all([origin.openTransaction(60_000, {}), applyAll()]);
     let now = performance.now();
@@ -140,28 +140,28 @@ describe('groups of a node that goes on writing', () => {
     assert.equal(run.mock.callCount(), 0);
   });
 
-  test('are seen by a transaction of the node itself', async (t) => {
+  test("are visible to the node's own transactions", async (t) => {
     const { other, applyAll } = await openGathering(t);
     const counted = other.transaction((writer) => writer.prepare(COUNT.text).get()?.['count']);
     await applyAll();
-    // The first node has had its turn.
+    // Let the first node release the token.
     t.mock.timers.tick(1);
     await applyAll();
     await applyAll();
     assert.equal(await counted, 3);
   });
 
-  test('that the file cannot take are noticed by all who count on them, until a copy has come', async (t) => {
+  test('make fresh reads and snapshots fail after a failed flush, until a copy is installed', async (t) => {
     const { origin, other, path, log, applyAll } = await openGathering(t);
     const foreign = new OtherProcess(t, path);
     await foreign.run(COUNT.text);
-    // This costs the process its locks.
+    // Closing a descriptor releases this process's POSIX locks.
     readFileSync(`${path}-shm`);
     assert.equal((await foreign.run('CREATE TABLE foreign_item (text)')).error, null);
     await foreign.end();
     const entryCount = log.length;
     assert.equal(countOn(other), 0);
-    assert.equal(log.length, entryCount + 1, 'an entry is asked for, with which the repair begins');
+    assert.equal(log.length, entryCount + 1, 'an empty entry must trigger the repair');
     assert.equal(other.condition, 'unverified');
     assert.throws(() => other.read(() => undefined), { code: 'FOREIGN_WRITE' });
     assert.throws(() => other.persist(), { code: 'FOREIGN_WRITE' });

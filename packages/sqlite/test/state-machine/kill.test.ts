@@ -8,7 +8,7 @@ import { test } from 'node:test';
 
 const IN_FLIGHT = 4;
 
-test('a killed node has every transaction that it has answered, once', async (t) => {
+test('a killed node retains every acknowledged transaction exactly once', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'zlayer-sqlite-'));
   t.after(() => rmSync(directory, { recursive: true }));
   let newest = 0;
@@ -19,7 +19,7 @@ test('a killed node has every transaction that it has answered, once', async (t)
     const end = once(node, 'exit');
     while (balances.length < 50 * round) {
       await Promise.race([once(node, 'message'), end]);
-      assert.equal(node.exitCode, null, 'the node ended by itself: see above');
+      assert.equal(node.exitCode, null, 'the node exited unexpectedly: see its output above');
     }
     node.kill('SIGKILL');
     await end;

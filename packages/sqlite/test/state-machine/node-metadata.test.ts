@@ -21,8 +21,8 @@ async function open(path: string, identity: StoreIdentity = IDENTITY): Promise<S
   return machine;
 }
 
-describe('what a node notes beside its database', () => {
-  test('is how far it had applied the log when it stopped', async (t) => {
+describe('the node metadata', () => {
+  test('restores the applied state after a clean shutdown', async (t) => {
     const path = newPath(t);
     const machine = await open(path);
     machine.apply([BLANK]);
@@ -32,24 +32,24 @@ describe('what a node notes beside its database', () => {
     await restarted.close();
   });
 
-  test('keeps the database from being used beside another log', async (t) => {
+  test('rejects a database that belongs to another log', async (t) => {
     const path = newPath(t);
     await (await open(path)).close();
     const other = { ...IDENTITY, instanceId: 'restored' };
     await assert.rejects(open(path, other), { code: 'IDENTITY' });
     await (await open(path)).close();
-    // As the message says: it is made anew, and filled by the other nodes.
+    // Follow the advice in the error message: without the file, a new database is created.
     rmSync(path);
     await (await open(path, other)).close();
     rmSync(`${path}-node`);
-    await assert.rejects(open(path, other), { code: 'IDENTITY', message: /was kept for no node/ });
+    await assert.rejects(open(path, other), { code: 'IDENTITY', message: /belongs to no node/ });
   });
 
-  test('keeps an older version from using what a newer one has made', async (t) => {
+  test('rejects a database that a newer version wrote', async (t) => {
     const path = newPath(t);
     await (await open(path)).close();
     const metadata = JSON.parse(readFileSync(`${path}-node`, 'utf8'));
     writeFileSync(`${path}-node`, JSON.stringify({ ...metadata, format: 2 }));
-    await assert.rejects(open(path), { code: 'STORAGE', message: /install a newer one/ });
+    await assert.rejects(open(path), { code: 'STORAGE', message: /install a newer version/ });
   });
 });

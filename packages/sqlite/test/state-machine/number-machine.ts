@@ -1,7 +1,7 @@
 /**
- * A `SqliteStateMachine` whose requests are numbers, as the library's suite needs them. Each becomes the group of a
- * transaction that inserts it: the first machine that gets a number in a certain state runs the transaction, and all others
- * in that state get its group.
+ * Adapts `SqliteStateMachine` to the conformance suite, whose requests are numbers. Each number becomes a batch that
+ * inserts it. The first machine to receive a number in a given state executes the transaction, and all other machines
+ * in that state reuse its batch.
  */
 import {
   type AppliedState,
@@ -21,7 +21,7 @@ import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine
 const BATCH_CODEC = msgpackCodec<Uint8Array, ApplyOutcome>();
 const HAS_TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name = 'number'`;
 
-/** By the group before it and the number. */
+/** Batches by previous batch ID and number. */
 const batches = new Map<string, Uint8Array>();
 
 export class NumberMachine implements StateMachine<number, ApplyOutcome> {
@@ -60,7 +60,7 @@ export class NumberMachine implements StateMachine<number, ApplyOutcome> {
     return this.#machine.applied();
   }
 
-  /** One after the other, in the order of the calls. */
+  /** Serializes concurrent calls. */
   apply(entries: readonly Entry[]): Promise<readonly (ApplyOutcome | undefined)[]> {
     const results = this.#lastApply.then(() => this.#apply(entries));
     this.#lastApply = results.catch(() => undefined);
@@ -81,14 +81,14 @@ export class NumberMachine implements StateMachine<number, ApplyOutcome> {
   }
 
   async #apply(entries: readonly Entry[]): Promise<readonly (ApplyOutcome | undefined)[]> {
-    // There is no state any more for which a group could be made.
+    // A closed machine cannot execute a batch, so let it throw its own error.
     if (this.#isClosed) {
       return this.#machine.apply(entries);
     }
     const results: (ApplyOutcome | undefined)[] = [];
     for (const entry of entries) {
       const [result] = this.#machine.apply([entry.kind === 'normal' ? await this.#withBatch(entry) : entry]);
-      // The machine that ran the transaction is told so.
+      // The suite expects the same result on every machine, including the one that executed the batch.
       results.push(result === 'confirmed' ? 'applied' : result);
     }
     return results;

@@ -20,8 +20,8 @@ async function openWith(t: TestContext, propose: Proposer['propose']): Promise<S
 
 const create = (writer: DatabaseSync): void => writer.exec('CREATE TABLE IF NOT EXISTS item (text)');
 
-describe('a group on which the log has not decided', () => {
-  test('holds up no snapshot, and is not in it', async (t) => {
+describe('a pending batch', () => {
+  test('neither blocks a snapshot nor appears in it', async (t) => {
     const { promise: proposed, resolve: propose } = Promise.withResolvers<Uint8Array>();
     const machine = await openWith(t, async (batch) => {
       propose(batch);
@@ -42,8 +42,8 @@ describe('a group on which the log has not decided', () => {
   });
 });
 
-describe('a group that the log does not take', () => {
-  test('fails at once when the disks are full', async (t) => {
+describe('a batch whose proposal fails', () => {
+  test('fails immediately if the disks are full', async (t) => {
     const machine = await openWith(t, () => Promise.reject(FULL));
     const runs = [machine.transaction(create), machine.transaction(create)];
     for (const run of runs) {
@@ -52,7 +52,7 @@ describe('a group that the log does not take', () => {
     await machine.close();
   });
 
-  test('is proposed until it is decided when an earlier attempt may have been successful', async (t) => {
+  test('is retried until it is decided if an earlier attempt may have succeeded', async (t) => {
     const errors = [new IndeterminateError('the leader is gone'), FULL];
     const machine = await openWith(t, async (batch) => {
       const error = errors.shift();

@@ -9,7 +9,7 @@ import { MemHub } from 'zlayer-consensus/network/memory';
 import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 
-/** Long enough for a busy machine: a node that lost its leadership could not say whether a member was added. */
+/** Long enough for a busy machine, where an election would leave the outcome of a membership change unknown. */
 const CONFIG = { electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 2000, heartbeatIntervalMs: 100 };
 
 interface Member {
@@ -17,7 +17,7 @@ interface Member {
   readonly state: SqliteStateMachine;
 }
 
-/** Starts nodes that keep their data in a directory of the test. */
+/** Starts nodes in a temporary directory. */
 class Cluster {
   readonly #directory = mkdtempSync(join(tmpdir(), 'zlayer-sqlite-'));
   readonly #hub = new MemHub();
@@ -58,7 +58,7 @@ const balanceOn = ({ node, state }: Member): Promise<unknown> =>
 const CREATE = 'CREATE TABLE account (id INTEGER PRIMARY KEY, balance INTEGER)';
 
 describe('a SQLite database on three nodes', () => {
-  test('counts each transaction once, wherever it runs, and after a restart', async (t) => {
+  test('applies each transaction once on any node, including after a restart', async (t) => {
     const cluster = new Cluster(t);
     const [first, second, third] = await Promise.all([1, 2, 3].map((id) => cluster.start(id)));
     assert.ok(first && second && third);
@@ -83,7 +83,7 @@ describe('a SQLite database on three nodes', () => {
     assert.deepEqual(readFileSync(cluster.path(3)), readFileSync(cluster.path(1)));
   });
 
-  test('is copied to a node that joins after the log was cut, and survives a restart from there', async (t) => {
+  test('is copied to a node that joins after compaction, and survives a restart', async (t) => {
     const cluster = new Cluster(t, { snapshotLogsSinceLast: 10, maxInSnapshotLogToKeep: 0 });
     const first = await cluster.start(1);
     await first.node.bootstrap();
@@ -91,7 +91,7 @@ describe('a SQLite database on three nodes', () => {
     for (let count = 1; count <= 30; count += 1) {
       assert.equal(await first.state.transaction(deposit), count);
     }
-    await first.node.wait().metrics(({ purged }) => purged.index > 10, 'a log that was cut');
+    await first.node.wait().metrics(({ purged }) => purged.index > 10, 'a compacted log');
     const second = await cluster.start(2);
     await first.node.addVoter(2, second.node.address);
     assert.equal(await second.state.transaction(deposit), 31);
@@ -100,13 +100,13 @@ describe('a SQLite database on three nodes', () => {
     const restarted = await Promise.all([1, 2].map((id) => cluster.start(id)));
     const balances = await Promise.all(restarted.map(({ state }) => state.transaction(deposit)));
     assert.deepEqual(balances.toSorted(), [32, 33]);
-    // What is acknowledged may not be applied everywhere yet.
+    // Read first, because acknowledged writes may not be applied on every node yet.
     assert.deepEqual(await Promise.all(restarted.map(balanceOn)), [33, 33]);
     await Promise.all(restarted.map(({ node }) => node.shutdown()));
     assert.deepEqual(readFileSync(cluster.path(2)), readFileSync(cluster.path(1)));
   });
 
-  test('makes snapshots while nodes lose to one another', async (t) => {
+  test('takes snapshots while batches conflict', async (t) => {
     const cluster = new Cluster(t, { snapshotLogsSinceLast: 3 });
     const members = await Promise.all([1, 2, 3].map((id) => cluster.start(id)));
     const [first, ...others] = members;
@@ -125,10 +125,10 @@ describe('a SQLite database on three nodes', () => {
     assert.deepEqual(await Promise.all(members.map(balanceOn)), [60, 60, 60]);
   });
 
-  test('refuses a proposal that is not a well-formed transaction', async (t) => {
+  test('rejects a proposal that is not a valid batch', async (t) => {
     const { node, state } = await new Cluster(t).start(1);
     await node.bootstrap();
-    // Casts, because this is what the compiler is there to prevent.
+    // The casts simulate a JavaScript caller.
     for (const request of [null, 'INSERT', { sql: 'INSERT' }] as unknown as Uint8Array[]) {
       await assert.rejects(node.propose(request), { code: 'INVALID_REQUEST' });
     }
@@ -136,7 +136,7 @@ describe('a SQLite database on three nodes', () => {
     await state.transaction((writer) => writer.exec(CREATE));
   });
 
-  test('keeps the log of the file short', async (t) => {
+  test('keeps the WAL short', async (t) => {
     const cluster = new Cluster(t);
     const { node, state } = await cluster.start(1);
     await node.bootstrap();
@@ -148,7 +148,7 @@ describe('a SQLite database on three nodes', () => {
     assert.ok(statSync(`${cluster.path(1)}-wal`).size < 450 * 4120);
   });
 
-  test('splits a group that is too large for the log, and refuses a transaction that is', async (t) => {
+  test('splits a batch that exceeds maxRequestBytes, and rejects a single transaction that does', async (t) => {
     const cluster = new Cluster(t, { maxRequestBytes: 20_000 });
     const { node, state } = await cluster.start(1);
     await node.bootstrap();

@@ -1,4 +1,4 @@
-/** Appends rows 1, 2, 3 ... after those that are there, tells of each, and goes on until it is killed. */
+/** Appends consecutively numbered rows and reports each one, until it is killed. */
 import { setImmediate } from 'node:timers/promises';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { change, readTexts } from './replica.ts';

@@ -1,4 +1,4 @@
-/** Databases for tests, closed and gone with the test. */
+/** Test databases, which are closed and removed when the test ends. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -18,7 +18,7 @@ export const SILENT: Logger = {
   error: () => undefined,
 };
 
-/** A node runs in the thread of the test when it needs a function of it. Another thread takes its time to start. */
+/** A function among the options makes the node run on the test's thread, which saves the time to start a worker. */
 export const IN_THIS_THREAD: Partial<DatabaseOptions> = { authToken: () => 'known-to-all-nodes-of-the-test' };
 
 /** Opens node 1, 2, ... of one cluster. */

@@ -1,4 +1,4 @@
-/** A node of a cluster of one: deposits 1 again and again, four at a time, tells each balance, until it is killed. */
+/** A single-node cluster that makes four concurrent deposits in a loop and reports each balance, until it is killed. */
 import { join } from 'node:path';
 import type { DatabaseSync } from 'node:sqlite';
 import { ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';

@@ -1,10 +1,10 @@
-/** Another process with a connection of its own to a database, which runs what a test tells it. */
+/** A child process that runs SQL on its own connection to a database. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import type { TestContext } from 'node:test';
 
 export interface SqlResponse {
-  /** Of the first row, as an array. */
+  /** The values of the first row. */
   readonly values: readonly unknown[];
   readonly error: string | null;
 }
@@ -12,7 +12,7 @@ export interface SqlResponse {
 export class OtherProcess {
   readonly #process: ChildProcess;
 
-  /** Ends with the test at the latest. */
+  /** The process is stopped when the test ends. */
   constructor(t: TestContext, path: string) {
     this.#process = fork(new URL('sql-process.ts', import.meta.url), [path]);
     t.after(() => this.end());
@@ -27,7 +27,7 @@ export class OtherProcess {
     await end;
   }
 
-  /** Runs one statement; resolves also when SQLite refuses it. */
+  /** Runs one statement. SQLite's errors are returned, not thrown. */
   async run(sql: string): Promise<SqlResponse> {
     const response = once(this.#process, 'message');
     this.#process.send({ sql });

@@ -1,4 +1,4 @@
-/** A thread that opens a node's file and says so; it is ended without closing anything. */
+/** A worker that opens a node's file and reports it. The test terminates it without closing the file. */
 import { parentPort, workerData } from 'node:worker_threads';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
 

@@ -1,4 +1,4 @@
-/** Database files for tests, gone with the test. */
+/** Test database files, which are removed when the test ends. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -7,7 +7,7 @@ import { createDatabaseFile } from '../../src/file/database-file.ts';
 import type { Batch } from '../../src/file/page-reader.ts';
 import { ReplicaFile, type ReplicaFileOptions } from '../../src/file/replica-file.ts';
 
-/** The path of a file that does not exist yet, in a directory of its own. */
+/** Returns the path of a nonexistent file in a new temporary directory. */
 export function newPath(t: TestContext): string {
   const directory = mkdtempSync(join(tmpdir(), 'zlayer-sqlite-'));
   t.after(() => rmSync(directory, { recursive: true }));
@@ -24,7 +24,7 @@ export function openReplica(t: TestContext, options: ReplicaFileOptions = {}): {
   return { file, path };
 }
 
-/** Runs statements as a group, which is pending then. */
+/** Runs statements as a batch and leaves it pending. */
 export function change(file: ReplicaFile, sql: string): Batch {
   const { batch } = file.write((writer) => writer.exec(sql));
   if (batch === null) {
@@ -33,7 +33,7 @@ export function change(file: ReplicaFile, sql: string): Batch {
   return batch;
 }
 
-/** The texts of the table, as the application sees them. */
+/** Returns the `text` column as the application sees it. */
 export function readTexts(file: ReplicaFile): readonly unknown[] {
   return file.reader
     .prepare('SELECT text FROM item ORDER BY id')

@@ -1,4 +1,4 @@
-/** The other side of `OtherProcess`. */
+/** The child process behind `OtherProcess`. */
 import { DatabaseSync } from 'node:sqlite';
 import type { SqlResponse } from './other-process.ts';
 

@@ -1,4 +1,4 @@
-/** A node whose application does nothing at all for a while when it is told to, and then tells how the node is. */
+/** A node whose application blocks its event loop on request, and then reports the node's term and role. */
 import { existsSync } from 'node:fs';
 import { openDatabase } from '../../src/open-database.ts';
 

@@ -22,28 +22,28 @@ async function run(
   return [exitCode, output];
 }
 
-describe('a process whose node has a thread of its own', () => {
-  test('ends with 0 after it has closed the database', async (t) => {
+describe('a process whose node runs in a worker thread', () => {
+  test('exits with 0 after closing the database', async (t) => {
     assert.deepEqual(await run(t, 'nothing', 'close'), [0, '']);
   });
 
-  test('ends with 1 if the node had stopped for good before', async (t) => {
+  test('exits with 1 if the node had failed before it was closed', async (t) => {
     assert.deepEqual(await run(t, 'node', 'close'), [1, '']);
   });
 
-  test('is not kept alive by a node that stopped for good, which still says so', async (t) => {
+  test('is not kept alive by a failed node, whose calls reject with FATAL', async (t) => {
     assert.deepEqual(await run(t, 'node', 'read'), [1, 'FATAL\n']);
   });
 
-  test('finds in the metrics why the node has stopped', async (t) => {
+  test('finds the cause of the failure in the metrics', async (t) => {
     assert.deepEqual(await run(t, 'node', 'metrics'), [1, 'FATAL\n']);
   });
 
-  test('goes on although its logger throws', async (t) => {
+  test('keeps running if its logger throws', async (t) => {
     assert.deepEqual(await run(t, 'logger', 'close'), [0, '']);
   });
 
-  test('ends with 1 when the thread has failed', async (t) => {
+  test('exits with 1 if the worker crashes', async (t) => {
     assert.deepEqual(await run(t, 'thread', 'nothing'), [1, '']);
   });
 });

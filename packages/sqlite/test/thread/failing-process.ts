@@ -1,4 +1,4 @@
-/** An application whose node fails, and that has nothing else to do. It prints what it is told. */
+/** An otherwise idle application whose node fails. It prints the error code that it observes. */
 import { mock } from 'node:test';
 import type { Worker } from 'node:worker_threads';
 import { openDatabase } from '../../src/open-database.ts';
@@ -15,7 +15,7 @@ const database = await openDatabase({ ...JSON.parse(options), ...(what === 'logg
 if (what === 'node') {
   mock.method(SqliteStateMachine.prototype, 'apply', fail);
 } else if (what === 'thread') {
-  // No message of `Calls`.
+  // An invalid `ThreadRpc` message crashes the worker.
   (await thread).postMessage(null);
 }
 await database.run(sql`CREATE TABLE item (text)`).catch(() => undefined);

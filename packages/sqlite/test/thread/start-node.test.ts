@@ -16,7 +16,7 @@ import { newPath } from '../support/replica.ts';
 const INSERT = sql`INSERT INTO item (text) VALUES ('a')`;
 
 describe('the node of a database', () => {
-  test('leads and serves the others while the application blocks for longer than an election takes', async (t) => {
+  test('remains the leader and serves other nodes while the application blocks for several election timeouts', async (t) => {
     const peers = await freeAddresses(3);
     const open = await newCluster(t, 3);
     const directory = dirname(newPath(t));
@@ -53,7 +53,7 @@ describe('the node of a database', () => {
     assert.deepEqual(await after, before);
   });
 
-  test('tells of itself, and changes members, with the errors of the library', async (t) => {
+  test("reports health, and rejects membership changes with the library's errors", async (t) => {
     const open = await newCluster(t, 1);
     const { node } = await open(1);
     assert.deepEqual(await node.health(), { ready: true, reasons: [] });
@@ -71,7 +71,7 @@ describe('the node of a database', () => {
     await assert.rejects(node.acceptClockJump({ timeoutMs: 5000 }), { code: 'PROTOCOL', message: /jump/ });
   });
 
-  test('frees the copies of a large group at once, and gives the disk its log before a checkpoint', async (t) => {
+  test('frees the copies of a large batch immediately, and syncs the WAL in the background', async (t) => {
     const database = await openAlone(t, IN_THIS_THREAD);
     const apply = t.mock.method(SqliteStateMachine.prototype, 'apply');
     const validate = t.mock.method(InPlaceState.prototype, 'validate');
@@ -102,7 +102,7 @@ describe('the node of a database', () => {
     assert.ok(delay.mock.calls.some((call) => call.this === reader));
   });
 
-  test('runs in the thread of the application when it needs functions of it', async (t) => {
+  test('runs on the application thread if its options contain functions', async (t) => {
     const database = await openAlone(t, IN_THIS_THREAD);
     await database.run(INSERT);
     assert.equal(await database.read((view) => view.all(sql`SELECT * FROM item`).length), 1);

@@ -18,7 +18,7 @@ import {
 
 const PAGE_BYTES = 4096;
 
-/** A log that SQLite wrote, of three commits, and the database file beside it, which has none of them. */
+/** Records a WAL of three commits that SQLite wrote, and the database file before any checkpoint. */
 function recordLog(t: TestContext): { readonly wal: Uint8Array; readonly file: Uint8Array; readonly path: string } {
   const directory = mkdtempSync(join(tmpdir(), 'zlayer-sqlite-'));
   t.after(() => rmSync(directory, { recursive: true }));
@@ -43,7 +43,7 @@ function readFrames(wal: Uint8Array): readonly { readonly head: WalFrameHead; re
   });
 }
 
-/** Writes the log again from its pages, commit by commit. */
+/** Re-encodes a WAL from its pages, one commit at a time. */
 function writeAgain(wal: Uint8Array): Uint8Array {
   const frames = readFrames(wal);
   const salt = frames[0]?.head.salt ?? { salt1: 0, salt2: 0 };
@@ -64,14 +64,14 @@ function writeAgain(wal: Uint8Array): Uint8Array {
   return Buffer.concat(parts);
 }
 
-describe('the format of the write-ahead log', () => {
-  test('gives the bytes that SQLite wrote for the same pages', (t) => {
+describe('the WAL encoder', () => {
+  test('produces the same bytes as SQLite', (t) => {
     const { wal } = recordLog(t);
     assert.ok(readFrames(wal).filter(({ head }) => head.pageCount > 0).length >= 3);
     assert.deepEqual(Buffer.from(writeAgain(wal)), wal);
   });
 
-  test('makes a log that SQLite recovers', (t) => {
+  test('produces a WAL that SQLite recovers', (t) => {
     const { wal, file, path } = recordLog(t);
     writeFileSync(path, file);
     writeFileSync(`${path}-wal`, writeAgain(wal));
@@ -87,7 +87,7 @@ describe('the format of the write-ahead log', () => {
     );
   });
 
-  test('refuses a commit without pages, which the log can not express', () => {
+  test('rejects a commit without pages, which the format cannot represent', () => {
     assert.throws(() => encodeCommit({ pages: [], pageCount: 1 }, { salt1: 1, salt2: 2 }, NO_CHECKSUM), RangeError);
   });
 });

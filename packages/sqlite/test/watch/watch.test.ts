@@ -15,7 +15,7 @@ const MIGRATIONS = {
 const TABLES = ['item', 'sale', 'count', 'other'];
 
 describe('watch', () => {
-  test('tells tables that others change, also by triggers and foreign keys', async (t) => {
+  test('reports tables that other nodes change, including through triggers and cascades', async (t) => {
     const open = await newCluster(t, 3, IN_THIS_THREAD);
     const [watching, writing] = await Promise.all([1, 2, 3].map((id) => open(id, { migrations: MIGRATIONS })));
     assert.ok(watching && writing);
@@ -29,13 +29,13 @@ describe('watch', () => {
     assert.deepEqual(await next(), ['sale']);
     await writing.run(sql`DELETE FROM item`);
     assert.deepEqual(await next(), ['item', 'sale']);
-    // What is told can be read.
+    // A reported change is already readable.
     assert.deepEqual(watching.all(sql`SELECT * FROM sale`), []);
     await writing.run(sql`ALTER TABLE other ADD COLUMN more TEXT`);
     assert.deepEqual(await next(), TABLES);
   });
 
-  test('finds the tables of rows that fill many pages', async (t) => {
+  test('attributes overflow pages to their table', async (t) => {
     const database = await openAlone(t, { migrations: MIGRATIONS });
     const changes = database.watch(TABLES);
     const fill = sql`WITH RECURSIVE number (value) AS (SELECT 1 UNION ALL SELECT value + 1 FROM number WHERE value < 900)
@@ -43,12 +43,12 @@ describe('watch', () => {
     await database.run(fill);
     await database.run(sql`INSERT INTO sale (item) VALUES (NULL)`);
     assert.deepEqual((await changes.next()).value?.tables, ['sale', 'other']);
-    // Beyond the pages that the first page of pointers knows.
+    // This row is beyond the range of the first pointer map page.
     await database.run(sql`UPDATE other SET text = text || 'a' WHERE rowid = 880`);
     assert.deepEqual((await changes.next()).value?.tables, ['other']);
   });
 
-  test('goes on from a position, and ends with its signal or the database', async (t) => {
+  test('resumes from a position, and ends when its signal aborts or the database closes', async (t) => {
     const database = await openAlone(t, { migrations: MIGRATIONS });
     const from = database.position;
     assert.deepEqual((await database.watch(['item'], { from: from - 1 }).next()).value?.tables, ['item']);
@@ -68,11 +68,11 @@ describe('watch', () => {
     assert.deepEqual(await last, { done: true, value: undefined });
   });
 
-  test('sleeps while other tables change', async (t) => {
+  test('is not woken by changes to other tables', async (t) => {
     const database = await openAlone(t, { migrations: MIGRATIONS });
     const { signal } = new AbortController();
     const next = database.watch(['sale', 'other'], { signal }).next();
-    // A watcher looks at its signal whenever it wakes.
+    // A watcher checks its signal whenever it wakes.
     const { mock } = t.mock.method(signal, 'throwIfAborted');
     await database.run(sql`INSERT INTO item (text) VALUES ('a')`);
     await database.run(sql`INSERT INTO item (text) VALUES ('b')`);
@@ -81,7 +81,7 @@ describe('watch', () => {
     assert.deepEqual((await next).value, { tables: ['other'], position: database.position });
   });
 
-  test('that waits is told of a new schema, and ends with the database even without tables', async (t) => {
+  test('wakes on a schema change, and ends on close even if it watches no tables', async (t) => {
     const database = await openAlone(t, { migrations: MIGRATIONS });
     const [next, last] = [database.watch(['other']).next(), database.watch([]).next()];
     await database.run(sql`CREATE TABLE more (text)`);
@@ -90,7 +90,7 @@ describe('watch', () => {
     assert.equal((await last).done, true);
   });
 
-  test('shares one listener with others of its signal', async (t) => {
+  test('shares one abort listener among watches with the same signal', async (t) => {
     const database = await openAlone(t, { migrations: MIGRATIONS });
     const controller = new AbortController();
     const { signal } = controller;
@@ -101,7 +101,7 @@ describe('watch', () => {
     assert.equal(listenerCount, 1);
   });
 
-  test('that is left while it waits ends at once', async (t) => {
+  test('ends immediately if `return` or `throw` is called while it waits', async (t) => {
     const database = await openAlone(t, { migrations: MIGRATIONS });
     const { signal } = new AbortController();
     const [returned, thrown] = [database.watch(TABLES, { signal }), database.watch(TABLES, { signal })];
