@@ -12,7 +12,6 @@
  */
 import { type AppliedState, type Codec, type CommonNodeOptions, type Entry, IN_PLACE_FORMAT, type LogIndex, type Logger, type SnapshotMeta, type StateMachine, type StateSnapshot, StoppedError, StorageError, type StoreIdentity, consoleLogger, resolveConfig } from 'zlayer-consensus';
 import { type ApplyOutcome } from '../replica/replica.ts';
-import { ApplyThrottle } from '../thread/apply-throttle.ts';
 import { type CopyTarget, Fetcher } from './fetcher.ts';
 import { FileMarkers } from './file-markers.ts';
 import { NOTHING_APPLIED, appliedAfter, checkBatch } from '../state-machine/entries.ts';
@@ -37,8 +36,6 @@ const REBUILD_HINT = 'start a new cluster from the best file, using `zlayer-sqli
 export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, undefined> {
   readonly isDurable = true;
   readonly snapshotFormats: readonly string[] = [IN_PLACE_FORMAT];
-  /** To be told of the callers of this node. */
-  readonly throttle: ApplyThrottle = new ApplyThrottle();
   readonly #file: RemoteFile;
   readonly #options: NodeOptions;
   readonly #logger: Logger;
@@ -89,7 +86,6 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
 
   async apply(entries: readonly Entry[]): Promise<Results> {
     const applied = entries.reduce(appliedAfter, this.#applied);
-    const startMs = nowMs();
     let results: Results;
     try {
       results = await this.#serialized(() => this.#applyNew(entries));
@@ -99,9 +95,6 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
       }
       await this.#repair(error, applied);
       results = entries.map(resultOfDuplicate);
-    }
-    if (results.at(-1) === 'applied') {
-      await this.throttle.delay(nowMs() - startMs);
     }
     this.#applied = applied;
     return results;

@@ -3,7 +3,6 @@
  */
 import { type AddLearnerOptions, type AddMemberOptions, type CallOptions, type ChangeMembershipOptions, type ConsensusNode, type NodeId, type ReadOptions, type RemoveMemberOptions, resolveConfig, startNode } from 'zlayer-consensus';
 import { type ApplyOutcome } from '../replica/replica.ts';
-import { type ApplyThrottle } from './apply-throttle.ts';
 import { type CopyRequest, Donor, type Requester } from '../copy/donor.ts';
 import { type Handlers, serializeError } from './thread-rpc.ts';
 import { InPlaceState, type NodeOptions } from '../copy/in-place-state.ts';
@@ -30,29 +29,27 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
     } else {
       node.raft.shutdownSignal.addEventListener('abort', onStop);
     }
-    return nodeHandlers(node, stateMachine.throttle);
+    return nodeHandlers(node);
   } finally {
     options.signal?.removeEventListener('abort', stateMachine.stop);
   }
 }
 
-function nodeHandlers(node: ConsensusNode<Uint8Array, ApplyOutcome>, throttle: ApplyThrottle): Handlers {
+function nodeHandlers(node: ConsensusNode<Uint8Array, ApplyOutcome>): Handlers {
   return {
     propose(_signal, entry: Uint8Array) {
-      const applied = throttle.during(() => node.propose(entry));
+      const applied = node.propose(entry);
       // `propose` has already encoded the entry.
       releaseBuffer(entry);
       return applied;
     },
     // Lease reads are upgraded, because the lease could expire before the other thread reads the state.
     waitUntilFresh: (signal, { consistency = 'linearizable', ...options }: ReadOptions) =>
-      throttle.during(() =>
-        node.read(() => undefined, {
-          ...options,
-          signal,
-          consistency: consistency === 'lease' ? 'linearizable' : consistency,
-        }),
-      ),
+      node.read(() => undefined, {
+        ...options,
+        signal,
+        consistency: consistency === 'lease' ? 'linearizable' : consistency,
+      }),
     health: () => node.health(),
     metrics: () => {
       const metrics = node.metrics();

@@ -9,7 +9,6 @@ import { InPlaceState } from '../../src/copy/in-place-state.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { sql } from '../../src/sql/sql.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
-import { ApplyThrottle } from '../../src/thread/apply-throttle.ts';
 import { CONFIG, IN_THIS_THREAD, newCluster, openAlone } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';
 
@@ -85,21 +84,6 @@ describe('the node of a database', () => {
       assert.ok(sizes.includes(0) && Math.max(...sizes) < 8192, `${sizes}`);
     }
     assert.ok(syncInBackground.mock.callCount() > 0);
-  });
-
-  test('may rest after the groups of others, and hears of each caller who has to wait for it', async (t) => {
-    const open = await newCluster(t, 2, IN_THIS_THREAD);
-    const [first, second] = await Promise.all([open(1), open(2)]);
-    const [delay, during] = [
-      t.mock.method(ApplyThrottle.prototype, 'delay'),
-      t.mock.method(ApplyThrottle.prototype, 'during'),
-    ];
-    await first.run(sql`CREATE TABLE other (text)`);
-    const writer = during.mock.calls[0]?.this;
-    await second.read(() => undefined);
-    const reader = during.mock.calls.findLast((call) => call.this !== writer)?.this;
-    assert.ok(writer instanceof ApplyThrottle && reader instanceof ApplyThrottle);
-    assert.ok(delay.mock.calls.some((call) => call.this === reader));
   });
 
   test('runs on the application thread if its options contain functions', async (t) => {
