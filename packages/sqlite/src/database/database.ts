@@ -3,21 +3,13 @@ import type { DatabaseSync } from 'node:sqlite';
 import type { CallOptions, LogIndex, ReadOptions } from 'zlayer-consensus';
 import { checkOptionNames, type OptionNames } from 'zlayer-consensus/internal';
 import { writeBackup } from '../file/database-file.ts';
-import { Connection, type StatementResult } from '../sql/connection.ts';
+import { type AcquireOptions, Connection, type StatementResult } from '../sql/connection.ts';
 import { copySql, type Sql } from '../sql/sql.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { DatabaseNode } from '../thread/database-node.ts';
 import type { TableChange, WatchOptions } from '../watch/table-changes.ts';
 import { AsyncTransaction, type AsyncTransactionOptions } from './async-transaction.ts';
-import {
-  type Changes,
-  runOnce,
-  runOnceAsync,
-  runStatement,
-  runTransaction,
-  type Statement,
-  type Transaction,
-} from './transaction.ts';
+import { type Changes, runOnce, runOnceAsync, runTransaction, type Transaction } from './transaction.ts';
 import { type Row, View } from './view.ts';
 
 /** Options of a write. */
@@ -78,24 +70,24 @@ export class Database extends View {
   }
 
   /**
-   * Runs one statement as a transaction. The statement may be executed on another node.
+   * Runs one statement as a transaction.
    * @param query the statement; its values are copied before the call returns
    * @param options idempotency key, timeout in milliseconds and abort signal
    * @returns the number of changed rows and the last inserted row ID, once the write is durable on a majority
    * @throws the same errors as `transaction`
    */
   run(query: Sql, options?: TransactionOptions): Promise<Changes> {
-    return this.#send('run', query, options);
+    return this.#runStatement(query, (transaction, copy) => transaction.run(copy), options);
   }
 
   /** Like `run`, but resolves with the rows of the statement's RETURNING clause. */
   write<Found = Row>(query: Sql, options?: TransactionOptions): Promise<NoInfer<Found>[]> {
-    return this.#send('all', query, options);
+    return this.#runStatement(query, (transaction, copy) => transaction.all<Found>(copy), options);
   }
 
   /** Like `run`, but resolves with the same result as `execute`. Intended for ORM adapters. */
   executeWrite(query: Sql, options?: TransactionOptions): Promise<StatementResult> {
-    return this.#send('execute', query, options);
+    return this.#runStatement(query, (transaction, copy) => transaction.execute(copy), options);
   }
 
   /**
@@ -111,14 +103,7 @@ export class Database extends View {
    */
   async transaction<T>(run: (transaction: Transaction) => T, options: TransactionOptions = {}): Promise<T> {
     checkOptionNames('a transaction', options, TRANSACTION_OPTIONS);
-    const { signal, timeoutMs = this.#defaults.timeoutMs, id } = options;
-    const { rememberedMax } = this.#defaults;
-    const runDeduplicated =
-      id === undefined ? run : (transaction: Transaction) => runOnce(transaction, run, { id, rememberedMax });
-    return await this.#state.transaction((writer) => runTransaction(Connection.of(writer), runDeduplicated), {
-      signal,
-      timeoutMs,
-    });
+    return await this.#transact(run, options, { allowsSavepoints: true });
   }
 
   /**
@@ -214,13 +199,22 @@ export class Database extends View {
     return this.close();
   }
 
-  async #send<T>(method: Statement['method'], query: Sql, options: TransactionOptions = {}): Promise<T> {
+  async #runStatement<T>(
+    query: Sql,
+    run: (transaction: Transaction, query: Sql) => T,
+    options: TransactionOptions = {},
+  ): Promise<T> {
     checkOptionNames('a write', options, TRANSACTION_OPTIONS);
+    const copy = copySql(query);
+    return await this.#transact((transaction) => run(transaction, copy), options, { allowsSavepoints: false });
+  }
+
+  #transact<T>(run: (transaction: Transaction) => T, options: TransactionOptions, access: AcquireOptions): Promise<T> {
     const { signal, timeoutMs = this.#defaults.timeoutMs, id } = options;
-    const idempotency = id === undefined ? null : { id, rememberedMax: this.#defaults.rememberedMax };
-    const statement = { method, query: copySql(query), idempotency };
-    // Safe: `T` is the return type of `method`.
-    const run = (writer: DatabaseSync): T => runStatement(Connection.of(writer), statement) as T;
-    return await this.#state.transaction(run, { signal, timeoutMs, statement });
+    const { rememberedMax } = this.#defaults;
+    const runDeduplicated =
+      id === undefined ? run : (transaction: Transaction) => runOnce(transaction, run, { id, rememberedMax });
+    const execute = (writer: DatabaseSync): T => runTransaction(Connection.of(writer), runDeduplicated, access);
+    return this.#state.transaction(execute, { signal, timeoutMs });
   }
 }

@@ -1,4 +1,4 @@
-/** The transaction object that callers receive, single-statement transactions, and idempotency keys. */
+/** The transaction object that callers receive, and idempotency keys. */
 import type { StatementResultingChanges } from 'node:sqlite';
 import { msgpackCodec } from 'zlayer-consensus';
 import type { AcquireOptions, Connection } from '../sql/connection.ts';
@@ -78,29 +78,11 @@ export function callSynchronously<T>(run: (transaction: Transaction) => T, trans
   throw new TypeError('the transaction function returned a promise: it must be synchronous');
 }
 
-/** A single-statement transaction. It is serializable data, so any node can execute it. */
-
-export interface Statement {
-  /** The `Transaction` method to call. */
-  readonly method: 'run' | 'all' | 'execute';
-  readonly query: Sql;
-  /** Null if the caller passed no `id`. */
-  readonly idempotency: Idempotency | null;
-}
-
-/** Runs a statement inside the SQLite transaction that is open on `connection`. */
-export function runStatement(connection: Connection, { method, query, idempotency }: Statement): unknown {
-  const run = (transaction: Transaction): unknown => transaction[method](query);
-  const runDeduplicated =
-    idempotency === null ? run : (transaction: Transaction) => runOnce(transaction, run, idempotency);
-  return runTransaction(connection, runDeduplicated, { allowsSavepoints: false });
-}
-
 /**
  * The idempotency key of a transaction. The key and the result are inserted into `zlayer_done` by the same transaction,
  * so they are replicated if and only if its changes are. The oldest keys are deleted as new ones are added.
  */
-export interface Idempotency {
+interface Idempotency {
   readonly id: string;
   /** Number of keys to retain, across the whole cluster. */
   readonly rememberedMax: number;

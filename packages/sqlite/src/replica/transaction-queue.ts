@@ -4,31 +4,19 @@
  *
  * The leader reaches the log fastest and would win every conflict, so concurrent writers pass a write token between
  * them (write-token.ts). A node that needs the token for longer than usual first writes a batch that requests a hold
- * time. Single statements can be delegated to the next writer instead of waiting for the token (delegation.ts).
+ * time.
  */
-import type { DatabaseSync } from 'node:sqlite';
-import { IndeterminateError, NoSpaceError, TimeoutError } from 'zlayer-consensus';
-import { releaseBuffer } from 'zlayer-consensus/internal';
+import { type AddPages, type ApplyOutcome, type ExecuteOptions, type Executed, type Outcome, type Replica, type Run } from './replica.ts';
+import { COMMIT_MS, HoldEstimator, WriteToken } from './write-token.ts';
+import { type DatabaseSync } from 'node:sqlite';
 import { ENTRY_BYTES_MAX } from '../batch/large-batch.ts';
-import type { Statement } from '../database/transaction.ts';
+import { IndeterminateError, NoSpaceError, TimeoutError } from 'zlayer-consensus';
+import { type Kind, ORDINARY, type TransactionHandle, WaitQueue, type WaitQueueOptions, type WaitingTransaction, awaitTransaction, nothing } from './waiting-transaction.ts';
+import { OpenTransaction } from './open-transaction.ts';
 import { ReplicaFileError } from '../errors.ts';
 import { after, nowMs } from '../system/pause.ts';
-import { Delegation, NO_DELEGATED_WORK } from './delegation.ts';
-import { decodeEnvelope, type Envelope, encodeEnvelope } from './envelope.ts';
-import { OpenTransaction } from './open-transaction.ts';
-import type { AddPages, ApplyOutcome, Executed, ExecuteOptions, Outcome, Replica, Run } from './replica.ts';
-import {
-  awaitTransaction,
-  emptyTransaction,
-  type Kind,
-  nothing,
-  ORDINARY,
-  type TransactionHandle,
-  type WaitingTransaction,
-  WaitQueue,
-  type WaitQueueOptions,
-} from './waiting-transaction.ts';
-import { COMMIT_MS, HoldEstimator, WriteToken } from './write-token.ts';
+import { decodeEnvelope, encodeEnvelope } from './envelope.ts';
+import { releaseBuffer } from 'zlayer-consensus/internal';
 
 /** The operations on the replicated log that the queue needs. */
 export interface EntryLog {
@@ -46,11 +34,7 @@ export interface TransactionQueueOptions extends WaitQueueOptions {
 export interface StartOptions {
   /** If true, the transaction runs in its own batch with foreign keys disabled. Default: false. */
   readonly isMigration?: boolean;
-  /** A serializable equivalent of the function, which makes the transaction delegable. */
-  readonly statement?: Statement | null;
 }
-
-const STILL_OFFERED = 'the statement failed on this node, but another node may still execute it';
 
 export class TransactionQueue {
   /** Null while the file is being replaced. */
@@ -59,7 +43,6 @@ export class TransactionQueue {
   readonly #waitQueue: WaitQueue;
   readonly #holdEstimator: HoldEstimator;
   readonly #token: WriteToken;
-  readonly #delegation: Delegation;
   /**
    * The entry in flight that shows whether this node wants the token: an announcement, or a batch that is known to
    * lose.
@@ -86,7 +69,6 @@ export class TransactionQueue {
     this.#waitQueue = new WaitQueue(options);
     const { tokenTimeoutMs = 100 } = options;
     this.#token = new WriteToken(tokenTimeoutMs);
-    this.#delegation = new Delegation(this.#token.ownId);
     this.#holdEstimator = new HoldEstimator(tokenTimeoutMs);
   }
 
@@ -94,15 +76,12 @@ export class TransactionQueue {
    * Queues a transaction. `run` is called again if another node's batch wins, so it must only affect the database.
    * @throws BusyError if the queue is full
    */
-  start<T>(
-    run: (writer: DatabaseSync) => T,
-    { isMigration = false, statement = null }: StartOptions = {},
-  ): TransactionHandle<T> {
+  start<T>(run: (writer: DatabaseSync) => T, { isMigration = false }: StartOptions = {}): TransactionHandle<T> {
     let last: { readonly value: T } | null = null;
     const keepResult: Run = (writer) => {
       last = { value: run(writer) };
     };
-    const kind = { isMigration, statement, holdMs: 0, addPages: null };
+    const kind = { isMigration, holdMs: 0, addPages: null };
     // Safe: the result is read only after `run` has succeeded.
     return this.#add(keepResult, kind, () => (last as unknown as { readonly value: T }).value);
   }
@@ -132,15 +111,10 @@ export class TransactionQueue {
       throw new TypeError('cannot apply an entry while the database file is being replaced');
     }
     const envelope = decodeEnvelope(entry);
-    const { batchId } = replica.position;
-    // Do not buffer a batch that may resolve a delegated statement: its caller must be able to read the write.
-    const waits =
-      mayWait && envelope.wantsToken && envelope.hasNoHold === true && this.#delegation.offered.length === 0;
+    // Buffer the batch only if its sender is about to write another one.
+    const waits = mayWait && envelope.wantsToken && envelope.hasNoHold === true;
     const hasBatch = envelope.batch.byteLength > 0;
     const applied = hasBatch ? replica.apply(envelope.batch, next && decodeEnvelope(next).batch, waits) : 'rejected';
-    if (!hasBatch) {
-      this.#delegation.onOffer(envelope, batchId);
-    }
     if (applied === 'rejected') {
       this.#token.observe(envelope, hasBatch ? 'lost' : 'none');
       this.#announcement = envelope.sender === this.#token.ownId ? null : this.#announcement;
@@ -150,9 +124,6 @@ export class TransactionQueue {
       return applied;
     }
     this.#token.observe(envelope, 'accepted', replica.position.holdMs);
-    if (replica.position.batchId !== batchId) {
-      this.#settleDelegated(envelope, batchId);
-    }
     this.#endBatch(applied === 'confirmed');
     this.#schedule();
     return applied;
@@ -194,8 +165,7 @@ export class TransactionQueue {
     this.#cancelLinger = null;
     const error = new IndeterminateError('the database was closed or replaced while the transaction was in flight');
     this.#open?.lose(error);
-    this.#waitQueue.reject([...this.#batch, ...this.#delegation.offered], error);
-    this.#delegation.reset();
+    this.#waitQueue.reject(this.#batch, error);
     this.#clearBatch();
     this.#replica = null;
   }
@@ -228,16 +198,9 @@ export class TransactionQueue {
     const { done, waiting } = awaitTransaction(run, kind, result);
     const abort = (reason: unknown): void => {
       this.#waitQueue.remove(waiting);
-      waiting.abort(reason, { isSent: this.#batch.includes(waiting) || this.#delegation.offered.includes(waiting) });
+      waiting.abort(reason, { isSent: this.#batch.includes(waiting) });
     };
     return { started: { done, abort }, waiting };
-  }
-
-  /** Resolves delegated statements. A node that received results leaves the token queue. */
-  #settleDelegated(envelope: Envelope, previousId: string): void {
-    for (const sender of this.#delegation.onBatch(envelope, previousId)) {
-      this.#token.observe({ sender, wantsToken: false }, 'none');
-    }
   }
 
   /** Ends the batch in flight, if any: either it was confirmed, or it lost to another node's batch. */
@@ -268,16 +231,8 @@ export class TransactionQueue {
    * Handles the failure of a whole batch. If one transaction may have caused it, halving the batch isolates that one.
    */
   #fail(batch: readonly WaitingTransaction[], error: unknown): void {
-    const { offered } = this.#delegation;
-    const [first] = batch;
-    if (isSystemFault(error) || (batch.length <= 1 && !batch.some((waiting) => offered.includes(waiting)))) {
-      this.#waitQueue.reject(offered, new IndeterminateError(STILL_OFFERED, { cause: error }));
+    if (isSystemFault(error) || batch.length <= 1) {
       this.#waitQueue.reject(batch, error);
-    } else if (batch.length === 1 && first !== undefined) {
-      // Another node could still execute the offered statement after its caller got the error. So end the offer first,
-      // with an empty batch.
-      first.isLocalOnly = true;
-      this.#waitQueue.requeueHalved([emptyTransaction(), first]);
     } else {
       this.#waitQueue.requeueHalved(batch);
     }
@@ -317,22 +272,18 @@ export class TransactionQueue {
       this.#execute(replica, this.#waitQueue.takeBatch());
       return;
     }
-    // Delegation gains nothing for the node that is next in line for the token.
-    const mayOffer = this.#token.queuePosition > 1 && this.#announcement === null;
-    const offer = mayOffer ? this.#delegation.offer(this.#waitQueue.all, replica.position.batchId) : undefined;
-    if (offer !== undefined || !this.#token.isQueued) {
-      this.#announce(true, offer);
+    if (!this.#token.isQueued) {
+      this.#announce(true);
     }
     this.#cancelTokenTimer = after(waitMs, () => this.#schedule());
   }
 
   /** Appends an entry without a batch, which requests or releases the write token. */
-  #announce(wantsToken: boolean, delegation?: Uint8Array): void {
+  #announce(wantsToken: boolean): void {
     if (this.#announcement === null) {
       this.#announcement = encodeEnvelope({
         sender: this.#token.ownId,
         wantsToken,
-        delegation,
         batch: new Uint8Array(0),
       });
       this.#log.append(this.#announcement);
@@ -347,10 +298,7 @@ export class TransactionQueue {
     });
   }
 
-  #execute(replica: Replica, own: readonly WaitingTransaction[]): void {
-    const isShared = !this.#token.isExtended && !own.some(({ isAlone }) => isAlone);
-    const { transactions, offerResults } = isShared ? this.#delegation.take() : NO_DELEGATED_WORK;
-    const batch = [...own, ...transactions];
+  #execute(replica: Replica, batch: readonly WaitingTransaction[]): void {
     try {
       const isAlone = this.#token.isExtended || batch.some(({ kind }) => kind.holdMs > 0);
       if (this.#holdEstimator.holdMs > 0 && !isAlone) {
@@ -361,7 +309,7 @@ export class TransactionQueue {
       const executed = executeBatch(replica, batch, this.#log.appliedState());
       this.#holdEstimator.recordRun(nowMs() - startMs);
       if (this.#token.isExtended || executed.entry.byteLength <= ENTRY_BYTES_MAX) {
-        this.#append(batch, executed, offerResults());
+        this.#append(batch, executed);
       } else {
         // The batch must be sent in parts, and without a hold time it would always lose to smaller batches.
         replica.undo();
@@ -383,13 +331,13 @@ export class TransactionQueue {
     this.#append([], replica.execute([], this.#log.appliedState(), { holdMs: this.#holdEstimator.holdMs }));
   }
 
-  #append(batch: readonly WaitingTransaction[], { outcomes, entry }: Executed, delegation?: Uint8Array): void {
+  #append(batch: readonly WaitingTransaction[], { outcomes, entry }: Executed): void {
     const wantsToken = this.#hasFollowUp || this.#waitQueue.all.length > 0;
     this.#hasFollowUp = false;
     this.#batch = batch;
     this.#outcomes = outcomes;
     const hasNoHold = batch[0]?.kind.holdMs === 0;
-    this.#entry = encodeEnvelope({ sender: this.#token.ownId, wantsToken, hasNoHold, delegation, batch: entry });
+    this.#entry = encodeEnvelope({ sender: this.#token.ownId, wantsToken, hasNoHold, batch: entry });
     releaseBuffer(entry);
     this.#log.append(this.#entry);
   }

@@ -1,7 +1,6 @@
 /** Transactions that wait to be executed or replicated, their queue, and their timeouts. */
 import { BusyError, type CallOptions, IndeterminateError, TimeoutError } from 'zlayer-consensus';
 import { whenAborted } from 'zlayer-consensus/internal';
-import type { Statement } from '../database/transaction.ts';
 import { after } from '../system/pause.ts';
 import type { AddPages, Outcome, Run } from './replica.ts';
 
@@ -23,14 +22,9 @@ export interface Kind {
   readonly holdMs: number;
   /** Set for a batch of raw pages. */
   readonly addPages: AddPages | null;
-  /** Set if the transaction can be delegated to another node. */
-  readonly statement: Statement | null;
 }
 
-/** Has `result` if another node executed the transaction. */
-type Ending = Outcome | { readonly result: unknown };
-
-export const ORDINARY: Kind = { isMigration: false, holdMs: 0, addPages: null, statement: null };
+export const ORDINARY: Kind = { isMigration: false, holdMs: 0, addPages: null };
 
 const ABORTED_IN_FLIGHT = 'the transaction timed out or was aborted while in flight, and may still be applied';
 
@@ -39,14 +33,10 @@ export class WaitingTransaction {
   readonly kind: Kind;
   /** True if no caller is waiting for the transaction, so it is not retried if its batch loses. */
   isSettled = false;
-  /**
-   * True if the transaction failed locally while it was offered. Offering it again could postpone its error forever.
-   */
-  isLocalOnly = false;
-  readonly #settle: (ending: Ending) => void;
+  readonly #settle: (outcome: Outcome) => void;
 
   /** `settle` is called once. */
-  constructor(run: Run, kind: Kind, settle: (ending: Ending) => void) {
+  constructor(run: Run, kind: Kind, settle: (outcome: Outcome) => void) {
     this.run = run;
     this.kind = kind;
     this.#settle = settle;
@@ -56,45 +46,34 @@ export class WaitingTransaction {
     return this.kind.isMigration || this.kind.holdMs > 0;
   }
 
-  /** `isSent` is true if the transaction was proposed or offered. Its outcome is then unknown, whatever the reason. */
+  /** `isSent` is true if the transaction has been proposed. Its outcome is then unknown, whatever the reason. */
   abort(reason: unknown, { isSent }: { readonly isSent: boolean }): void {
     this.end({ error: isSent && this.kind.holdMs === 0 ? new IndeterminateError(ABORTED_IN_FLIGHT) : reason });
   }
 
   /** Settles the transaction. Later calls are ignored. */
-  end(ending: Ending): void {
+  end(outcome: Outcome): void {
     if (!this.isSettled) {
       this.isSettled = true;
-      this.#settle(ending);
+      this.#settle(outcome);
     }
   }
 }
 
-/** Creates a waiting transaction. `done` resolves with `result()`, or with the result from another node. */
+/** Creates a waiting transaction. `done` resolves with `result()` if the transaction succeeds. */
 export function awaitTransaction<T>(
   run: Run,
   kind: Kind,
   result: () => T,
 ): { readonly done: Promise<T>; readonly waiting: WaitingTransaction } {
   const { promise: done, resolve, reject } = Promise.withResolvers<T>();
-  const waiting = new WaitingTransaction(run, kind, (ending) => {
-    if (ending === null) {
-      resolve(result());
-    } else if ('error' in ending) {
-      reject(ending.error);
-    } else {
-      // Safe: the other node executed the same statement.
-      resolve(ending.result as T);
-    }
-  });
+  const waiting = new WaitingTransaction(run, kind, (outcome) =>
+    outcome === null ? resolve(result()) : reject(outcome.error),
+  );
   return { done, waiting };
 }
 
 export const nothing = (): void => undefined;
-
-export function emptyTransaction(): WaitingTransaction {
-  return new WaitingTransaction(nothing, ORDINARY, nothing);
-}
 
 export interface WaitQueueOptions {
   /** Maximum number of queued transactions. Further ones are rejected with `BUSY`. Default: 10,000. */

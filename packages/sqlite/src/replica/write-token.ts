@@ -91,11 +91,6 @@ export class WriteToken {
     return this.#waiting.includes(this.ownId);
   }
 
-  /** The number of nodes ahead of this one. */
-  get queuePosition(): number {
-    return this.isQueued ? this.#waiting.indexOf(this.ownId) : this.#waiting.length;
-  }
-
   /** Clears the queue. Call it when entries are skipped by installing a copy. */
   reset(): void {
     this.#waiting = [];

@@ -2,7 +2,6 @@
 import { DatabaseSync } from 'node:sqlite';
 import type { TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { runStatement } from '../../src/database/transaction.ts';
 import { createDatabaseFile } from '../../src/file/database-file.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { decodeEnvelope, encodeEnvelope } from '../../src/replica/envelope.ts';
@@ -44,10 +43,9 @@ export class SharedLogNode {
     return this.#queue.start(run);
   }
 
-  /** Starts a delegable statement. */
+  /** Starts a single statement, which resolves with its rows. */
   send(query: Sql): TransactionHandle<unknown> {
-    const statement = { method: 'all', query, idempotency: null } as const;
-    return this.#queue.start((writer) => runStatement(Connection.of(writer), statement), { statement });
+    return this.start((writer) => Connection.of(writer).all(query));
   }
 
   startOpen(limitMs: number): TransactionHandle<OpenTransaction> {

@@ -1,0 +1,79 @@
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { Random } from '../../../../test/support/random.ts';
+import { type Sql, sql } from '../../src/sql/sql.ts';
+import { applyAll, applyUntil, openNodes, type SharedLogNode } from './shared-log.ts';
+
+const FOREVER_MS = 1e6;
+
+const insert = (value: number): Sql => sql`INSERT INTO account (balance) VALUES (${value}) RETURNING balance`;
+const valuesOf = ({ file }: SharedLogNode): unknown[] =>
+  file.reader
+    .prepare('SELECT balance FROM account')
+    .all()
+    .map(({ balance }) => balance);
+
+describe('statements on nodes that compete for the write token', () => {
+  test('run in order on their own node once it gets the token, and fail independently', async (t) => {
+    const nodes = await openNodes(t, 3, FOREVER_MS);
+    const [first, second, third] = nodes;
+    assert.ok(second && third);
+    const open = await applyUntil(nodes, first.startOpen(FOREVER_MS).done);
+    const waiting = second.run(() => undefined);
+    await applyAll(nodes);
+    const queries = [insert(1), insert(2), sql`DELETE FROM nowhere`, insert(3)];
+    const results = Promise.all(queries.map((query) => third.send(query).done.then(JSON.stringify, ({ sql }) => sql)));
+    await applyAll(nodes);
+    open.commit();
+    await applyUntil([first, second], waiting);
+    assert.deepEqual(valuesOf(second), []);
+    assert.deepEqual(await applyUntil(nodes, results), [
+      '[{"balance":1}]',
+      '[{"balance":2}]',
+      'DELETE FROM nowhere',
+      '[{"balance":3}]',
+    ]);
+    assert.deepEqual(valuesOf(third), [1, 2, 3]);
+  });
+
+  test('report an error that rolls back the whole batch while the other nodes keep writing', async (t) => {
+    const nodes = await openNodes(t, 3, FOREVER_MS);
+    let failedCount = 0;
+    const calls = nodes.map(async (node) => {
+      for (let round = 0; round < 3; round += 1) {
+        await assert.rejects(node.send(sql`INSERT OR ROLLBACK INTO account VALUES (-1, 1), (-1, 1)`).done, /UNIQUE/);
+        failedCount += 1;
+      }
+    });
+    const others = nodes.map(async (node) => {
+      for (let count = 0; failedCount < 9; count += 1) {
+        assert.ok(count < 100, 'the failing statements are starved');
+        await node.send(insert(count)).done;
+      }
+    });
+    await applyUntil(nodes, Promise.all([...calls, ...others]));
+  });
+
+  for (const seed of [1, 2]) {
+    test(`are applied once despite duplicate entries, delays and token timeouts (seed ${seed})`, async (t) => {
+      const random = new Random(seed);
+      const nodes = await openNodes(t, 4, 5);
+      const sent: Promise<unknown>[] = [];
+      for (let step = 0; step < 2000; step += 1) {
+        const node = random.pick(nodes);
+        if (random.once(6)) {
+          sent.push(node.send(insert(sent.length)).done);
+        } else if (random.once(20)) {
+          node.repeat(random.below(8));
+        } else {
+          node.applyNext();
+        }
+        await setImmediate();
+      }
+      const results = await applyUntil(nodes, Promise.all(sent));
+      assert.equal(JSON.stringify(results), JSON.stringify(sent.map((_, balance) => [{ balance }])));
+      assert.deepEqual(valuesOf(nodes[0]).toSorted(), [...sent.keys()].toSorted());
+    });
+  }
+});
