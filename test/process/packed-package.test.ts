@@ -90,7 +90,9 @@ describe('the packed package', { timeout: DEADLINE_MS }, () => {
     const [, tarballs = ''] = /npm install (PATH.*)/.exec(sqliteReadme) ?? [];
     run('npm', ['install', '--no-audit', '--no-fund', ...tarballs.replaceAll('PATH/TO', '.').split(' '), 'express@5']);
     const home = mkdtempSync(join(folder, 'notes-'));
-    const program = findCodeBlocks(sqliteReadme).find(({ language }) => language === 'js');
+    const program = findCodeBlocks(readRepositoryFile('docs/guide/sqlite.md')).find(
+      ({ language }) => language === 'js',
+    );
     writeFileSync(join(home, 'app.mjs'), program?.code ?? '');
     const [peer, server = ''] = await freeAddresses(2);
     const env = { ...process.env, ID: '1', PEERS: peer, PORT: server.split(':')[1] };
