@@ -54,7 +54,7 @@ describe('the command line', () => {
     assert.equal(same.lines[0]?.replace(directories[0], ''), same.lines[1]?.replace(directories[1], ''));
     const backup = newPath(t);
     const written = await runInOtherProcess('backup', directories[0], '--to', backup);
-    assert.deepEqual(written, { code: 0, lines: [`${backup} is written`] });
+    assert.deepEqual(written, { code: 0, lines: [`backed up ${directories[0]} to ${backup}`] });
     assert.equal((await run('restore', backup, '--to', directories[0])).code, 2);
     await first.transaction(() => undefined);
     assert.equal((await runInOtherProcess('compare', directories[0], backup)).code, 2, 'nothing to compare');
@@ -91,13 +91,15 @@ describe('the command line', () => {
     const checked = await run('check', ...directories);
     assert.equal(checked.code, 1);
     assert.equal((await run('compare', directories[1], directories[1])).code, 1, 'equally corrupt');
-    assert.match(checked.lines.join('\n'), /1: sound.*\n.*2: damaged/);
+    assert.match(checked.lines.join('\n'), /1: valid.*\n.*2: corrupt/);
     for (const args of [
       [],
       ['compare'],
       ['look', path],
       ['check', PROGRAM],
+      ['check', path, '--to', path],
       ['backup', path],
+      ['backup', path, path, '--to', `${path}-backup`],
       ['backup', path, '--to', path],
     ]) {
       assert.equal((await run(...args)).code, 2, args.join(' '));

@@ -232,8 +232,7 @@ function wordsOf(bytes: Uint8Array): Int32Array {
 }
 
 /** Writes unsigned LEB128 varints, fixed-size integers and raw bytes to a growing buffer. */
-
-export class VarintWriter {
+class VarintWriter {
   #bytes: Uint8Array;
   #length = 0;
 
@@ -286,7 +285,7 @@ export class VarintWriter {
 }
 
 /** Reads the output of `VarintWriter`. Throws a RangeError on truncated or invalid input. */
-export class VarintReader {
+class VarintReader {
   readonly #bytes: Uint8Array;
   #offset = 0;
 

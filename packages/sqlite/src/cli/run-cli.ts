@@ -1,74 +1,72 @@
 /** The commands of `zlayer-sqlite`. */
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
-import { parseArgs } from 'node:util';
 import { crc32 } from 'node:zlib';
+import { Command, CommanderError } from 'commander';
 import { backupFile, restoreFile } from '../offline/backup-restore.ts';
 import { findDifferences, type Inspection, inspectFile } from '../offline/inspect-file.ts';
 
-const HELP = `Looks at the databases of nodes, which may run meanwhile.
+type ExitCode = 0 | 1 | 2;
+type Print = (line: string) => void;
 
-  zlayer-sqlite check DATABASE...            Is it sound? Also tells its state, and a checksum of all pages.
-  zlayer-sqlite compare DATABASE...          Are those that have the same state the same, byte for byte?
-  zlayer-sqlite backup DATABASE --to FILE    Copies it into one file.
-  zlayer-sqlite restore FILE --to DIRECTORY  Lets a new cluster begin with any database of SQLite. Do it for the
-                                             empty directory of each node, before the first one is started.
+const HELP_FOOTER = `
+A database is the data directory of a node, which may be running, or a backup file.
+Exit codes: 0 on success, 1 if corruption or a difference was found, 2 if the command failed.`;
 
-A DATABASE is the directory of a node, or a backup. The exit code is 0 if all is well, 1 if something was found, and
-2 if it could not be done.`;
-
-/** Resolves with the exit code. */
-export async function runCli(args: readonly string[], print: (line: string) => void): Promise<0 | 1 | 2> {
+/** Runs one command and resolves with its exit code. All output, including errors, goes to `print`. */
+export async function runCli(args: readonly string[], print: Print): Promise<ExitCode> {
+  let exitCode: ExitCode = 0;
+  const program = createProgram(print, (code) => {
+    exitCode = code;
+  });
   try {
-    const { values, positionals } = parseArgs({
-      args: [...args],
-      allowPositionals: true,
-      options: { to: { type: 'string' }, help: { type: 'boolean' } },
-    });
-    const [command, ...paths] = positionals;
-    if (values.help === true || command === undefined) {
-      print(HELP);
-      return values.help === true ? 0 : 2;
-    }
-    return await run(command, paths, { to: values.to, print });
+    await program.parseAsync(args, { from: 'user' });
+    return exitCode;
   } catch (error) {
-    print(error instanceof Error ? error.message : String(error));
+    // Commander has already printed its usage error or the help.
+    if (error instanceof CommanderError) {
+      return error.exitCode === 0 ? 0 : 2;
+    }
+    print(`error: ${error instanceof Error ? error.message : error}`);
     return 2;
   }
 }
 
-interface Context {
-  readonly to: string | undefined;
-  readonly print: (line: string) => void;
+function createProgram(print: Print, setExitCode: (code: ExitCode) => void): Command {
+  const write = (text: string): void => print(text.trimEnd());
+  const program = new Command('zlayer-sqlite')
+    .description('Checks, compares, backs up and restores replicated SQLite databases.')
+    .addHelpText('afterAll', HELP_FOOTER)
+    .configureOutput({ writeOut: write, writeErr: write })
+    .exitOverride();
+  program
+    .command('check <databases...>')
+    .description('check integrity, and print the state ID and a checksum of all pages')
+    .action((paths: string[]) => setExitCode(check(paths.map(inspectDatabase), print)));
+  program
+    .command('compare <databases...>')
+    .description('check that databases in the same state have identical pages')
+    .action((paths: string[]) => setExitCode(compare(paths.map(inspectDatabase), print)));
+  program
+    .command('backup <database>')
+    .description('copy a database to a new file')
+    .requiredOption('--to <file>', 'the file to create')
+    .action(async (path: string, { to }: { to: string }) => {
+      await backupFile(fileOf(path), to);
+      print(`backed up ${path} to ${to}`);
+    });
+  program
+    .command('restore <file>')
+    .description('initialize a new cluster from any SQLite database; run it on every node before starting the first')
+    .requiredOption('--to <directory>', 'the empty data directory of a node')
+    .action(async (path: string, { to }: { to: string }) => {
+      await restoreFile(path, to);
+      print(`restored ${path} to ${to}`);
+    });
+  return program;
 }
 
-async function run(command: string, paths: readonly string[], { to, print }: Context): Promise<0 | 1 | 2> {
-  const [path] = paths;
-  if (path === undefined) {
-    throw new TypeError(`${command} needs a path: see --help`);
-  }
-  if (command === 'check') {
-    return check(paths.map(inspectDatabase), print);
-  }
-  if (command === 'compare') {
-    return compare(paths.map(inspectDatabase), print);
-  }
-  if (command !== 'backup' && command !== 'restore') {
-    throw new TypeError(`there is no command ${command}: see --help`);
-  }
-  if (to === undefined || paths.length > 1) {
-    throw new TypeError(`${command} needs one path, and --to: see --help`);
-  }
-  if (command === 'backup') {
-    await backupFile(fileOf(path), to);
-  } else {
-    await restoreFile(path, to);
-  }
-  print(`${to} is written`);
-  return 0;
-}
-
-function check(inspections: readonly Inspection[], print: (line: string) => void): 0 | 1 {
+function check(inspections: readonly Inspection[], print: Print): ExitCode {
   for (const inspection of inspections) {
     print(describe(inspection));
     for (const problem of inspection.problems) {
@@ -78,8 +76,8 @@ function check(inspections: readonly Inspection[], print: (line: string) => void
   return inspections.some(({ problems }) => problems.length > 0) ? 1 : 0;
 }
 
-/** Each with the first one that has the same state. */
-function compare(inspections: readonly Inspection[], print: (line: string) => void): 0 | 1 | 2 {
+/** Compares each database with the first one that is in the same state. */
+function compare(inspections: readonly Inspection[], print: Print): ExitCode {
   let hasDifference = false;
   for (const [index, inspection] of inspections.entries()) {
     print(describe(inspection));
@@ -89,11 +87,13 @@ function compare(inspections: readonly Inspection[], print: (line: string) => vo
       continue;
     }
     hasDifference = true;
-    print(`  differs from ${other?.path} in ${pages.length} pages, first in ${pages[0]}: replace one of the two`);
+    print(
+      `  differs from ${other?.path} in ${pages.length} pages, starting at page ${pages[0]}: replace one of the two`,
+    );
   }
   const stateCount = new Set(inspections.map(({ batchId }) => batchId)).size;
   if (stateCount > 1) {
-    print(`${stateCount} states: only equal ones can be compared, so stop writes and try again`);
+    print(`found ${stateCount} different states, which cannot be compared: pause writes and retry`);
   }
   if (hasDifference || inspections.some(({ problems }) => problems.length > 0)) {
     return 1;
@@ -103,7 +103,7 @@ function compare(inspections: readonly Inspection[], print: (line: string) => vo
 
 function describe({ path, batchId, pageCount, checksums, problems }: Inspection): string {
   const checksum = crc32(new Uint8Array(checksums.buffer)).toString(16).padStart(8, '0');
-  const status = problems.length > 0 ? 'damaged' : 'valid';
+  const status = problems.length > 0 ? 'corrupt' : 'valid';
   return `${path}: ${status}, state ${batchId.slice(0, 8)}, ${pageCount} pages, checksum ${checksum}`;
 }
 

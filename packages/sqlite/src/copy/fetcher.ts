@@ -97,7 +97,7 @@ export class Fetcher {
     }
   }
 
-  #request<Response>(address: string, request: CopyRequest): Promise<Response> {
+  #request<T>(address: string, request: CopyRequest): Promise<T> {
     const { options, requester, signal } = this.#deps;
     const { clusterName, rpcTimeoutMs, storageTimeoutMs } = resolveConfig(options.config);
     const token = 'authToken' in options && { authToken: options.authToken };
@@ -107,6 +107,6 @@ export class Fetcher {
     this.#clients.set(address, client);
     // Once a copy has begun, it is cheaper to wait for a donor with a blocked event loop than to start over.
     const timeoutMs = request.type === 'chunk/1' ? storageTimeoutMs : rpcTimeoutMs;
-    return client.ask<Response>({ ...request, ...requester }, { address, signal, timeoutMs });
+    return client.ask<T>({ ...request, ...requester }, { address, signal, timeoutMs });
   }
 }

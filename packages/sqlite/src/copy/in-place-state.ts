@@ -10,16 +10,33 @@
  *   snapshot  <=  applied index reported to the library  <=  database file  <=  commit index of the cluster
  * ```
  */
-import { type AppliedState, type Codec, type CommonNodeOptions, type Entry, IN_PLACE_FORMAT, type LogIndex, type Logger, type SnapshotMeta, type StateMachine, type StateSnapshot, StoppedError, StorageError, type StoreIdentity, consoleLogger, resolveConfig } from 'zlayer-consensus';
-import { type ApplyOutcome } from '../replica/replica.ts';
-import { type CopyTarget, Fetcher } from './fetcher.ts';
-import { FileMarkers } from './file-markers.ts';
-import { NOTHING_APPLIED, appliedAfter, checkBatch } from '../state-machine/entries.ts';
-import { type RemoteFile } from '../thread/remote-file.ts';
+
+import { join } from 'node:path';
+import {
+  type AppliedState,
+  type Codec,
+  type CommonNodeOptions,
+  consoleLogger,
+  type Entry,
+  IN_PLACE_FORMAT,
+  type Logger,
+  type LogIndex,
+  resolveConfig,
+  type SnapshotMeta,
+  type StateMachine,
+  type StateSnapshot,
+  StoppedError,
+  StorageError,
+  type StoreIdentity,
+} from 'zlayer-consensus';
 import { fileId, releaseBuffer, retryTransient } from 'zlayer-consensus/internal';
 import { isCorruption } from '../errors.ts';
-import { join } from 'node:path';
+import type { ApplyOutcome } from '../replica/replica.ts';
+import { appliedAfter, checkBatch, NOTHING_APPLIED } from '../state-machine/entries.ts';
 import { nowMs, pause } from '../system/pause.ts';
+import type { RemoteFile } from '../thread/remote-file.ts';
+import { type CopyTarget, Fetcher } from './fetcher.ts';
+import { FileMarkers } from './file-markers.ts';
 
 export interface NodeOptions extends CommonNodeOptions {
   readonly directory: string;

@@ -81,7 +81,6 @@ export function isBusy(error: unknown): boolean {
 }
 
 /** The read connection. It stays in a read transaction, so it sees the same state until `renew` is called. */
-
 export class ReadTransaction {
   readonly database: DatabaseSync;
   readonly connection: Connection;

@@ -195,7 +195,6 @@ function endLog(path: string): void {
 }
 
 /** Syncs the parent directory. A new or renamed file survives a power failure only after that. */
-
 export function syncDirectoryOf(path: string): void {
   const directory = openSync(dirname(path), 'r');
   try {

@@ -109,7 +109,6 @@ export class FileSnapshot {
 }
 
 /** The open snapshots of one database. Each is notified of every batch. */
-
 export class FileSnapshots {
   readonly #path: string;
   readonly #all = new Set<FileSnapshot>();

@@ -458,7 +458,7 @@ export interface Platform {
 
 const NODE_VERSION_MIN = [22, 16] as const;
 
-export function currentPlatform(): Platform {
+function currentPlatform(): Platform {
   return { system: process.platform, nodeVersion: process.versions.node, endianness: endianness() };
 }
 

@@ -110,7 +110,7 @@ async function send(file: ImportedFile, addPages: (add: AddPages) => Promise<voi
 }
 
 /** A temporary copy of the source database, converted to the page size and vacuum mode that nodes use. */
-export class ImportedFile {
+class ImportedFile {
   readonly #file: ReplicaFile;
   readonly #path: string;
 
@@ -184,7 +184,7 @@ export class ImportedFile {
   }
 }
 
-export function removeCopy(path: string): void {
+function removeCopy(path: string): void {
   for (const end of ['', '-journal', '-wal', '-shm']) {
     rmSync(`${path}${end}`, { force: true });
   }

@@ -137,7 +137,7 @@ const TYPES: ReadonlyMap<string, ColumnType> = new Map<string, ColumnType>([
 ]);
 
 /** Converts a Prisma argument to a SQLite value. */
-export function toSqlValue(value: unknown, type: ArgType | undefined): unknown {
+function toSqlValue(value: unknown, type: ArgType | undefined): unknown {
   if (typeof value === 'boolean') {
     return value ? 1 : 0;
   }
@@ -164,7 +164,7 @@ export function toSqlValue(value: unknown, type: ArgType | undefined): unknown {
 }
 
 /** Converts a result whose integers were read as `bigint`. */
-export function toResultSet({ columns, rows }: StatementResult): SqlResultSet {
+function toResultSet({ columns, rows }: StatementResult): SqlResultSet {
   const types = columns.map(({ type }, index) => TYPES.get(type?.toUpperCase() ?? '') ?? typeOfValues(rows, index));
   return {
     columnNames: columns.map(({ name }) => name),
@@ -207,7 +207,7 @@ function toText(date: Date): string {
 /**
  * Converts a SQLite error to the form from which Prisma derives codes such as `P2002`. Returns other errors unchanged.
  */
-export function toPrismaError(error: unknown): unknown {
+function toPrismaError(error: unknown): unknown {
   if (!(error instanceof Error && 'errcode' in error)) {
     return error;
   }

@@ -367,7 +367,7 @@ export type Outcome = { readonly error: unknown } | null;
  * Runs each transaction in its own savepoint, so that it sees the earlier ones and can fail on its own. Throws if
  * SQLite rolls back the enclosing transaction, for example on a full disk.
  */
-export function runTransactions(writer: DatabaseSync, runs: readonly Run[]): readonly Outcome[] {
+function runTransactions(writer: DatabaseSync, runs: readonly Run[]): readonly Outcome[] {
   const connection = Connection.of(writer);
   const [begin, release] = [connection.prepareOwn('SAVEPOINT zlayer'), connection.prepareOwn('RELEASE zlayer')];
   return runs.map((run) => {

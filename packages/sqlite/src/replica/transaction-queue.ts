@@ -6,17 +6,27 @@
  * them (write-token.ts). A node that needs the token for longer than usual first writes a batch that requests a hold
  * time.
  */
-import { type AddPages, type ApplyOutcome, type ExecuteOptions, type Executed, type Outcome, type Replica, type Run } from './replica.ts';
-import { COMMIT_MS, HoldEstimator, WriteToken } from './write-token.ts';
-import { type DatabaseSync } from 'node:sqlite';
-import { ENTRY_BYTES_MAX } from '../batch/large-batch.ts';
+
+import type { DatabaseSync } from 'node:sqlite';
 import { IndeterminateError, NoSpaceError, TimeoutError } from 'zlayer-consensus';
-import { type Kind, ORDINARY, type TransactionHandle, WaitQueue, type WaitQueueOptions, type WaitingTransaction, awaitTransaction, nothing } from './waiting-transaction.ts';
-import { OpenTransaction } from './open-transaction.ts';
+import { releaseBuffer } from 'zlayer-consensus/internal';
+import { ENTRY_BYTES_MAX } from '../batch/large-batch.ts';
 import { ReplicaFileError } from '../errors.ts';
 import { after, nowMs } from '../system/pause.ts';
 import { decodeEnvelope, encodeEnvelope } from './envelope.ts';
-import { releaseBuffer } from 'zlayer-consensus/internal';
+import { OpenTransaction } from './open-transaction.ts';
+import type { AddPages, ApplyOutcome, Executed, ExecuteOptions, Outcome, Replica, Run } from './replica.ts';
+import {
+  awaitTransaction,
+  type Kind,
+  nothing,
+  ORDINARY,
+  type TransactionHandle,
+  type WaitingTransaction,
+  WaitQueue,
+  type WaitQueueOptions,
+} from './waiting-transaction.ts';
+import { COMMIT_MS, HoldEstimator, WriteToken } from './write-token.ts';
 
 /** The operations on the replicated log that the queue needs. */
 export interface EntryLog {
@@ -374,7 +384,7 @@ export class TransactionQueue {
 /**
  * Executes a batch according to the kind of its first transaction. A transaction with `isAlone` must be the only one.
  */
-export function executeBatch(replica: Replica, batch: readonly WaitingTransaction[], applied: Uint8Array): Executed {
+function executeBatch(replica: Replica, batch: readonly WaitingTransaction[], applied: Uint8Array): Executed {
   const [first] = batch;
   const { isMigration, holdMs, addPages } = first?.kind ?? ORDINARY;
   if (addPages !== null) {
@@ -388,7 +398,7 @@ export function executeBatch(replica: Replica, batch: readonly WaitingTransactio
 const CODES: ReadonlySet<number> = new Set([7, 10, 11, 13]);
 
 /** True if the error was not caused by a particular transaction, so retrying in smaller batches would not help. */
-export function isSystemFault(error: unknown): boolean {
+function isSystemFault(error: unknown): boolean {
   if (error instanceof ReplicaFileError || error instanceof NoSpaceError) {
     return true;
   }

@@ -264,7 +264,7 @@ class OpenRows {
 
 const ALL_SEES_NEW_COLUMNS = seesNewColumn();
 
-export function allRows(statement: StatementSync, { text, values }: Sql): unknown[] {
+function allRows(statement: StatementSync, { text, values }: Sql): unknown[] {
   // `iterate` is slower, and only a statement with `*` can change its columns.
   if (ALL_SEES_NEW_COLUMNS || !text.includes('*')) {
     return statement.all(...values);

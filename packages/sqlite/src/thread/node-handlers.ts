@@ -1,13 +1,24 @@
 /**
  * Starts the Raft node and exposes its methods as handlers, which can be called from the same thread or another one.
  */
-import { type AddLearnerOptions, type AddMemberOptions, type CallOptions, type ChangeMembershipOptions, type ConsensusNode, type NodeId, type ReadOptions, type RemoveMemberOptions, resolveConfig, startNode } from 'zlayer-consensus';
-import { type ApplyOutcome } from '../replica/replica.ts';
-import { type CopyRequest, Donor, type Requester } from '../copy/donor.ts';
-import { type Handlers, serializeError } from './thread-rpc.ts';
-import { InPlaceState, type NodeOptions } from '../copy/in-place-state.ts';
-import { type RemoteFile } from './remote-file.ts';
+import {
+  type AddLearnerOptions,
+  type AddMemberOptions,
+  type CallOptions,
+  type ChangeMembershipOptions,
+  type ConsensusNode,
+  type NodeId,
+  type ReadOptions,
+  type RemoveMemberOptions,
+  resolveConfig,
+  startNode,
+} from 'zlayer-consensus';
 import { releaseBuffer } from 'zlayer-consensus/internal';
+import { type CopyRequest, Donor, type Requester } from '../copy/donor.ts';
+import { InPlaceState, type NodeOptions } from '../copy/in-place-state.ts';
+import type { ApplyOutcome } from '../replica/replica.ts';
+import type { RemoteFile } from './remote-file.ts';
+import { type Handlers, serializeError } from './thread-rpc.ts';
 
 /** Starts a node on `file` and returns its handlers. `onFatal` is called if the node stops with a fatal error. */
 export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFatal?: () => void): Promise<Handlers> {

@@ -181,13 +181,13 @@ function readSchemaVersion(file: Pages): number {
   return new DataView(buffer, byteOffset).getUint32(SCHEMA_VERSION_AT);
 }
 
-export interface IdleWatcher {
+interface IdleWatcher {
   readonly tables: readonly string[];
   readonly signal: AbortSignal | undefined;
 }
 
 /** Watchers that are waiting for a change, indexed by table, so that a write wakes only the affected ones. */
-export class IdleWatchers {
+class IdleWatchers {
   readonly #wakers = new Map<IdleWatcher, () => void>();
   readonly #ofTable = new Map<string, Set<IdleWatcher>>();
 

@@ -16,11 +16,15 @@ const insert =
 /**
  * Returns a crashed node's file with one confirmed and one pending batch, and a rival entry that beat the pending one.
  */
-function leaveFile(t: TestContext): { readonly path: string; readonly kept: Uint8Array; readonly first: Uint8Array } {
+function leaveFile(t: TestContext): {
+  readonly path: string;
+  readonly confirmed: Uint8Array;
+  readonly first: Uint8Array;
+} {
   const { file, path } = openReplica(t);
   const replica = Replica.open(file);
-  const kept = replica.execute([insert('confirmed')], NOTHING).entry;
-  replica.apply(kept);
+  const confirmed = replica.execute([insert('confirmed')], NOTHING).entry;
+  replica.apply(confirmed);
   const [left, other] = [newPath(t), newPath(t)];
   for (const suffix of ['', '-wal']) {
     copyFileSync(path + suffix, other + suffix);
@@ -33,7 +37,7 @@ function leaveFile(t: TestContext): { readonly path: string; readonly kept: Uint
   const faster = ReplicaFile.open(other);
   const first = Replica.open(faster).execute([insert('first')], NOTHING).entry;
   faster.close();
-  return { path: left, kept, first };
+  return { path: left, confirmed, first };
 }
 
 describe('consecutive batches', () => {
@@ -113,12 +117,12 @@ describe('consecutive batches', () => {
 
 describe('a node that crashed with a pending batch', () => {
   test('undoes it and applies the batch that won', (t) => {
-    const { path, kept, first } = leaveFile(t);
+    const { path, confirmed, first } = leaveFile(t);
     const file = ReplicaFile.open(path);
     const replica = Replica.recover(file);
     assert.deepEqual(readTexts(file), ['confirmed']);
     assert.deepEqual(
-      [kept, first, first].map((entry) => replica.apply(entry)),
+      [confirmed, first, first].map((entry) => replica.apply(entry)),
       ['duplicate', 'applied', 'duplicate'],
     );
     assert.deepEqual(readTexts(file), ['confirmed', 'first']);
@@ -145,13 +149,13 @@ describe('a node that crashed with a pending batch', () => {
   });
 
   test('throws DIVERGED if another program has checkpointed the batch', (t) => {
-    const { path, kept, first } = leaveFile(t);
+    const { path, confirmed, first } = leaveFile(t);
     const other = new DatabaseSync(path);
     other.prepare('SELECT count(*) FROM item').get();
     other.close();
     const file = ReplicaFile.open(path);
     const replica = Replica.recover(file);
-    assert.equal(replica.apply(kept), 'rejected');
+    assert.equal(replica.apply(confirmed), 'rejected');
     assert.throws(() => replica.apply(first), { code: 'DIVERGED', message: /is not in the log/ });
     file.close();
   });

@@ -70,7 +70,7 @@ describe('the write token', () => {
   });
 
   test('is requested in an envelope, which decodes to an empty announcement if truncated', () => {
-    const sent = { sender: '0123456789abcdef', wantsToken: true, hasNoHold: true, batch: Buffer.from('group') };
+    const sent = { sender: '0123456789abcdef', wantsToken: true, hasNoHold: true, batch: Buffer.from('batch') };
     assert.deepEqual(decodeEnvelope(encodeEnvelope(sent)), sent);
     const nothing = { sender: '000000', wantsToken: false, hasNoHold: false, batch: new Uint8Array(0) };
     assert.deepEqual(decodeEnvelope(new Uint8Array(3)), nothing);
