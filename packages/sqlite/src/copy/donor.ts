@@ -142,7 +142,7 @@ export function digestPages(chunk: Uint8Array): readonly string[] {
   return pagesOf(chunk).map(digest);
 }
 
-export function findChangedPages(chunk: Uint8Array, digests: readonly string[]): ChangedPages {
+function findChangedPages(chunk: Uint8Array, digests: readonly string[]): ChangedPages {
   return pagesOf(chunk).map((page, index) => (index < digests.length && digest(page) === digests[index] ? null : page));
 }
 

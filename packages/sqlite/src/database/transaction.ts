@@ -68,7 +68,7 @@ export function checkForeignKeys(transaction: Transaction, before: View, what: s
 }
 
 /** @throws TypeError when `run` returns a promise */
-export function callSynchronously<T>(run: (transaction: Transaction) => T, transaction: Transaction): T {
+function callSynchronously<T>(run: (transaction: Transaction) => T, transaction: Transaction): T {
   const result = run(transaction);
   if (!(result instanceof Promise)) {
     return result;

@@ -44,7 +44,7 @@ import { randomId } from '../system/random-id.ts';
 const SQLITE_VERSION = 3_022_000;
 /** Page size of the databases that nodes create. */
 export const PAGE_BYTES = 4096;
-export const HEADER_BYTES = 100;
+const HEADER_BYTES = 100;
 
 export interface DatabaseFileOptions {
   /** A power of two from 512 to 65536. Default: `PAGE_BYTES`. */
@@ -64,7 +64,7 @@ export function createDatabaseFile(path: string, options: DatabaseFileOptions = 
 }
 
 /** Returns the database size in bytes according to its header, or 0 if the header is blank. */
-export function readDatabaseBytes(header: Buffer): number {
+function readDatabaseBytes(header: Buffer): number {
   const pageBytes = header.readUInt16BE(16);
   return (pageBytes === 1 ? 65_536 : pageBytes) * readUsedPages(header);
 }

@@ -133,7 +133,7 @@ export function decodeFrameHead(bytes: Uint8Array, at = 0): WalFrameHead {
 }
 
 /** Continues a checksum over an even number of words in native byte order. `checkPlatform` ensures little-endian. */
-export function addWords(words: Int32Array, { s0, s1 }: WalChecksum): WalChecksum {
+function addWords(words: Int32Array, { s0, s1 }: WalChecksum): WalChecksum {
   // Signed 32-bit arithmetic lets V8 keep the sums in registers.
   let sum0 = s0 | 0;
   let sum1 = s1 | 0;
