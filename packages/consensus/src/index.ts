@@ -78,11 +78,11 @@ export type { Clock, Random, TimerHandle, Timers } from './ports/clock.ts';
 export type { Codec } from './ports/codec.ts';
 export type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity, StoreOptions } from './ports/log-store.ts';
 export type {
+  BootstrapInfo,
   Envelope,
-  Founding,
   HandshakeOptions,
+  HandshakeResponse,
   InboundHandler,
-  Introduction,
   LocalIdentity,
   Network,
   NetworkSettings,
@@ -92,8 +92,8 @@ export type {
   PeerRequest,
   PeerResponse,
   RemoteFailure,
+  SnapshotChunk,
   SnapshotHeader,
-  SnapshotPiece,
   StateChecksum,
 } from './ports/network.ts';
 export { PROTOCOL_MAX, PROTOCOL_MIN } from './ports/network.ts';
@@ -118,7 +118,7 @@ export type {
 } from './ports/state-machine.ts';
 export { IN_PLACE_FORMAT } from './ports/state-machine.ts';
 export type { Logger, Observer } from './ports/telemetry.ts';
-export type { AnswerCallsOptions, AskFunction } from './rpc/cluster-calls.ts';
+export type { CallHandler, OnCallOptions } from './rpc/cluster-calls.ts';
 export type { LeaderInfo } from './rpc/leadership.ts';
 export type { ProposeOptions } from './rpc/proposer.ts';
 export type { ReadConsistency, ReadOptions } from './rpc/reader.ts';

@@ -12,7 +12,7 @@ import { VALUE } from './callers.ts';
 
 const { node: nodeOptions, clientPorts } = resolveOptions(readFlags(process.argv.slice(2), {}).options);
 const node = await startNode({ ...nodeOptions, initialState: () => new Map(), apply: () => null });
-node.answerQueries(() => VALUE);
+node.onQuery(() => VALUE);
 
 const server = new GrpcServer(1024);
 server.add('etcdserverpb.KV', { Put: unary(() => ({})), Range: unary(() => ({ kvs: [{ value: VALUE }] })) });

@@ -1,22 +1,22 @@
 /** How the bytes of each recorded format are read, written and made whole again. */
-
 import type { ErrorCode } from '../../../packages/consensus/src/base/error-codes.ts';
 import { corruptionErrorIn } from '../../../packages/consensus/src/codec/bytes.ts';
 import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
 import { msgpackCodec } from '../../../packages/consensus/src/codec/msgpack-codec.ts';
-import { decodeEntries, encodeEntries } from '../../../packages/consensus/src/codec/record.ts';
-import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import {
   decodeEnvelope,
+  decodeHandshakeResponse,
   decodeLocalIdentity,
   decodePeerRequest,
   decodePeerResponse,
   encodeEnvelope,
+  encodeHandshakeResponse,
   encodeLocalIdentity,
   encodePeerRequest,
   encodePeerResponse,
-} from '../../../packages/consensus/src/rpc/envelope-bytes.ts';
-import { decodeIntroduction, encodeIntroduction } from '../../../packages/consensus/src/rpc/handshake-bytes.ts';
+} from '../../../packages/consensus/src/codec/peer-bytes.ts';
+import { decodeEntries, encodeEntries } from '../../../packages/consensus/src/codec/record.ts';
+import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import { decodeChange, encodeChange } from '../../../packages/consensus/src/storage/wal/log-format.ts';
 import { repairMessage, repairRecords, repairResponse, repairSealed } from '../mutation/repair.ts';
 import type { FormatName } from '../recording/recording.ts';
@@ -52,7 +52,7 @@ export const FORMATS: Readonly<Record<FormatName, Format>> = {
   message: format({ read: decodeMessage, write: writeMessage, repair: repairMessage }),
   envelope: format({ read: decodeEnvelope, write: encodeEnvelope }),
   'local identity': format({ read: decodeLocalIdentity, write: encodeLocalIdentity }),
-  introduction: format({ read: decodeIntroduction, write: encodeIntroduction }),
+  introduction: format({ read: decodeHandshakeResponse, write: encodeHandshakeResponse }),
   'peer request': format({
     read: decodePeerRequest,
     write: (request) => Buffer.concat(encodePeerRequest(request)),

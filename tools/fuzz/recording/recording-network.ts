@@ -1,11 +1,18 @@
 /** A network that writes down, as bytes, all that goes over another one. */
 
 import { encodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
+import {
+  encodeEnvelope,
+  encodeHandshakeResponse,
+  encodeLocalIdentity,
+  encodePeerRequest,
+  encodePeerResponse,
+} from '../../../packages/consensus/src/codec/peer-bytes.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import type {
   HandshakeOptions,
+  HandshakeResponse,
   InboundHandler,
-  Introduction,
   Network,
   NetworkSettings,
   Peer,
@@ -14,13 +21,6 @@ import type {
   PeerRequest,
   PeerResponse,
 } from '../../../packages/consensus/src/ports/network.ts';
-import {
-  encodeEnvelope,
-  encodeLocalIdentity,
-  encodePeerRequest,
-  encodePeerResponse,
-} from '../../../packages/consensus/src/rpc/envelope-bytes.ts';
-import { encodeIntroduction } from '../../../packages/consensus/src/rpc/handshake-bytes.ts';
 import type { Recording } from './recording.ts';
 
 export class RecordingNetwork implements Network {
@@ -39,7 +39,7 @@ export class RecordingNetwork implements Network {
   open(inbound: InboundHandler, settings: NetworkSettings): Promise<void> {
     const heard: InboundHandler = {
       identity: () => inbound.identity(),
-      introduce: () => inbound.introduce(),
+      handshakeResponse: () => inbound.handshakeResponse(),
       callBack: (caller, options) => inbound.callBack(caller, options),
       admit: (envelope) => {
         this.#recording.add('envelope', '', encodeEnvelope(envelope));
@@ -73,9 +73,9 @@ export class RecordingNetwork implements Network {
     };
   }
 
-  async handshake(addr: string, options: HandshakeOptions): Promise<Introduction> {
+  async handshake(addr: string, options: HandshakeOptions): Promise<HandshakeResponse> {
     const introduction = await this.#inner.handshake(addr, options);
-    this.#recording.add('introduction', '', encodeIntroduction(introduction));
+    this.#recording.add('introduction', '', encodeHandshakeResponse(introduction));
     return introduction;
   }
 

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import type { Duplex } from 'node:stream';
 import { FrameReader } from '../../../packages/consensus/src/codec/peer-frame.ts';
-import { envelopeTo, type Introduction } from '../../../packages/consensus/src/ports/network.ts';
+import { envelopeTo, type HandshakeResponse } from '../../../packages/consensus/src/ports/network.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { FrameOutcome } from '../run/target.ts';
 import { openStream, type Target } from './hostile-line.ts';
@@ -10,7 +10,7 @@ import { openStream, type Target } from './hostile-line.ts';
 export interface Victim {
   readonly target: Target;
   /** What the node said of itself. */
-  readonly introduction: Introduction;
+  readonly introduction: HandshakeResponse;
 }
 
 const STRANGER = { nodeId: 4000, instanceId: 'of-nobody', clusterName: '', startId: '' };

@@ -1,9 +1,9 @@
 /** What a stranger sends over a stream: what nodes say to each other, changed, in frames that are sound or not. */
 
 import { decodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
+import { decodePeerRequest } from '../../../packages/consensus/src/codec/peer-bytes.ts';
 import { encodeFrame, type FrameType } from '../../../packages/consensus/src/codec/peer-frame.ts';
 import type { Term } from '../../../packages/consensus/src/core/ids.ts';
-import { decodePeerRequest } from '../../../packages/consensus/src/rpc/envelope-bytes.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { FORMATS } from '../codec/formats.ts';
 import { mutateBytes } from '../mutation/mutate-bytes.ts';

@@ -2,9 +2,9 @@
 import { once } from 'node:events';
 import { type ClientRequest, type IncomingMessage, request } from 'node:http';
 import type { Duplex } from 'node:stream';
+import { decodeHandshakeResponse } from '../../../packages/consensus/src/codec/peer-bytes.ts';
 import { nodeHeaders, ROUTES, STREAM_PROTOCOL, toHeaders } from '../../../packages/consensus/src/network/http/wire.ts';
-import type { Envelope, Introduction } from '../../../packages/consensus/src/ports/network.ts';
-import { decodeIntroduction } from '../../../packages/consensus/src/rpc/handshake-bytes.ts';
+import type { Envelope, HandshakeResponse } from '../../../packages/consensus/src/ports/network.ts';
 
 const PREFIX = '/raft';
 const MAX_FRAME_BYTES = 1024 * 1024;
@@ -15,11 +15,11 @@ export interface Target {
   readonly authToken?: string;
 }
 
-export async function askIntroduction(target: Target): Promise<Introduction> {
+export async function askIntroduction(target: Target): Promise<HandshakeResponse> {
   const greeting = start(target, 'POST', ROUTES.handshake, { 'content-length': '0' });
   // A cast: that is what the event brings.
   const [answer] = (await once(greeting, 'response')) as [IncomingMessage];
-  return decodeIntroduction(Buffer.concat(await answer.toArray()));
+  return decodeHandshakeResponse(Buffer.concat(await answer.toArray()));
 }
 
 /** Resolves with the stream, or with `null` when the node wants none. */

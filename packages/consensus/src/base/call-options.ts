@@ -41,7 +41,7 @@ export function pendingOptions(
 }
 
 /** One deadline for a call that takes several steps. */
-export class CallBudget {
+export class Deadline {
   readonly signal: AbortSignal | undefined;
   readonly timeoutMs: number;
   readonly startedMs: number;
@@ -60,7 +60,7 @@ export class CallBudget {
   }
 
   /** Milliseconds that are left; 0 when the time is over. */
-  get leftMs(): number {
+  get remainingMs(): number {
     return Math.max(0, this.deadlineMs - this.#clock.nowMs());
   }
 
@@ -77,6 +77,6 @@ export class CallBudget {
 
   /** Options for the next step; in whole milliseconds, since messages name them. */
   get rest(): PendingOptions {
-    return { signal: this.signal, timeoutMs: Math.max(1, Math.ceil(this.leftMs)) };
+    return { signal: this.signal, timeoutMs: Math.max(1, Math.ceil(this.remainingMs)) };
   }
 }

@@ -15,7 +15,7 @@ const ASK_MS = 20_000;
 /** The next index of the first node that answers. */
 export async function askNow(asker: Asker, signal: AbortSignal | undefined): Promise<LogIndex> {
   const question = { call: { type: 'changes', from: null }, payload: NOTHING, isRead: true } as const;
-  const { logId } = await asker.ask(question, { signal, timeoutMs: ASK_MS });
+  const { logId } = await asker.call(question, { signal, timeoutMs: ASK_MS });
   return logId.index + 1;
 }
 
@@ -24,7 +24,7 @@ export async function askPiece(asker: Asker, from: LogIndex, signal: AbortSignal
   const question = { call: { type: 'changes', from }, payload: NOTHING, isRead: true, isLongPoll: true } as const;
   for (;;) {
     try {
-      const { payload, logId } = await asker.ask(question, { signal, timeoutMs: ASK_MS });
+      const { payload, logId } = await asker.call(question, { signal, timeoutMs: ASK_MS });
       if (logId.index >= from) {
         return { requests: entriesIn(payload), nextIndex: logId.index + 1 };
       }

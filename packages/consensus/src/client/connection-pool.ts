@@ -5,8 +5,8 @@ import { NoClusterError, PeerRefusedError, ProtocolError, UnreachableError } fro
 import { DEFAULT_CONFIG } from '../config.ts';
 import {
   clientId,
+  type HandshakeResponse,
   type InboundHandler,
-  type Introduction,
   type LocalIdentity,
   type PeerConnection,
   type PeerEvents,
@@ -49,7 +49,7 @@ export class Lines {
    * Returns the line to an address, which stays open until dropped. `onMet` gets the node's introduction.
    * @throws UnreachableError, UnauthenticatedError, PeerRefusedError, NoClusterError
    */
-  to(address: string, onMet: (introduction: Introduction) => void): Promise<PeerConnection> {
+  to(address: string, onMet: (introduction: HandshakeResponse) => void): Promise<PeerConnection> {
     const known = this.#open.get(address);
     if (known !== undefined) {
       return known;
@@ -79,7 +79,7 @@ export class Lines {
     await this.#parts.network.close();
   }
 
-  async #connect(address: string, onMet: (introduction: Introduction) => void): Promise<PeerConnection> {
+  async #connect(address: string, onMet: (introduction: HandshakeResponse) => void): Promise<PeerConnection> {
     const { network, timers } = this.#parts;
     this.#isOpened ??= network.open(this.#inbound(), { ...DEFAULT_CONFIG, rpcTimeoutMs: SILENCE_MS });
     await this.#isOpened;
@@ -100,7 +100,7 @@ export class Lines {
   }
 
   /** The client sticks to the first cluster it meets, since an address may later lead to another. */
-  #join(address: string, { nodeId, clusterId }: Introduction): void {
+  #join(address: string, { nodeId, clusterId }: HandshakeResponse): void {
     const own = this.#identity.clusterId;
     if (clusterId === null) {
       throw new NoClusterError(nodeId);
@@ -118,7 +118,7 @@ export class Lines {
     };
     return {
       identity: () => this.#identity,
-      introduce: refuse,
+      handshakeResponse: refuse,
       callBack: async () => refuse(),
       admit: refuse,
       receive: () => undefined,

@@ -24,7 +24,7 @@ import {
 } from './session.ts';
 
 /** The options of `ask`. */
-export interface AskOptions extends CallOptions {
+export interface ClientCallOptions extends CallOptions {
   /** `host:port` of the node that is to answer. Default: any, the leader if possible. */
   readonly address?: string | undefined;
   /**
@@ -36,7 +36,7 @@ export interface AskOptions extends CallOptions {
 
 const NOTHING = new Uint8Array(0);
 
-const ASK_OPTIONS: OptionNames<AskOptions> = { ...CALL_OPTIONS, address: 'text?', isLongPoll: 'flag?' };
+const ASK_OPTIONS: OptionNames<ClientCallOptions> = { ...CALL_OPTIONS, address: 'text?', isLongPoll: 'flag?' };
 const QUERY_OPTIONS: OptionNames<ReadOptions> = { ...CALL_OPTIONS, consistency: true, maxAgeMs: true };
 const CHANGE_OPTIONS: OptionNames<AddLearnerOptions & ChangeMembershipOptions> = {
   ...CALL_OPTIONS,
@@ -114,29 +114,29 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
     });
   }
 
-  /** Sends a question to the nodes' `answerQueries` function. See `ReadConsistency` for how fresh the state is. */
+  /** Sends a question to the nodes' `onQuery` function. See `ReadConsistency` for how fresh the state is. */
   async query<Answer = unknown>(question: unknown, options: ReadOptions = NO_OPTIONS): Promise<Answer> {
     this.#assertOpen();
     const { codec, timeoutMs } = this.#parts;
     const pending = pendingOptions(options, timeoutMs, QUERY_OPTIONS);
     const { consistency = 'linearizable', maxAgeMs } = options;
     const call = { type: 'query', consistency, ...(maxAgeMs !== undefined && { maxAgeMs }) } as const;
-    const { payload } = await this.#asker.ask({ call, payload: codec.encodeRequest(question), isRead: true }, pending);
+    const { payload } = await this.#asker.call({ call, payload: codec.encodeRequest(question), isRead: true }, pending);
     // What the application answers to this question is an Answer.
     return codec.decodeResponse(payload) as Answer;
   }
 
   /**
-   * Asks a node's `answerCalls` handler, preferably the leader's. A lost answer causes a retry, so the handler must be
+   * Asks a node's `onCall` handler, preferably the leader's. A lost answer causes a retry, so the handler must be
    * idempotent.
    */
-  async ask<Answer = unknown>(question: unknown, options: AskOptions = NO_OPTIONS): Promise<Answer> {
+  async call<Answer = unknown>(question: unknown, options: ClientCallOptions = NO_OPTIONS): Promise<Answer> {
     this.#assertOpen();
     const { codec, timeoutMs } = this.#parts;
     const pending = pendingOptions(options, timeoutMs, ASK_OPTIONS);
     const asked = { call: { type: 'ask' }, payload: codec.encodeRequest(question), isRead: true } as const;
     const { address, isLongPoll } = options;
-    const { payload } = await this.#asker.ask({ ...asked, address, isLongPoll }, pending);
+    const { payload } = await this.#asker.call({ ...asked, address, isLongPoll }, pending);
     // What the application answers to this question is an Answer.
     return codec.decodeResponse(payload) as Answer;
   }
@@ -170,8 +170,8 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
     const pending = pendingOptions(options, this.#parts.timeoutMs);
     const isLastResort = (answer: Answered): boolean => statusIn(answer).leader === null;
     const question = { call: { type: 'status' }, payload: NOTHING, isRead: true, isLastResort } as const;
-    const first = await this.#asker.ask(question, pending);
-    return statusIn(first.leader === null ? first : await this.#asker.ask(question, pending));
+    const first = await this.#asker.call(question, pending);
+    return statusIn(first.leader === null ? first : await this.#asker.call(question, pending));
   }
 
   /** As `ConsensusNode.addLearner`. */
@@ -214,16 +214,16 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
 
   async #propose<T>(payload: Uint8Array, options: PendingOptions, answer: SessionAnswer<T>): Promise<T> {
     const { tracing } = this;
-    const ask = (trace?: TraceCarrier): ReturnType<Asker['ask']> =>
-      this.#asker.ask({ call: { type: 'propose', ...(trace && { trace }) }, payload, isRead: false }, options);
-    const answered = await (tracing === null ? ask() : tracing.trace('propose', null, () => ask(tracing.carrier())));
+    const call = (trace?: TraceCarrier): ReturnType<Asker['call']> =>
+      this.#asker.call({ call: { type: 'propose', ...(trace && { trace }) }, payload, isRead: false }, options);
+    const answered = await (tracing === null ? call() : tracing.trace('propose', null, () => call(tracing.carrier())));
     return answer(answered.logId, this.#parts.codec.decodeResponse(answered.payload), payload);
   }
 
   async #change(name: ChangeName, args: ChangeArgs, options: CallOptions): Promise<void> {
     this.#assertOpen();
     const pending = pendingOptions(options, this.#parts.timeoutMs, CHANGE_OPTIONS);
-    await this.#asker.ask({ call: changeCall(name, args, options), payload: NOTHING, isRead: false }, pending);
+    await this.#asker.call({ call: changeCall(name, args, options), payload: NOTHING, isRead: false }, pending);
   }
 
   #assertOpen(): void {

@@ -4,7 +4,7 @@
  * @module zlayer-consensus/client
  */
 export type { CallOptions } from '../base/call-options.ts';
-export type { AskOptions } from './consensus-client.ts';
+export type { ClientCallOptions } from './consensus-client.ts';
 export { ConsensusClient } from './consensus-client.ts';
 export type { ClientOptions } from './options.ts';
 export type { Freshness } from './retrying-client.ts';

@@ -11,11 +11,11 @@ import {
   TimeoutError,
   type UnreachableError,
 } from '../base/errors.ts';
+import { fromRemoteFailure } from '../codec/remote-error.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
 import type { PendingOptions } from '../engine/calls.ts';
 import type { PeerRequest, PeerResponse } from '../ports/network.ts';
 import type { ClusterCall } from '../rpc/cluster-calls.ts';
-import { fromRemoteFailure } from '../rpc/remote-error.ts';
 import { Lines } from './connection-pool.ts';
 import { Nodes } from './nodes.ts';
 import type { ClientParts } from './options.ts';
@@ -29,7 +29,7 @@ export interface Question {
   readonly isRead: boolean;
   /** If set, only this node may answer. */
   readonly address?: string | undefined;
-  /** See `AskOptions.isLongPoll`. */
+  /** See `ClientCallOptions.isLongPoll`. */
   readonly isLongPoll?: boolean | undefined;
   /** For reads: such an answer is taken only if no other node has a better one. */
   readonly isLastResort?: (answer: Answered) => boolean;
@@ -81,7 +81,7 @@ export class Asker {
    * @throws IndeterminateError when something may have been changed, but the answer is missing
    * @throws the signal's reason, before that
    */
-  async ask(question: Question, options: PendingOptions): Promise<Answered> {
+  async call(question: Question, options: PendingOptions): Promise<Answered> {
     options.signal?.throwIfAborted();
     const { clock, timers } = this.#parts;
     const { signal, release } = deadlineSignal(timers, options);

@@ -1,13 +1,13 @@
 /** One call that forms a cluster, the same on every node and at every start, in any order. */
 
-import { CALL_OPTIONS, CallBudget } from '../base/call-options.ts';
+import { CALL_OPTIONS, Deadline } from '../base/call-options.ts';
 import { ConfigError, ConsensusError, TimeoutError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { BasicNode, JsonValue } from '../core/membership/membership.ts';
 import type { NodeContext } from '../engine/context.ts';
 import type { Runtime } from '../engine/runtime.ts';
-import type { Founding, Introduction } from '../ports/network.ts';
+import type { BootstrapInfo, HandshakeResponse } from '../ports/network.ts';
 import { news } from '../rpc/retry.ts';
 import { formCluster, isInitialized, lostStoreError } from './bootstrap.ts';
 import { type Greeting, handshake, ownPeer } from './handshake.ts';
@@ -17,13 +17,13 @@ import { addressProblem, checkedMetadata } from './node-info.ts';
 
 /** What came of asking at one address: an introduction, or why there is none. */
 export type PeerAnswer =
-  | { readonly addr: string; readonly introduction: Introduction }
+  | { readonly addr: string; readonly introduction: HandshakeResponse }
   | { readonly addr: string; readonly failure: string };
 
 /** The node that asks. */
-export interface Founder extends Introduction {
+export interface Founder extends HandshakeResponse {
   readonly addr: string;
-  readonly founding: Founding;
+  readonly founding: BootstrapInfo;
 }
 
 export type BootstrapDecision =
@@ -86,7 +86,7 @@ function findLostStore(own: Founder, answers: readonly PeerAnswer[]): BootstrapD
   return isLost ? { type: 'lost-store', instanceId, clusterId: first.clusterId } : null;
 }
 
-function problemOf(own: Founder, peer: Introduction, addr: string): string | null {
+function problemOf(own: Founder, peer: HandshakeResponse, addr: string): string | null {
   const who = `node ${peer.nodeId} at ${addr}`;
   if (peer.clusterName !== own.clusterName) {
     return `${who} is of cluster name '${peer.clusterName}', this node of '${own.clusterName}': correct clusterName`;
@@ -109,7 +109,7 @@ function problemOf(own: Founder, peer: Introduction, addr: string): string | nul
   return unreached.length === 0 ? null : `${who} has not reached ${unreached.join(', ')} yet`;
 }
 
-function nodeOf({ instanceId, founding }: Introduction, addr: string): BasicNode {
+function nodeOf({ instanceId, founding }: HandshakeResponse, addr: string): BasicNode {
   return Object.freeze({ addr, instanceId, metadata: founding?.metadata ?? null });
 }
 
@@ -141,7 +141,7 @@ const A_LEADER: readonly string[] = Object.freeze(['a leader of the cluster that
 export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapIfNeededOptions): Promise<boolean> {
   const { address, clock, config } = runtime.context;
   const peers = checkPeers(options.peers, runtime.context);
-  const budget = new CallBudget(clock, options, Number.MAX_SAFE_INTEGER, OPTIONS);
+  const budget = new Deadline(clock, options, Number.MAX_SAFE_INTEGER, OPTIONS);
   const metadata = checkedMetadata(options.metadata ?? null);
   runtime.movedMembers.hint(peers);
   if (knowsMembers(runtime)) {
@@ -163,12 +163,12 @@ export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapIfNe
         runtime.context.events.emit({ type: 'waiting', for: waitsFor });
       }
       pauseMs = isSame ? Math.min(2 * pauseMs, config.electionTimeoutMaxMs) : config.heartbeatIntervalMs;
-      if (budget.leftMs === 0) {
+      if (budget.remainingMs === 0) {
         throw outOfTime(budget, waitsFor);
       }
       await news(runtime, {
         signal: budget.signal,
-        ms: Math.min(pauseMs, budget.leftMs),
+        ms: Math.min(pauseMs, budget.remainingMs),
         hasNews: () => isServed(runtime),
       });
     }
@@ -182,7 +182,7 @@ export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapIfNe
 async function tryToForm(
   runtime: Runtime,
   others: readonly string[],
-  budget: CallBudget,
+  budget: Deadline,
 ): Promise<readonly string[] | null> {
   const answers = await Promise.all(others.map((addr) => ask(runtime, addr, { budget })));
   const { founding } = runtime.context.identity;
@@ -192,7 +192,7 @@ async function tryToForm(
   }
   const unreached = answers.filter((answer) => 'failure' in answer).map(({ addr }) => addr);
   runtime.context.identity.founding = { ...founding, unreached };
-  const own = { ...runtime.inbound.introduce(), addr: runtime.context.address, founding };
+  const own = { ...runtime.inbound.handshakeResponse(), addr: runtime.context.address, founding };
   const verdict = decideBootstrap(own, answers);
   if (verdict.type === 'lost-store') {
     runtime.context.identity.noteEarlierStore(verdict);
@@ -227,7 +227,7 @@ async function tryToForm(
   }
 }
 
-function isKnown({ nodeId, instanceId }: Introduction, answers: readonly PeerAnswer[]): boolean {
+function isKnown({ nodeId, instanceId }: HandshakeResponse, answers: readonly PeerAnswer[]): boolean {
   return answers.some((answer) => 'introduction' in answer && answer.introduction.members.get(nodeId) === instanceId);
 }
 
@@ -254,7 +254,7 @@ function isServed(runtime: Runtime): boolean {
   return leaderId !== null && runtime.appliedLogId.term === runtime.status.term;
 }
 
-function outOfTime({ timeoutMs }: CallBudget, waitsFor: readonly string[]): TimeoutError {
+function outOfTime({ timeoutMs }: Deadline, waitsFor: readonly string[]): TimeoutError {
   return new TimeoutError('forming the cluster', timeoutMs, `this node waits for: ${waitsFor.join('; ')}`);
 }
 

@@ -1,6 +1,6 @@
 /** Forms a cluster of this node alone. */
 
-import type { CallBudget } from '../base/call-options.ts';
+import type { Deadline } from '../base/call-options.ts';
 import { AlreadyInitializedError, IdentityError, TimeoutError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { BasicNode, StoredMembership } from '../core/membership/membership.ts';
@@ -40,7 +40,7 @@ export function isClusterIdLocal({ clusterId, instanceId }: LocalIdentity): bool
 export async function initialize(
   runtime: Runtime,
   nodes: ReadonlyMap<NodeId, NodeInfo>,
-  budget: CallBudget,
+  budget: Deadline,
 ): Promise<StoredMembership> {
   const { nodeId } = runtime.context;
   requireNew(runtime);
@@ -54,7 +54,7 @@ export async function initialize(
 export async function formCluster(
   runtime: Runtime,
   members: ReadonlyMap<NodeId, BasicNode>,
-  budget: CallBudget,
+  budget: Deadline,
 ): Promise<StoredMembership> {
   budget.signal?.throwIfAborted();
   // A cluster may have called this node meanwhile.
@@ -97,7 +97,7 @@ function notAmong(ownId: NodeId, ids: readonly NodeId[]): Error {
 }
 
 /** Resolves when the node leads. A call that finds an earlier one under way, or given up, goes on with it. */
-export async function bootstrap(runtime: Runtime, own: NodeInfo, budget: CallBudget): Promise<void> {
+export async function bootstrap(runtime: Runtime, own: NodeInfo, budget: Deadline): Promise<void> {
   const { nodeId } = runtime.context;
   try {
     await initialize(runtime, new Map([[nodeId, own]]), budget);

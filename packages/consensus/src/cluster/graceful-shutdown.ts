@@ -1,5 +1,6 @@
 /** What a node does before it leaves: finish what it began, and hand over what others need. */
-import { CallBudget, NO_OPTIONS } from '../base/call-options.ts';
+
+import { Deadline, NO_OPTIONS } from '../base/call-options.ts';
 import { ConsensusError, MembershipError } from '../base/errors.ts';
 import { voterIds } from '../core/membership/membership.ts';
 import type { Runtime } from '../engine/runtime.ts';
@@ -15,7 +16,7 @@ import type { RaftMetrics } from '../telemetry/metrics.ts';
  */
 export async function prepareShutdown(runtime: Runtime, proposer: Proposer): Promise<void> {
   const { clock, config, logger, nodeId } = runtime.context;
-  const budget = new CallBudget(clock, NO_OPTIONS, config.electionTimeoutMaxMs);
+  const budget = new Deadline(clock, NO_OPTIONS, config.electionTimeoutMaxMs);
   try {
     if (isLiveLeader(runtime)) {
       await handOver(runtime, budget);
@@ -30,7 +31,7 @@ export async function prepareShutdown(runtime: Runtime, proposer: Proposer): Pro
   }
 }
 
-async function handOver(runtime: Runtime, budget: CallBudget): Promise<void> {
+async function handOver(runtime: Runtime, budget: Deadline): Promise<void> {
   // What was proposed before is appended in this turn; a transfer would refuse it.
   await new Promise<void>((resolve) => runtime.context.timers.scheduleImmediate(resolve));
   runtime.assertRunning();
@@ -44,7 +45,7 @@ async function handOver(runtime: Runtime, budget: CallBudget): Promise<void> {
 }
 
 /** Somebody hands over already: what waits for the next leader must not be left behind. */
-async function transferred(runtime: Runtime, budget: CallBudget): Promise<void> {
+async function transferred(runtime: Runtime, budget: Deadline): Promise<void> {
   const isOver = ({ state, currentLeader }: RaftMetrics): boolean => state !== 'leader' && currentLeader !== null;
   await new Wait(runtime, budget.rest).metrics(isOver, 'the next leader');
 }
@@ -59,7 +60,7 @@ function hasSuccessor(runtime: Runtime): boolean {
 const WAITS_FOR = 'the others to do without this node: a majority of them must answer and have caught up';
 
 /** Resolves when the leader, another node by then, says that this one may be stopped. */
-export async function drain(runtime: Runtime, budget: CallBudget): Promise<void> {
+export async function drain(runtime: Runtime, budget: Deadline): Promise<void> {
   const { drains } = runtime;
   const { status, context } = runtime;
   const { configs } = status.membership.membership;
@@ -87,7 +88,7 @@ export async function drain(runtime: Runtime, budget: CallBudget): Promise<void>
 }
 
 /** Not before the others are well: whoever leads next must be able to go on without this node. */
-async function transferForDrain(runtime: Runtime, budget: CallBudget): Promise<void> {
+async function transferForDrain(runtime: Runtime, budget: Deadline): Promise<void> {
   const { drains } = runtime;
   const { group } = runtime;
   await new Wait(runtime, budget.rest).metrics(() => !isCoreLeader(runtime) || drains.successor() !== null, WAITS_FOR);

@@ -1,11 +1,11 @@
 /** Asks who answers at an address, before it becomes part of the cluster. */
-import type { CallBudget } from '../base/call-options.ts';
+import type { Deadline } from '../base/call-options.ts';
 import { deadlineSignal } from '../base/deadline-signal.ts';
 import { PeerRefusedError, UnreachableError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import type { RuntimeParts } from '../engine/runtime-parts.ts';
-import type { Introduction, LocalIdentity, Peer } from '../ports/network.ts';
+import type { HandshakeResponse, LocalIdentity, Peer } from '../ports/network.ts';
 
 export interface Candidate {
   readonly nodeId: NodeId;
@@ -23,7 +23,7 @@ export interface Candidate {
 export async function verifyCandidate(
   runtime: Runtime,
   candidate: Candidate,
-  budget: CallBudget,
+  budget: Deadline,
 ): Promise<LocalIdentity> {
   const { nodeId, address } = candidate;
   const own = runtime.context.identity.local;
@@ -77,7 +77,7 @@ export function ownPeer({ status, context }: Runtime, addr?: string): Peer {
 }
 
 export interface Greeting {
-  readonly budget: CallBudget;
+  readonly budget: Deadline;
   /** This node, if the other one must reach it, too. */
   readonly caller?: Peer | undefined;
 }
@@ -90,9 +90,9 @@ export async function handshake(
   runtime: Runtime,
   address: string,
   { budget, caller }: Greeting,
-): Promise<Introduction> {
+): Promise<HandshakeResponse> {
   const { network, timers, config } = runtime.context;
-  const timeoutMs = Math.max(1, Math.min(config.rpcTimeoutMs, budget.leftMs));
+  const timeoutMs = Math.max(1, Math.min(config.rpcTimeoutMs, budget.remainingMs));
   const { signal, release } = deadlineSignal(timers, { signal: budget.signal, timeoutMs });
   try {
     return await network.handshake(address, { signal, caller });

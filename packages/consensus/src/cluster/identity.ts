@@ -6,7 +6,7 @@ import type { NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
 import type { RuntimeParts } from '../engine/runtime-parts.ts';
 import type { LogStore, StoreIdentity } from '../ports/log-store.ts';
-import { type Envelope, type Founding, type LocalIdentity, PROTOCOL_MAX, PROTOCOL_MIN } from '../ports/network.ts';
+import { type BootstrapInfo, type Envelope, type LocalIdentity, PROTOCOL_MAX, PROTOCOL_MIN } from '../ports/network.ts';
 
 type IdentityPorts = Pick<RuntimeParts, 'logStore' | 'random'>;
 
@@ -18,7 +18,7 @@ export interface EarlierStore {
 
 export class Identity {
   /** What this node tells peers that wait, as it does, for their first membership. */
-  founding: Founding | null = null;
+  founding: BootstrapInfo | null = null;
   readonly #logStore: LogStore;
   readonly #onFailure: (error: unknown) => void;
   readonly #startId: string;

@@ -1,11 +1,17 @@
 /** Changes of the membership, with all that makes them safe to call. */
+
 import { checkNodeId, checkNodeIds } from '../base/arguments.ts';
-import { CALL_OPTIONS, CallBudget, type CallOptions } from '../base/call-options.ts';
+import { CALL_OPTIONS, type CallOptions, Deadline } from '../base/call-options.ts';
 import { ConsensusError, IndeterminateError, MembershipError, TimeoutError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
 import { isNodeId, type NodeId } from '../core/ids.ts';
-import type { MembershipChange } from '../core/membership/membership.ts';
-import { type BasicNode, isVoter, type JsonValue, type StoredMembership } from '../core/membership/membership.ts';
+import {
+  type BasicNode,
+  isVoter,
+  type JsonValue,
+  type MembershipChange,
+  type StoredMembership,
+} from '../core/membership/membership.ts';
 import type { ChangeManner } from '../engine/changes.ts';
 import { rejectionError } from '../engine/rejection-error.ts';
 import type { Runtime } from '../engine/runtime.ts';
@@ -25,7 +31,7 @@ import { addressProblem, basicNode, checkedMetadata, checkNode, type NodeInfo } 
  * took less than an election timeout: it could be waited for that long if it became a voter now.
  * @throws TimeoutError saying how far it came; it stays a learner and goes on catching up
  */
-export async function catchUp(runtime: Runtime, learner: NodeId, budget: CallBudget): Promise<void> {
+export async function catchUp(runtime: Runtime, learner: NodeId, budget: Deadline): Promise<void> {
   const { clock, config } = runtime.context;
   let roundStartMs = clock.nowMs();
   let targetIndex = runtime.status.last.index;
@@ -147,7 +153,7 @@ export class Members {
   async #addLearner(
     { nodeId, address, metadata }: { nodeId: NodeId; address: string; metadata: JsonValue | undefined },
     isBlocking: boolean,
-    budget: CallBudget,
+    budget: Deadline,
   ): Promise<StoredMembership> {
     const runtime = this.#runtime;
     checkNode(runtime.context.network, nodeId, address);
@@ -171,7 +177,7 @@ export class Members {
    * answers may only be late.
    */
   async #change(
-    budget: CallBudget,
+    budget: Deadline,
     makeChange: () => MembershipChange,
     manner: ChangeManner = {},
   ): Promise<StoredMembership> {
@@ -202,9 +208,9 @@ export class Members {
     }
   }
 
-  #budget(options: CallOptions, names?: OptionNames<CallOptions>): CallBudget {
+  #budget(options: CallOptions, names?: OptionNames<CallOptions>): Deadline {
     const { clock, config } = this.#runtime.context;
-    return new CallBudget(clock, options, config.proposeTimeoutMs, names);
+    return new Deadline(clock, options, config.proposeTimeoutMs, names);
   }
 }
 
@@ -221,7 +227,7 @@ export class Members {
 export async function resolveInstanceIds(
   runtime: Runtime,
   change: MembershipChange<NodeInfo>,
-  budget: CallBudget,
+  budget: Deadline,
 ): Promise<MembershipChange> {
   switch (change.type) {
     case 'add-voters':
@@ -251,7 +257,7 @@ type Known = (id: NodeId, info: NodeInfo) => BasicNode | undefined;
 export async function resolveNodes(
   runtime: Runtime,
   nodes: ReadonlyMap<NodeId, NodeInfo>,
-  budget: CallBudget,
+  budget: Deadline,
   known: Known = () => undefined,
 ): Promise<ReadonlyMap<NodeId, BasicNode>> {
   for (const [nodeId, { addr }] of nodes) {

@@ -16,7 +16,7 @@ import type { Status } from '../core/status.ts';
 import type { Group } from '../engine/group.ts';
 import type { LeaderHint } from '../engine/rejection-error.ts';
 import type { RuntimeParts } from '../engine/runtime-parts.ts';
-import type { Introduction, LocalIdentity, Peer } from '../ports/network.ts';
+import type { HandshakeResponse, LocalIdentity, Peer } from '../ports/network.ts';
 import type { Events } from '../telemetry/events.ts';
 import type { Health } from '../telemetry/health.ts';
 
@@ -26,7 +26,7 @@ import type { Health } from '../telemetry/health.ts';
  * Restoring one backup on several nodes, or recovering several survivors, makes as many clusters. Each of them looks well,
  * and takes writes that the others lack. `null` when there is no such thing here.
  */
-export function secondCluster(own: LocalIdentity, found: Introduction, address: string): string | null {
+export function secondCluster(own: LocalIdentity, found: HandshakeResponse, address: string): string | null {
   const { clusterId, clusterName } = own;
   const isOther = found.clusterId !== null && found.members.size > 0 && found.clusterId !== clusterId;
   if (clusterId === null || !isOther || found.clusterName !== clusterName) {
@@ -40,7 +40,7 @@ export function secondCluster(own: LocalIdentity, found: Introduction, address: 
 }
 
 /** Nobody tells a node that was removed while it was down. `null` when it is a member there, too. */
-export function removal(own: LocalIdentity, found: Introduction, address: string): string | null {
+export function removal(own: LocalIdentity, found: HandshakeResponse, address: string): string | null {
   const { nodeId, instanceId, clusterId } = own;
   const isSame = clusterId !== null && found.clusterId === clusterId && found.members.size > 0;
   if (!isSame || found.members.get(nodeId) === instanceId) {
@@ -250,7 +250,7 @@ export class MovedMembers {
     return (await this.#greet(address, own)) !== null;
   }
 
-  #heed(found: Introduction, address: string): void {
+  #heed(found: HandshakeResponse, address: string): void {
     const { identity, events, health } = this.#parts;
     const second = secondCluster(identity.local, found, address);
     if (second !== null) {
@@ -263,7 +263,7 @@ export class MovedMembers {
   }
 
   /** `null` when nobody answers, or that node does not reach the caller. */
-  async #greet(address: string, caller?: Peer): Promise<Introduction | null> {
+  async #greet(address: string, caller?: Peer): Promise<HandshakeResponse | null> {
     const { network, timers, config, stopSignal } = this.#parts;
     const { signal, release } = deadlineSignal(timers, { signal: stopSignal, timeoutMs: config.rpcTimeoutMs });
     try {

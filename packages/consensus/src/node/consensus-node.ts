@@ -1,9 +1,14 @@
 /** A node of a cluster, as an application uses it. */
 
-import type { AppliedRequests } from '../apply/change-feed.ts';
-import { type AppliedRequest, appliedRequests, type ChangesOptions, logOf } from '../apply/change-feed.ts';
+import {
+  type AppliedRequest,
+  type AppliedRequests,
+  appliedRequests,
+  type ChangesOptions,
+  logOf,
+} from '../apply/change-feed.ts';
 import { checkFunction, checkNodeId } from '../base/arguments.ts';
-import { CALL_OPTIONS, CallBudget, type CallOptions, NO_OPTIONS } from '../base/call-options.ts';
+import { CALL_OPTIONS, type CallOptions, Deadline, NO_OPTIONS } from '../base/call-options.ts';
 import { NotLeaderError, ProtocolError, StoppedError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
 import { openSession } from '../client/node-session.ts';
@@ -21,7 +26,7 @@ import { assertInCluster } from '../engine/group.ts';
 import type { ResultMapper } from '../engine/proposals.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import type { DeepReadonly } from '../ports/apply-function.ts';
-import { type AnswerCallsOptions, type AskFunction, ClusterCalls } from '../rpc/cluster-calls.ts';
+import { type CallHandler, ClusterCalls, type OnCallOptions } from '../rpc/cluster-calls.ts';
 import { ClusterChanges } from '../rpc/cluster-changes.ts';
 import { isLiveLeader, type LeaderInfo, leaderInfo } from '../rpc/leadership.ts';
 import { type ProposeOptions, Proposer } from '../rpc/proposer.ts';
@@ -190,37 +195,37 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * The same on all nodes. Both question and answer travel as requests and responses do.
    *
    * ```ts
-   * node.answerQueries((state, key: string) => state.get(key));
+   * node.onQuery((state, key: string) => state.get(key));
    * const value = await node.query('a');
    * ```
    */
-  answerQueries<Question, Shown extends View = View>(answer: QueryFunction<Shown, Question>): void {
+  onQuery<Question, Shown extends View = View>(answer: QueryFunction<Shown, Question>): void {
     checkFunction('what answers queries', answer);
     // What the state machine of this node shows is a View, and what its clients ask is for the application to know.
     this.#answer = answer as AnyQueryFunction;
   }
 
   /** What the application does for `ask` of clients and nodes, on whichever node is asked. The same on all nodes. */
-  answerCalls<Question>(answer: AskFunction<Question>, options?: AnswerCallsOptions): void {
+  onCall<Question>(answer: CallHandler<Question>, options?: OnCallOptions): void {
     // What clients ask is for the application to know.
-    this.#calls.answerAsksBy(answer as AskFunction<unknown>, options);
+    this.#calls.answerAsksBy(answer as CallHandler<unknown>, options);
   }
 
-  /** Has the leader's application answer, without an entry: see `answerCalls`. It must do no harm to be asked twice. */
-  async ask<Answer = unknown>(question: unknown, options: CallOptions = NO_OPTIONS): Promise<Answer> {
+  /** Has the leader's application answer, without an entry: see `onCall`. It must do no harm to be asked twice. */
+  async call<Answer = unknown>(question: unknown, options: CallOptions = NO_OPTIONS): Promise<Answer> {
     this.#assertMember();
     // What the application answers to this question is an Answer.
-    return (await this.#calls.ask(question, this.#budget(options))) as Answer;
+    return (await this.#calls.call(question, this.#budget(options))) as Answer;
   }
 
   /**
-   * Has a question answered as `answerQueries` says, from this node's state once it is as fresh as `consistency` asks for.
+   * Has a question answered as `onQuery` says, from this node's state once it is as fresh as `consistency` asks for.
    * @throws ProtocolError when nothing was said
    */
   async query<Answer = unknown>(question: unknown, options: ReadOptions = NO_OPTIONS): Promise<Answer> {
     const answer = this.#answer;
     if (answer === null) {
-      throw new ProtocolError('this node answers no queries: call answerQueries on all nodes when they start');
+      throw new ProtocolError('this node answers no queries: call onQuery on all nodes when they start');
     }
     // What the application answers to this question is an Answer.
     return await this.read((view) => answer(view, question) as Answer, options);
@@ -462,9 +467,9 @@ export class ConsensusNode<Request, Response, out View = unknown> {
     assertInCluster(this.#runtime.group);
   }
 
-  #budget(options: CallOptions, names?: OptionNames<CallOptions>): CallBudget {
+  #budget(options: CallOptions, names?: OptionNames<CallOptions>): Deadline {
     this.#assertOpen();
     const { clock, config } = this.#runtime.context;
-    return new CallBudget(clock, options, config.proposeTimeoutMs, names);
+    return new Deadline(clock, options, config.proposeTimeoutMs, names);
   }
 }

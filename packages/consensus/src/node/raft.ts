@@ -1,7 +1,7 @@
 /** The engine of one node: openraft's `Raft` handle, in camelCase and with deadlines. */
 
 import { checkFunction } from '../base/arguments.ts';
-import { CallBudget, type CallOptions, NO_OPTIONS, pendingOptions } from '../base/call-options.ts';
+import { type CallOptions, Deadline, NO_OPTIONS, pendingOptions } from '../base/call-options.ts';
 import { LeaseExpiredError } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import { initialize, isInitialized } from '../cluster/bootstrap.ts';
@@ -356,7 +356,7 @@ export class Raft<Request, Response> {
     await this.#runtime.shutdown();
   }
 
-  #readBudget(options: LinearizableOptions): CallBudget {
+  #readBudget(options: LinearizableOptions): Deadline {
     const budget = this.#budget(options, LINEARIZABLE_OPTIONS);
     const { policy = 'read-index' } = options;
     assertInCluster(this.#runtime.group);
@@ -366,10 +366,10 @@ export class Raft<Request, Response> {
     throw new TypeError(`there is no policy '${String(policy)}'; take ${POLICIES.join(' or ')}`);
   }
 
-  #budget(options: CallOptions, names?: OptionNames<CallOptions>): CallBudget {
+  #budget(options: CallOptions, names?: OptionNames<CallOptions>): Deadline {
     this.#runtime.assertRunning();
     const { clock, config } = this.#runtime.context;
-    return new CallBudget(clock, options, config.proposeTimeoutMs, names);
+    return new Deadline(clock, options, config.proposeTimeoutMs, names);
   }
 }
 

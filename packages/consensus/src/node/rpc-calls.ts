@@ -3,6 +3,7 @@
 import { checkFunction, checkNodeId, checkObject } from '../base/arguments.ts';
 import { ConsensusError, describeValue, ProtocolError } from '../base/errors.ts';
 import { decodeMessage, encodeMessage } from '../codec/message-bytes.ts';
+import { decodeSnapshotHeader, encodeSnapshotHeader } from '../codec/peer-bytes.ts';
 import type { NodeId } from '../core/ids.ts';
 import type {
   AppendRequest,
@@ -19,7 +20,6 @@ import type {
 import type { CallKind } from '../engine/calls.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import type { SnapshotHeader } from '../ports/network.ts';
-import { decodeSnapshotHeader, encodeSnapshotHeader } from '../rpc/envelope-bytes.ts';
 import { streamSnapshot } from '../snapshot/snapshot-stream.ts';
 
 type Question = AppendRequest | VoteRequest | PreVoteRequest | HeartbeatRequest;

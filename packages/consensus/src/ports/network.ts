@@ -42,7 +42,7 @@ export interface LocalIdentity {
 }
 
 /** What a node knows about the cluster that it is to form together with others. */
-export interface Founding {
+export interface BootstrapInfo {
   /** The addresses of all initial voters, as given to this node, sorted. */
   readonly peers: readonly string[];
   /** Those of them that this node has not reached. */
@@ -52,13 +52,13 @@ export interface Founding {
 }
 
 /** What a node tells anybody who asks at its address. */
-export interface Introduction extends LocalIdentity {
+export interface HandshakeResponse extends LocalIdentity {
   /** The stores of the members of its cluster; none while it knows no membership. */
   readonly members: ReadonlyMap<NodeId, string>;
   /** The members' addresses. */
   readonly addresses: readonly string[];
   /** `null` unless it waits for its first membership with `bootstrapIfNeeded`. */
-  readonly founding: Founding | null;
+  readonly founding: BootstrapInfo | null;
   /** Which requests it can apply. */
   readonly versions: RequestVersions;
 }
@@ -82,7 +82,7 @@ export interface SnapshotHeader {
 }
 
 /** Bytes of a snapshot, as many as fit. */
-export interface SnapshotPiece {
+export interface SnapshotChunk {
   readonly header: SnapshotHeader;
   /** Where in the snapshot they begin. */
   readonly offsetBytes: number;
@@ -108,7 +108,7 @@ export type PeerRequest =
   /** In place of `drain`, once a leader has said yes: no later one may count on the sender. */
   | { readonly type: 'drained'; readonly timeoutMs: number }
   /** From a leader whose log does not reach back far enough for the receiver. */
-  | { readonly type: 'snapshot'; readonly piece: SnapshotPiece; readonly timeoutMs: number }
+  | { readonly type: 'snapshot'; readonly piece: SnapshotChunk; readonly timeoutMs: number }
   /** From whoever uses the cluster: a client, which is no member, or a member that does not lead. */
   | { readonly type: 'call'; readonly call: JsonValue; readonly payload: Uint8Array; readonly timeoutMs: number };
 
@@ -157,7 +157,7 @@ export interface InboundHandler {
   /** Who this node is, for handshakes. */
   identity(): LocalIdentity;
   /** The answer to a handshake. */
-  introduce(): Introduction;
+  handshakeResponse(): HandshakeResponse;
   /**
    * Resolves once this node can reach a handshake's `caller` at its address. The answer waits for it.
    * @throws PeerRefusedError (`address`) saying who can't reach whom, and why
@@ -234,7 +234,7 @@ export interface Network {
    * @throws UnreachableError naming the address and the cause
    * @throws PeerRefusedError (`address`) when the other node does not reach the `caller`
    */
-  handshake(addr: string, options: HandshakeOptions): Promise<Introduction>;
+  handshake(addr: string, options: HandshakeOptions): Promise<HandshakeResponse>;
   /** Ends all connections, and takes nothing more. */
   close(): Promise<void>;
 }

@@ -3,7 +3,7 @@
 import type { AppliedRequests } from '../apply/change-feed.ts';
 import { isWrapped } from '../apply/session-bytes.ts';
 import { checkFunction } from '../base/arguments.ts';
-import type { CallBudget } from '../base/call-options.ts';
+import type { Deadline } from '../base/call-options.ts';
 import { deadlineSignal } from '../base/deadline-signal.ts';
 import { ConsensusError, InvalidRequestError, NotLeaderError, ProtocolError } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
@@ -50,13 +50,13 @@ export interface ClusterCallsParts {
 const NOTHING = new Uint8Array(0);
 
 /** Answers what `ConsensusClient.ask` asks, and may wait for something first: until `signal` is aborted, or about as long as `timeoutMs`. */
-export type AskFunction<Question> = (
+export type CallHandler<Question> = (
   question: Question,
   options: { readonly signal: AbortSignal; readonly timeoutMs: number },
 ) => unknown;
 
-/** The options of `answerCalls`. */
-export interface AnswerCallsOptions {
+/** The options of `onCall`. */
+export interface OnCallOptions {
   /**
    * For answers that wait for the cluster: while this node is not ready, their `signal` is aborted with a
    * `NotLeaderError`. When that is thrown, a client asks another node. Default `false`.
@@ -64,13 +64,13 @@ export interface AnswerCallsOptions {
   readonly needsLeader?: boolean | undefined;
 }
 
-const ANSWER_CALLS_OPTIONS: OptionNames<AnswerCallsOptions> = { needsLeader: 'flag?' };
+const ANSWER_CALLS_OPTIONS: OptionNames<OnCallOptions> = { needsLeader: 'flag?' };
 
 /** @internal */
 export class ClusterCalls {
   /** What the application of this node does for clients. */
-  #onAsk: AskFunction<unknown> = () => {
-    throw new ProtocolError('the application of this node answers no calls: see answerCalls');
+  #onAsk: CallHandler<unknown> = () => {
+    throw new ProtocolError('the application of this node answers no calls: see onCall');
   };
   readonly #parts: ClusterCallsParts;
   readonly #runtime: Runtime;
@@ -82,16 +82,16 @@ export class ClusterCalls {
     this.#led = new LedCalls(parts.node.raft);
   }
 
-  answerAsksBy(answer: AskFunction<unknown>, options: AnswerCallsOptions = {}): void {
+  answerAsksBy(answer: CallHandler<unknown>, options: OnCallOptions = {}): void {
     checkFunction('what answers calls', answer);
-    checkOptionNames('answerCalls', options, ANSWER_CALLS_OPTIONS);
-    const whileLed: AskFunction<unknown> = (question, { signal, timeoutMs }) =>
+    checkOptionNames('onCall', options, ANSWER_CALLS_OPTIONS);
+    const whileLed: CallHandler<unknown> = (question, { signal, timeoutMs }) =>
       this.#led.run(signal, (led) => answer(question, { signal: led, timeoutMs }));
     this.#onAsk = options.needsLeader === true ? whileLed : answer;
   }
 
   /** Has the application of whoever leads answer, and asks again until the deadline when a leader is lost. */
-  async ask(question: unknown, budget: CallBudget): Promise<unknown> {
+  async call(question: unknown, budget: Deadline): Promise<unknown> {
     const runtime = this.#runtime;
     const { codec, timers } = runtime.context;
     const payload = codec.encodeRequest(question);
@@ -101,7 +101,7 @@ export class ClusterCalls {
         return await runtime.forwarder.relay(request, budget.rest);
       }
       const { signal, release } = deadlineSignal(timers, budget.rest);
-      return await this.answer(request(budget.leftMs), signal).finally(release);
+      return await this.answer(request(budget.remainingMs), signal).finally(release);
     });
     if (answer.type !== 'answered') {
       throw new ProtocolError(`the leader answered "${answer.type}" to a call`);

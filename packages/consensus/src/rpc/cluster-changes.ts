@@ -1,6 +1,6 @@
 /** Changes of the cluster, called on any node and done by the one that leads. */
 
-import { CALL_OPTIONS, CallBudget, type CallOptions } from '../base/call-options.ts';
+import { CALL_OPTIONS, type CallOptions, Deadline } from '../base/call-options.ts';
 import { ConsensusError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
 import { acceptClockJump } from '../cluster/accept-risk.ts';
@@ -58,7 +58,7 @@ export class ClusterChanges {
       return;
     }
     const { clock, config } = runtime.context;
-    const budget = new CallBudget(clock, options, config.proposeTimeoutMs, OPTIONS);
+    const budget = new Deadline(clock, options, config.proposeTimeoutMs, OPTIONS);
     const call = changeCall(name, args, options);
     await retry({ runtime, budget, mayRetry: isNotLeading }, () => this.answer(call, budget.rest));
   }

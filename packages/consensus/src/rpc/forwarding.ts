@@ -13,6 +13,7 @@ import {
   TimeoutError,
   UnreachableError,
 } from '../base/errors.ts';
+import { fromRemoteFailure, toRemoteFailure } from '../codec/remote-error.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
 import type { Calls, PendingOptions } from '../engine/calls.ts';
@@ -22,7 +23,6 @@ import type { LeaderHint } from '../engine/rejection-error.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { PeerConnection, PeerRequest, PeerResponse, RemoteFailure } from '../ports/network.ts';
 import type { Tracing } from '../ports/telemetry.ts';
-import { fromRemoteFailure, toRemoteFailure } from './remote-error.ts';
 import { RequestBatches } from './request-batches.ts';
 
 /** Elections and transfers move the leader; a call that is sent on more often than this gives up. */

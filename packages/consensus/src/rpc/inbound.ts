@@ -11,8 +11,8 @@ import type { Message } from '../core/message.ts';
 import type { NodeContext } from '../engine/context.ts';
 import {
   type Envelope,
+  type HandshakeResponse,
   type InboundHandler,
-  type Introduction,
   isClientId,
   type LocalIdentity,
   type Peer,
@@ -55,7 +55,7 @@ export class Inbound implements InboundHandler {
     return this.#parts.identity.local;
   }
 
-  introduce(): Introduction {
+  handshakeResponse(): HandshakeResponse {
     const { identity, peers, stateMachine } = this.#parts;
     const { nodes } = this.#membership;
     const members = new Map([...nodes].map(([id, node]) => [id, node.instanceId]));

@@ -1,7 +1,7 @@
 /** Brings a request to the leader, here or elsewhere. */
 
 import type { PayloadResultMapper } from '../apply/result-codec.ts';
-import { CALL_OPTIONS, CallBudget, type CallOptions } from '../base/call-options.ts';
+import { CALL_OPTIONS, type CallOptions, Deadline } from '../base/call-options.ts';
 import { type ApplyFailedError, type BusyError, ConsensusError, IndeterminateError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
 import type { Recover } from '../client/session.ts';
@@ -63,7 +63,7 @@ export class Proposer {
     recover: Recover<T, ProposeOptions>,
   ): Promise<T> {
     const { clock, config } = this.#runtime.context;
-    const pending = new CallBudget(clock, options, config.proposeTimeoutMs, PROPOSE_OPTIONS);
+    const pending = new Deadline(clock, options, config.proposeTimeoutMs, PROPOSE_OPTIONS);
     const onFailure = (error: unknown): T | Promise<T> =>
       recover(explained(this.#runtime, error), payload, options, pending.deadlineMs);
     if (options.forward === false) {
@@ -80,12 +80,12 @@ export class Proposer {
   }
 
   /** Resolves when no request is on its way to another node any more, or the time is over. */
-  async drain(budget: CallBudget): Promise<void> {
+  async drain(budget: Deadline): Promise<void> {
     if (this.#following === 0) {
       return;
     }
     await new Promise<void>((resolve) => {
-      const timer = this.#runtime.context.timers.setTimer(budget.leftMs, resolve);
+      const timer = this.#runtime.context.timers.setTimer(budget.remainingMs, resolve);
       this.#onIdle = () => {
         timer.cancel();
         resolve();
@@ -104,7 +104,7 @@ export class Proposer {
    */
   async #there<T>(
     payload: Uint8Array,
-    pending: CallBudget,
+    pending: Deadline,
     answer: PayloadResultMapper<T>,
     isAwaitedHere: boolean,
   ): Promise<T> {
@@ -142,7 +142,7 @@ export class Proposer {
     isAwaitedHere: boolean,
   ): Promise<T> {
     const runtime = this.#runtime;
-    const budget = new CallBudget(
+    const budget = new Deadline(
       runtime.context.clock,
       { signal: pending.signal, timeoutMs: pending.timeoutMs },
       pending.timeoutMs,
@@ -175,7 +175,7 @@ export class Proposer {
   }
 
   /** The request is applied by the leader: whatever keeps this node from it, no error may say that it was not. */
-  async #whenAppliedHere(logId: LogId, budget: CallBudget): Promise<void> {
+  async #whenAppliedHere(logId: LogId, budget: Deadline): Promise<void> {
     try {
       await this.#runtime.group.reads.whenApplied(logId.index, budget.rest);
     } catch (cause) {

@@ -1,7 +1,7 @@
 /** Reads of the state machine, each as fresh as its caller asks for. */
 
 import { checkFunction, checkIndex, checkLogId } from '../base/arguments.ts';
-import { CALL_OPTIONS, CallBudget, type CallOptions } from '../base/call-options.ts';
+import { CALL_OPTIONS, type CallOptions, Deadline } from '../base/call-options.ts';
 import { ConsensusError, describeValue } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
@@ -61,7 +61,7 @@ export class Reader {
   async read<T>(query: Query<T>, options: ReadOptions): Promise<T> {
     const { clock, config } = this.#runtime.context;
     const { reads } = this.#runtime.group;
-    const budget = new CallBudget(clock, options, config.proposeTimeoutMs, READ_OPTIONS);
+    const budget = new Deadline(clock, options, config.proposeTimeoutMs, READ_OPTIONS);
     const consistency = checkConsistency(options);
     checkFunction('the query', query);
     if (consistency === 'lease') {
@@ -98,7 +98,7 @@ export class Reader {
   }
 
   /** Resolves when everything that was committed at the time of the call is applied on this node. */
-  confirm(budget: CallBudget): Promise<LogId> {
+  confirm(budget: Deadline): Promise<LogId> {
     const runtime = this.#runtime;
     const { reads } = runtime.group;
     return retry({ runtime, budget, mayRetry }, async (askedMs) => {
@@ -114,7 +114,7 @@ export class Reader {
   }
 
   /** Did the lease hold when the call began, and is all applied that was committed then? */
-  #isLeased({ startedMs }: CallBudget): boolean {
+  #isLeased({ startedMs }: Deadline): boolean {
     const { context, group } = this.#runtime;
     const { core, reads } = group;
     if (this.#leaseReads === 0) {
@@ -129,7 +129,7 @@ export class Reader {
     return mayHurry && startedMs < core.leaseUntilMs() && reads.hasApplied(core.commitIndex);
   }
 
-  async #confirmByLease(budget: CallBudget): Promise<void> {
+  async #confirmByLease(budget: Deadline): Promise<void> {
     const { context, group } = this.#runtime;
     const { reads } = group;
     if (context.config.leaseReads && isCoreLeader(this.#runtime)) {
@@ -150,7 +150,7 @@ export class Reader {
   }
 
   /** A new leader may not have applied yet what its predecessor acknowledged: its own first entry comes after that. */
-  async #waitForOwnTerm(budget: CallBudget): Promise<void> {
+  async #waitForOwnTerm(budget: Deadline): Promise<void> {
     const runtime = this.#runtime;
     const { blankIndex } = runtime.status;
     if (blankIndex === null || !isLiveLeader(runtime)) {

@@ -4,13 +4,13 @@
  */
 
 import { ConsensusError, IndeterminateError, NotLeaderError } from '../base/errors.ts';
+import { fromRemoteFailure } from '../codec/remote-error.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Calls, PendingOptions } from '../engine/calls.ts';
 import type { Proposal, Proposals } from '../engine/proposals.ts';
 import type { LeaderHint } from '../engine/rejection-error.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import { type PeerRequest, type PeerResponse, PLACED_MAX } from '../ports/network.ts';
-import { fromRemoteFailure } from './remote-error.ts';
 
 /** Large ones travel alone: others would wait for them. */
 const BATCH_BYTES = 256 * 1024;

@@ -1,13 +1,13 @@
 /** Tries again, within the caller's deadline, what certainly had no effect. */
 
-import type { CallBudget } from '../base/call-options.ts';
+import type { Deadline } from '../base/call-options.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import { explained } from './leadership.ts';
 
 export interface RetryOptions {
   readonly runtime: Runtime;
-  readonly budget: CallBudget;
+  readonly budget: Deadline;
   /** Is the failure one that may pass, of an attempt without effect? */
   readonly mayRetry: (error: unknown) => boolean;
   /** Is it worth trying again already? Asked after changes. Default: another leader is known. */
@@ -25,7 +25,7 @@ export async function retry<T>(options: RetryOptions, attempt: (nowMs: number) =
   const isLed = (): boolean => runtime.group.core.leaderId !== null;
   if (options.hasNews === undefined && !isLed()) {
     // An attempt would only make an error, with all that belongs to one, and ten thousand may call.
-    await news(runtime, { signal: budget.signal, ms: budget.leftMs, hasNews: isLed });
+    await news(runtime, { signal: budget.signal, ms: budget.remainingMs, hasNews: isLed });
   }
   for (;;) {
     runtime.assertRunning();
@@ -40,7 +40,7 @@ export async function retry<T>(options: RetryOptions, attempt: (nowMs: number) =
       const dueMs = startedMs + config.heartbeatIntervalMs;
       const hasNews = options.hasNews ?? (() => isOtherLeader(runtime, askedLeader));
       const isDue = (): boolean => clock.nowMs() >= dueMs && isLed();
-      const again = { signal: budget.signal, ms: budget.leftMs, hasNews: () => hasNews() || isDue() };
+      const again = { signal: budget.signal, ms: budget.remainingMs, hasNews: () => hasNews() || isDue() };
       if (!(await news(runtime, again))) {
         throw explained(runtime, error);
       }

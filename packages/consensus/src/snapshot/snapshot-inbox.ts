@@ -4,7 +4,7 @@ import { BusyError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Message, SnapshotOffer } from '../core/message.ts';
 import type { Timers } from '../ports/clock.ts';
-import type { PeerRequest, SnapshotHeader, SnapshotPiece } from '../ports/network.ts';
+import type { PeerRequest, SnapshotChunk, SnapshotHeader } from '../ports/network.ts';
 import type { SnapshotAnswer } from './snapshot-stream.ts';
 
 /** Where the bytes of one snapshot go. */
@@ -86,7 +86,7 @@ export class SnapshotInbox {
   }
 
   /** A piece that is not the next one changes nothing: the answer says which one is. */
-  async #take(from: NodeId, { header, offsetBytes, bytes }: SnapshotPiece): Promise<Incoming | Message> {
+  async #take(from: NodeId, { header, offsetBytes, bytes }: SnapshotChunk): Promise<Incoming | Message> {
     const incoming = this.#find(from, header.offer) ?? (await this.#begin(from, header));
     if ('type' in incoming || incoming.outcome !== null) {
       return incoming;

@@ -1,6 +1,8 @@
 /** Streams the newest snapshot to peers that the log can't help any more. */
 
 import { ConsensusError, ProtocolError, SnapshotError } from '../base/errors.ts';
+import { encodeSnapshotHeader } from '../codec/peer-bytes.ts';
+import { fromRemoteFailure } from '../codec/remote-error.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { LogIndex, NodeId, Term } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
@@ -9,12 +11,10 @@ import type { Clock, TimerHandle, Timers } from '../ports/clock.ts';
 import {
   MESSAGE_OVERHEAD_BYTES,
   type PeerConnection,
+  type SnapshotChunk,
   type SnapshotHeader,
-  type SnapshotPiece,
 } from '../ports/network.ts';
 import type { SnapshotReader, SnapshotStore } from '../ports/snapshot-store.ts';
-import { encodeSnapshotHeader } from '../rpc/envelope-bytes.ts';
-import { fromRemoteFailure } from '../rpc/remote-error.ts';
 import { type SnapshotAnswer, streamSnapshot } from './snapshot-stream.ts';
 
 export interface SnapshotSenderParts {
@@ -119,7 +119,7 @@ export class SnapshotSender {
     const header = { offer: { term, epoch, meta: snapshot.meta }, snapshot };
     const progress = this.#watchProgress(to);
     let arrivedBytes = 0;
-    const send = async (piece: SnapshotPiece): Promise<SnapshotAnswer> => {
+    const send = async (piece: SnapshotChunk): Promise<SnapshotAnswer> => {
       const answer = await this.#ask(to, piece, signal);
       progress.note();
       if (answer.type === 'snapshot-arrived') {
@@ -146,7 +146,7 @@ export class SnapshotSender {
     }
   }
 
-  async #ask(to: NodeId, piece: SnapshotPiece, signal: AbortSignal): Promise<SnapshotAnswer> {
+  async #ask(to: NodeId, piece: SnapshotChunk, signal: AbortSignal): Promise<SnapshotAnswer> {
     const { connection, config } = this.#parts;
     const line = connection(to);
     if (line === null) {

@@ -8,7 +8,7 @@
  * ```
  */
 import { SnapshotError } from '../base/errors.ts';
-import type { PeerResponse, SnapshotHeader, SnapshotPiece } from '../ports/network.ts';
+import type { PeerResponse, SnapshotChunk, SnapshotHeader } from '../ports/network.ts';
 
 export type SnapshotAnswer = Extract<PeerResponse, { type: 'snapshot-arrived' | 'snapshot-settled' }>;
 
@@ -18,7 +18,7 @@ export interface SnapshotStreamOptions {
   readonly chunks: (fromOffset: number) => AsyncIterable<Uint8Array>;
   /** The largest piece that the receiver takes, as far as that is known by now. */
   readonly maxPieceBytes: () => number;
-  readonly send: (piece: SnapshotPiece) => Promise<SnapshotAnswer>;
+  readonly send: (piece: SnapshotChunk) => Promise<SnapshotAnswer>;
 }
 
 /** So many pieces may be unanswered: enough for a peer far away, little enough for its memory. */

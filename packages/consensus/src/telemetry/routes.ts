@@ -1,10 +1,10 @@
 /** What is served below the prefix to those with a credential. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ConsensusError, ProtocolError, UnauthenticatedError } from '../base/errors.ts';
+import { toRemoteFailure } from '../codec/remote-error.ts';
 import { HttpRefusal } from '../network/http/rejection.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
 import { ACTIONS, act } from '../rpc/actions.ts';
-import { toRemoteFailure } from '../rpc/remote-error.ts';
 import type { Access } from './access.ts';
 import { clusterStatus } from './cluster-status.ts';
 import { pictureOf } from './measured.ts';

@@ -26,7 +26,7 @@ async function start(t: TestContext, options: ClusterOptions, endpoints: readonl
   const cluster = await startCluster(t, options);
   for (const id of cluster.ids) {
     // The view of a `MemStateMachine` is its state.
-    cluster.node(id).answerQueries((state, key: string) => (state as Map<string, unknown>).get(key));
+    cluster.node(id).onQuery((state, key: string) => (state as Map<string, unknown>).get(key));
   }
   return { cluster, client: clientOf(t, cluster, endpoints) };
 }
@@ -59,12 +59,12 @@ describe('a client', () => {
   test('asks the node whose address it is given, and no other', async (t) => {
     const { cluster, client } = await start(t, { ids: [1, 2] });
     for (const id of cluster.ids) {
-      cluster.node(id).answerCalls(() => id);
+      cluster.node(id).onCall(() => id);
     }
     for (const id of [2, 2, 1]) {
-      assert.equal(await client.ask(null, { address: addressOf(id) }), id);
+      assert.equal(await client.call(null, { address: addressOf(id) }), id);
     }
-    await assert.rejects(client.ask(null, { address: addressOf(3), timeoutMs: 150 }));
+    await assert.rejects(client.call(null, { address: addressOf(3), timeoutMs: 150 }));
   });
 
   test('has a request applied once, and its answer, although the leader is lost with it', async (t) => {
@@ -110,7 +110,7 @@ describe('a client', () => {
   test('stays with the leader that refused a member for good', async (t) => {
     const { cluster, client } = await start(t, { ids: [1, 2] });
     for (const id of cluster.ids) {
-      cluster.node(id).answerQueries(() => id);
+      cluster.node(id).onQuery(() => id);
     }
     // Another one would be the node itself that lost its data, and wants to be added again.
     await assert.rejects(client.addVoter(9, addressOf(2)), { code: 'PEER_REFUSED' });
@@ -196,17 +196,17 @@ describe('a client', () => {
 test('a node asks the application of its leader as a client does, whoever leads', async (t) => {
   const cluster = await startCluster(t, { ids: [1, 2, 3] });
   for (const id of cluster.ids) {
-    cluster.node(id).answerCalls((word: string) => `${word.trim()} ${id}`);
+    cluster.node(id).onCall((word: string) => `${word.trim()} ${id}`);
   }
-  assert.deepEqual([await cluster.node(1).ask('by'), await cluster.node(2).ask('by')], ['by 1', 'by 1']);
-  await assert.rejects(cluster.node(2).ask(null), InvalidRequestError);
+  assert.deepEqual([await cluster.node(1).call('by'), await cluster.node(2).call('by')], ['by 1', 'by 1']);
+  await assert.rejects(cluster.node(2).call(null), InvalidRequestError);
   cluster.isolate(1);
-  assert.match(await cluster.node(2).ask<string>('by', { timeoutMs: 60_000 }), /by [23]/);
+  assert.match(await cluster.node(2).call<string>('by', { timeoutMs: 60_000 }), /by [23]/);
 });
 
 test('a client goes on to another node than one whose start has not resolved yet', async (t) => {
   const cluster = await startCluster(t, { ids: [1, 2] });
-  cluster.node(1).answerQueries(() => 'answered');
+  cluster.node(1).onQuery(() => 'answered');
   // As in the last moment of `bootstrapIfNeeded`: it is a member, and its application has not said how it answers.
   cluster.node(2).raft.runtime.context.identity.founding = { peers: [], unreached: [], metadata: null };
   assert.equal(await clientOf(t, cluster, [2]).query('a'), 'answered');

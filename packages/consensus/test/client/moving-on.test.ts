@@ -24,7 +24,7 @@ async function start(t: TestContext, endpoints: readonly number[] = [1, 2, 3]) {
   t.after(() => run(client.close().then(() => cluster.close())));
   await run(cluster.start());
   for (const id of cluster.ids) {
-    cluster.node(id).answerQueries(() => id);
+    cluster.node(id).onQuery(() => id);
   }
   return { cluster, client, time, run };
 }
@@ -55,16 +55,16 @@ describe('after a call that a silent node left unanswered, the next goes elsewhe
 
   test('and the one after it to the leader again, if that was only slow', async (t) => {
     const { cluster, client, run } = await start(t);
-    cluster.node(1).answerCalls(() => new Promise(() => undefined));
-    await assert.rejects(run(client.ask(null, { timeoutMs: 100 })), { code: 'TIMEOUT' });
+    cluster.node(1).onCall(() => new Promise(() => undefined));
+    await assert.rejects(run(client.call(null, { timeoutMs: 100 })), { code: 'TIMEOUT' });
     assert.deepEqual([await run(client.query('who')), await run(client.query('who'))], [2, 1]);
   });
 });
 
 test('after a node said that its time was over, the next call goes elsewhere', async (t) => {
   const { cluster, client, run } = await start(t);
-  cluster.node(1).answerCalls(() => Promise.reject(new TimeoutError('waiting', 100)));
-  await assert.rejects(run(client.ask(null)), { code: 'TIMEOUT' });
+  cluster.node(1).onCall(() => Promise.reject(new TimeoutError('waiting', 100)));
+  await assert.rejects(run(client.call(null)), { code: 'TIMEOUT' });
   assert.equal(await run(client.query('who')), 2);
 });
 
@@ -82,9 +82,9 @@ describe('a client leaves a node that cannot serve', () => {
       for (const id of cluster.ids) {
         const answer = (_: unknown, { signal }: { signal: AbortSignal }) =>
           id === 2 ? once(signal, 'abort').then(() => signal.throwIfAborted()) : id;
-        cluster.node(id).answerCalls(answer, { needsLeader: true });
+        cluster.node(id).onCall(answer, { needsLeader: true });
       }
-      const asked = client.ask(null);
+      const asked = client.call(null);
       await time.runTurns();
       await run(Promise.resolve(cause(cluster)));
       assert.notEqual(await run(asked), 2);
@@ -177,12 +177,12 @@ describe('a client leaves a node that is cut off from the others', () => {
     };
     cutOff(cluster, 1);
     await run(cluster.leader([2, 3]));
-    cluster.node(1).answerCalls((_, { signal }) => answer(1, signal));
-    assert.equal(await run(client.ask(null)), 1);
+    cluster.node(1).onCall((_, { signal }) => answer(1, signal));
+    assert.equal(await run(client.call(null)), 1);
     for (const id of cluster.ids) {
-      cluster.node(id).answerCalls((_, { signal }) => answer(id, signal), { needsLeader: true });
+      cluster.node(id).onCall((_, { signal }) => answer(id, signal), { needsLeader: true });
     }
-    assert.notEqual(await run(client.ask(null)), 1);
+    assert.notEqual(await run(client.call(null)), 1);
   });
 
   test('but takes from it what it has, where nobody has a leader', async (t) => {

@@ -23,7 +23,7 @@ async function startOne(t: TestContext, options: Pick<CommonNodeOptions, 'authTo
     apply: (lines, line: string) => lines.push(line),
   });
   t.after(() => node.shutdown());
-  node.answerQueries((lines, from: number) => lines.slice(from));
+  node.onQuery((lines, from: number) => lines.slice(from));
   return { address, node };
 }
 
@@ -64,7 +64,7 @@ describe('a client over HTTP', () => {
   test('is told once that an answer is too large for it, and what to do', async (t) => {
     const { address, node } = await startOne(t, { authToken: 'secret' });
     let asked = 0;
-    node.answerQueries(() => {
+    node.onQuery(() => {
       asked += 1;
       return new Uint8Array(10_000_000);
     });

@@ -1,7 +1,7 @@
 /** Nodes that are about to be stopped, one after the other. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CallBudget } from '../../src/base/call-options.ts';
+import { Deadline } from '../../src/base/call-options.ts';
 import { MembershipError, TimeoutError } from '../../src/base/errors.ts';
 import { drain } from '../../src/cluster/graceful-shutdown.ts';
 import type { NodeId } from '../../src/core/ids.ts';
@@ -37,7 +37,7 @@ test('three nodes that are all told to restart do so one after the other, and wr
   const done: NodeId[] = [];
   const restart = async (id: NodeId): Promise<void> => {
     const { runtime } = cluster.node(id);
-    await drain(runtime, new CallBudget(time, { timeoutMs: 60_000 }, 0));
+    await drain(runtime, new Deadline(time, { timeoutMs: 60_000 }, 0));
     down.add(id);
     assert.deepEqual([...down], [id], 'two are down at once');
     await runtime.shutdown();
@@ -65,7 +65,7 @@ test('a node that the others need goes on as before when its time is over', asyn
   await other.shutdown();
   await time.advance(1000);
   for (const { runtime } of [leader, follower]) {
-    const drained = watch(drain(runtime, new CallBudget(time, { timeoutMs: 5000 }, 0)));
+    const drained = watch(drain(runtime, new Deadline(time, { timeoutMs: 5000 }, 0)));
     await time.advance(100);
     assert.equal(runtime.context.health.read().ready, false);
     await time.advance(5000);
@@ -87,7 +87,7 @@ async function withDrained(id: NodeId): Promise<FakeCluster> {
 
 function startDrain({ time, nodes }: FakeCluster, id: NodeId): Promise<void> {
   const runtime = nodes.get(id)?.runtime ?? assert.fail(`there is no node ${id}`);
-  return drain(runtime, new CallBudget(time, { timeoutMs: 600_000 }, 0));
+  return drain(runtime, new Deadline(time, { timeoutMs: 600_000 }, 0));
 }
 
 const transfer = (cluster: FakeCluster, to: NodeId | null): Promise<void> =>

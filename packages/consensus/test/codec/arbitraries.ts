@@ -6,7 +6,7 @@ import type { BasicNode, JsonValue, Membership, StoredMembership } from '../../s
 import type { AppendRequest, Message, SnapshotMeta } from '../../src/core/message.ts';
 import type {
   Envelope,
-  Introduction,
+  HandshakeResponse,
   LocalIdentity,
   PeerRequest,
   PeerResponse,
@@ -176,7 +176,7 @@ export const localIdentities: fc.Arbitrary<LocalIdentity> = record({
   startId: texts,
 });
 
-export const introductions: fc.Arbitrary<Introduction> = record({
+export const introductions: fc.Arbitrary<HandshakeResponse> = record({
   nodeId: nodeIds,
   instanceId: texts,
   clusterId: optionalTexts,

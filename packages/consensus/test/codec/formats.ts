@@ -1,23 +1,25 @@
 /** Every sealed format with its encoder, decoder and arbitrary values: one table for the tests that hold for all. */
+
 import type fc from 'fast-check';
 import { CorruptionError, ProtocolError } from '../../src/base/errors.ts';
 import { decodeMessage, encodeMessage } from '../../src/codec/message-bytes.ts';
-import { decodeStoredSnapshot, encodeStoredSnapshot } from '../../src/codec/store-bytes.ts';
 import {
   decodeEnvelope,
+  decodeHandshakeResponse,
   decodeLocalIdentity,
   decodePeerRequest,
   decodePeerResponse,
   decodeRemoteFailure,
   decodeSnapshotHeader,
   encodeEnvelope,
+  encodeHandshakeResponse,
   encodeLocalIdentity,
   encodePeerRequest,
   encodePeerResponse,
   encodeRemoteFailure,
   encodeSnapshotHeader,
-} from '../../src/rpc/envelope-bytes.ts';
-import { decodeIntroduction, encodeIntroduction } from '../../src/rpc/handshake-bytes.ts';
+} from '../../src/codec/peer-bytes.ts';
+import { decodeStoredSnapshot, encodeStoredSnapshot } from '../../src/codec/store-bytes.ts';
 import {
   envelopes,
   introductions,
@@ -59,7 +61,12 @@ export const formats: readonly Format[] = [
     encode: encodeLocalIdentity,
     decode: decodeLocalIdentity,
   }),
-  format({ name: 'introduction', values: introductions, encode: encodeIntroduction, decode: decodeIntroduction }),
+  format({
+    name: 'introduction',
+    values: introductions,
+    encode: encodeHandshakeResponse,
+    decode: decodeHandshakeResponse,
+  }),
   format({
     name: 'snapshot header',
     values: snapshotHeaders,

@@ -24,8 +24,8 @@ import {
   UnauthenticatedError,
   UnreachableError,
 } from '../../src/base/errors.ts';
-import { decodeRemoteFailure, encodeRemoteFailure } from '../../src/rpc/envelope-bytes.ts';
-import { fromRemoteFailure, toRemoteFailure } from '../../src/rpc/remote-error.ts';
+import { decodeRemoteFailure, encodeRemoteFailure } from '../../src/codec/peer-bytes.ts';
+import { fromRemoteFailure, toRemoteFailure } from '../../src/codec/remote-error.ts';
 
 const peer = { nodeId: 2, peerAddr: 'b:9000' };
 const leaderNode = { addr: 'c:9000' };

@@ -5,11 +5,11 @@ import { findSections, readRepositoryFile } from '../../../../test/docs/markdown
 import { ERROR_CODES, type ErrorCode } from '../../src/base/error-codes.ts';
 import { BusyError, ConsensusError, IndeterminateError } from '../../src/base/errors.ts';
 import { Members } from '../../src/cluster/members.ts';
+import { fromRemoteFailure, toRemoteFailure } from '../../src/codec/remote-error.ts';
 import { logId, NO_LOG_ID } from '../../src/core/ids.ts';
 import type { PeerResponse } from '../../src/ports/network.ts';
 import { Proposer } from '../../src/rpc/proposer.ts';
 import { Reader } from '../../src/rpc/reader.ts';
-import { fromRemoteFailure, toRemoteFailure } from '../../src/rpc/remote-error.ts';
 import { watch } from '../support/fake-node.ts';
 import { heartbeat, ScriptedPeers } from '../support/scripted-peers.ts';
 

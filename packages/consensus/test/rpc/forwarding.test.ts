@@ -12,12 +12,12 @@ import {
   TimeoutError,
   UnreachableError,
 } from '../../src/base/errors.ts';
+import { toRemoteFailure } from '../../src/codec/remote-error.ts';
 import { logId, type NodeId } from '../../src/core/ids.ts';
 import type { Input } from '../../src/core/input.ts';
 import { Reads } from '../../src/engine/reads.ts';
 import type { PeerRequest, PeerResponse } from '../../src/ports/network.ts';
 import { Forwarder } from '../../src/rpc/forwarding.ts';
-import { toRemoteFailure } from '../../src/rpc/remote-error.ts';
 import { FakeConnection } from '../support/fake-network.ts';
 import { basicNode, watch } from '../support/fake-node.ts';
 import { textCodec } from '../support/fake-ports.ts';

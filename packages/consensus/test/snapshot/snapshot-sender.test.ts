@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { IndeterminateError, SnapshotError, UnreachableError } from '../../src/base/errors.ts';
+import { encodeSnapshotHeader } from '../../src/codec/peer-bytes.ts';
+import { toRemoteFailure } from '../../src/codec/remote-error.ts';
 import { logId } from '../../src/core/ids.ts';
 import type { Input } from '../../src/core/input.ts';
 import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import type { Message } from '../../src/core/message.ts';
 import { MESSAGE_OVERHEAD_BYTES, type PeerResponse } from '../../src/ports/network.ts';
-import { encodeSnapshotHeader } from '../../src/rpc/envelope-bytes.ts';
-import { toRemoteFailure } from '../../src/rpc/remote-error.ts';
 import { SnapshotSender } from '../../src/snapshot/snapshot-sender.ts';
 import { FakeConnection } from '../support/fake-network.ts';
 import { LIST_CODEC_ID } from '../support/fake-state-machine.ts';

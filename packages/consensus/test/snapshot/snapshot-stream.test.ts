@@ -5,7 +5,7 @@ import { SnapshotError, StorageError } from '../../src/base/errors.ts';
 import { logId } from '../../src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import type { Message } from '../../src/core/message.ts';
-import type { SnapshotHeader, SnapshotPiece } from '../../src/ports/network.ts';
+import type { SnapshotChunk, SnapshotHeader } from '../../src/ports/network.ts';
 import { SnapshotInbox, type SnapshotReception } from '../../src/snapshot/snapshot-inbox.ts';
 import { PIECES_UNDER_WAY, type SnapshotAnswer, streamSnapshot } from '../../src/snapshot/snapshot-stream.ts';
 import { watch } from '../support/fake-node.ts';
@@ -37,7 +37,7 @@ class Receiver {
   beforeInstalled: () => Promise<void> = async () => undefined;
   readonly inbox = new SnapshotInbox({ timers: this.time, receive: async (_from, header) => this.#receive(header) });
 
-  readonly send = async (piece: SnapshotPiece, from = 1): Promise<SnapshotAnswer> =>
+  readonly send = async (piece: SnapshotChunk, from = 1): Promise<SnapshotAnswer> =>
     await this.inbox.take(from, { type: 'snapshot', piece, timeoutMs: TIMEOUT_MS });
 
   #receive({ offer }: SnapshotHeader): SnapshotReception {
@@ -130,7 +130,7 @@ describe('a snapshot on its way', () => {
     const receiver = new Receiver();
     const source = new Source(bytesOf(1000));
     let pieces = 0;
-    const breaking = async (piece: SnapshotPiece): Promise<SnapshotAnswer> => {
+    const breaking = async (piece: SnapshotChunk): Promise<SnapshotAnswer> => {
       pieces += 1;
       if (pieces > 5) {
         throw new StorageError('broken off');
@@ -151,7 +151,7 @@ describe('a snapshot on its way', () => {
     const source = new Source(bytesOf(2000));
     let held: (() => void) | null = null;
     let pieces = 0;
-    const shuffling = async (piece: SnapshotPiece): Promise<SnapshotAnswer> => {
+    const shuffling = async (piece: SnapshotChunk): Promise<SnapshotAnswer> => {
       pieces += 1;
       if (pieces % 7 === 3 && held === null) {
         await new Promise<void>((resolve) => (held = resolve));
@@ -174,7 +174,7 @@ describe('a snapshot on its way', () => {
     const installing = Promise.withResolvers<void>();
     receiver.beforeInstalled = () => installing.promise;
     let answers = 0;
-    const send = async (piece: SnapshotPiece): Promise<SnapshotAnswer> => {
+    const send = async (piece: SnapshotChunk): Promise<SnapshotAnswer> => {
       const answer = await receiver.send(piece);
       answers += 1;
       return answer;
@@ -217,7 +217,7 @@ describe('a snapshot on its way', () => {
 });
 
 describe('a receiver of snapshots', () => {
-  const first = (header: SnapshotHeader, bytes: Uint8Array = new Uint8Array(0)): SnapshotPiece => ({
+  const first = (header: SnapshotHeader, bytes: Uint8Array = new Uint8Array(0)): SnapshotChunk => ({
     header,
     offsetBytes: 0,
     bytes,

@@ -204,6 +204,6 @@ void function queriesAreDeeplyReadOnly(node: ConsensusNode<never, never, State>)
   // @ts-expect-error: an annotation does not make the state writable.
   void node.read((state: State) => state.queue.pop());
   // @ts-expect-error: the same holds for the queries of clients.
-  node.answerQueries(({ shelf }, title: string) => shelf.books.push(title));
+  node.onQuery(({ shelf }, title: string) => shelf.books.push(title));
   return node;
 };

@@ -3,8 +3,8 @@
 import { UnreachableError } from '../../src/base/errors.ts';
 import type { Message } from '../../src/core/message.ts';
 import type {
+  HandshakeResponse,
   InboundHandler,
-  Introduction,
   LocalIdentity,
   Network,
   Peer,
@@ -12,7 +12,7 @@ import type {
   PeerEvents,
   PeerRequest,
   PeerResponse,
-  SnapshotPiece,
+  SnapshotChunk,
 } from '../../src/ports/network.ts';
 
 type Options = { readonly signal: AbortSignal };
@@ -30,7 +30,7 @@ export class FakeConnection implements PeerConnection {
   onRequest: (request: PeerRequest, options: Options) => Promise<PeerResponse> = async () => {
     throw new UnreachableError(this.peer.addr, 'nobody answers');
   };
-  onSnapshot: (piece: SnapshotPiece, options: Options) => Promise<PeerResponse> = async () => {
+  onSnapshot: (piece: SnapshotChunk, options: Options) => Promise<PeerResponse> = async () => {
     throw new UnreachableError(this.peer.addr, 'nobody takes a snapshot');
   };
 
@@ -89,7 +89,7 @@ export class FakeNetwork implements Network {
     return null;
   }
 
-  async handshake(addr: string): Promise<Introduction> {
+  async handshake(addr: string): Promise<HandshakeResponse> {
     const versions = { min: 1, max: 1 };
     return { members: new Map(), addresses: [], founding: null, versions, ...(await this.onHandshake(addr)) };
   }

@@ -83,7 +83,7 @@ export class Coordination extends Keys {
 
   /** How long a lease has until it ends unless it is renewed, ms, by the leader's clock; `null` if there is none. */
   leaseLeftMs(lease: bigint, options?: CallOptions): Promise<number | null> {
-    return this.node.ask({ type: 'lease-left', lease } satisfies ClientCall, options);
+    return this.node.call({ type: 'lease-left', lease } satisfies ClientCall, options);
   }
 
   /**

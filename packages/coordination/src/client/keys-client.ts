@@ -126,7 +126,7 @@ function accessOf(client: ConsensusClient<Request, Response>, ports: Ports): Key
     return translated(client.propose(request, options));
   };
   const ask = <T>(call: ClientCall, options: CallOptions): Promise<T> =>
-    translated(client.ask<T>(call, { ...options, isLongPoll: call.type === 'watch' }));
+    translated(client.call<T>(call, { ...options, isLongPoll: call.type === 'watch' }));
   const range = (request: RangeRequest, options?: ReadOptions): Promise<RangeResponse> =>
     translated(ranges(request, options));
   const renew = (leases: readonly bigint[], options: CallOptions): Promise<readonly bigint[] | null> =>

@@ -1,5 +1,5 @@
 /** What a node does for clients: reads, and what one waits for, so that nobody has to ask again and again. */
-import { type AskFunction, type ConsensusNode, NotLeaderError } from 'zlayer-consensus';
+import { type CallHandler, type ConsensusNode, NotLeaderError } from 'zlayer-consensus';
 import type { RangeRequest, Request, Response, TransactionRequest } from '../core/requests.ts';
 import type { LeaseClock } from '../lease/lease-clock.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
@@ -7,7 +7,7 @@ import type { Ports } from '../system/system-ports.ts';
 import type { WatchedRevision, WatchRequest } from '../watch/watcher.ts';
 import type { LockQueues } from './lock-queues.ts';
 
-/** Asked with `ConsensusClient.ask`. */
+/** Asked with `ConsensusClient.call`. */
 export type ClientCall =
   /** The newest revision, of all that was written before. */
   | { readonly type: 'revision' }
@@ -39,7 +39,7 @@ export function leadersClock({ node, leaseClock }: Pick<ServedNode, 'node' | 'le
   return {
     renew: async (leases, options) =>
       (await leaseClock.renew(leases, options)) ??
-      (await node.ask<readonly bigint[] | null>(
+      (await node.call<readonly bigint[] | null>(
         { type: 'renew', leases, isHandedOn: true } satisfies ClientCall,
         options,
       )),
@@ -48,10 +48,10 @@ export function leadersClock({ node, leaseClock }: Pick<ServedNode, 'node' | 'le
 
 export function serveClients(served: ServedNode): void {
   const { node, state, queues, leaseClock, timers } = served;
-  node.answerQueries((_view, request: RangeRequest | TransactionRequest) =>
+  node.onQuery((_view, request: RangeRequest | TransactionRequest) =>
     request?.type === 'transaction' ? state.readTransaction(request) : state.range(request),
   );
-  const answer: AskFunction<ClientCall> = async (call, { signal, timeoutMs }) => {
+  const answer: CallHandler<ClientCall> = async (call, { signal, timeoutMs }) => {
     if (call.type === 'renew') {
       // Once only: two nodes may take each other for the leader.
       const renewer = call.isHandedOn === true ? leaseClock : leadersClock(served);
@@ -90,7 +90,7 @@ export function serveClients(served: ServedNode): void {
       end.abort();
     }
   };
-  node.answerCalls(answer, { needsLeader: true });
+  node.onCall(answer, { needsLeader: true });
 }
 
 /** A short wait can end before the node has aborted the signal of the call. */

@@ -95,7 +95,7 @@ describe('a config', () => {
     const client = clientOf(t, cluster, time);
     await leader.keys.put('limit', '1');
     const rejected = new UnauthenticatedError('the tokens differ');
-    const { mock } = t.mock.method(client.client, 'ask', () => Promise.reject(rejected));
+    const { mock } = t.mock.method(client.client, 'call', () => Promise.reject(rejected));
     const pausing = time.whenSet(1000);
     const config = await client.config('limit', Number);
     await pausing;
@@ -115,7 +115,7 @@ describe('a config', () => {
   test('of a client watches with long polls, which are shortened after a failure', SOON, async (t) => {
     const cluster = await Cluster.start(t);
     const client = clientOf(t, cluster);
-    const ask = t.mock.method(client.client, 'ask');
+    const ask = t.mock.method(client.client, 'call');
     await client.config('limit', Number);
     await t.waitFor(() => assert.equal(ask.mock.calls[0]?.arguments[1]?.isLongPoll, true), SOON);
   });
@@ -148,12 +148,12 @@ test('a node that is not ready does not answer a watch with an empty result', SO
   const cluster = await Cluster.start(t);
   const [, { node, time }] = await cluster.roles();
   const { client } = clientOf(t, cluster);
-  const revision = await client.ask<number>({ type: 'revision' });
+  const revision = await client.call<number>({ type: 'revision' });
   const reasons = [{ code: 'NO_LEADER', message: 'no leader is known' }];
   // Only this check sees it: the periodic one uses the health of `node.raft`.
   t.mock.method(node, 'health', () => ({ ready: false, reasons }));
   const call = { type: 'watch', request: { key: Buffer.from('limit'), fromRevision: revision + 1 } };
   const ticking = setInterval(() => time.advance(1000), 5);
   t.after(() => clearInterval(ticking));
-  await assert.rejects(client.ask(call, { address: node.address, timeoutMs: 500 }), { code: 'NOT_LEADER' });
+  await assert.rejects(client.call(call, { address: node.address, timeoutMs: 500 }), { code: 'NOT_LEADER' });
 });

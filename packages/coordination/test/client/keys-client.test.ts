@@ -110,7 +110,7 @@ describe('the keys from outside', () => {
     const [leader, ...others] = await cluster.roles();
     const client = clientOf(t, cluster);
     const fromRevision = 1 + (await client.put('n', 'before'));
-    const { mock } = t.mock.method(client.client, 'ask');
+    const { mock } = t.mock.method(client.client, 'call');
     const next = client.watch('n/', { fromRevision })[Symbol.asyncIterator]().next();
     for (const { node } of others) {
       cluster.hub.cut(leader.node.address, node.address);
@@ -126,8 +126,8 @@ describe('the keys from outside', () => {
     const client = clientOf(t, cluster);
     const held = await holder.keys.election('job').campaign();
     const { promise: isAsked, resolve } = Promise.withResolvers<void>();
-    const ask = client.client.ask.bind(client.client);
-    t.mock.method(client.client, 'ask', (...given: Parameters<typeof ask>) => {
+    const ask = client.client.call.bind(client.client);
+    t.mock.method(client.client, 'call', (...given: Parameters<typeof ask>) => {
       resolve();
       return ask(...given);
     });
@@ -157,7 +157,7 @@ describe('the keys from outside', () => {
 
   test('refuse a client so many watches that its leases could not be renewed', async (t) => {
     const client = clientOf(t, await Cluster.start(t));
-    t.mock.method(client.client, 'ask', (_call: unknown, { signal }: { signal: AbortSignal }) =>
+    t.mock.method(client.client, 'call', (_call: unknown, { signal }: { signal: AbortSignal }) =>
       once(signal, 'abort').then(() => signal.throwIfAborted()),
     );
     const begin = () => client.watch('none/', { fromRevision: 1 })[Symbol.asyncIterator]();
@@ -221,8 +221,8 @@ describe('a client that waits', () => {
     await keys.election('lock').campaign({ ttlMs: 60_000 });
     const client = clientOf(t, cluster);
     const asked = Promise.withResolvers<void>();
-    const ask = client.client.ask.bind(client.client);
-    t.mock.method(client.client, 'ask', (...given: Parameters<typeof ask>) => {
+    const ask = client.client.call.bind(client.client);
+    t.mock.method(client.client, 'call', (...given: Parameters<typeof ask>) => {
       asked.resolve();
       return ask(...given);
     });
@@ -252,7 +252,7 @@ describe('a client that waits', () => {
   test('goes on when it is told that there is too much to do', async (t) => {
     const cluster = await Cluster.start(t);
     const client = clientOf(t, cluster);
-    for (const name of ['ask', 'query'] as const) {
+    for (const name of ['call', 'query'] as const) {
       t.mock.method(client.client, name, () => Promise.reject(new BusyError('session', 'later')), { times: 1 });
     }
     const shown = client.follow('jobs/');

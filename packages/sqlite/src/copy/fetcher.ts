@@ -1,4 +1,5 @@
 /** Replaces this node's database file with a copy from another member. The server side is in donor.ts. */
+
 import {
   type CommonNodeOptions,
   type Logger,
@@ -13,8 +14,14 @@ import { PAGE_BYTES } from '../file/database-file.ts';
 import { CHUNK_BYTES } from '../file/file-snapshot.ts';
 import { decodeAppliedState } from '../state-machine/entries.ts';
 import type { RemoteFile } from '../thread/remote-file.ts';
-import type { CopyRequest, CopyStart, Requester } from './donor.ts';
-import { type ChangedPages, digestPages, mergePages } from './donor.ts';
+import {
+  type ChangedPages,
+  type CopyRequest,
+  type CopyStart,
+  digestPages,
+  mergePages,
+  type Requester,
+} from './donor.ts';
 
 const CHUNK_PAGES = CHUNK_BYTES / PAGE_BYTES;
 
@@ -107,6 +114,6 @@ export class Fetcher {
     this.#clients.set(address, client);
     // Once a copy has begun, it is cheaper to wait for a donor with a blocked event loop than to start over.
     const timeoutMs = request.type === 'chunk/1' ? storageTimeoutMs : rpcTimeoutMs;
-    return client.ask<T>({ ...request, ...requester }, { address, signal, timeoutMs });
+    return client.call<T>({ ...request, ...requester }, { address, signal, timeoutMs });
   }
 }

@@ -27,7 +27,7 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
   try {
     const node = await startNode<undefined, Uint8Array, ApplyOutcome>({ ...options, stateMachine });
     const donor = new Donor(file, { nodeId: options.id, idleMs: resolveConfig(options.config).snapshotTimeoutMs });
-    node.answerCalls((request: CopyRequest & Requester) => donor.handle(request));
+    node.onCall((request: CopyRequest & Requester) => donor.handle(request));
     const onStop = (): void => {
       stateMachine.stop();
       donor.close();

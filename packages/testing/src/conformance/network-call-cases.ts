@@ -166,7 +166,7 @@ export async function handshakeTellsWhoAnswers(world: NetworkWorld): Promise<voi
   for (const [index, overrides] of identities.entries()) {
     const other = await startNode(world, new RecordingHandler(index + 2, overrides));
     const introduction = await one.network.handshake(other.addr, { signal: neverAborted() });
-    assert.deepEqual(introduction, other.handler.introduce());
+    assert.deepEqual(introduction, other.handler.handshakeResponse());
   }
 }
 
@@ -175,7 +175,7 @@ export async function handshakeCallsBack(world: NetworkWorld): Promise<void> {
   const two = await startNode(world, new RecordingHandler(2));
   const caller = { nodeId: 1, addr: one.addr, instanceId: 'ü b' };
   const asked = { signal: neverAborted(), caller };
-  assert.deepEqual(await one.network.handshake(two.addr, asked), two.handler.introduce());
+  assert.deepEqual(await one.network.handshake(two.addr, asked), two.handler.handshakeResponse());
   assert.deepEqual(two.handler.callers.items, [caller]);
   two.handler.callBackRefusal = new PeerRefusedError('address', `node 2 can't reach node 1`);
   await assert.rejects(one.network.handshake(two.addr, asked), (error) => {

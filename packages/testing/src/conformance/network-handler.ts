@@ -1,8 +1,8 @@
 /** A node's inbound side for the network suite: checks and records everything, and answers as a case tells it. */
 import {
   type Envelope,
+  type HandshakeResponse,
   type InboundHandler,
-  type Introduction,
   type LocalIdentity,
   type Message,
   type NodeId,
@@ -64,7 +64,7 @@ export class RecordingHandler implements InboundHandler {
     return this.local;
   }
 
-  introduce(): Introduction {
+  handshakeResponse(): HandshakeResponse {
     const { nodeId, instanceId } = this.local;
     const founding = { peers: ['a:1', 'ü b'], unreached: ['ü b'], metadata: { zone: 'é' } };
     const members = new Map([[nodeId, instanceId]]);

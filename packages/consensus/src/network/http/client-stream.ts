@@ -16,16 +16,11 @@
 
 import { BusyError, IndeterminateError, PayloadTooLargeError, ProtocolError } from '../../base/errors.ts';
 import { decodeMessage, encodeMessage } from '../../codec/message-bytes.ts';
+import { decodePeerResponse, decodeRemoteFailure, encodeEnvelope, encodePeerRequest } from '../../codec/peer-bytes.ts';
 import { type Frame, frameBytes } from '../../codec/peer-frame.ts';
+import { fromRemoteFailure } from '../../codec/remote-error.ts';
 import type { Message } from '../../core/message.ts';
 import { envelopeTo, type PeerRequest, type PeerResponse } from '../../ports/network.ts';
-import {
-  decodePeerResponse,
-  decodeRemoteFailure,
-  encodeEnvelope,
-  encodePeerRequest,
-} from '../../rpc/envelope-bytes.ts';
-import { fromRemoteFailure } from '../../rpc/remote-error.ts';
 import { FrameIntake, TURN_BYTES } from './frame-receiver.ts';
 import { FrameWriter, LARGE, laneOf } from './frame-writer.ts';
 import { Silence } from './idle-timeout.ts';

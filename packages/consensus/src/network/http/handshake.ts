@@ -6,14 +6,14 @@
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import { UnreachableError } from '../../base/errors.ts';
-import type { Introduction, Peer } from '../../ports/network.ts';
-import { decodeIntroduction, encodeIntroduction } from '../../rpc/handshake-bytes.ts';
+import { decodeHandshakeResponse, encodeHandshakeResponse } from '../../codec/peer-bytes.ts';
+import type { HandshakeResponse, Peer } from '../../ports/network.ts';
 import { type Attempt, call, errorOf, isOurs } from './http-client.ts';
 import type { NodeFor } from './trust.ts';
 import { HEADERS, nodeIdIn, ROUTES, requireProtocol, textIn, toHeaders } from './wire.ts';
 
 /** Asks whoever answers at an address who it is. If there is a `caller`, the other side is to reach that first. */
-export async function greet(attempt: Attempt, caller: Peer | null): Promise<Introduction> {
+export async function greet(attempt: Attempt, caller: Peer | null): Promise<HandshakeResponse> {
   const { config, addr } = attempt;
   const callBack = toHeaders({ from: caller?.nodeId, fromInstanceId: caller?.instanceId, callBack: caller?.addr });
   const answer = await call(attempt, {
@@ -32,7 +32,7 @@ export async function greet(attempt: Attempt, caller: Peer | null): Promise<Intr
   }
   requireProtocol(answer.headers);
   try {
-    return decodeIntroduction(answer.body);
+    return decodeHandshakeResponse(answer.body);
   } catch (error) {
     throw new UnreachableError(addr, 'the answer to the handshake is not readable', error);
   }
@@ -50,7 +50,7 @@ export async function answerGreeting(
   if (caller !== null) {
     await inbound.callBack(caller, { signal });
   }
-  return encodeIntroduction(inbound.introduce());
+  return encodeHandshakeResponse(inbound.handshakeResponse());
 }
 
 function callerIn(headers: IncomingHttpHeaders): Peer {

@@ -3,8 +3,8 @@ import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from 'node:h
 import type { Duplex } from 'node:stream';
 import { abortable } from '../../base/abortable.ts';
 import { ConsensusError, ProtocolError, UnauthenticatedError, UnreachableError } from '../../base/errors.ts';
+import { fromRemoteFailure } from '../../codec/remote-error.ts';
 import type { RemoteFailure } from '../../ports/network.ts';
-import { fromRemoteFailure } from '../../rpc/remote-error.ts';
 import { http, https } from '../../system/node-http.ts';
 import { bearerHeaders } from './bearer-token.ts';
 import { lookUpOnce } from './look-up-once.ts';

@@ -2,8 +2,8 @@
 import { UnreachableError } from '../../base/errors.ts';
 import type {
   HandshakeOptions,
+  HandshakeResponse,
   InboundHandler,
-  Introduction,
   Network,
   NetworkSettings,
   Peer,
@@ -55,7 +55,7 @@ export class HttpNetwork implements Network {
     return addressProblem(address);
   }
 
-  async handshake(addr: string, options: HandshakeOptions): Promise<Introduction> {
+  async handshake(addr: string, options: HandshakeOptions): Promise<HandshakeResponse> {
     const signal = AbortSignal.any([options.signal, this.#closing.signal]);
     const { clusterName } = this.#opened().identity();
     const attempt = { config: this.#config, addr, expected: { clusterName, nodeId: null }, signal };

@@ -9,7 +9,15 @@ import {
   ProtocolError,
 } from '../../base/errors.ts';
 import { decodeMessage, encodeMessage } from '../../codec/message-bytes.ts';
+import {
+  decodeEnvelope,
+  decodePeerRequest,
+  encodeLocalIdentity,
+  encodePeerResponse,
+  encodeRemoteFailure,
+} from '../../codec/peer-bytes.ts';
 import { type Frame, type FrameType, frameBytes } from '../../codec/peer-frame.ts';
+import { toRemoteFailure } from '../../codec/remote-error.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';
 import {
@@ -19,14 +27,6 @@ import {
   type PeerRequest,
   type PeerResponse,
 } from '../../ports/network.ts';
-import {
-  decodeEnvelope,
-  decodePeerRequest,
-  encodeLocalIdentity,
-  encodePeerResponse,
-  encodeRemoteFailure,
-} from '../../rpc/envelope-bytes.ts';
-import { toRemoteFailure } from '../../rpc/remote-error.ts';
 import { isRevoked } from './bearer-token.ts';
 import { FrameIntake } from './frame-receiver.ts';
 import { FrameWriter, LARGE } from './frame-writer.ts';

@@ -1,6 +1,7 @@
 /** A line from one node of a hub to another. */
 
 import { IndeterminateError, PeerRefusedError, UnreachableError } from '../../base/errors.ts';
+import { toRemoteFailure } from '../../codec/remote-error.ts';
 import { entryBytes } from '../../core/entry.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';
@@ -14,7 +15,6 @@ import {
   type PeerRequest,
   type PeerResponse,
 } from '../../ports/network.ts';
-import { toRemoteFailure } from '../../rpc/remote-error.ts';
 import { cross, cutOff, nobodyAt } from './mem-crossing.ts';
 import type { MemEndpoint } from './mem-endpoint.ts';
 import type { MemFabric } from './mem-fabric.ts';

@@ -2,8 +2,8 @@
 import { UnreachableError } from '../../base/errors.ts';
 import type {
   HandshakeOptions,
+  HandshakeResponse,
   InboundHandler,
-  Introduction,
   Network,
   Peer,
   PeerConnection,
@@ -54,7 +54,7 @@ export class MemNetwork implements Network {
     return null;
   }
 
-  async handshake(addr: string, options: HandshakeOptions): Promise<Introduction> {
+  async handshake(addr: string, options: HandshakeOptions): Promise<HandshakeResponse> {
     const own = this.#opened();
     return await this.#calls.run(this.#askWho(own, addr, options), options.signal);
   }
@@ -71,7 +71,7 @@ export class MemNetwork implements Network {
     }
   }
 
-  async #askWho(own: MemEndpoint, addr: string, { signal, caller }: HandshakeOptions): Promise<Introduction> {
+  async #askWho(own: MemEndpoint, addr: string, { signal, caller }: HandshakeOptions): Promise<HandshakeResponse> {
     await cross({ fabric: this.#fabric, from: own.addr, to: addr, bytes: 0, signal });
     const target = this.#fabric.find(addr);
     if (target === null) {
@@ -80,7 +80,7 @@ export class MemNetwork implements Network {
     if (caller !== undefined) {
       await target.inbound.callBack(caller, { signal });
     }
-    const introduction = target.inbound.introduce();
+    const introduction = target.inbound.handshakeResponse();
     await cross({ fabric: this.#fabric, from: addr, to: own.addr, bytes: 0, signal });
     return introduction;
   }

@@ -7,11 +7,11 @@ import { RecordingHandler } from '../../../../testing/src/conformance/network-ha
 import { Journal } from '../../../../testing/src/conformance/network-journal.ts';
 import { append, heartbeat } from '../../../../testing/src/conformance/network-world.ts';
 import { encodeMessage } from '../../../src/codec/message-bytes.ts';
+import { decodePeerResponse, decodeRemoteFailure, encodePeerRequest } from '../../../src/codec/peer-bytes.ts';
 import { encodeFrame, type Frame, FrameReader } from '../../../src/codec/peer-frame.ts';
 import type { Message } from '../../../src/core/message.ts';
 import type { RaftServiceOptions } from '../../../src/network/http/options.ts';
 import type { PeerRequest } from '../../../src/ports/network.ts';
-import { decodePeerResponse, decodeRemoteFailure, encodePeerRequest } from '../../../src/rpc/envelope-bytes.ts';
 import { type Served, serve } from './http-world.ts';
 import { ManualTime } from './manual-time.ts';
 import { framesUntilClosed, openStream } from './raw-http.ts';

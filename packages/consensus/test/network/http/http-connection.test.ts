@@ -257,13 +257,13 @@ describe('a peer that is silent', () => {
     const served = await serve(handler);
     t.after(async () => await served.close());
     const { time, connection, events } = await connectTo(t, served.addr, { connectTimeoutMs: 700 });
-    const [introduce, admit] = [handler.introduce.bind(handler), handler.admit.bind(handler)];
+    const [introduce, admit] = [handler.handshakeResponse.bind(handler), handler.admit.bind(handler)];
     let waits = 0;
     const wait = (): void => {
       waits += 1;
       time.advance(600);
     };
-    handler.introduce = () => {
+    handler.handshakeResponse = () => {
       wait();
       return introduce();
     };

@@ -4,10 +4,10 @@ import * as fc from 'fast-check';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { append, heartbeat } from '../../../../testing/src/conformance/network-world.ts';
 import { encodeMessage } from '../../../src/codec/message-bytes.ts';
+import { decodeRemoteFailure, encodePeerRequest } from '../../../src/codec/peer-bytes.ts';
 import { encodeFrame } from '../../../src/codec/peer-frame.ts';
 import type { RaftServiceOptions } from '../../../src/network/http/options.ts';
 import type { Logger } from '../../../src/ports/telemetry.ts';
-import { decodeRemoteFailure, encodePeerRequest } from '../../../src/rpc/envelope-bytes.ts';
 import { type Served, serve } from './http-world.ts';
 import { ManualTime } from './manual-time.ts';
 import {

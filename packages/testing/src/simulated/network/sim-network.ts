@@ -1,8 +1,8 @@
 /** The network port of one life of a simulated node. */
 import {
   type HandshakeOptions,
+  type HandshakeResponse,
   type InboundHandler,
-  type Introduction,
   type Network,
   type NodeId,
   type Peer,
@@ -50,17 +50,17 @@ export class SimNetwork implements Network {
     return machineAt(address) === null ? 'must be that of a simulated machine' : null;
   }
 
-  async handshake(addr: string, { signal, caller }: HandshakeOptions): Promise<Introduction> {
+  async handshake(addr: string, { signal, caller }: HandshakeOptions): Promise<HandshakeResponse> {
     const { fabric } = this.#parts;
     const nodeId = machineAt(addr);
     if (nodeId === null) {
       throw new UnreachableError(addr, 'there is no such machine');
     }
-    const work = async ({ inbound }: SimEndpoint, left: AbortSignal): Promise<Introduction> => {
+    const work = async ({ inbound }: SimEndpoint, left: AbortSignal): Promise<HandshakeResponse> => {
       if (caller !== undefined) {
         await inbound.callBack(caller, { signal: left });
       }
-      return inbound.introduce();
+      return inbound.handshakeResponse();
     };
     const closing = this.#closing.signal;
     try {
