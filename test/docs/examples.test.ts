@@ -6,13 +6,18 @@ import { findCodeBlocks, readDocuments, readRepositoryFile } from './markdown.ts
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 
-/** Every TypeScript block in the documents, keyed by a virtual file path. */
+/** Its blocks are files that import each other. packages/coordination/test/guide.test.ts compares and runs them. */
+const COORDINATION_GUIDE = 'docs/guide/coordination.md';
+
+/** Every other TypeScript block in the documents, keyed by a virtual file path. */
 const examples = new Map(
-  readDocuments().flatMap(({ path, text }) =>
-    findCodeBlocks(text)
-      .filter(({ language }) => language === 'ts')
-      .map(({ code, line }) => [`${root}${path.replaceAll('/', '-')}-line-${line}.ts`, code] as const),
-  ),
+  readDocuments()
+    .filter(({ path }) => path !== COORDINATION_GUIDE)
+    .flatMap(({ path, text }) =>
+      findCodeBlocks(text)
+        .filter(({ language }) => language === 'ts')
+        .map(({ code, line }) => [`${root}${path.replaceAll('/', '-')}-line-${line}.ts`, code] as const),
+    ),
 );
 
 describe('the examples in the documents', () => {

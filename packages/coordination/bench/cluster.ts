@@ -1,4 +1,4 @@
-/** Three nodes in this process, all in memory: what the package itself costs, without disk and sockets. */
+/** Three in-memory nodes in this process, to measure the package without disks and sockets. */
 import { ConsensusNodeBuilder } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
 import { MemStorage } from 'zlayer-consensus/storage/memory';
@@ -25,7 +25,7 @@ export async function openCluster(): Promise<BenchCluster> {
   const all = nodes.map(({ node, state }) => coordinate(node, state));
   const [leader, follower] = all.toSorted((a, b) => Number(b.node.isLeader()) - Number(a.node.isLeader()));
   if (leader === undefined || follower === undefined) {
-    throw new Error('there are three nodes');
+    throw new Error('expected three nodes');
   }
   const close = async (): Promise<void> => {
     await Promise.all(nodes.map(({ node }) => node.raft.shutdown()));

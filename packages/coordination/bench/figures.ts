@@ -1,4 +1,4 @@
-/** Durations, and the lines that are printed of them. */
+/** Measurement and output helpers. */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
@@ -8,19 +8,19 @@ export async function timeMs(run: () => Promise<unknown>): Promise<number> {
   return performance.now() - startMs;
 }
 
-/** Of the durations, `share` are no longer than this. */
+/** Returns the percentile given by `share`, which is between 0 and 1. */
 export function percentile(durationsMs: Iterable<number>, share: number): number {
   const sorted = Float64Array.from(durationsMs).sort();
   return sorted[Math.ceil(share * sorted.length) - 1] ?? Number.NaN;
 }
 
-/** User and system time of this process, as the share of one core since `sinceMs`. */
+/** Returns the user and system time of this process since `since`, as a fraction of one core. */
 export function cpuShare(since: { readonly cpu: NodeJS.CpuUsage; readonly startMs: number }): number {
   const { user, system } = process.cpuUsage(since.cpu);
   return (user + system) / 1000 / (performance.now() - since.startMs);
 }
 
-/** What is left after a collection of garbage. */
+/** Returns the heap size after a garbage collection. */
 export function heapMiB(): number {
   setFlagsFromString('--expose-gc');
   runInNewContext('gc()');

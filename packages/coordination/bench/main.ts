@@ -1,6 +1,6 @@
 /**
- * Measures what locks, watches, leases and a start cost; their names as arguments choose some of them. Times of locks are
- * compared with those of a put, measured in turns, so that a busy machine slows down both.
+ * Benchmarks locks, watches, leases and startup. Pass their names to select some of them. Lock times are reported
+ * relative to interleaved puts, so that a busy machine affects both equally.
  *
  * `node --conditions=zlayer-source packages/coordination/bench/main.ts watches`
  */
@@ -10,26 +10,26 @@ import { openCluster } from './cluster.ts';
 import { cpuShare, heapMiB, ms, percentile, print, timeMs } from './figures.ts';
 import { measureStart } from './start.ts';
 
-const TURNS = 3000;
+const ROUNDS = 3000;
 const CONTENDERS = [100, 1000];
 const WATCHES = 1000;
 const SECONDS = 20;
-/** As many as are kept: compactions and snapshots take their time, too. */
+/** The default number of retained revisions, so that compactions and snapshots are part of the measurement. */
 const HISTORY = 10_000;
-/** A node refuses what would wait too long. */
-const PUTS_UNDER_WAY_MAX = 200;
+/** A node rejects requests that would queue for too long. */
+const PUTS_IN_FLIGHT_MAX = 200;
 const LEASES = 10_000;
 const LEASE_MS = 60_000;
 
 async function measureLocks(name: string, keys: Coordination): Promise<void> {
   const [puts, waits, locks, inARow]: [number[], number[], number[], number[]] = [[], [], [], []];
-  for (let turn = 0; turn < TURNS; turn += 1) {
+  for (let round = 0; round < ROUNDS; round += 1) {
     puts.push(await timeMs(() => keys.put('a', 'value')));
     const startMs = performance.now();
     await keys.lock('free', {}, () => waits.push(performance.now() - startMs));
     locks.push(performance.now() - startMs);
     inARow.push(await timeMs(() => keys.lock('free', {}, () => null)));
-    // Giving it back must not be counted for the next put.
+    // An unmeasured put absorbs the release of the lock.
     await keys.put('a', 'value');
   }
   const put = percentile(puts, 0.5);
@@ -37,46 +37,46 @@ async function measureLocks(name: string, keys: Coordination): Promise<void> {
   print(`a put, ${name}`, ms(put), '');
   print('until a free lock is held', inPuts(waits), '');
   print('the whole call', inPuts(locks), '< 2');
-  print('the next call, while the lock is still being given back', inPuts(inARow), '');
+  print('the next call, while the release is in flight', inPuts(inARow), '');
 }
 
 async function measureHandover(keys: Coordination, contenders: number): Promise<void> {
   const [puts, handovers]: [number[], number[]] = [[], []];
-  let givenBackMs = 0;
+  let releasedMs = 0;
   const contend = async (): Promise<void> => {
-    for (let turn = 0; turn < TURNS / contenders; turn += 1) {
+    for (let round = 0; round < ROUNDS / contenders; round += 1) {
       await keys.lock('wanted', {}, async () => {
-        if (givenBackMs > 0) {
-          handovers.push(performance.now() - givenBackMs);
+        if (releasedMs > 0) {
+          handovers.push(performance.now() - releasedMs);
         }
         puts.push(await timeMs(() => keys.put('a', 'value')));
-        givenBackMs = performance.now();
+        releasedMs = performance.now();
       });
     }
   };
   await Promise.all(Array.from({ length: contenders }, contend));
   const ratio = percentile(handovers, 0.5) / percentile(puts, 0.5);
-  print(`from one holder to the next, ${contenders} contenders`, `${ratio.toFixed(2)} puts`, '< 3');
+  print(`lock handover, ${contenders} contenders`, `${ratio.toFixed(2)} puts`, '< 3');
 }
 
 async function makeHistory(keys: Coordination): Promise<void> {
   const write = async (): Promise<void> => {
-    for (let turn = 0; turn < HISTORY / PUTS_UNDER_WAY_MAX; turn += 1) {
+    for (let round = 0; round < HISTORY / PUTS_IN_FLIGHT_MAX; round += 1) {
       await keys.put('a', 'value');
     }
   };
-  await Promise.all(Array.from({ length: PUTS_UNDER_WAY_MAX }, write));
+  await Promise.all(Array.from({ length: PUTS_IN_FLIGHT_MAX }, write));
 }
 
 interface WatchLoad {
   readonly keyOf: (watcher: number) => string;
-  /** Of all watches together, what one put makes. */
-  readonly shownPerPut: number;
+  /** The number of events that one put causes across all watches. */
+  readonly eventsPerPut: number;
   readonly putsPerSecond: number;
 }
 
 async function measureWatches(name: string, keys: Coordination, load: WatchLoad): Promise<void> {
-  // The first time nobody counts: code is compiled, and buffers are grown.
+  // The first run is a warm-up for the compiler and the buffers.
   const before = await runWatches(keys, load, SECONDS / 2);
   const since = { cpu: process.cpuUsage(), startMs: performance.now() };
   const { delays, puts, heap } = await runWatches(keys, load, SECONDS);
@@ -87,20 +87,20 @@ async function measureWatches(name: string, keys: Coordination, load: WatchLoad)
 }
 
 interface WatchDelays {
-  /** From when a put was due to each watch, in ms. */
+  /** The time from a put's scheduled start to its delivery, for each watch, in ms. */
   readonly delays: Float64Array;
-  /** Until `put` resolved. */
+  /** The time from a put's scheduled start until it resolved, in ms. */
   readonly puts: Float64Array;
-  /** In MiB, before the watches end. The durations lie outside of it. */
+  /** The heap size in MiB while the watches are open. The typed arrays above are not on the heap. */
   readonly heap: number;
 }
 
 async function runWatches(keys: Coordination, load: WatchLoad, seconds: number): Promise<WatchDelays> {
-  const { keyOf, shownPerPut, putsPerSecond } = load;
+  const { keyOf, eventsPerPut, putsPerSecond } = load;
   const putCount = putsPerSecond * seconds;
   const abort = new AbortController();
-  const delays = new Float64Array(putCount * shownPerPut);
-  const allShown = Promise.withResolvers<void>();
+  const delays = new Float64Array(putCount * eventsPerPut);
+  const allDelivered = Promise.withResolvers<void>();
   let shown = 0;
   const watch = async (watcher: number): Promise<void> => {
     let lastMs = 0;
@@ -108,27 +108,27 @@ async function runWatches(keys: Coordination, load: WatchLoad, seconds: number):
       for (const { item } of events) {
         const putMs = Number(item?.value);
         if (putMs < lastMs) {
-          throw new Error('a change was shown after a later one');
+          throw new Error('events were delivered out of order');
         }
         lastMs = putMs;
         delays[shown] = performance.now() - putMs;
         shown += 1;
       }
       if (shown === delays.length) {
-        allShown.resolve();
+        allDelivered.resolve();
       }
     }
   };
   const watchers = Array.from({ length: WATCHES }, (_, watcher) => watch(watcher));
   const puts = await putEvenly(keys, load, putCount);
-  await allShown.promise;
+  await allDelivered.promise;
   const heap = heapMiB();
   abort.abort();
   await Promise.all(watchers);
   return { delays, puts, heap };
 }
 
-/** Each value is the time when its put was due: on a machine that is too busy they are late, and that counts. */
+/** Each value is the put's scheduled time, so delays of the load generator count as latency. */
 async function putEvenly(
   keys: Coordination,
   { keyOf, putsPerSecond }: WatchLoad,
@@ -136,18 +136,18 @@ async function putEvenly(
 ): Promise<Float64Array> {
   const durationsMs = new Float64Array(count);
   const startMs = performance.now();
-  const underWay: Promise<void>[] = [];
+  const inFlight: Promise<void>[] = [];
   for (let number = 0; number < count; number += 1) {
     const dueMs = startMs + (1000 * number) / putsPerSecond;
     while (performance.now() < dueMs) {
       await setTimeout(1);
     }
-    await underWay[number % PUTS_UNDER_WAY_MAX];
-    underWay[number % PUTS_UNDER_WAY_MAX] = keys.put(keyOf(number % WATCHES), `${dueMs}`).then(() => {
+    await inFlight[number % PUTS_IN_FLIGHT_MAX];
+    inFlight[number % PUTS_IN_FLIGHT_MAX] = keys.put(keyOf(number % WATCHES), `${dueMs}`).then(() => {
       durationsMs[number] = performance.now() - dueMs;
     });
   }
-  await Promise.all(underWay);
+  await Promise.all(inFlight);
   return durationsMs;
 }
 
@@ -156,7 +156,7 @@ async function measureLeases(name: string, keys: Coordination): Promise<void> {
   while (leases.length < LEASES) {
     leases.push(await keys.lease({ ttlMs: LEASE_MS }));
   }
-  // Each is renewed once in a third of its time.
+  // Each lease is renewed once per third of its TTL.
   const since = { cpu: process.cpuUsage(), startMs: performance.now() };
   await setTimeout(LEASE_MS / 2);
   print(`${LEASES} leases, ${name}`, `${(cpuShare(since) * 100).toFixed(1)} % of a core`, '< 5 %');
@@ -178,8 +178,8 @@ const parts: Readonly<Record<string, () => Promise<void>>> = {
   async watches() {
     await makeHistory(leader);
     const keyOf = (watcher: number): string => `each/${watcher}/`;
-    await measureWatches('a key each', leader, { keyOf, shownPerPut: 1, putsPerSecond: 2000 });
-    await measureWatches('one key', leader, { keyOf: () => 'all', shownPerPut: WATCHES, putsPerSecond: 20 });
+    await measureWatches('a key each', leader, { keyOf, eventsPerPut: 1, putsPerSecond: 2000 });
+    await measureWatches('one key', leader, { keyOf: () => 'all', eventsPerPut: WATCHES, putsPerSecond: 20 });
   },
   async leases() {
     await measureLeases('held on the leader', leader);

@@ -1,4 +1,4 @@
-/** How long a node takes to start again that has a million keys on its disk. */
+/** Measures the restart time of a node with a million keys on disk. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -25,7 +25,7 @@ export async function measureStart(): Promise<void> {
       again = await start();
       await again.get('0');
     });
-    print(`a start with ${KEYS} keys of 1 KiB, until the first read`, `${startMs.toFixed(0)} ms`, '< 2000 ms');
+    print(`restart with ${KEYS} keys of 1 KiB, until the first read`, `${startMs.toFixed(0)} ms`, '< 2000 ms');
     await again.shutdown();
   } finally {
     rmSync(directory, { recursive: true });

@@ -1,7 +1,7 @@
 import { setTimeout } from 'node:timers/promises';
 import { keys } from './node.ts';
 
-/** No two invoices get the same number. */
+/** The lock ensures that no two invoices get the same number. */
 const nextNumber = () =>
   keys.lock('invoices', {}, async (held) => {
     const last = await keys.get('last invoice');
@@ -14,7 +14,7 @@ for (;;) {
   try {
     console.log('invoice', await nextNumber());
   } catch (error) {
-    console.log('not this time:', String(error));
+    console.log('failed:', String(error));
   }
   await setTimeout(500);
 }

@@ -1,4 +1,4 @@
-/** What all examples begin with: node 1, 2 or 3 of a cluster on this machine, as the first argument says. */
+/** Shared by all examples: starts node 1, 2 or 3 of a local cluster, selected by the first argument. */
 import { type Coordination, startCoordination } from 'zlayer-coordination';
 
 const [number, ...addresses] = process.argv.slice(2);

@@ -1,23 +1,25 @@
-/** Why a request is refused; match on `code`, messages may change. Whatever is refused has changed nothing. */
+/** The errors of this package. Match on `code`; messages may change. A rejected request has changed nothing. */
 import { CorruptionError } from 'zlayer-consensus';
 
 /**
- * - `EMPTY_KEY`: a key needs at least one byte.
- * - `KEY_TOO_LONG`: a key, or an end of a range, is longer than `KEY_BYTES_MAX`.
- * - `INVERTED_RANGE`: the range ends before it begins.
+ * The reason for a `CoordinationError`.
+ *
+ * - `EMPTY_KEY`: the key is empty.
+ * - `KEY_TOO_LONG`: a key or a range bound exceeds `KEY_BYTES_MAX`.
+ * - `INVERTED_RANGE`: the end of the range is before its start.
  * - `FUTURE_REVISION`: the revision does not exist yet.
- * - `COMPACTED`: the revision is no longer kept; read or watch from a newer one.
- * - `KEY_NOT_FOUND`: a put keeps the value or lease of a key that does not exist.
+ * - `COMPACTED`: the revision has been compacted; read or watch from a newer one.
+ * - `KEY_NOT_FOUND`: a put tried to keep the value or lease of a key that does not exist.
  * - `DUPLICATE_KEY`: a transaction would change a key twice.
  * - `TOO_MANY_OPERATIONS`: a transaction has too many comparisons or operations.
- * - `LEASE_NOT_FOUND`: the lease has ended, or never was.
- * - `LEASE_EXISTS`: the id is taken by another lease.
- * - `LEASE_RENEWED`: the lease is in another period than the one that was to be its last.
- * - `LEASE_ENDED`: a lease is over for its holder, and so is all that was held with it.
- * - `TTL_TOO_LONG`: a lease can't last longer than `LEASE_TTL_MS_MAX`.
- * - `MALFORMED`: a field has a value that no request can have.
- * - `STALE`: the node is not ready, so its keys may be out of date. Never thrown: see `freshness`.
- * - `CLOSED`: the node was stopped; watch on another one, or when it runs again.
+ * - `LEASE_NOT_FOUND`: the lease expired, was revoked or never existed.
+ * - `LEASE_EXISTS`: another lease has this ID.
+ * - `LEASE_RENEWED`: a conditional revocation failed because the lease was renewed.
+ * - `LEASE_ENDED`: the holder has lost its lease, and with it any lock, leadership or registration.
+ * - `TTL_TOO_LONG`: the TTL exceeds `LEASE_TTL_MS_MAX`.
+ * - `MALFORMED`: a field has an invalid type or value.
+ * - `STALE`: the node is not ready, so its keys may be out of date. Reported by `freshness`, never thrown.
+ * - `CLOSED`: the node or client was shut down.
  */
 export type CoordinationErrorCode =
   | 'EMPTY_KEY'
@@ -37,6 +39,7 @@ export type CoordinationErrorCode =
   | 'STALE'
   | 'CLOSED';
 
+/** A request was rejected by the store, or a lease or watch has ended. */
 export class CoordinationError extends Error {
   readonly code: CoordinationErrorCode;
 
@@ -47,19 +50,19 @@ export class CoordinationError extends Error {
   }
 }
 
-/** `COMPACTED`, with what is left. */
-export class CompactedError extends CoordinationError {
+/** The `COMPACTED` error of a read or a watch, with the revision from which the caller can continue. */
+export class RevisionCompactedError extends CoordinationError {
   /** The oldest revision that can be read or watched. */
   readonly compactRevision: number;
 
   constructor(revision: number, compactRevision: number) {
-    super('COMPACTED', `revision ${revision} is no longer kept, the oldest is ${compactRevision}`);
+    super('COMPACTED', `revision ${revision} has been compacted; the oldest available revision is ${compactRevision}`);
     this.compactRevision = compactRevision;
   }
 }
 
-/** No refusal: it is this node's state that is wrong, and in an apply the node stops. */
-export function damagedKeys(problem: string): Error {
-  const cure = 'remove this node from the cluster and add it as new';
-  return new CorruptionError(`the keys of this node are damaged: ${problem}; ${cure}`);
+/** Reports corruption of the local state. Unlike a rejection, this error stops the node when `apply` throws it. */
+export function corruptStateError(problem: string): Error {
+  const hint = 'remove this node from the cluster and add it again with an empty directory';
+  return new CorruptionError(`the key-value store of this node is corrupt: ${problem}; ${hint}`);
 }

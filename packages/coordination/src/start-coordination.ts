@@ -1,15 +1,18 @@
-/** The usual node with its keys, in one call. */
+/** Starts a node with the key-value store in one call. */
 import { join } from 'node:path';
 import { type CommonNodeOptions, startNode, stopOnSignals } from 'zlayer-consensus';
 import { type CoordinateOptions, type Coordination, coordinate } from './client/coordination.ts';
-import { diskStateMachine } from './disk/disk-state-machine.ts';
-import { memoryStateMachine } from './memory/memory-state-machine.ts';
+import { diskStateMachine } from './state-machine/disk-state-machine.ts';
+import { memoryStateMachine } from './state-machine/memory-state-machine.ts';
 
-export interface StartOptions extends CommonNodeOptions, Pick<CoordinateOptions, 'keptRevisions'> {}
+/** Options of `startCoordination`: those of `startNode`, without a state machine. */
+export interface StartOptions extends CommonNodeOptions, Pick<CoordinateOptions, 'retainedRevisions'> {}
 
 /**
- * As `startNode`, which see: the same program on every node, at every start. With a `directory` the keys are on the disk,
- * too, and may be more than fit into memory.
+ * Starts a node with keys, locks, elections and leases. As with `startNode`, run the same program on every node and at
+ * every start. With a `directory`, the keys are stored on disk and may exceed memory.
+ * @returns The coordination API, once the node accepts reads and writes.
+ * @throws ConfigError, and the other errors of `startNode`
  *
  * @example
  * ```ts
@@ -24,16 +27,16 @@ export interface StartOptions extends CommonNodeOptions, Pick<CoordinateOptions,
  * ```
  */
 export async function startCoordination(options: StartOptions): Promise<Coordination> {
-  const { keptRevisions, stopOnSignals: isStoppedBySignals = false, ...nodeOptions } = options;
+  const { retainedRevisions, stopOnSignals: isStoppedBySignals = false, ...nodeOptions } = options;
   const { directory, lockTimeoutMs, allowUnlocked } = options;
   const state =
     directory === undefined
       ? memoryStateMachine()
       : diskStateMachine({ directory: join(directory, 'state'), lockTimeoutMs, allowUnlocked });
   const node = await startNode({ ...nodeOptions, stateMachine: state });
-  const keys = coordinate(node, state, { keptRevisions });
+  const keys = coordinate(node, state, { retainedRevisions });
   if (isStoppedBySignals) {
-    // Not the node alone: others would wait for what it holds.
+    // Shut down through `keys`, not the node, so that locks and leases are released first.
     const forget = stopOnSignals(() => keys.shutdown());
     node.raft.shutdownSignal.addEventListener('abort', forget, { once: true });
   }

@@ -11,7 +11,7 @@ const MAIN = fileURLToPath(new URL('../examples/orchestrator/main.ts', import.me
 const DEADLINE_MS = 120_000;
 
 describe('the orchestrator', () => {
-  test('moves what is nowhere to the machine with the fewest tasks, and ends what nobody wants', () => {
+  test('assigns orphaned tasks to the least loaded machine and removes unwanted tasks', () => {
     const items = { 'jobs/web': '4', 'machines/1': '', 'machines/2': '' };
     const tasks = { 'tasks/web-1': '1', 'tasks/web-2': '1', 'tasks/web-3': 'gone', 'tasks/mail-1': '2' };
     const all = Object.entries({ ...items, ...tasks }).map(([key, value]): Item => {
@@ -21,7 +21,7 @@ describe('the orchestrator', () => {
     assert.equal(movesFor(all.filter(({ key }) => !key.startsWith('machines/'))).size, 1);
   });
 
-  test('runs each task on one machine again after that which schedules was killed', async () => {
+  test('runs each task on exactly one machine after the scheduler is killed', async () => {
     const program = [...process.execArgv.filter((flag) => !flag.startsWith('--test')), MAIN];
     const { stdout } = await promisify(execFile)(process.execPath, [...program, ...(await freeAddresses(3))], {
       timeout: DEADLINE_MS,

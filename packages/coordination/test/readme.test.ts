@@ -7,14 +7,14 @@ import { promisify } from 'node:util';
 
 const DEADLINE_MS = 60_000;
 
-test('the program in the README prints what it says', async () => {
+test('the README program prints the documented output', async () => {
   const text = readFileSync(new URL('../README.md', import.meta.url), 'utf8');
   const [, program, output] = /```ts\n(.*?)```.*?```text\n(.*?)```/s.exec(text) ?? [];
   assert.ok(program !== undefined);
   const { stdout, stderr } = await promisify(execFile)(
     process.execPath,
     ['--conditions=zlayer-source', '--input-type=module-typescript', '--eval', program],
-    // Inside of the package, so that it finds itself under its own name.
+    // Run inside the package, so that its own name resolves.
     { cwd: fileURLToPath(new URL('..', import.meta.url)), timeout: DEADLINE_MS },
   );
   assert.deepEqual({ stdout, stderr }, { stdout: output, stderr: '' });

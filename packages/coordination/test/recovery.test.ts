@@ -6,8 +6,8 @@ import { test } from 'node:test';
 import { backupStorage, restoreBackup } from 'zlayer-consensus/offline';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { applyRecovery, applyRequests } from '../src/core/apply-request.ts';
-import { CompactedError, KeysClient, startCoordination } from '../src/index.ts';
-import { MemoryTables } from '../src/memory/memory-tables.ts';
+import { KeysClient, RevisionCompactedError, startCoordination } from '../src/index.ts';
+import { MemoryTables } from '../src/state-machine/memory-tables.ts';
 
 const logger = { debug() {}, info() {}, warn() {}, error() {} };
 
@@ -40,17 +40,17 @@ test('after each restore of one backup, tokens increase, watches fail with COMPA
     await keys.shutdown();
     await restoreBackup({ file, directory: join(folder, name), nodeId: 1, address });
     keys = await start(name);
-    // Before anything is written.
-    assert.throws(() => keys.watch('', { fromRevision: revision + 1 }), CompactedError);
+    // Check this before the first write.
+    assert.throws(() => keys.watch('', { fromRevision: revision + 1 }), RevisionCompactedError);
     assert.equal(String((await keys.get('mode'))?.value), 'at the backup');
     assert.ok((await keys.lock('report', {}, (held) => held.token)) > token, `the token after the ${name} restore`);
     if (name === 'first') {
-      await assert.rejects(watch.next(), CompactedError);
+      await assert.rejects(watch.next(), RevisionCompactedError);
       await t.waitFor(() => assert.equal(config.value, 'at the backup'), { timeout: 20_000 });
     }
   }
   const response = await keys.node.propose({ type: 'compact', revision: 2 ** 52 });
-  assert.equal(response.type === 'refused' && response.code, 'FUTURE_REVISION');
+  assert.equal(response.type === 'rejected' && response.code, 'FUTURE_REVISION');
 });
 
 test('compacted history is removed on both sides of the gap in the revisions', () => {

@@ -7,7 +7,7 @@ import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 
 const PROGRAM = fileURLToPath(new URL('./support/holder-process.ts', import.meta.url));
 
-test('a node that gets SIGTERM hands its lock to the next one, and ends', async (t) => {
+test('releases its lock and exits on SIGTERM', async (t) => {
   const addresses = await freeAddresses(3);
   const children = [1, 2, 3].map((id) => fork(PROGRAM, [`${id}`, ...addresses], { silent: true }));
   t.after(() => {

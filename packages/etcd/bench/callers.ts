@@ -1,10 +1,10 @@
-/** The clients of the comparison. */
+/** The clients that the benchmark compares. */
 import { type ClientHttp2Session, connect, type IncomingHttpHeaders } from 'node:http2';
 import { ConsensusClient } from 'zlayer-consensus/client';
 import { KeysClient } from 'zlayer-coordination';
 import { encodeMessage } from '../src/wire/schema.ts';
 
-/** Calls are counted: the number chooses the key. Reads are linearizable. */
+/** The call's number selects the key. Reads are linearizable. */
 export interface Caller {
   put(number: number): Promise<unknown>;
   get(number: number): Promise<unknown>;
@@ -16,7 +16,7 @@ export const VALUE: Buffer = Buffer.alloc(256, 'x');
 
 const keyOf = (number: number): string => `key ${number % KEYS}`;
 
-/** Does as little as it can for each call, and asks each member in its turn, as etcd's own client does. */
+/** A minimal gRPC client that uses the members round-robin, as etcd's own client does. */
 export function grpcCaller(addresses: readonly string[]): Caller {
   const sessions = addresses.map((address) => connect(`http://${address}`));
   const method = (name: string, fields: object) => {
@@ -27,7 +27,7 @@ export function grpcCaller(addresses: readonly string[]): Caller {
       return Buffer.concat([prefix, encoded]);
     });
     const path = `/etcdserverpb.KV/${name}`;
-    // Casts: both indexes are within their lists.
+    // The casts are safe: both indexes are in range.
     return (number: number) =>
       call(sessions[number % sessions.length] as ClientHttp2Session, path, messages[number % KEYS] as Buffer);
   };
@@ -38,7 +38,7 @@ export function grpcCaller(addresses: readonly string[]): Caller {
   };
 }
 
-/** The client of zlayer-coordination, which members serve at their addresses for peers. */
+/** Uses `KeysClient`, which members serve at their peer addresses. */
 export function keysCaller(endpoints: readonly string[]): Caller {
   const keys = new KeysClient({ endpoints, clusterName: 'etcd-cluster' });
   return {
@@ -48,7 +48,7 @@ export function keysCaller(endpoints: readonly string[]): Caller {
   };
 }
 
-/** The client of the library, for members without keys. Each put is an entry. */
+/** Uses the library's client, for members without keys. Each put is one entry. */
 export function bareCaller(endpoints: readonly string[]): Caller {
   const client = new ConsensusClient({ endpoints, clusterName: 'etcd-cluster' });
   return { put: () => client.propose(VALUE), get: () => client.query(null), close: () => client.close() };

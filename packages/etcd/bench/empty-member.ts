@@ -1,6 +1,6 @@
 /**
- * A member that keeps no keys, to show what no work on them could beat. Over gRPC it answers at once, without the others.
- * For clients of the library it is a node with a log on the disk, and an `apply` that does nothing.
+ * A member that stores no keys, as an upper bound for the benchmark. Its gRPC handlers respond immediately, without
+ * replication. For the library's client, it is a node with a durable log and an empty `apply`.
  */
 import { startNode } from 'zlayer-consensus';
 import { readFlags } from '../src/cli/flags.ts';

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:etcd`: etcd and this one under the same load, in turns, so that whatever else the machine does slows down
+ * `npm run bench:etcd`: runs the same load against etcd and zlayer-etcd alternately, so that background noise affects
  * both. This process is the client.
  */
 import { mkdirSync, mkdtempSync } from 'node:fs';
@@ -11,13 +11,13 @@ import { tableLine } from '../../../tools/shared/table.ts';
 import { Cluster, OWN_PROGRAM, type Program } from '../test/support/cluster.ts';
 import { bareCaller, type Caller, grpcCaller, KEYS, keysCaller } from './callers.ts';
 
-const HELP = `Compares the speed of etcd with that of zlayer-etcd, over gRPC and through KeysClient, in turns.
+const HELP = `Compares the throughput of etcd and zlayer-etcd, over gRPC and through KeysClient, in alternating runs.
 
   --etcd PROGRAM  may be given several times; ratios are to the first. Default: etcd
   --members N     of each cluster. Default: 3
   --only put|get  Default: both
   --floor         also members without keys: gRPC with empty handlers, and the library with an empty apply
-  --warm-up N     seconds that each contender gets before its puts, and before its gets. Default: 20
+  --warm-up N     seconds of load on each contender before its puts and before its gets. Default: 20
   --rounds N      Default: 5; the figures are medians
   --seconds N     of each load. Default: 2`;
 
@@ -86,7 +86,7 @@ async function run(settings: Settings): Promise<void> {
 
 async function compare(contenders: readonly Contender[], settings: Settings): Promise<void> {
   const { only, 'warm-up': warmUpSeconds, rounds, seconds } = settings;
-  const inTurns = async (load: Load): Promise<readonly Figures[]> => {
+  const measureAll = async (load: Load): Promise<readonly Figures[]> => {
     const all: Figures[] = [];
     for (const contender of contenders) {
       all.push(await measure(contender, load));
@@ -94,15 +94,15 @@ async function compare(contenders: readonly Contender[], settings: Settings): Pr
     return all;
   };
   console.log(tableLine(['in flight', 'per second', 'p50 ms', 'p99 ms', 'members, us', 'ratio (range)'], WIDTHS));
-  // All keys are there afterwards.
-  await inTurns({ operation: 'put', inFlight: 256, isDone: (calls) => calls >= KEYS });
+  // Create all keys first.
+  await measureAll({ operation: 'put', inFlight: 256, isDone: (calls) => calls >= KEYS });
   for (const operation of only === null ? OPERATIONS : [only]) {
-    // V8 compiles what runs once for each batch only when there were many batches, so these are small.
-    await inTurns({ operation, inFlight: 4, isDone: (_, tookMs) => tookMs >= 1000 * warmUpSeconds });
+    // Warm up with small batches, because V8 optimizes per-batch code only after many batches.
+    await measureAll({ operation, inFlight: 4, isDone: (_, tookMs) => tookMs >= 1000 * warmUpSeconds });
     for (const inFlight of IN_FLIGHT.toReversed()) {
       const measured: (readonly Figures[])[] = [];
       while (measured.length < rounds) {
-        measured.push(await inTurns({ operation, inFlight, isDone: (_, tookMs) => tookMs >= 1000 * seconds }));
+        measured.push(await measureAll({ operation, inFlight, isDone: (_, tookMs) => tookMs >= 1000 * seconds }));
       }
       for (const [index, { name }] of contenders.entries()) {
         console.log(tableLine([`${operation} ${inFlight} ${name}`, ...cellsOf(measured, index)], WIDTHS));
@@ -129,7 +129,7 @@ async function measure({ cluster, caller }: Contender, { operation, inFlight, is
   return { perSecond, processorUs, medianMs: rank(durationsMs, 0.5), p99Ms: rank(durationsMs, 0.99) };
 }
 
-/** What all members have used so far. */
+/** Returns the total CPU time of all members so far. */
 async function processorSeconds({ addresses }: Cluster): Promise<number> {
   const pages = await Promise.all(addresses.map((address) => pageOf(address, 'metrics')));
   return pages.reduce((sum, page) => sum + Number(/^process_cpu_seconds_total (.+)$/m.exec(page)?.[1]), 0);

@@ -1,4 +1,4 @@
-// What etcd's own client does with the cluster at ENDPOINTS. `npm run interop` runs it against etcd and against zlayer-etcd.
+// Tests the cluster at ENDPOINTS with etcd's Go client. `npm run interop` runs it against etcd and zlayer-etcd.
 package interop
 
 import (
@@ -94,7 +94,7 @@ func TestTransactionalMemoryLosesNothing(t *testing.T) {
 	equal(t, valueOf(t, client, "counted"), fmt.Sprint(workers*rounds))
 }
 
-// Members are restarted until the standard input ends: no write may fail, and a watch sees each once.
+// Members are restarted until standard input closes. No write may fail, and a watch must see each write once.
 func TestRestarts(t *testing.T) {
 	client, ctx := connect(t), t.Context()
 	watch := client.Watch(ctx, "written", etcd.WithRev(must(client.Get(ctx, "written")).Header.Revision+1))

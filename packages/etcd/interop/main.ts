@@ -1,4 +1,4 @@
-/** `npm run interop`: this package beside the releases of etcd that Debian lacks, and under their clients. Needs Go. */
+/** `npm run interop`: tests this package against newer etcd releases and their clients. Requires Go. */
 import { type ChildProcess, execFile, type SpawnOptions, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { copyFileSync, mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
@@ -11,14 +11,14 @@ import { UsageError } from '../../../tools/shared/usage-error.ts';
 import { Cluster, OWN_PROGRAM, type Program } from '../test/support/cluster.ts';
 
 const RELEASES = ['3.6.8', '3.7.3'];
-const PARTS = ['answers', 'client', 'benchmark'] as const;
+const PARTS = ['responses', 'client', 'benchmark'] as const;
 
-const HELP = `Installs releases of etcd from their Go modules in .bench/, which takes minutes the first time, and compares.
+const HELP = `Builds etcd releases from their Go modules in .bench/ (minutes, the first time) and compares them with zlayer-etcd.
 
   --release X.Y.Z   Default: ${RELEASES.join(' and ')}
-  --only PART       answers: the tests that ask etcd and zlayer-etcd the same, the table of docs/ETCD.md among them
+  --only PART       responses: the tests that compare responses, including the table in docs/guide/etcd.md
                     client: Go's clientv3 and its concurrency package, on three members of each
-                    benchmark: etcd's own tool, on three members of each, in turns
+                    benchmark: etcd's own tool, on three members of each, alternately
 
 Both may be given several times.`;
 
@@ -34,7 +34,7 @@ const LOADS = [PUT, 'range key --consistency=l'].flatMap((load) => [
 ]);
 const ROUNDS = 3;
 
-/** Resolves with the folder that has the programs. */
+/** Resolves with the directory that contains the binaries. */
 async function install(release: string): Promise<string> {
   const cwd = resolve('.bench', release);
   mkdirSync(cwd, { recursive: true });
@@ -49,7 +49,7 @@ async function install(release: string): Promise<string> {
   return cwd;
 }
 
-async function answers(folder: string): Promise<void> {
+async function responses(folder: string): Promise<void> {
   const env = { ...process.env, PATH: `${folder}${delimiter}${process.env['PATH']}` };
   await run([process.execPath, 'tools/test.ts', ...TESTS], { env });
 }
@@ -72,8 +72,8 @@ async function client(folder: string): Promise<void> {
         await own.startMember(index);
       }
     };
-    const ends = [endsWell(writing), restart().finally(() => writing.stdin.end())];
-    // No member may be started after its cluster was stopped.
+    const ends = [exitsCleanly(writing), restart().finally(() => writing.stdin.end())];
+    // Wait for both, so that no member is restarted after its cluster was stopped.
     await Promise.allSettled(ends);
     await Promise.all(ends);
   });
@@ -128,10 +128,10 @@ async function withBoth(folder: string, use: (etcd: Cluster, own: Cluster) => Pr
 }
 
 function run([command, ...args]: Program, options: SpawnOptions): Promise<void> {
-  return endsWell(spawn(command, args, { stdio: 'inherit', ...options }));
+  return exitsCleanly(spawn(command, args, { stdio: 'inherit', ...options }));
 }
 
-async function endsWell(child: ChildProcess): Promise<void> {
+async function exitsCleanly(child: ChildProcess): Promise<void> {
   const [code] = await once(child, 'exit');
   if (code !== 0) {
     throw new Error(`${child.spawnargs.join(' ')} failed`);
@@ -142,16 +142,16 @@ await runCommand({
   name: 'npm run interop',
   help: HELP,
   run: async (given) => {
-    const options = { release: several(text(''), RELEASES), only: several(oneOf(PARTS, 'answers'), PARTS) };
+    const options = { release: several(text(''), RELEASES), only: several(oneOf(PARTS, 'responses'), PARTS) };
     const { release: releases, only } = readArguments(given, options);
     if (spawnSync('go', ['version']).status !== 0) {
-      throw new UsageError('there is no `go` in PATH: install Go 1.26 or newer');
+      throw new UsageError('`go` is not in PATH; install Go 1.26 or newer');
     }
     for (const release of releases) {
       const folder = await install(release);
       for (const part of only) {
         console.log(`== etcd ${release}: ${part}`);
-        await { answers, client, benchmark }[part](folder);
+        await { responses, client, benchmark }[part](folder);
       }
     }
     return 0;

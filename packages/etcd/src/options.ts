@@ -1,57 +1,62 @@
-/** What a member is started with: etcd's own flags, by their names in camel case. */
+/** The options of a member. Most correspond to the etcd flag of the same name. */
 import type { LockOptions } from 'zlayer-consensus';
 
+/** Options of `startEtcd`. */
 export interface EtcdOptions extends LockOptions {
-  /** Of this member, and unique. Its id is derived from it. Default `'default'`. */
+  /** The unique name of this member, from which its ID is derived. Default `'default'`. */
   readonly name?: string;
-  /** Where it keeps its data; made if need be. Default: the name with `.etcd`, where the process runs. */
+  /** The data directory, which is created if necessary. Default: `<name>.etcd` in the working directory. */
   readonly dataDir?: string;
-  /** Where clients are served. Default `http://localhost:2379`; port 0 takes any that is free. */
+  /** The URLs on which to serve clients. Default `http://localhost:2379`. Port 0 picks a free port. */
   readonly listenClientUrls?: readonly string[];
-  /** Where clients find this member, as others tell them. Default: where it listens. */
+  /** The client URLs to publish in the member list. Default: `listenClientUrls`. */
   readonly advertiseClientUrls?: readonly string[];
-  /** Where probes and metrics are served, too, and no keys. Default: nowhere else. */
+  /** Additional URLs that serve only health probes and metrics. Default: none. */
   readonly listenMetricsUrls?: readonly string[];
-  /** All members at the first start, by name, with the URL for its peers. Default: this one at `http://localhost:2380`. */
+  /** Maps the name of each initial member to its peer URL. Default: this member alone, at `http://localhost:2380`. */
   readonly initialCluster?: Readonly<Record<string, string>>;
   /**
-   * `'existing'` for a new member of a cluster that is there: it joins as a learner, and votes when it was promoted.
-   * Default `'new'`. Means nothing to a member with data.
+   * `'existing'` joins a running cluster as a learner, which votes once it is promoted. Default `'new'`. Ignored if the
+   * member already has data.
    */
   readonly initialClusterState?: 'new' | 'existing';
-  /** Instead of `initialCluster`, for a member alone: where its peers find it. Default `http://localhost:2380`. */
+  /** The peer URL of this member, if `initialCluster` is not given. Default `http://localhost:2380`. */
   readonly advertisePeerUrl?: string;
   /**
-   * Where peers are served, unless its URL for peers is on loopback; one must have the port of that. Default: at that URL,
-   * or on all interfaces if it has a name.
+   * The URLs on which to serve peers. One of them must use the port of the peer URL. Ignored if the peer URL is a
+   * loopback address. Default: the peer URL, or all interfaces if it contains a host name.
    */
   readonly listenPeerUrls?: readonly string[];
-  /** The same for all members, and no other cluster's. Default `'etcd-cluster'`. */
+  /**
+   * Identifies the cluster. It must be the same on all members and differ between clusters. Default `'etcd-cluster'`.
+   */
   readonly initialClusterToken?: string;
-  /** For clients: files in PEM. With `trustedCaFile` they must show a certificate. */
+  /** PEM files for client connections. With `trustedCaFile`, clients must present a certificate. */
   readonly certFile?: string | undefined;
   readonly keyFile?: string | undefined;
   readonly trustedCaFile?: string | undefined;
-  /** Insists on `trustedCaFile`, which is enough by itself. Default `false`. */
+  /** Fails at startup if `trustedCaFile` is missing. That file alone already enables the check. Default `false`. */
   readonly clientCertAuth?: boolean;
-  /** For peers: files in PEM. All three or none: whoever shows a certificate of that authority is a peer. */
+  /** PEM files for peer connections; give all three or none. Any certificate signed by this CA identifies a peer. */
   readonly peerCertFile?: string | undefined;
   readonly peerKeyFile?: string | undefined;
   readonly peerTrustedCaFile?: string | undefined;
-  /** Serves clients and peers on other machines although they show no certificate. Default `false`. */
+  /** Accepts clients and peers from other machines without certificates. Default `false`. */
   readonly allowUnauthenticated?: boolean;
-  /** A leader tells the others so often that it is alive, ms. Default 100. */
+  /** The interval between the leader's heartbeats, in milliseconds. Default 100. */
   readonly heartbeatIntervalMs?: number;
-  /** After a silence of once to twice as long a new leader is elected, ms. Default 1000. */
+  /** A follower starts an election after one to two times this many milliseconds without a leader. Default 1000. */
   readonly electionTimeoutMs?: number;
-  /** Watches that ask for it are told the revision so often, when nothing has happened, ms. Default 600,000. */
+  /**
+   * The interval between progress notifications for idle watches that request them, in milliseconds. Default 600,000.
+   */
   readonly watchProgressIntervalMs?: number;
-  /** Every five minutes all but so many old revisions are given up. Default: all stay until a client compacts. */
-  readonly keptRevisions?: number;
-  /** Old revisions stay for so long, ms. Default: until a client compacts. */
-  readonly keptRevisionsMs?: number;
-  /** Of a request over gRPC. Default 1.5 MiB; the log takes none above 8 MiB. */
+  /** Compacts every five minutes and retains this many revisions. Default: no automatic compaction. */
+  readonly retainedRevisions?: number;
+  /** Compacts revisions that are older than this many milliseconds. Default: no automatic compaction. */
+  readonly retentionMs?: number;
+  /** The maximum size of a gRPC request in bytes. Default 1.5 MiB. The log rejects requests above 8 MiB. */
   readonly maxRequestBytes?: number;
-  /** Comparisons or operations of a transaction. Default 128. */
+  /** The maximum number of comparisons or operations in a transaction. Default 128. */
   readonly maxTxnOps?: number;
 }

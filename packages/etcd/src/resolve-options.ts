@@ -1,4 +1,4 @@
-/** What the options of a member mean for its node and for the ports that serve clients. */
+/** Validates a member's options and derives the configuration of its node and its listeners. */
 
 import { X509Certificate } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
@@ -6,7 +6,7 @@ import { isIPv4 } from 'node:net';
 import { join } from 'node:path';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
 import { type CommonNodeOptions, ConfigError } from 'zlayer-consensus';
-import type { MemberTimes } from './member/member.ts';
+import type { MemberTimeouts } from './member/member.ts';
 import { memberIdOf } from './member/member-id.ts';
 import { metadataOf } from './member/member-list.ts';
 import type { EtcdOptions } from './options.ts';
@@ -18,43 +18,46 @@ const PROGRESS_INTERVAL_MS_MIN = 100;
 const CLUSTER_TOKEN = 'etcd-cluster';
 const PEER_URL = 'http://localhost:2380';
 
-/** Besides elections. Clients of etcd take a slow answer better than 'too many requests', and send no fewer after that. */
+/**
+ * The request timeout, excluding elections. It also bounds the queue delay: etcd clients tolerate slow responses better
+ * than "too many requests", which does not make them back off.
+ */
 const REQUEST_MS = 5000;
 
-/** As in etcd. The state is on the disk by itself: its snapshots only keep the log short. */
+/** As in etcd. The state is durable on its own, so snapshots only serve to truncate the log. */
 const SNAPSHOT_ENTRIES = 100_000;
 
-type Place = Pick<ClientPortOptions, 'host' | 'port'>;
+type Endpoint = Pick<ClientPortOptions, 'host' | 'port'>;
 
 export interface ResolvedOptions {
   readonly node: CommonNodeOptions & { readonly directory: string };
-  /** Without any the node listens by itself. */
-  readonly peerPorts: readonly Place[];
+  /** If empty, the node opens its own listener. */
+  readonly peerPorts: readonly Endpoint[];
   readonly clientPorts: readonly ClientPortOptions[];
   readonly metricsPorts: readonly ClientPortOptions[];
-  readonly times: MemberTimes;
+  readonly times: MemberTimeouts;
 }
 
-/** Defaults are those of etcd. @throws ConfigError */
+/** Applies etcd's defaults. @throws ConfigError */
 export function resolveOptions(options: EtcdOptions): ResolvedOptions {
   const { name = 'default', dataDir = `${name}.etcd`, listenClientUrls = LISTEN_CLIENT_URLS } = options;
   const { advertiseClientUrls = listenClientUrls, listenMetricsUrls = [] } = options;
   const { heartbeatIntervalMs = 100, electionTimeoutMs = 1000 } = options;
   if (heartbeatIntervalMs >= electionTimeoutMs) {
-    throw wrong(
+    throw invalidOption(
       'electionTimeoutMs',
       electionTimeoutMs,
       `must be several times heartbeatIntervalMs, ${heartbeatIntervalMs}`,
     );
   }
-  // To begin without keys beside them would look as if all were lost.
+  // Starting with an empty store next to etcd's files would look like data loss.
   if (existsSync(join(dataDir, 'member', 'snap'))) {
-    const cure = 'take another directory, and bring the keys over from a running etcd with etcdctl make-mirror';
-    throw wrong('dataDir', dataDir, `has the files of etcd, which only etcd reads: ${cure}`);
+    const hint = 'use another directory, and copy the keys from a running etcd with etcdctl make-mirror';
+    throw invalidOption('dataDir', dataDir, `contains etcd's own data files, which cannot be read; ${hint}`);
   }
   const { own, all } = peerUrlsOf(name, options);
   if (options.initialClusterState === 'existing' && all.length === 1 && !existsSync(join(dataDir, 'log'))) {
-    throw wrong('initialClusterState', 'existing', 'needs the members of that cluster in initialCluster');
+    throw invalidOption('initialClusterState', 'existing', 'requires the members of that cluster in initialCluster');
   }
   return {
     node: {
@@ -76,7 +79,7 @@ export function resolveOptions(options: EtcdOptions): ResolvedOptions {
         maxQueueDelayMs: REQUEST_MS,
       },
     },
-    // The first two as in etcd.
+    // The request timeout and the minimum TTL use etcd's formulas.
     times: {
       requestMs: REQUEST_MS + 2 * electionTimeoutMs,
       leaseMsMin: 1000 * Math.ceil((1.5 * electionTimeoutMs) / 1000),
@@ -93,82 +96,90 @@ function peerUrlsOf(name: string, options: EtcdOptions): { readonly own: URL; re
   const advertised = advertisePeerUrl === undefined ? null : urlOf('advertisePeerUrl', advertisePeerUrl);
   const listed = initialCluster[name];
   if (listed === undefined) {
-    throw wrong('initialCluster', Object.keys(initialCluster).join(), `must have the URL of this member, ${name}`);
+    throw invalidOption('initialCluster', Object.keys(initialCluster).join(), `must include this member, ${name}`);
   }
   const own = urlOf('initialCluster', listed);
   if (advertised !== null && advertised.port !== own.port) {
-    throw wrong('advertisePeerUrl', advertisePeerUrl, `must be what initialCluster has for ${name}, ${listed}`);
+    throw invalidOption(
+      'advertisePeerUrl',
+      advertisePeerUrl,
+      `must match the URL of ${name} in initialCluster (${listed})`,
+    );
   }
   const all = Object.values(initialCluster).map((url) => urlOf('initialCluster', url));
   return { own, all };
 }
 
-function peerPortsOf(own: URL, { listenPeerUrls = [] }: EtcdOptions): readonly Place[] {
+function peerPortsOf(own: URL, { listenPeerUrls = [] }: EtcdOptions): readonly Endpoint[] {
   const urls = listenPeerUrls.map((url) => urlOf('listenPeerUrls', url));
   if (urls.length > 0 && !urls.some(({ port }) => port === own.port)) {
-    const rule = `must have the port under which peers find this member, ${own.port}`;
-    throw wrong('listenPeerUrls', listenPeerUrls.join(), rule);
+    const rule = `must include the port of this member's peer URL, ${own.port}`;
+    throw invalidOption('listenPeerUrls', listenPeerUrls.join(), rule);
   }
-  return isLoopback(own.hostname) ? [] : urls.map(placeOf);
+  return isLoopback(own.hostname) ? [] : urls.map(endpointOf);
 }
 
 /**
- * As with etcd, a peer is whoever has a certificate of the authority. The library wants one that names a node, or else a
- * token: that of the cluster stands in for it, and need be no secret, as nobody gets that far without a certificate.
+ * As in etcd, any certificate signed by the peer CA identifies a peer. The library requires either a certificate that
+ * names a node or a token, so the cluster token serves as that token. It need not be secret, because the TLS handshake
+ * has already authenticated the peer.
  */
 function peerCredentials(urls: readonly URL[], options: EtcdOptions): Pick<CommonNodeOptions, 'tls' | 'authToken'> {
   const tls = filesOf(options, { cert: 'peerCertFile', key: 'peerKeyFile', ca: 'peerTrustedCaFile' });
   const files = 'peerCertFile, peerKeyFile and peerTrustedCaFile';
-  const unfit = urls.find(({ protocol }) => (protocol === 'https:' ? tls?.ca === undefined : tls !== null));
-  if (unfit !== undefined) {
-    throw wrong('initialCluster', unfit.origin, `takes https with all of ${files}, or http with none of them`);
+  const mismatched = urls.find(({ protocol }) => (protocol === 'https:' ? tls?.ca === undefined : tls !== null));
+  if (mismatched !== undefined) {
+    throw invalidOption(
+      'initialCluster',
+      mismatched.origin,
+      `must use https with all of ${files}, or http with none of them`,
+    );
   }
   const authToken = encodeURIComponent(options.initialClusterToken ?? CLUSTER_TOKEN);
   if (tls !== null) {
     return { tls, authToken };
   }
-  const distant = urls.find(({ hostname }) => !isLoopback(hostname));
-  if (distant !== undefined && options.allowUnauthenticated !== true) {
-    throw wrong(
+  const remote = urls.find(({ hostname }) => !isLoopback(hostname));
+  if (remote !== undefined && options.allowUnauthenticated !== true) {
+    throw invalidOption(
       'initialCluster',
-      distant.origin,
-      `lets other machines in: take https with ${files}, or allowUnauthenticated`,
+      remote.origin,
+      `is reachable from other machines; use https with ${files}, or set allowUnauthenticated`,
     );
   }
-  return distant === undefined ? {} : { authToken };
+  return remote === undefined ? {} : { authToken };
 }
 
-/** Whoever reaches the port can read and change all keys, so others than this machine have to show who they are. */
+/** Any client can read and write all keys, so a port that other machines can reach must require client certificates. */
 function clientPort(url: string, options: EtcdOptions): ClientPortOptions {
   const { trustedCaFile, allowUnauthenticated = false } = options;
   const { protocol, hostname } = urlOf('listenClientUrls', url);
-  const isKnown = protocol === 'https:' && trustedCaFile !== undefined;
-  if (!isKnown && !allowUnauthenticated && !isLoopback(hostname)) {
-    const rule =
-      'lets other machines in: take https and a trustedCaFile for their certificates, or allowUnauthenticated';
-    throw wrong('listenClientUrls', url, rule);
+  const isAuthenticated = protocol === 'https:' && trustedCaFile !== undefined;
+  if (!isAuthenticated && !allowUnauthenticated && !isLoopback(hostname)) {
+    const rule = 'is reachable from other machines; use https with trustedCaFile, or set allowUnauthenticated';
+    throw invalidOption('listenClientUrls', url, rule);
   }
   if (options.clientCertAuth === true && trustedCaFile === undefined) {
-    throw wrong('clientCertAuth', true, 'needs a trustedCaFile, by which certificates are checked');
+    throw invalidOption('clientCertAuth', true, 'requires trustedCaFile to verify client certificates');
   }
   return portOf('listenClientUrls', url, options);
 }
 
 function portOf(field: string, url: string, options: EtcdOptions): ClientPortOptions {
   const parsed = urlOf(field, url);
-  const place = placeOf(parsed);
+  const endpoint = endpointOf(parsed);
   if (parsed.protocol === 'http:') {
-    return place;
+    return endpoint;
   }
   const files = filesOf(options, { cert: 'certFile', key: 'keyFile', ca: 'trustedCaFile' });
   if (files === null) {
-    throw wrong(field, url, 'needs a certFile and a keyFile');
+    throw invalidOption(field, url, 'requires certFile and keyFile');
   }
   const isChecked = files.ca !== undefined;
-  return { ...place, tls: { ...files, requestCert: isChecked, rejectUnauthorized: isChecked } };
+  return { ...endpoint, tls: { ...files, requestCert: isChecked, rejectUnauthorized: isChecked } };
 }
 
-function placeOf({ protocol, hostname, port }: URL): Place {
+function endpointOf({ protocol, hostname, port }: URL): Endpoint {
   return { host: hostname.replace(/^\[|\]$/g, ''), port: Number(port || (protocol === 'http:' ? 80 : 443)) };
 }
 
@@ -178,7 +189,7 @@ function isLoopback(hostname: string): boolean {
 
 type FileOption = Extract<keyof EtcdOptions, `${string}File`>;
 
-/** `null` if none of them is named. */
+/** Reads and validates the TLS files. Returns `null` if none of them is configured. */
 function filesOf(
   options: EtcdOptions,
   fields: Readonly<Record<'cert' | 'key' | 'ca', FileOption>>,
@@ -186,14 +197,14 @@ function filesOf(
   const read = (field: FileOption, what: string, check: (pem: Buffer) => unknown): Buffer => {
     const path = options[field];
     if (path === undefined) {
-      throw new ConfigError([{ field, rule: `is missing: it names the file with ${what}` }]);
+      throw new ConfigError([{ field, rule: `is required: the file that contains ${what}` }]);
     }
     try {
       const pem = readFileSync(path);
       check(pem);
       return pem;
     } catch (error) {
-      throw wrong(field, path, `must be a file with ${what}, in PEM (${String(error)})`);
+      throw invalidOption(field, path, `must be a PEM file that contains ${what} (${String(error)})`);
     }
   };
   if (Object.values(fields).every((field) => options[field] === undefined)) {
@@ -208,11 +219,15 @@ function filesOf(
 function urlOf(field: string, text: string): URL {
   const url = URL.canParse(text) ? new URL(text) : null;
   if (url === null || !/^https?:$/.test(url.protocol) || !/:\d+\/?$/.test(text)) {
-    throw wrong(field, text, 'must be a URL with http or https, and a port');
+    throw invalidOption(field, text, 'must be an http or https URL with a port');
   }
-  // A URL forgets the usual port of its scheme.
+  // `URL` drops the default port of its scheme.
   if (url.port === '' && field !== 'listenClientUrls') {
-    throw wrong(field, text, 'must have another port: the usual one of its scheme is for listenClientUrls only');
+    throw invalidOption(
+      field,
+      text,
+      'must not use the default port of its scheme, which is supported only in listenClientUrls',
+    );
   }
   return url;
 }
@@ -221,10 +236,10 @@ function progressMsOf({ watchProgressIntervalMs = PROGRESS_INTERVAL_MS }: EtcdOp
   if (watchProgressIntervalMs >= PROGRESS_INTERVAL_MS_MIN) {
     return watchProgressIntervalMs;
   }
-  const rule = `must be at least ${PROGRESS_INTERVAL_MS_MIN} ms, or the member does nothing else`;
-  throw wrong('watchProgressIntervalMs', watchProgressIntervalMs, rule);
+  const rule = `must be at least ${PROGRESS_INTERVAL_MS_MIN} ms`;
+  throw invalidOption('watchProgressIntervalMs', watchProgressIntervalMs, rule);
 }
 
-function wrong(field: string, value: unknown, rule: string): ConfigError {
+function invalidOption(field: string, value: unknown, rule: string): ConfigError {
   return new ConfigError([{ field, value, rule }]);
 }

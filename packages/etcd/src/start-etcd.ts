@@ -1,15 +1,14 @@
-/** Starts a member: a node of the library with the keys as its state, and the API on top. */
+/** Starts a member: a Raft node with the key-value store, and etcd's API on top of it. */
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { ConfigError, type JsonValue, type Logger } from 'zlayer-consensus';
 import { type Coordination, coordinate, diskStateMachine, OPERATIONS_MAX } from 'zlayer-coordination';
-import { httpPages } from './http/http-pages.ts';
-import { checkPeerUrl } from './member/check-peer-url.ts';
+import { httpEndpoints } from './http/endpoints.ts';
 import { Member } from './member/member.ts';
 import { formatForOperator } from './member/operator-messages.ts';
 import { compactByCount, compactPeriodically } from './member/periodic-compaction.ts';
-import { startMemberNode } from './member/start-member-node.ts';
+import { checkPeerUrl, startMemberNode } from './member/start-member-node.ts';
 import type { EtcdOptions } from './options.ts';
 import { resolveOptions } from './resolve-options.ts';
 import { type ClientPort, type ClientPortOptions, openClientPort } from './rpc/client-port.ts';
@@ -23,24 +22,27 @@ import { watchService } from './rpc/watch-service.ts';
 
 const REQUEST_BYTES_MAX = 1.5 * 1024 * 1024;
 
+/** A running member. Returned by `startEtcd`. */
 export interface Etcd {
-  /** Where clients are served: `host:port`, with the ports that were taken. */
+  /** The client addresses as `host:port`, with the ports that were actually bound. */
   readonly clientAddresses: readonly string[];
-  /** For programs that want the keys without a detour. */
+  /** Direct access to the keys from this process, without gRPC. */
   readonly keys: Coordination;
-  /** Takes no more calls, answers those that it has, hands over its leadership, and closes everything. */
+  /** Stops accepting calls, completes those in flight, transfers leadership and closes all resources. */
   shutdown(): Promise<void>;
 }
 
 /**
- * Resolves when the member takes reads and writes: for the first time, when all members of `initialCluster` run.
- * @throws ConfigError, and what `startNode` throws
+ * Starts an etcd-compatible member in this process.
+ * @returns The member, once it accepts reads and writes. At the first start, that requires all members of
+ * `initialCluster` to be running.
+ * @throws ConfigError, and the other errors of `startNode`
  */
 export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const resolved = resolveOptions(options);
   const { node: nodeOptions, clientPorts, metricsPorts, times } = resolved;
   const logger = loggerOf(options);
-  // For its owner alone, as etcd's: secrets are kept there. If it can't be made, the node says why.
+  // Like etcd, restrict the directory to its owner, since it may hold secrets. The node reports a failure to create it.
   await mkdir(nodeOptions.directory, { recursive: true, mode: 0o700 }).catch(() => undefined);
   const stateDirectory = join(nodeOptions.directory, 'state');
   const { lockTimeoutMs, allowUnlocked } = options;
@@ -52,13 +54,13 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
     await node.shutdown();
     throw error;
   }
-  const keys = coordinate(node, state, { keptRevisions: Number.POSITIVE_INFINITY });
+  const keys = coordinate(node, state, { retainedRevisions: Number.POSITIVE_INFINITY });
   const member = new Member({ keys, state, stateDirectory, times, logger });
-  if (options.keptRevisionsMs !== undefined) {
-    node.raft.shutdownSignal.addEventListener('abort', compactPeriodically(member, options.keptRevisionsMs));
+  if (options.retentionMs !== undefined) {
+    node.raft.shutdownSignal.addEventListener('abort', compactPeriodically(member, options.retentionMs));
   }
-  if (options.keptRevisions !== undefined) {
-    node.raft.shutdownSignal.addEventListener('abort', compactByCount(member, options.keptRevisions));
+  if (options.retainedRevisions !== undefined) {
+    node.raft.shutdownSignal.addEventListener('abort', compactByCount(member, options.retainedRevisions));
   }
   const api = grpcServer(member, options);
   const open: ClientPort[] = [];
@@ -66,7 +68,7 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
     for (const port of open) {
       port.drain();
     }
-    await api.shortCalls.whenAnswered(times.requestMs);
+    await api.shortCalls.whenIdle(times.requestMs);
     await keys.shutdown();
     for (const port of open) {
       port.close();
@@ -75,10 +77,10 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const listen = async (field: string, ports: readonly ClientPortOptions[], server: GrpcServer): Promise<void> => {
     for (const port of ports) {
       try {
-        open.push(await openClientPort(port, server.accept.bind(server), httpPages(member, server)));
+        open.push(await openClientPort(port, server.accept.bind(server), httpEndpoints(member, server)));
       } catch (error) {
         await shutdown();
-        const rule = `must be an address of this machine that is free (${String(error)})`;
+        const rule = `must be a local address that is not in use (${String(error)})`;
         throw new ConfigError([{ field, value: `${port.host}:${port.port}`, rule }]);
       }
     }
@@ -87,26 +89,29 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const clientAddresses = open.map(({ address }) => address);
   await listen('listenMetricsUrls', metricsPorts, new GrpcServer(0));
   await publish(member, nodeOptions.metadata).catch((error: unknown) => {
-    logger.warn({}, `the list of members keeps the old client URLs of this one until its next start: ${String(error)}`);
+    logger.warn(
+      {},
+      `failed to publish the client URLs; the member list keeps the old ones until the next start: ${String(error)}`,
+    );
   });
   return { clientAddresses, keys, shutdown };
 }
 
-/** Tells the cluster its name and client URLs, if that knows others, or none, as after a restore. */
+/** Publishes this member's name and client URLs if the membership has different ones, or none, as after a restore. */
 async function publish({ node }: Member, metadata: JsonValue | undefined): Promise<void> {
   const known = node.metrics().committedMembership.membership.nodes.get(node.nodeId);
   if (known !== undefined && !isDeepStrictEqual(known.metadata, metadata)) {
-    // A voter stays one.
+    // For an existing member, this only updates the metadata. A voter remains a voter.
     await node.addLearner(node.nodeId, node.address, { metadata, blocking: false });
   }
 }
 
 function loggerOf(options: EtcdOptions): Logger {
-  const write = (fields: object, message: string): void => say(formatForOperator(message, fields, options));
+  const write = (fields: object, message: string): void => log(formatForOperator(message, fields, options));
   return { debug: () => undefined, info: write, warn: write, error: write };
 }
 
-function say(line: string): void {
+function log(line: string): void {
   process.stderr.write(`${line}\n`);
 }
 
@@ -119,7 +124,7 @@ function grpcServer(
   server.add('etcdserverpb.Watch', watchService(member));
   server.add('etcdserverpb.Lease', leaseService(member));
   server.add('etcdserverpb.Cluster', clusterService(member));
-  server.add('etcdserverpb.Maintenance', maintenanceService(member, say));
+  server.add('etcdserverpb.Maintenance', maintenanceService(member, log));
   server.add('v3lockpb.Lock', lockService(member));
   server.add('v3electionpb.Election', electionService(member));
   return server;

@@ -1,2 +1,2 @@
-/** The version of etcd whose API this is. Clients decide by it what they may ask for. */
+/** The etcd version that members report. Clients use it to decide which features are available. */
 export const API_VERSION = '3.6.0';

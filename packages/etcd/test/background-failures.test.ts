@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Member } from '../src/member/member.ts';
 import { compactByCount } from '../src/member/periodic-compaction.ts';
-import { dialogue } from '../src/rpc/methods.ts';
+import { bidiStream } from '../src/rpc/methods.ts';
 
 for (const [code, needsLeader, isEnded] of [
   ['NOT_MEMBER', false, true],
@@ -16,18 +16,18 @@ for (const [code, needsLeader, isEnded] of [
   const stream = `a stream that ${needsLeader ? 'requires' : 'does not require'} a leader`;
   test(`${stream} ${isEnded ? 'fails' : 'continues'} on a member with ${code}`, (t) => {
     t.mock.timers.enable({ apis: ['setInterval'] });
-    // A learner remembers a leader that it no longer hears.
+    // A learner still reports a leader after it has lost contact with it.
     const node = { leaderId: () => 1, health: () => ({ reasons: [{ code }] }) };
     const fail = t.mock.fn();
     const listener = { onMessage: () => undefined, onEnd: () => undefined };
-    // Casts: a stream without messages uses nothing else of the member or the call.
-    dialogue({ node } as never, () => listener)({ headers: { hasleader: String(needsLeader) }, fail } as never);
+    // The casts are safe: a stream without messages uses no other members of these objects.
+    bidiStream({ node } as never, () => listener)({ headers: { hasleader: String(needsLeader) }, fail } as never);
     t.mock.timers.tick(5000);
     assert.equal(fail.mock.callCount(), isEnded ? 1 : 0);
   });
 }
 
-test('a periodic compaction that fails is logged', async (t) => {
+test('logs a failed periodic compaction', async (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
   const logged = Promise.withResolvers<string>();
   const member = {
@@ -36,7 +36,7 @@ test('a periodic compaction that fails is logged', async (t) => {
     change: () => Promise.reject(new Error('no space')),
     logger: { warn: (_fields: object, message: string) => logged.resolve(message) },
   };
-  // A cast: compaction uses nothing else of the member.
+  // Safe: compaction uses no other part of the member.
   t.after(compactByCount(member as unknown as Member, 10));
   t.mock.timers.tick(300_000);
   assert.match(await logged.promise, /revision 90 failed.*no space/);

@@ -9,18 +9,18 @@ import { after, before, describe, test } from 'node:test';
 import { type ClientPort, openClientPort } from '../src/rpc/client-port.ts';
 import type { Accept } from '../src/rpc/http2-stream.ts';
 
-describe('a port for clients', () => {
+describe('a client port', () => {
   let port: ClientPort;
   let session: ClientHttp2Session;
   let gone = 0;
 
-  /** Sends back the body, and as the last header what the client said in one of its own. */
+  /** Echoes the request body, and one request header as a trailer. */
   const answer: Accept = (stream, headers) => {
     stream.sendHeaders({ ':status': 200 });
     return {
       onData: (bytes) => stream.sendData(bytes),
       onEnd: () => stream.end({ echo: headers['said'] }),
-      onGone: () => {
+      onCancel: () => {
         gone += 1;
       },
     };
@@ -28,7 +28,7 @@ describe('a port for clients', () => {
 
   before(async () => {
     port = await openClientPort({ host: '127.0.0.1', port: 0 }, answer, (_request, response) => response.end('a page'));
-    // Small windows: what is sent has to wait for them again and again.
+    // Small flow-control windows force the sender to wait repeatedly.
     session = connect(`http://${port.address}`, { settings: { initialWindowSize: 1000 } });
   });
   after(() => {
@@ -44,7 +44,7 @@ describe('a port for clients', () => {
     return { body: received, said: (await trailers)[0].echo };
   }
 
-  test('carries bodies of any size, many at a time', async () => {
+  test('transfers concurrent bodies of any size', async () => {
     const all = ['a', 'b', 'c', 'd'].map(async (said, index) => {
       const body = Buffer.alloc(index * 70_000, said);
       assert.deepEqual(await echo(body, said), { body, said });
@@ -52,21 +52,23 @@ describe('a port for clients', () => {
     await Promise.all(all);
   });
 
-  test('probes quiet connections, so that those of vanished clients end', { skip: platform !== 'linux' }, async () => {
+  test('enables TCP keep-alive, so that connections of dead clients are closed', {
+    skip: platform !== 'linux',
+  }, async () => {
     const own = Number(port.address.split(':')[1]);
-    // Nothing is sent to it: while something waits to be acknowledged, the system shows another timer.
+    // Send nothing: while data is unacknowledged, the kernel reports a different timer.
     const quiet = connectSocket(own, '127.0.0.1');
     await once(quiet, 'connect');
-    // Connections are accepted in their order.
+    // Connections are accepted in order.
     await (await fetch(`http://${port.address}/`)).text();
     const [local, remote] = [own, quiet.localPort].map((number) => number?.toString(16).padStart(4, '0'));
     const sockets = await readFile('/proc/net/tcp', 'latin1');
     quiet.destroy();
-    // Established, and with the timer of keep-alive.
+    // The socket is established and its keep-alive timer is running.
     assert.match(sockets, new RegExp(`:${local} \\S+:${remote} 01 \\S+ 02:`, 'i'));
   });
 
-  test('does not mind thousands of requests that are given up', async () => {
+  test('keeps a connection open after thousands of cancelled requests', async () => {
     const requests = Array.from({ length: 3000 }, () => session.request({ ':method': 'POST', ':path': '/' }));
     await Promise.all(requests.map((request) => once(request, 'response')));
     await Promise.all(
@@ -79,10 +81,10 @@ describe('a port for clients', () => {
     assert.equal(gone, 3000);
   });
 
-  test('has pages for clients that speak HTTP/1.1, and goes on after one that speaks neither', async () => {
-    const stranger = connectSocket(Number(port.address.split(':')[1]), '127.0.0.1');
-    stranger.end('PRI * HTTP/3.0\r\n\r\nSM\r\n\r\n');
-    await buffer(stranger);
+  test('serves HTTP/1.1 and survives a client that speaks neither protocol', async () => {
+    const invalid = connectSocket(Number(port.address.split(':')[1]), '127.0.0.1');
+    invalid.end('PRI * HTTP/3.0\r\n\r\nSM\r\n\r\n');
+    await buffer(invalid);
     assert.equal(await (await fetch(`http://${port.address}/`)).text(), 'a page');
   });
 });

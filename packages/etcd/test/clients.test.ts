@@ -11,12 +11,12 @@ import { type Etcd, startEtcd } from '../src/start-etcd.ts';
 import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 
-/** That of Debian, which has its packages. */
+/** The system Python, which sees Debian's packages. */
 const PYTHON = '/usr/bin/python3';
 const SCENARIO = fileURLToPath(new URL('support/scenario.py', import.meta.url));
 const hasPythonClient = spawnSync(PYTHON, ['-c', 'import etcd3']).status === 0;
 
-describe('clients of etcd', () => {
+describe('etcd clients', () => {
   const dataDir = quickDirectory();
   let etcd: Etcd;
   let address: string;
@@ -31,7 +31,7 @@ describe('clients of etcd', () => {
     rmSync(dataDir, { recursive: true });
   });
 
-  test('the one of npm does all that its documentation shows', async (t) => {
+  test("runs the documented examples of npm's etcd3", async (t) => {
     const client = new Etcd3({ hosts: `http://${address}` });
     t.after(() => client.close());
     await client.put('foo').value('bar');
@@ -71,20 +71,20 @@ describe('clients of etcd', () => {
     await client.delete().all();
   });
 
-  test('one that asks for a stream gets the keys in parts', async (t) => {
+  test('streams a range in several messages', async (t) => {
     const client = new ApiClient(address);
     t.after(() => client.close());
     const keys = Array.from({ length: 30 }, (_, index) => Buffer.from(`stream/${index + 10}`));
-    await Promise.all(keys.map((key) => client.ask('KV.Put', { key, value: key })));
+    await Promise.all(keys.map((key) => client.call('KV.Put', { key, value: key })));
     const range = { key: Buffer.from('stream/'), rangeEnd: Buffer.from('stream0'), limit: 25 };
-    const parts = (await client.askForAll('KV.RangeStream', range)) as readonly Part[];
-    const whole = (await client.ask('KV.Range', range)) as Part['rangeResponse'];
+    const parts = (await client.callStream('KV.RangeStream', range)) as readonly Part[];
+    const whole = (await client.call('KV.Range', range)) as Part['rangeResponse'];
     assert.equal(parts.length, 2);
     assert.deepEqual({ ...parts.at(-1)?.rangeResponse, kvs: parts.flatMap((part) => part.rangeResponse.kvs) }, whole);
-    await assert.rejects(client.askForAll('KV.RangeStream', { ...range, sortOrder: 2 }), /custom sort orders/);
+    await assert.rejects(client.callStream('KV.RangeStream', { ...range, sortOrder: 2 }), /custom sort orders/);
   });
 
-  test('a page of another site in a browser gets nothing', async () => {
+  test('rejects cross-origin requests from browsers', async () => {
     const codes = ['http://example.com', 'null', `http://${address}`].map(async (origin) => {
       const request = { method: 'POST', headers: { origin }, body: '{"key": "YQ=="}' };
       return (await fetch(`http://${address}/v3/kv/range`, request)).status;
@@ -92,7 +92,7 @@ describe('clients of etcd', () => {
     assert.deepEqual(await Promise.all(codes), [403, 403, 200]);
   });
 
-  test('the one of Debian for Python, too', {
+  test("runs the documented examples of Debian's python3-etcd3", {
     skip: !hasPythonClient && 'needs Debian package python3-etcd3',
   }, async () => {
     const [host = '', port = ''] = address.split(':');

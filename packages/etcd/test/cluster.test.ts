@@ -13,7 +13,7 @@ import { ApiClient } from './support/api-client.ts';
 import { Cluster, OWN_PROGRAM } from './support/cluster.ts';
 import { EtcdProcess } from './support/etcd-process.ts';
 import { quickDirectory } from './support/quick-directory.ts';
-import { WatchTalk } from './support/watch-talk.ts';
+import { WatchCall } from './support/watch-call.ts';
 
 const NAMES = ['n1', 'n2', 'n3'];
 const WRITERS = 4;
@@ -21,7 +21,7 @@ const PUTS = 30;
 
 describe('three members with certificates', () => {
   const root = quickDirectory();
-  // Its own authority, and good for everybody here.
+  // One self-signed certificate serves as the CA and as every identity.
   const { cert, key } = makeCertificate('member');
   let peers: string[];
   let start: (name: string, ...flags: string[]) => Promise<EtcdProcess>;
@@ -54,18 +54,18 @@ describe('three members with certificates', () => {
     rmSync(root, { recursive: true });
   });
 
-  test('let in a client that shows one, also with a browser', async () => {
+  test('accept a client with a certificate, including a browser', async () => {
     const url = `https://${members[0]?.address}/health`;
-    // As browsers and curl do: HTTP/2, or else what all understand.
+    // Offer both protocols, as browsers and curl do.
     const offered = { ca: cert, cert, key, ALPNProtocols: ['h2', 'http/1.1'] };
     const [response] = await once(get(url, offered), 'response');
     assert.equal(await text(response), '{"health":"true","reason":""}\n');
     await assert.rejects(once(get(url, { ca: cert, agent: false }), 'response'), /certificate required|ECONNRESET/);
   });
 
-  test('accept a peer that has one, even from another machine and although it names no node', async () => {
+  test('accept a remote peer whose certificate names no node', async () => {
     const url = `https://${peers[0]}/raft/metrics`;
-    // What comes through a proxy counts as coming from another machine.
+    // A proxied request counts as remote.
     const headers = { via: '1.1 proxy', authorization: 'Bearer etcd-cluster' };
     const [response] = await once(get(url, { ca: cert, cert, key, headers }), 'response');
     assert.equal(response.resume().statusCode, 200);
@@ -75,14 +75,14 @@ describe('three members with certificates', () => {
     );
   });
 
-  test('a lost leader is a slow answer for clients of the others, and each write is done once; without its data it is told what to do', async (t) => {
-    const status = async (client: ApiClient) => (await client.ask('Maintenance.Status', {})) as Status;
+  test('apply each write once without errors when the leader is killed, and print a hint if it restarts without data', async (t) => {
+    const status = async (client: ApiClient) => (await client.call('Maintenance.Status', {})) as Status;
     const states = await Promise.all(clients.map(status));
     const leaderIndex = states.findIndex(({ header, leader }) => header.memberId === leader);
     const [first, second] = clients.filter((_, index) => index !== leaderIndex);
     assert.ok(first !== undefined && second !== undefined);
 
-    // It would send a put again after UNAVAILABLE, and refuse all calls for 5 s after one that failed.
+    // This client resends a put after UNAVAILABLE, and rejects all calls for 5 s after a failure.
     const etcd3 = new Etcd3({
       hosts: `https://${members[clients.indexOf(first)]?.address}`,
       credentials: { rootCertificate: Buffer.from(cert), certChain: Buffer.from(cert), privateKey: Buffer.from(key) },
@@ -90,7 +90,7 @@ describe('three members with certificates', () => {
     });
     t.after(() => etcd3.close());
 
-    const watch = new WatchTalk(second);
+    const watch = new WatchCall(second);
     watch.send({ createRequest: { key: Buffer.from('k'), rangeEnd: Buffer.from('l') } });
     await watch.whenSeen({ watchId: 0n, created: true });
     const write = async (writer: number): Promise<void> => {
@@ -101,9 +101,9 @@ describe('three members with certificates', () => {
         }
         const client = writer % 2 === 0 ? first : second;
         const value = Buffer.from(`${count}`);
-        const put = writer === 0 ? etcd3.put(key).value(value).exec() : client.ask('KV.Put', { key, value });
+        const put = writer === 0 ? etcd3.put(key).value(value).exec() : client.call('KV.Put', { key, value });
         assert.ok('header' in (await put), 'a put failed');
-        const { kvs } = (await client.ask('KV.Range', { key })) as { kvs: readonly { version: bigint }[] };
+        const { kvs } = (await client.call('KV.Range', { key })) as { kvs: readonly { version: bigint }[] };
         assert.equal(kvs[0]?.version, BigInt(count));
       }
     };
@@ -117,7 +117,7 @@ describe('three members with certificates', () => {
     );
     watch.end();
     const hashes = await Promise.all(
-      [first, second].map((client) => client.ask('Maintenance.HashKV', { revision: last })),
+      [first, second].map((client) => client.call('Maintenance.HashKV', { revision: last })),
     );
     const [hash, other] = hashes.map((answer) => (answer as { hash?: number }).hash);
     assert.ok(hash !== undefined);
@@ -134,7 +134,7 @@ interface Status {
   readonly leader: bigint;
 }
 
-test('a write that the leader took before it lost its quorum is not sent again by the client', async (t) => {
+test('does not make the client resend a write that the leader accepted before losing its quorum', async (t) => {
   const cluster = await Cluster.start(OWN_PROGRAM, { count: 3 });
   t.after(() => cluster.stop());
   const leader = await cluster.leader();
@@ -148,26 +148,26 @@ test('a write that the leader took before it lost its quorum is not sent again b
   assert.equal((await client.get('once').exec()).kvs[0]?.version, '1');
 });
 
-test('a write that was given up for want of a leader is not made when there is one again', async (t) => {
+test('does not apply a write that was cancelled while there was no leader', async (t) => {
   const cluster = await Cluster.start(OWN_PROGRAM, { count: 3 });
   t.after(() => cluster.stop());
   const leader = await cluster.leader();
   const client = new ApiClient(cluster.addresses[(leader + 1) % 3] ?? '');
   t.after(() => client.close());
   const [key, other] = [Buffer.from('a'), Buffer.from('b')];
-  await client.ask('KV.Put', { key, value: Buffer.from('kept') });
+  await client.call('KV.Put', { key, value: Buffer.from('kept') });
   await Promise.all([leader, (leader + 2) % 3].map((index) => cluster.endMember(index, 'SIGKILL')));
-  while (((await client.ask('Maintenance.Status', {})) as Status).leader !== 0n) {}
+  while (((await client.call('Maintenance.Status', {})) as Status).leader !== 0n) {}
   const givenUp = [
-    client.askBriefly('KV.DeleteRange', { key }, 200),
-    client.askBriefly('Lock.Lock', { name: key }, 200),
+    client.callWithDeadline('KV.DeleteRange', { key }, 200),
+    client.callWithDeadline('Lock.Lock', { name: key }, 200),
   ];
-  const patient = client.ask('KV.Put', { key: other });
+  const uncancelled = client.call('KV.Put', { key: other });
   assert.ok((await Promise.all(givenUp)).every((answer) => 'code' in answer));
   await cluster.startMember(leader);
-  await patient;
-  assert.ok('header' in (await client.ask('KV.Put', { key: other })));
-  const { kvs } = (await client.ask('KV.Range', { key, rangeEnd: other })) as { kvs: readonly { key: Uint8Array }[] };
+  await uncancelled;
+  assert.ok('header' in (await client.call('KV.Put', { key: other })));
+  const { kvs } = (await client.call('KV.Range', { key, rangeEnd: other })) as { kvs: readonly { key: Uint8Array }[] };
   assert.deepEqual(
     kvs.map((found) => Buffer.from(found.key).toString()),
     ['a'],

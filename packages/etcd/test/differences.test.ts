@@ -5,16 +5,16 @@ import { OWN_PROGRAM, type Program } from './support/cluster.ts';
 import { probeOne, probeThree } from './support/probes.ts';
 import { etcdVersion } from './support/real-etcd.ts';
 
-const document = readFileSync(new URL('../../../docs/ETCD.md', import.meta.url), 'utf8');
-const [table = ''] = /^\| asked \|.*?(?=\n\n)/ms.exec(document) ?? [];
+const document = readFileSync(new URL('../../../docs/guide/etcd.md', import.meta.url), 'utf8');
+const [table = ''] = /^\| Case \|.*?(?=\n\n)/ms.exec(document) ?? [];
 const [columns = [], , ...rows] = table.split('\n').map((line) => line.slice(2, -2).split(' | '));
 
-describe('the table of differences tells the truth', { concurrency: true }, () => {
-  test('about this package', () => checkColumn('here', OWN_PROGRAM));
+describe('the documented table of differences', { concurrency: true }, () => {
+  test('matches zlayer-etcd', () => checkColumn('zlayer-etcd', OWN_PROGRAM));
 
   const column = `etcd ${etcdVersion}`;
-  const skip = !columns.includes(column) && 'needs an etcd of that table, such as Debian package etcd-server';
-  test(`about ${column}`, { skip }, () => checkColumn(column, ['etcd']));
+  const skip = !columns.includes(column) && 'needs an etcd version from the table, such as Debian package etcd-server';
+  test(`matches ${column}`, { skip }, () => checkColumn(column, ['etcd']));
 });
 
 async function checkColumn(column: string, program: Program): Promise<void> {
@@ -22,7 +22,7 @@ async function checkColumn(column: string, program: Program): Promise<void> {
   const seen = { ...one, ...three };
   const told = rows.map((cells) => {
     const [asked = '', cell = ''] = [cells[0], cells[columns.indexOf(column)]];
-    // What depends on which of two things comes first has both outcomes in its cell.
+    // A cell that depends on a race lists both outcomes.
     return [asked, cell.split(', or ').find((outcome) => outcome === seen[asked]) ?? cell];
   });
   assert.deepEqual(seen, Object.fromEntries(told));

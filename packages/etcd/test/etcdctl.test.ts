@@ -27,7 +27,7 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
     rmSync(dataDir, { recursive: true });
   });
 
-  /** What it prints; in a failure, also its errors. */
+  /** Returns the output, including standard error if the command fails. */
   function etcdctl(command: string, input = ''): string {
     const { stdout, stderr } = spawnSync('etcdctl', argsFor(member, command), {
       input,
@@ -54,7 +54,7 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
     assert.match(etcdctl('get t --rev=2'), /required revision has been compacted/);
   });
 
-  test('grants leases, whose keys end with them', () => {
+  test('grants leases and deletes their keys with them', () => {
     const [, lease] = /^lease ([0-9a-f]{16}) granted with TTL\(60s\)\n$/.exec(etcdctl('lease grant 60')) ?? [];
     assert.equal(etcdctl(`put leased x --lease=${lease}`), 'OK\n');
     assert.equal(etcdctl(`lease keep-alive --once ${lease}`), `lease ${lease} keepalived with TTL(60)\n`);
@@ -68,7 +68,7 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
     assert.equal(etcdctl(`lease timetolive ${lease}`), `lease ${lease} already expired\n`);
   });
 
-  test('locks, and leads', async () => {
+  test('acquires locks and wins elections', async () => {
     assert.equal(etcdctl('lock jobs -- echo it is mine'), 'it is mine\n');
     const leader = new Etcdctl(member, 'elect boss me');
     assert.match(await leader.line(), /^boss\/[0-9a-f]+$/);
@@ -78,7 +78,7 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
     await Promise.all([leader.end(), observer.end()]);
   });
 
-  test('watches, from an old revision on', async () => {
+  test('watches from a past revision', async () => {
     etcdctl('put seen 1');
     const [, revision] = /"revision":(\d+)/.exec(etcdctl('get seen -w json')) ?? [];
     const watch = new Etcdctl(member, `watch seen --rev=${revision}`);
@@ -88,7 +88,7 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
     await watch.end();
   });
 
-  test('looks after members and their data', () => {
+  test('runs maintenance commands', () => {
     const hash = () => /, ([0-9]+)\n$/.exec(etcdctl('endpoint hashkv'))?.[1];
     etcdctl('put h 1');
     const before = hash();
@@ -98,12 +98,12 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
     assert.notEqual(hash(), before);
     assert.match(etcdctl('defrag'), /^Finished defragmenting/);
     assert.equal(etcdctl('alarm list'), '');
-    assert.match(etcdctl('--user=a:b get h'), /show a certificate, and name no user/);
+    assert.match(etcdctl('--user=a:b get h'), /client certificate instead of a user/);
     assert.match(etcdctl('move-leader 1'), /member not found/);
     assert.match(etcdctl('member remove 1'), /member not found/);
   });
 
-  test('adds a member, which votes when it was started as it says, and ends when it is removed', async () => {
+  test('adds a member, which votes once started with the printed settings and exits when removed', async () => {
     const [peer] = await freeAddresses(1);
     const url = `http://${peer}`;
     const said = etcdctl(`member add n2 --peer-urls=${url}`);
@@ -120,7 +120,7 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
       '--listen-client-urls=http://127.0.0.1:0',
     ]);
     while (!new RegExp(`started, n2, ${url}, .*, false`).test(etcdctl('member list'))) {
-      // The calls take long enough.
+      // Each call takes long enough to serve as the polling interval.
     }
     assert.match(etcdctl(`member promote ${announced}`), /can only promote a learner member\n/);
     assert.equal(statSync(`${dataDir}-n2`).mode & 0o777, 0o700);
@@ -130,7 +130,7 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
     rmSync(`${dataDir}-n2`, { recursive: true });
   });
 
-  test('shows members and their state', async () => {
+  test('lists members and their status', async () => {
     assert.match(
       etcdctl('member list'),
       /^[0-9a-f]+, started, n1, http:\/\/127.0.0.1:\d+, http:\/\/127.0.0.1:1, false\n$/,
@@ -148,7 +148,7 @@ function argsFor({ address }: EtcdProcess, command: string): readonly string[] {
   return ['--endpoints', address, ...command.split(' ')];
 }
 
-/** One that runs until it is ended. */
+/** Starts a long-running etcdctl command. */
 class Etcdctl {
   readonly #child: ChildProcess;
   readonly #lines: AsyncIterator<string>;

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { readFlags, withFlags } from '../src/cli/flags.ts';
 
-test('takes the flags of etcd, as Go writes them', () => {
+test("parses etcd's flags in Go's syntax", () => {
   const args = [
     '--name',
     'n1',
@@ -24,7 +24,7 @@ test('takes the flags of etcd, as Go writes them', () => {
   });
 });
 
-test('takes its variables, which count less than flags', () => {
+test('reads environment variables, which flags override', () => {
   const environment = {
     ETCD_NAME: 'n1',
     ETCD_DATA_DIR: 'd',
@@ -37,45 +37,45 @@ test('takes its variables, which count less than flags', () => {
   assert.deepEqual(withoutEffect, ['ETCD_VERSION']);
 });
 
-test('names what it does not know or can not read', () => {
-  const refused: readonly (readonly [string, RegExp])[] = [
-    ['--wal-dir=w', /--wal-dir is not known/],
-    ['start', /start is no flag/],
-    ['--name --data-dir=d', /--name needs a value/],
-    ['--initial-cluster=n1=http://a:1,n1=http://b:1', /a name or a URL twice/],
+test('names unknown flags and invalid values', () => {
+  const rejected: readonly (readonly [string, RegExp])[] = [
+    ['--wal-dir=w', /unknown flag --wal-dir/],
+    ['start', /start is not a flag/],
+    ['--name --data-dir=d', /--name requires a value/],
+    ['--initial-cluster=n1=http://a:1,n1=http://b:1', /duplicate name or URL/],
     ['--auto-compaction-mode=daily --auto-compaction-retention=1', /periodic or revision, not daily/],
-    ['--name', /--name needs a value/],
+    ['--name', /--name requires a value/],
     ['--client-cert-auth=yes', /true or false, not yes/],
-    ['--election-timeout=1s', /whole number of milliseconds, not 1s/],
+    ['--election-timeout=1s', /integer number of milliseconds, not 1s/],
     ['--initial-cluster=http://a:1', /NAME=URL,NAME=URL/],
   ];
-  for (const [arg, message] of refused) {
+  for (const [arg, message] of rejected) {
     assert.throws(() => readFlags(arg.split(' '), {}), message);
   }
 });
 
-test('reads what is kept of old revisions as etcd does', () => {
+test('parses the compaction retention as etcd does', () => {
   const kept = (retention: string, ...more: string[]) =>
     readFlags(['--auto-compaction-retention', retention, ...more], {}).options;
   assert.deepEqual(
     [kept('2'), kept('5m'), kept('0'), kept('2', '--auto-compaction-mode=revision')],
-    [{ keptRevisionsMs: 7_200_000 }, { keptRevisionsMs: 300_000 }, {}, { keptRevisions: 2 }],
+    [{ retentionMs: 7_200_000 }, { retentionMs: 300_000 }, {}, { retainedRevisions: 2 }],
   );
 });
 
-test('takes flags by the names that they had as experiments', () => {
+test('accepts flags with the experimental- prefix', () => {
   const { options } = readFlags(['--experimental-watch-progress-notify-interval=5s'], {});
   assert.deepEqual(options, { watchProgressIntervalMs: 5000 });
 });
 
-test('speaks of flags where an error speaks of options', () => {
+test('replaces option names with flags in error messages', () => {
   assert.equal(
     withFlags('wrong: listenPeerUrls = "dataDir": see initialCluster and addVoter'),
     'wrong: --listen-peer-urls = "dataDir": see --initial-cluster and addVoter',
   );
 });
 
-test('refuses variables without which it would let others in, or be another cluster', () => {
+test('rejects unsupported variables that affect access control or cluster identity', () => {
   const names = ['CLIENT_CRL_FILE', 'PEER_CERT_ALLOWED_CN', 'TLS_MIN_VERSION', 'CONFIG_FILE', 'DISCOVERY_SRV'];
   for (const name of [...names, 'FORCE_NEW_CLUSTER']) {
     assert.throws(() => readFlags([], { [`ETCD_${name}`]: 'true' }), new RegExp(`ETCD_${name} .* unset it`));
@@ -84,7 +84,7 @@ test('refuses variables without which it would let others in, or be another clus
   assert.deepEqual(readFlags([], harmless).withoutEffect, Object.keys(harmless));
 });
 
-test('reads variables as etcd does: switches as Go spells them, and the names of experiments', () => {
+test("accepts Go's boolean spellings and the experimental prefix in variables", () => {
   const environment = {
     ETCD_CLIENT_CERT_AUTH: 'True',
     ETCD_ALLOW_UNAUTHENTICATED: '0',

@@ -8,7 +8,7 @@ import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { startEtcd } from '../src/start-etcd.ts';
 import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';
-import { WatchTalk } from './support/watch-talk.ts';
+import { WatchCall } from './support/watch-call.ts';
 
 const key = Buffer.from('a');
 
@@ -30,21 +30,21 @@ async function clientOfOne(t: TestContext): Promise<ApiClient> {
   return client;
 }
 
-test('a watch tells how far it is when nothing happens', async (t) => {
+test('sends progress notifications to an idle watch', async (t) => {
   const client = await clientOfOne(t);
-  const watch = new WatchTalk(client);
+  const watch = new WatchCall(client);
   watch.send({ createRequest: { key, progressNotify: true } });
   await watch.whenSeen({ watchId: 0n, created: true });
   await watch.whenSeen({ watchId: 0n, created: false });
-  assert.ok('header' in (await client.ask('KV.Put', { key })));
+  assert.ok('header' in (await client.call('KV.Put', { key })));
   await watch.whenSeen({ watchId: 0n, type: 0 });
   watch.end();
 });
 
-test('a watch that is behind names no revision whose events are still to come', async (t) => {
+test('reports no progress beyond the undelivered events of a lagging watch', async (t) => {
   const client = await clientOfOne(t);
-  await Promise.all([1, 2, 3].map(() => client.ask('KV.Put', { key })));
-  const watch = client.talk('Watch.Watch');
+  await Promise.all([1, 2, 3].map(() => client.call('KV.Put', { key })));
+  const watch = client.watchCall('Watch.Watch');
   watch.write({ createRequest: { key, startRevision: 2n } });
   const answers = await watch.drop(1).take(3).toArray();
   watch.on('error', () => undefined).cancel();
@@ -54,17 +54,17 @@ test('a watch that is behind names no revision whose events are still to come', 
   );
 });
 
-test('a lease is kept alive while the disk has no room for writes', async (t) => {
+test('renews a lease while the disk is too full for writes', async (t) => {
   const client = await clientOfOne(t);
-  await client.ask('Lease.LeaseGrant', { ID: 7n, TTL: 600n });
+  await client.call('Lease.LeaseGrant', { ID: 7n, TTL: 600n });
   const statfs = t.mock.method(fs, 'statfs', async () => ({ bavail: 1, bsize: 4096 }));
   syncBuiltinESMExports();
   t.after(() => {
     statfs.mock.restore();
     syncBuiltinESMExports();
   });
-  while ('header' in (await client.ask('KV.Put', { key }))) {}
-  const renewals = client.talk('Lease.LeaseKeepAlive');
+  while ('header' in (await client.call('KV.Put', { key }))) {}
+  const renewals = client.watchCall('Lease.LeaseKeepAlive');
   renewals.end({ ID: 7n });
   const [{ TTL }] = await once(renewals, 'data');
   assert.equal(TTL, 600n);

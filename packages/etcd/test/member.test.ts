@@ -28,7 +28,7 @@ describe('a member', () => {
       listenClientUrls: ['http://127.0.0.1:0'],
       listenMetricsUrls: [metricsUrl],
       advertisePeerUrl: `http://${peer}`,
-      keptRevisionsMs: 200,
+      retentionMs: 200,
       maxRequestBytes: 5 * MIB,
       maxTxnOps: 200,
     });
@@ -41,7 +41,7 @@ describe('a member', () => {
     rmSync(dataDir, { recursive: true });
   });
 
-  /** For calls whose answers nobody takes. */
+  /** Starts a call whose responses are never read. */
   function slowClient() {
     const session = connect(url);
     const begin = (method: string) => {
@@ -57,13 +57,13 @@ describe('a member', () => {
     return { session, begin, call };
   }
 
-  test('takes requests as large as it was told to', async () => {
+  test('accepts requests up to the configured size', async () => {
     const key = Buffer.from('allowed');
-    assert.ok('header' in (await client.ask('KV.Put', { key, value: Buffer.alloc(3 * MIB) })));
-    assert.ok('header' in (await client.ask('KV.Txn', { failure: new Array(200).fill({ requestRange: { key } }) })));
+    assert.ok('header' in (await client.call('KV.Put', { key, value: Buffer.alloc(3 * MIB) })));
+    assert.ok('header' in (await client.call('KV.Txn', { failure: new Array(200).fill({ requestRange: { key } }) })));
   });
 
-  test('leaves no watch behind for a lock that was waited for', async (t) => {
+  test('leaks no watch after waiting for a lock', async (t) => {
     const { promise: isWaiting, resolve } = Promise.withResolvers<void>();
     const states: CoordinationStateMachine = Object.getPrototypeOf(memoryStateMachine());
     const { watch } = states;
@@ -76,77 +76,77 @@ describe('a member', () => {
       return Object.assign(watched, { return: () => leave?.().finally(() => (open -= 1)) });
     });
     const name = Buffer.from('contended');
-    const first = await client.ask('Lock.Lock', { name });
-    const second = client.ask('Lock.Lock', { name });
+    const first = await client.call('Lock.Lock', { name });
+    const second = client.call('Lock.Lock', { name });
     await isWaiting;
-    await client.ask('Lock.Unlock', first);
+    await client.call('Lock.Unlock', first);
     assert.ok('key' in (await second));
     assert.equal(open, 0);
   });
 
-  test('takes no lock from a client when an earlier call for it ends late', async (t) => {
+  test("does not release a client's lock when its earlier call is cancelled late", async (t) => {
     const { isWaiting, giveUp } = holdWatch(t);
     const request = { name: Buffer.from('asked twice'), lease: 77n };
-    await client.ask('Lease.LeaseGrant', { ID: request.lease, TTL: 600n });
-    const other = await client.ask('Lock.Lock', { name: request.name });
-    const earlier = client.ask('Lock.Lock', request);
+    await client.call('Lease.LeaseGrant', { ID: request.lease, TTL: 600n });
+    const other = await client.call('Lock.Lock', { name: request.name });
+    const earlier = client.call('Lock.Lock', request);
     await isWaiting;
-    await client.ask('Lock.Unlock', other);
-    const held = await client.ask('Lock.Lock', request);
+    await client.call('Lock.Unlock', other);
+    const held = await client.call('Lock.Lock', request);
     giveUp();
     assert.ok('code' in (await earlier) && 'key' in held);
-    const { count } = (await client.ask('KV.Range', { key: held.key })) as { count: bigint };
+    const { count } = (await client.call('KV.Range', { key: held.key })) as { count: bigint };
     assert.equal(count, 1n);
   });
 
-  test('keeps no lock for a call without a lease that ends late: nobody could give it back', async (t) => {
+  test('releases the lock of a late-cancelled call without a lease, which no client could unlock', async (t) => {
     const { isWaiting, giveUp } = holdWatch(t);
     const name = Buffer.from('without lease');
-    const other = await client.ask('Lock.Lock', { name });
-    const late = client.ask('Lock.Lock', { name });
+    const other = await client.call('Lock.Lock', { name });
+    const late = client.call('Lock.Lock', { name });
     await isWaiting;
-    await client.ask('Lock.Unlock', other);
+    await client.call('Lock.Unlock', other);
     giveUp();
     await late;
     const range = { key: Buffer.from(`${name}/`), rangeEnd: Buffer.from(`${name}0`) };
-    assert.equal(((await client.ask('KV.Range', range)) as { count: bigint }).count, 0n);
+    assert.equal(((await client.call('KV.Range', range)) as { count: bigint }).count, 0n);
   });
 
-  test('shows observers each leader, and does not look again for every candidate', async (t) => {
+  test('reports each leader to observers without a read for every candidate', async (t) => {
     const name = Buffer.from('observed');
     const observed = client.listen('Election.Observe', { name }).on('error', () => undefined);
     const shown = observed[Symbol.asyncIterator]();
     const nextValue = async (): Promise<string> => String((await shown.next()).value.kv.value);
-    const won = await client.ask('Election.Campaign', { name, value: Buffer.from('first') });
+    const won = await client.call('Election.Campaign', { name, value: Buffer.from('first') });
     assert.equal(await nextValue(), 'first');
     const { mock } = t.mock.method(etcd.keys.node, 'read');
     for (const candidate of 'abcde') {
-      await client.ask('KV.Put', { key: Buffer.from(`observed/${candidate}`), value: Buffer.from(candidate) });
+      await client.call('KV.Put', { key: Buffer.from(`observed/${candidate}`), value: Buffer.from(candidate) });
     }
     assert.equal(mock.callCount(), 0);
-    await client.ask('Election.Resign', won);
+    await client.call('Election.Resign', won);
     assert.equal(await nextValue(), 'a');
     observed.cancel();
   });
 
-  test('makes one entry of puts that arrive together', async () => {
+  test('combines concurrent puts into one entry', async () => {
     const { session, call } = slowClient();
     const put = () => call('KV/Put', 'PutRequest', { key: Buffer.from('together') });
     await put();
     const before = etcd.keys.node.metrics().lastApplied.index;
     await Promise.all(Array.from({ length: 50 }, put)).finally(() => session.destroy());
-    // Compactions are entries, too.
+    // Compactions also create entries.
     assert.ok(etcd.keys.node.metrics().lastApplied.index - before < 25);
   });
 
-  test('takes calls of a client to which a large answer is under way', async () => {
+  test('accepts calls from a client while a large response to it is in flight', async () => {
     await Promise.all([1, 2, 3].map((index) => etcd.keys.put(`list/${index}`, Buffer.alloc(4 * MIB))));
     const { session, call } = slowClient();
     await call('KV/Range', 'RangeRequest', { key: Buffer.from('list/'), rangeEnd: Buffer.from('list0') });
     await call('KV/Range', 'RangeRequest', { key: Buffer.from('other') }).finally(() => session.destroy());
   });
 
-  test('goes on when a watcher that is behind breaks off', async () => {
+  test('survives the disconnect of a lagging watcher', async () => {
     const { session, call } = slowClient();
     const watch = await call('Watch/Watch', 'WatchRequest', { createRequest: { key: Buffer.from('seen') } });
     await etcd.keys.put('seen', Buffer.alloc(MIB));
@@ -156,20 +156,20 @@ describe('a member', () => {
     await call('KV/Range', 'RangeRequest', { key: Buffer.from('other') }).finally(() => session.destroy());
   });
 
-  test('answers the renewals of a client that sends no more', async () => {
-    await client.ask('Lease.LeaseGrant', { ID: 7, TTL: 1000 });
-    const answers = await client.talk('Lease.LeaseKeepAlive').end({ ID: 7 }).toArray();
+  test('responds to renewals after the client has finished sending', async () => {
+    await client.call('Lease.LeaseGrant', { ID: 7, TTL: 1000 });
+    const answers = await client.watchCall('Lease.LeaseKeepAlive').end({ ID: 7 }).toArray();
     assert.deepEqual(
       answers.map(({ TTL }) => TTL),
       [1000n],
     );
   });
 
-  test('has no page for a path that is no URL', async () => {
+  test('returns 404 for a path that is not a valid URL', async () => {
     assert.equal((await fetch(`${url}//`)).status, 404);
   });
 
-  test('shows probes and metrics at their own URL, and no keys', async () => {
+  test('serves probes and metrics, but no keys, at the metrics URL', async () => {
     const answers = await Promise.all([
       ...['readyz', 'metrics'].map((page) => fetch(`${metricsUrl}/${page}`)),
       fetch(`${metricsUrl}/v3/kv/range`, { method: 'POST', body: '{"key": "YQ=="}' }),
@@ -191,25 +191,25 @@ describe('a member', () => {
     assert.deepEqual(await answers[0]?.json(), { health: 'false', reason: 'NOT READY:CATCHING_UP' });
   });
 
-  test('says that defragmenting does nothing', async (t) => {
+  test('logs that defragmentation has no effect', async (t) => {
     const { mock } = t.mock.method(process.stderr, 'write', () => true);
-    await client.ask('Maintenance.Defragment', {});
-    assert.match(mock.calls.map((call) => call.arguments[0]).join(), /defragmenting does nothing/);
+    await client.call('Maintenance.Defragment', {});
+    assert.match(mock.calls.map((call) => call.arguments[0]).join(), /defragmentation has no effect/);
   });
 
-  test('gives up old revisions when their time is over', async () => {
+  test('compacts revisions older than the retention period', async () => {
     const old = { key: Buffer.from('aged'), revision: await etcd.keys.put('aged', '1') };
     await etcd.keys.put('aged', '2');
-    while ('header' in (await client.ask('KV.Range', old))) {
+    while ('header' in (await client.call('KV.Range', old))) {
       await pause(20);
     }
-    assert.deepEqual(await client.ask('KV.Range', old), {
+    assert.deepEqual(await client.call('KV.Range', old), {
       code: 11,
       details: 'etcdserver: mvcc: required revision has been compacted',
     });
   });
 
-  test('answers the calls that it has taken before it stops', async () => {
+  test('completes calls in flight before it stops', async () => {
     const { session, begin, call } = slowClient();
     const put = begin('KV/Put');
     (await call('KV/Range', 'RangeRequest', { key: Buffer.from('other') })).resume().end();
@@ -222,7 +222,7 @@ describe('a member', () => {
   });
 });
 
-/** Whoever waits for a lock sees nothing, until the test ends the wait with an error. */
+/** Blocks the watches of lock waiters until the test fails them with an error. */
 function holdWatch(t: TestContext): { readonly isWaiting: Promise<void>; readonly giveUp: () => void } {
   const [isWaiting, waited] = [Promise.withResolvers<void>(), Promise.withResolvers<never>()];
   t.mock.method(Object.getPrototypeOf(memoryStateMachine()), 'watch', () => {
@@ -232,7 +232,7 @@ function holdWatch(t: TestContext): { readonly isWaiting: Promise<void>; readonl
   return { isWaiting: isWaiting.promise, giveUp: () => waited.reject(new Error('given up')) };
 }
 
-/** For messages of up to 255 bytes. */
+/** Supports messages of up to 255 bytes. */
 function framed(type: string, message: object): Buffer {
   const encoded = encodeMessage(type, message);
   return Buffer.concat([Buffer.of(0, 0, 0, 0, encoded.byteLength), encoded]);

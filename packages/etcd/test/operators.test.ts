@@ -7,17 +7,17 @@ import { type TestContext, test } from 'node:test';
 import { TimeoutError } from 'zlayer-consensus';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
-import { checkPeerUrl } from '../src/member/check-peer-url.ts';
 import { isRemoved } from '../src/member/is-removed.ts';
 import { memberIdOf } from '../src/member/member-id.ts';
+import { checkPeerUrl } from '../src/member/start-member-node.ts';
 import type { EtcdOptions } from '../src/options.ts';
-import { status } from '../src/rpc/status-codes.ts';
+import { status } from '../src/rpc/status.ts';
 import { type Etcd, startEtcd } from '../src/start-etcd.ts';
 import { ApiClient } from './support/api-client.ts';
 import { Cluster, OWN_PROGRAM } from './support/cluster.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 
-/** Ends with the test. */
+/** Starts a member that stops when the test ends. */
 async function start(t: TestContext, options: EtcdOptions): Promise<Etcd & { readonly client: ApiClient }> {
   const dataDir = quickDirectory();
   const etcd = await startEtcd({ dataDir, listenClientUrls: ['http://127.0.0.1:0'], ...options });
@@ -36,35 +36,35 @@ async function peerUrls(): Promise<Readonly<Record<'n1' | 'n2', string>>> {
   return { n1: `http://${n1}`, n2: `http://${n2}` };
 }
 
-/** As that member knows it; of three. */
+/** Resolves when this member lists three voters. */
 async function whenAllVote(address: string): Promise<void> {
   const client = new ApiClient(address);
   let answer: { members?: readonly { isLearner: boolean }[] } = {};
   while (answer.members?.filter(({ isLearner }) => !isLearner).length !== 3) {
-    answer = await client.ask('Cluster.MemberList', { linearizable: true });
+    answer = await client.call('Cluster.MemberList', { linearizable: true });
   }
   client.close();
 }
 
-test('a member that was added gets its vote, however long it takes to catch up', async (t) => {
+test('promotes an added member however long it takes to catch up', async (t) => {
   const { n1, n2 } = await peerUrls();
   const { client, keys } = await start(t, { name: 'n1', advertisePeerUrl: n1 });
   const { mock } = t.mock.method(keys.node, 'addVoter');
   mock.mockImplementationOnce(() => Promise.reject(new TimeoutError('catching up', 10_000)));
-  await client.ask('Cluster.MemberAdd', { peerURLs: [n2] });
+  await client.call('Cluster.MemberAdd', { peerURLs: [n2] });
   await start(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
   await keys.node.wait().metrics(({ committedMembership }) => committedMembership.membership.configs[0]?.length === 2);
   assert.equal(mock.callCount(), 2);
 });
 
-test('a number of revisions is cut back to every five minutes, so that a snapshot has time to be read', async (t) => {
+test('compacts by revision count only every five minutes, so that snapshots can finish', async (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
-  const { client, keys } = await start(t, { advertisePeerUrl: (await peerUrls()).n1, keptRevisions: 2 });
+  const { client, keys } = await start(t, { advertisePeerUrl: (await peerUrls()).n1, retainedRevisions: 2 });
   const key = Buffer.from('key');
-  const isKept = async (revision: number) => 'header' in (await client.ask('KV.Range', { key, revision }));
+  const isKept = async (revision: number) => 'header' in (await client.call('KV.Range', { key, revision }));
   const first = await keys.put('key', '');
   const newest = Math.max(...(await Promise.all(Array.from({ length: 9 }, () => keys.put('key', '')))));
-  // A lease ends when the leader looks at its clock, as it does for compactions of its own.
+  // The expiry of a lease shows that the leader has run its periodic checks.
   for (const lease of [1n, 2n]) {
     await keys.node.propose({ type: 'grant', lease, ttlMs: 1 });
     while ((await keys.leaseLeftMs(lease)) !== null) {}
@@ -75,7 +75,7 @@ test('a number of revisions is cut back to every five minutes, so that a snapsho
   assert.deepEqual([await isKept(newest - 3), await isKept(newest - 2)], [false, true]);
 });
 
-test('the lead is not moved to a member that is down, and clients are not invited to try again', async (t) => {
+test('fails MoveLeader to a member that is down with a code that clients do not retry', async (t) => {
   const cluster = await Cluster.start(OWN_PROGRAM, { count: 3 });
   t.after(() => cluster.stop());
   const leader = await cluster.leader();
@@ -83,13 +83,13 @@ test('the lead is not moved to a member that is down, and clients are not invite
   t.after(() => client.close());
   const gone = (leader + 1) % 3;
   await cluster.endMember(gone, 'SIGKILL');
-  assert.deepEqual(await client.ask('Maintenance.MoveLeader', { targetID: memberIdOf(`n${gone}`) }), {
+  assert.deepEqual(await client.call('Maintenance.MoveLeader', { targetID: memberIdOf(`n${gone}`) }), {
     code: status.UNKNOWN,
     details: 'etcdserver: request timed out, leader transfer took too long',
   });
 });
 
-test('a removal that would cost the quorum is refused with the ids and the means of etcdctl', async (t) => {
+test('rejects a removal that would cost the quorum, with hexadecimal IDs and no mention of force', async (t) => {
   const initialCluster = Object.fromEntries((await freeAddresses(3)).map((peer, at) => [`n${at}`, `http://${peer}`]));
   const members = await Promise.all(Object.keys(initialCluster).map((name) => start(t, { name, initialCluster })));
   await Promise.all(members.map(({ clientAddresses: [address = ''] }) => whenAllVote(address)));
@@ -103,7 +103,7 @@ test('a removal that would cost the quorum is refused with the ids and the means
   }
   // A follower receives the error from the leader, over the network.
   for (const { client } of [leader, follower]) {
-    const answer: { code?: number; details?: string } = await client.ask('Cluster.MemberRemove', {
+    const answer: { code?: number; details?: string } = await client.call('Cluster.MemberRemove', {
       ID: follower.keys.node.nodeId,
     });
     assert.equal(answer.code, status.FAILED_PRECONDITION);
@@ -112,7 +112,7 @@ test('a removal that would cost the quorum is refused with the ids and the means
   }
 });
 
-test('a member that was removed while it was down ends when it is started again', async (t) => {
+test('exits at the next start if it was removed while it was down', async (t) => {
   const flags = ['--heartbeat-interval=50', '--election-timeout=500'];
   const cluster = await Cluster.start(OWN_PROGRAM, { count: 3, flags });
   t.after(() => cluster.stop());
@@ -122,20 +122,20 @@ test('a member that was removed while it was down ends when it is started again'
   const gone = (leader + 1) % 3;
   await whenAllVote(cluster.addresses[gone] ?? '');
   await cluster.endMember(gone, 'SIGTERM');
-  assert.ok('members' in (await client.ask('Cluster.MemberRemove', { ID: memberIdOf(`n${gone}`) })));
-  // The leader that removed it would tell it for a while.
+  assert.ok('members' in (await client.call('Cluster.MemberRemove', { ID: memberIdOf(`n${gone}`) })));
+  // The leader that removed the member would keep notifying it for a while.
   await cluster.endMember(leader, 'SIGKILL');
   await cluster.startMember(leader);
   await cluster.startMember(gone);
   assert.deepEqual(await cluster.whenEnded(gone), [0, null]);
 });
 
-test('a member is not removed because it, or a peer that is behind, does not know that it was added', async (t) => {
+test('does not report a removal when the member or a lagging peer has not seen its addition', async (t) => {
   const { n1 } = await peerUrls();
   const { node } = (await start(t, { name: 'n1', advertisePeerUrl: n1 })).keys;
   const metrics = node.metrics();
   const { membership: without } = metrics;
-  /** Member 2, whose log has it added at this index, and no committed membership that names it. */
+  /** Fakes member 2, which was added at this index and has no committed membership that includes it. */
   const addedAt = (index: number, reasons: ReturnType<typeof node.health>['reasons']): Promise<boolean> => {
     const nodes = new Map(
       [...without.membership.nodes].flatMap(([id, each]) => [[id, each] as const, [2, each] as const]),
@@ -151,32 +151,32 @@ test('a member is not removed because it, or a peer that is behind, does not kno
   assert.deepEqual([await addedAt(1, []), await addedAt(1000, told), await addedAt(1, told)], [false, false, true]);
 });
 
-test('a learner that is down is not in sync', async (t) => {
+test('reports a learner that is down as not in sync', async (t) => {
   const { n1, n2 } = await peerUrls();
   const { client } = await start(t, { name: 'n1', advertisePeerUrl: n1 });
   const learner = await start(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
   await learner.shutdown();
-  assert.deepEqual(await client.ask('Cluster.MemberPromote', { ID: memberIdOf('n2') }), {
+  assert.deepEqual(await client.call('Cluster.MemberPromote', { ID: memberIdOf('n2') }), {
     code: status.FAILED_PRECONDITION,
     details: 'etcdserver: can only promote a learner member which is in sync with leader',
   });
 });
 
-test('a member that others know is told its URL for peers when it is started without', async (t) => {
+test('names the required peer URL when a known member is started without it', async (t) => {
   const { n1, n2 } = await peerUrls();
   const { node } = (await start(t, { name: 'n1', advertisePeerUrl: n1 })).keys;
-  // As it would be after such a start: no test may take that port.
+  // Simulate such a start, because tests must not bind the default port.
   const restarted = { nodeId: node.nodeId, address: 'localhost:2380', metrics: () => node.metrics() };
   checkPeerUrl(restarted, {});
   await start(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
-  assert.throws(() => checkPeerUrl(restarted, {}), new RegExp(`advertisePeerUrl: is missing.* at ${n1}`));
+  assert.throws(() => checkPeerUrl(restarted, {}), new RegExp(`advertisePeerUrl: is required.* at ${n1}`));
   checkPeerUrl(restarted, { advertisePeerUrl: 'http://localhost:2380' });
   checkPeerUrl(node, {});
 });
 
-test('peers are served where it was told to listen, although they know it by an address of another machine', async (t) => {
+test('serves peers at the listen URL when the advertised address is not local', async (t) => {
   const { n1, n2 } = await peerUrls();
-  // Alone it calls nobody, so nothing leaves this machine.
+  // A single member contacts no peers, so no traffic leaves this machine.
   const advertisePeerUrl = n2.replace('127.0.0.1', '192.0.2.1');
   const etcd = await start(t, { advertisePeerUrl, listenPeerUrls: [n1, n2], allowUnauthenticated: true });
   const ask = (url: string) => fetch(`${url}/raft/metrics`, { headers: { authorization: 'Bearer etcd-cluster' } });
@@ -185,7 +185,7 @@ test('peers are served where it was told to listen, although they know it by an 
   await assert.rejects(fetch(n2, { method: 'POST' }));
 });
 
-test('there, too, a peer has to show its certificate', async (t) => {
+test('requires a peer certificate at a separate listen URL', async (t) => {
   const root = quickDirectory();
   t.after(() => rmSync(root, { recursive: true }));
   const { cert, key } = makeCertificate('member');

@@ -11,12 +11,12 @@ import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 import { randomCall } from './support/random-messages.ts';
 import { etcdVersion, hasEtcd, RealEtcd } from './support/real-etcd.ts';
-import { WatchTalk } from './support/watch-talk.ts';
+import { WatchCall } from './support/watch-call.ts';
 
 const hasEtcdctl = spawnSync('etcdctl', ['version']).status === 0;
 const CALLS = 300;
 
-describe(`beside etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian package etcd-server' }, () => {
+describe(`compared with etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian package etcd-server' }, () => {
   const dataDir = quickDirectory();
   let real: RealEtcd;
   let own: Etcd;
@@ -40,15 +40,15 @@ describe(`beside etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian package
     rmSync(dataDir, { recursive: true });
   });
 
-  /** Resolves with the answer, which both must give. */
-  async function ask(method: string, message: object): Promise<Answer> {
-    const answers = await Promise.all(clients.map((client) => client.ask(method, message)));
+  /** Sends a request to both servers, asserts that the responses match, and returns the response. */
+  async function ask(method: string, message: object): Promise<Reply> {
+    const answers = await Promise.all(clients.map((client) => client.call(method, message)));
     const [expected = {}, actual = {}] = answers.map(comparable);
     assert.deepEqual(actual, expected, `${method} ${inspect(message, { depth: null })}`);
     return actual;
   }
 
-  test('answers the same, whatever it is asked', async () => {
+  test('returns the same responses to random requests', async () => {
     const random = new Random(1);
     let now = 1;
     for (let i = 0; i < CALLS; i += 1) {
@@ -57,7 +57,7 @@ describe(`beside etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian package
     }
   });
 
-  test('shows the same to watchers', async () => {
+  test('delivers the same watch events', async () => {
     const key = Buffer.from('w');
     const put = async (value: string) =>
       (await ask('KV.Put', { key, value: Buffer.from(value) })).header?.revision ?? 0n;
@@ -65,13 +65,13 @@ describe(`beside etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian package
     const first = await put('1');
     await ask('KV.DeleteRange', { key });
     await put('2');
-    const talks = clients.map((client) => new WatchTalk(client));
-    for (const talk of talks) {
-      talk.send(
+    const talks = clients.map((client) => new WatchCall(client));
+    for (const watchCall of talks) {
+      watchCall.send(
         create({ startRevision: first, prevKv: true }),
         create({ startRevision: first, filters: [0] }),
-        // Shows nothing, so it comes before one that is waited for: etcd lets watches catch up every 100 ms, and the
-        // compaction below would end one that has missed its turn.
+        // This watch has no events, so create it before one that the test waits for. etcd syncs watches every 100 ms,
+        // and the compaction below would cancel an unsynced one.
         create({ startRevision: first, filters: [0, 1] }),
         create({ startRevision: first, filters: [1], watchId: 7 }),
         create({ watchId: 7 }),
@@ -79,34 +79,34 @@ describe(`beside etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian package
         create({ startRevision: first + 4n }),
         create({ key: '', rangeEnd: Buffer.of(0) }),
       );
-      await talk.whenSeen({ watchId: 4n, created: true });
+      await watchCall.whenSeen({ watchId: 4n, created: true });
     }
     await put('3');
     const last = await put('4');
-    for (const talk of talks) {
+    for (const watchCall of talks) {
       for (const watchId of [0n, 3n, 4n, 7n]) {
-        await talk.whenSeen({ watchId, modRevision: last });
+        await watchCall.whenSeen({ watchId, modRevision: last });
       }
-      talk.send({ cancelRequest: { watchId: 7 } }, { cancelRequest: { watchId: 70 } });
-      await talk.whenSeen({ watchId: 7n, canceled: true });
-      // How far all of them are.
-      talk.send({ progressRequest: {} });
-      await talk.whenSeen({ watchId: -1n, created: false });
+      watchCall.send({ cancelRequest: { watchId: 7 } }, { cancelRequest: { watchId: 70 } });
+      await watchCall.whenSeen({ watchId: 7n, canceled: true });
+      // Request the progress of all watches.
+      watchCall.send({ progressRequest: {} });
+      await watchCall.whenSeen({ watchId: -1n, created: false });
     }
     await ask('KV.Compact', { revision: last });
-    for (const talk of talks) {
-      talk.send(create({ startRevision: first }));
-      await talk.whenSeen({ watchId: 5n, canceled: true });
-      talk.end();
+    for (const watchCall of talks) {
+      watchCall.send(create({ startRevision: first }));
+      await watchCall.whenSeen({ watchId: 5n, canceled: true });
+      watchCall.end();
     }
     const [expected, actual] = talks.map(({ seen }) => seen);
-    // The one difference: etcd tells no reason, and one of its clients needs it.
+    // The only difference: etcd sends no cancel reason, which one of its clients needs.
     const cancelReason = 'etcdserver: mvcc: required revision has been compacted';
     Object.assign(expected?.get(5n)?.at(-1) ?? {}, { cancelReason });
     assert.deepEqual(actual, expected);
   });
 
-  test('speaks JSON as it does', async () => {
+  test('returns the same JSON', async () => {
     const [key, name] = ['anNvbg==', 'bG9jaw=='];
     const calls: readonly (readonly [path: string, body: object])[] = [
       ['kv/put', { key, value: 'YmFy' }],
@@ -138,10 +138,10 @@ describe(`beside etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian package
     for (const [path, body] of calls) {
       const answers = addresses.map(async (address) => {
         const response = await fetch(`http://${address}/v3/${path}`, { method: 'POST', body: JSON.stringify(body) });
-        // Of a cluster of its own.
+        // These fields are specific to each cluster.
         const text = (await response.text()).replaceAll(/"(cluster_id|member_id|raft_term)":"\d+",?/g, '');
         const json = JSON.parse(text.replaceAll(/, ?\}/g, '}'));
-        // In the table of differences: only 3.4 has the message a second time.
+        // A documented difference: only etcd 3.4 repeats the message in `error`.
         return [response.status, etcdVersion === '3.4' ? json : { ...json, error: null }];
       });
       const [expected, actual] = await Promise.all(answers);
@@ -160,15 +160,15 @@ describe(`beside etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian package
       assert.ok(source !== undefined && target !== undefined);
       const prefix = `mirror-${from}/`;
       const [first, second] = [Buffer.from(`${prefix}1`), Buffer.from(`${prefix}2`)];
-      const watch = new WatchTalk(target);
+      const watch = new WatchCall(target);
       watch.send({ createRequest: { key: first } }, { createRequest: { key: second } });
       await watch.whenSeen({ watchId: 1n, created: true });
-      await source.ask('KV.Put', { key: first, value: Buffer.from('x') });
+      await source.call('KV.Put', { key: first, value: Buffer.from('x') });
       const [sourceAddress = '', targetAddress = ''] = [addresses[from], addresses[to]];
       const args = ['--endpoints', sourceAddress, 'make-mirror', `--prefix=${prefix}`, targetAddress];
       const mirror = spawn('etcdctl', args, { stdio: 'ignore', env: { ...process.env, ETCDCTL_API: '3' } });
       await watch.whenSeen({ watchId: 0n, type: 0 });
-      await source.ask('KV.Put', { key: second, value: Buffer.from('y') });
+      await source.call('KV.Put', { key: second, value: Buffer.from('y') });
       await watch.whenSeen({ watchId: 1n, type: 0 });
       watch.end();
       mirror.kill();
@@ -177,14 +177,14 @@ describe(`beside etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian package
   }
 });
 
-interface Answer {
+interface Reply {
   readonly header?: { readonly revision: bigint };
   readonly [field: string]: unknown;
 }
 
-/** Without what tells one cluster from another, and what passes with time. */
-function comparable(answer: object): Answer {
-  const { header, leases, ...rest } = answer as Answer & { leases?: { ID: bigint }[] };
+/** Removes the fields that differ between clusters or change over time. */
+function comparable(answer: object): Reply {
+  const { header, leases, ...rest } = answer as Reply & { leases?: { ID: bigint }[] };
   return {
     ...rest,
     ...(header && { header: { revision: header.revision } }),

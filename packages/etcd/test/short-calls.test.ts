@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
 import { test } from 'node:test';
-import { ShortCalls } from '../src/rpc/short-calls.ts';
+import { ShortCalls } from '../src/rpc/grpc-server.ts';
 import { methodsOf } from '../src/wire/schema.ts';
 
-test('a member that stops answers those who give a lock or a lead back, and not those who wait for one', () => {
+test('waits at shutdown for Unlock and Resign, but not for Lock and Campaign', () => {
   const methods = [...methodsOf('v3lockpb.Lock'), ...methodsOf('v3electionpb.Election')];
   const waitedFor = methods.filter(([, description]) => {
     const answer = new EventEmitter();

@@ -14,7 +14,9 @@ const skip =
   !(hasEtcd && spawnSync('etcdctl', ['version']).status === 0) && 'needs Debian packages etcd-server, etcd-client';
 const ALL = { key: Buffer.of(0), rangeEnd: Buffer.of(0) };
 
-test('etcd goes on with a snapshot of all keys and leases, at the next revision', { skip }, async (t) => {
+test('writes a snapshot from which etcd restores all keys and leases and continues at the next revision', {
+  skip,
+}, async (t) => {
   const dataDir = quickDirectory();
   const [peer] = await freeAddresses(1);
   const own = await startEtcd({
@@ -28,18 +30,18 @@ test('etcd goes on with a snapshot of all keys and leases, at the next revision'
     await own.shutdown();
     rmSync(dataDir, { recursive: true });
   });
-  await client.ask('Lease.LeaseGrant', { ID: 7, TTL: 1000 });
+  await client.call('Lease.LeaseGrant', { ID: 7, TTL: 1000 });
   const put = (name: string, bytes: number, lease = 0) => ({
     requestPut: { key: Buffer.from(name), value: Buffer.alloc(bytes, name), lease },
   });
-  // Enough for pages of pages, some of them larger than one.
+  // Enough data for several levels of branch pages, and for overflow pages.
   for (let first = 0; first < 1000; first += 100) {
     const success = Array.from({ length: 100 }, (_, index) => put(`key ${first + index}`, index === 7 ? 10_000 : 300));
-    assert.ok('header' in (await client.ask('KV.Txn', { success })));
+    assert.ok('header' in (await client.call('KV.Txn', { success })));
   }
-  await client.ask('KV.Txn', { success: [put('key 5', 1, 7), put('key 6', 0)] });
-  await client.ask('KV.DeleteRange', { key: Buffer.from('key 9'), rangeEnd: Buffer.from('key 91') });
-  const expected = await client.ask('KV.Range', ALL);
+  await client.call('KV.Txn', { success: [put('key 5', 1, 7), put('key 6', 0)] });
+  await client.call('KV.DeleteRange', { key: Buffer.from('key 9'), rangeEnd: Buffer.from('key 91') });
+  const expected = await client.call('KV.Range', ALL);
 
   const file = join(dataDir, 'snapshot.db');
   const env = { ...process.env, ETCDCTL_API: '3' };
@@ -50,9 +52,9 @@ test('etcd goes on with a snapshot of all keys and leases, at the next revision'
   t.after(() => real.stop());
   const restored = new ApiClient(real.address);
   t.after(() => restored.close());
-  const actual = await restored.ask('KV.Range', ALL);
+  const actual = await restored.call('KV.Range', ALL);
   assert.deepEqual(contentOf(actual), contentOf(expected));
-  assert.deepEqual(((await restored.ask('Lease.LeaseTimeToLive', { ID: 7, keys: true })) as { keys: unknown }).keys, [
+  assert.deepEqual(((await restored.call('Lease.LeaseTimeToLive', { ID: 7, keys: true })) as { keys: unknown }).keys, [
     Buffer.from('key 5'),
   ]);
 });

@@ -2,10 +2,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { BusyError, IndeterminateError, StoppedError, TimeoutError } from 'zlayer-consensus';
 import { CoordinationError } from 'zlayer-coordination';
-import { statusOf } from '../src/rpc/status.ts';
-import { status } from '../src/rpc/status-codes.ts';
+import { status, statusOf } from '../src/rpc/status.ts';
 
-test('what may have been applied gets no code after which clients send it again', () => {
+test('maps a write that may have been applied to a code that clients do not retry', () => {
   const given: readonly (readonly [unknown, number, RegExp])[] = [
     [new IndeterminateError('the leader was lost'), status.FAILED_PRECONDITION, /^etcdserver: request timed out$/],
     [new TimeoutError('a read', 7000), status.UNAVAILABLE, /^etcdserver: request timed out$/],

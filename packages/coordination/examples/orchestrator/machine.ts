@@ -1,4 +1,4 @@
-/** Runs the tasks that this machine was given, each as a process, as long as the others see the machine. */
+/** Runs each task that is assigned to this machine as a child process, for as long as the machine is registered. */
 import { type ChildProcess, fork } from 'node:child_process';
 import type { Coordination } from 'zlayer-coordination';
 
@@ -14,7 +14,7 @@ export async function runMachine(keys: Coordination, id: string): Promise<void> 
         for (const task of own) if (!running.has(task)) start(running, task);
       }
     } finally {
-      // The signal came in time to stop them before the scheduler gives them to others.
+      // The signal aborts early enough to stop the tasks before the scheduler reassigns them.
       for (const task of running.keys()) stop(running, task);
     }
   });

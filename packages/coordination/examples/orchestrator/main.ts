@@ -1,4 +1,4 @@
-/** `npm run orchestrator`: three members on this machine, which run tasks while one of them is killed. */
+/** `npm run orchestrator`: starts three local members, runs tasks on them, and kills the scheduler's process. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -15,12 +15,12 @@ const peers = given.length > 0 ? given : IDS.map((id) => `127.0.0.1:${9100 + id}
 const directory = mkdtempSync(join(tmpdir(), 'orchestrator-'));
 const startedMs = performance.now();
 const machines = new Map<number, ChildProcess>();
-/** `TASK on MACHINE` for each that runs. */
+/** `TASK on MACHINE` for each running task. */
 const running = new Set<string>();
 let scheduler = 0;
 let onChange = (): void => undefined;
 
-function say(what: string): void {
+function log(what: string): void {
   console.log(`${((performance.now() - startedMs) / 1000).toFixed(1).padStart(5)} s  ${what}`);
 }
 
@@ -31,7 +31,7 @@ function start(id: number): void {
   });
   machines.set(id, child);
   createInterface({ input: child.stdout }).on('line', (line) => {
-    say(`machine ${id} ${line}`);
+    log(`machine ${id} ${line}`);
     const [verb, task] = line.split(' ');
     if (verb === 'schedules') scheduler = id;
     if (verb === 'runs') running.add(`${task} on ${id}`);
@@ -44,18 +44,18 @@ async function kill(id: number): Promise<void> {
   const child = machines.get(id);
   if (child === undefined) return;
   child.kill('SIGKILL');
-  // All that it has said was read.
+  // `close` is emitted after all of the process's output has been read.
   await once(child, 'close');
-  say(`machine ${id} was killed`);
+  log(`machine ${id} was killed`);
   for (const each of running) if (each.endsWith(` on ${id}`)) running.delete(each);
 }
 
-function tell(id: number, command: string): void {
-  say(`> ${command}`);
+function send(id: number, command: string): void {
+  log(`> ${command}`);
   machines.get(id)?.stdin?.write(`${command}\n`);
 }
 
-/** Resolves when so many tasks run, each on one machine. */
+/** Resolves when `count` tasks are running, each on exactly one machine. */
 async function whenRunning(count: number): Promise<void> {
   const tasks = () => new Set([...running].map((each) => each.split(' ')[0]));
   while (running.size !== count || tasks().size !== count) {
@@ -63,20 +63,20 @@ async function whenRunning(count: number): Promise<void> {
       onChange = resolve;
     });
   }
-  say(`${count} tasks run, each on one machine`);
+  log(`${count} tasks run, each on one machine`);
 }
 
 for (const id of IDS) start(id);
-tell(1, 'run web 4');
-tell(2, 'run mail 2');
+send(1, 'run web 4');
+send(2, 'run mail 2');
 await whenRunning(6);
 const killed = scheduler;
 await kill(killed);
 await whenRunning(6);
 start(killed);
-tell(killed, 'run web 7');
+send(killed, 'run web 7');
 await whenRunning(9);
-tell(killed, 'stop mail');
+send(killed, 'stop mail');
 await whenRunning(7);
 await Promise.all(IDS.map(kill));
 rmSync(directory, { recursive: true });

@@ -1,6 +1,6 @@
 /**
- * A member of the cluster is a machine, and schedules if it is its turn. Its arguments are its number and the addresses of
- * all; its input are commands, as `run web 3` and `stop web`.
+ * A cluster member that runs tasks and competes to be the scheduler. Its arguments are its ID and the addresses of all
+ * members. It reads commands such as `run web 3` and `stop web` from standard input.
  */
 import { createInterface } from 'node:readline';
 import { startCoordination } from 'zlayer-coordination';
@@ -22,5 +22,5 @@ for await (const line of createInterface({ input: process.stdin })) {
   const [command, job, count = '1'] = line.split(' ');
   if (command === 'run') await keys.put(`jobs/${job}`, count);
   else if (command === 'stop') await keys.delete(`jobs/${job}`);
-  else console.log('says: run JOB COUNT, or stop JOB');
+  else console.log('usage: run JOB COUNT, or stop JOB');
 }

@@ -1,11 +1,11 @@
-/** Gives each task to a machine that is there. Runs on one member at a time. */
+/** Assigns each task to a registered machine. Runs on one member at a time. */
 import type { Coordination, Item } from 'zlayer-coordination';
 
 export async function runScheduler(keys: Coordination): Promise<void> {
   await keys.leaderTask('scheduler', {}, async (held) => {
     console.log('schedules');
     for await (const items of keys.follow('', { signal: held.signal })) {
-      // With the lock, so that one who has lost it without knowing moves nothing.
+      // The writes are guarded by the lock, so a scheduler that has lost it without knowing changes nothing.
       for (const [task, machine] of movesFor(items)) {
         if (machine === null) await keys.delete(`tasks/${task}`, { lock: held });
         else await keys.put(`tasks/${task}`, machine, { lock: held });
@@ -14,7 +14,7 @@ export async function runScheduler(keys: Coordination): Promise<void> {
   });
 }
 
-/** Where tasks must go; `null` for those that nobody wants any more. */
+/** Returns the new machine for each task that must move, or `null` for a task that is no longer wanted. */
 export function movesFor(items: readonly Item[]): ReadonlyMap<string, string | null> {
   const under = (prefix: string): ReadonlyMap<string, string> =>
     new Map(

@@ -1,2 +1,2 @@
-/** Stands for the work that is to be done. It ends with its machine, also when that is killed. */
+/** A placeholder for real work. It exits with its parent, even if the parent is killed. */
 process.on('disconnect', () => process.exit());

@@ -1,21 +1,21 @@
-/** The way to the keys: on a node, or over a client. */
+/** The operations on which `Keys` is built. A node and a remote client each implement them. */
 import type { CallOptions, ReadOptions } from 'zlayer-consensus';
 import type { Freshness } from 'zlayer-consensus/client';
 import type { RangeRequest, RangeResponse, Request, Response } from '../core/requests.ts';
 import type { Renewals } from '../lease/renewals.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
 import type { WatchedRevision, WatchRequest } from '../watch/watcher.ts';
-import type { LockQueues } from './lock-queues.ts';
+import type { LockQueues } from './lock-queue.ts';
 
 export interface KeysAccess {
   readonly renewals: Renewals;
   readonly queues: Pick<LockQueues, 'whenFirst'>;
   freshness(): Freshness;
   propose(request: Request, options: CallOptions): Promise<Response>;
-  /** As fresh as the options ask for. */
+  /** Reads with the requested consistency. */
   range(request: RangeRequest, options?: ReadOptions): Promise<RangeResponse>;
-  /** Never older than the look before. A node asks nobody; a client waits for an answer until the signal. */
-  look(request: RangeRequest, signal: AbortSignal | undefined): RangeResponse | Promise<RangeResponse>;
+  /** A monotonic read. A node reads its local state; a client retries until it gets a response or the signal aborts. */
+  readMonotonic(request: RangeRequest, signal: AbortSignal | undefined): RangeResponse | Promise<RangeResponse>;
   /** See `CoordinationStateMachine.watch`. */
   watch(request: WatchRequest, options: WatchOptions): AsyncIterableIterator<WatchedRevision>;
 }

@@ -1,20 +1,23 @@
-/** Changes that arrive together go into the log as one entry: that costs more than most of them by themselves. */
+/** Combines concurrent writes into one log entry, because an entry costs more than most writes. */
 import type { Timers } from 'zlayer-consensus';
 import type { Request, Response, SingleRequest, SingleResponse } from '../core/requests.ts';
 import { SYSTEM_PORTS } from '../system/system-ports.ts';
-import { Batches } from './batches.ts';
+import { Batcher } from './batcher.ts';
 
-/** More in one entry would keep others waiting while they are applied. */
+/** A larger entry would delay other requests while it is applied. */
 const REQUESTS_MAX = 128;
 
-/** Callers who come one by one would get an entry each. With one under way, the disks would wait while it is answered. */
-const UNDER_WAY_MAX = 2;
+/**
+ * Without a limit, writes that arrive one by one would each get an entry. With a limit of 1, the disks would be idle
+ * while a response is on its way.
+ */
+const IN_FLIGHT_MAX = 2;
 
-/** For whoever proposes on behalf of many, as a gateway does. */
+/** Batcher the writes of many callers, for example in a gateway. */
 export class ChangeQueue {
-  readonly #batches: Batches<SingleRequest, SingleResponse>;
+  readonly #batches: Batcher<SingleRequest, SingleResponse>;
 
-  /** The signal that `propose` is given comes when all whose requests are in the entry have given up. */
+  /** `propose` receives a signal that aborts when the callers of all requests in the entry have aborted. */
   constructor(
     propose: (request: Request, signal?: AbortSignal) => Promise<Response>,
     timers: Timers = SYSTEM_PORTS.timers,
@@ -30,15 +33,19 @@ export class ChangeQueue {
       );
       return response.type === 'batch' ? response.responses : [response];
     };
-    this.#batches = new Batches({ send, requestsMax: REQUESTS_MAX, underWayMax: UNDER_WAY_MAX, timers });
+    this.#batches = new Batcher({ send, requestsMax: REQUESTS_MAX, inFlightMax: IN_FLIGHT_MAX, timers });
   }
 
   /**
-   * Proposes in the order of the calls, at the end of this turn, or up to 50 ms later while two entries are under way,
-   * or more requests than wait. The request must not be changed any more. It is not proposed if the signal comes before.
+   * Proposes a request. Requests are proposed in call order at the end of the current tick, or up to 50 ms later while
+   * earlier entries are in flight.
+   * @param request Must not be modified after the call.
+   * @param signal Drops the request if it aborts before the request is proposed.
+   * @returns The response to this request.
+   * @throws The error of the `propose` function.
    */
   propose(request: SingleRequest, signal?: AbortSignal): Promise<SingleResponse> {
-    if (hasSmallAnswer(request)) {
+    if (hasSmallResponse(request)) {
       return this.#batches.add(request, signal);
     }
     this.flush();
@@ -47,14 +54,17 @@ export class ChangeQueue {
     return response;
   }
 
-  /** Proposes what waits, so that nothing overtakes it. */
+  /** Proposes all queued requests now, so that a proposal made outside this queue cannot overtake them. */
   flush(): void {
     this.#batches.flush();
   }
 }
 
-/** What is read may be large: answers that are too large together would fail for all, although the requests are applied. */
-function hasSmallAnswer(request: SingleRequest): boolean {
+/**
+ * Requests that return values are not batched. An oversized combined response would fail all of them after they were
+ * applied.
+ */
+function hasSmallResponse(request: SingleRequest): boolean {
   switch (request.type) {
     case 'range':
       return false;
@@ -62,7 +72,7 @@ function hasSmallAnswer(request: SingleRequest): boolean {
     case 'delete':
       return request.withPrevious !== true;
     case 'transaction':
-      return request.success.every(hasSmallAnswer) && request.failure.every(hasSmallAnswer);
+      return request.success.every(hasSmallResponse) && request.failure.every(hasSmallResponse);
     default:
       return true;
   }

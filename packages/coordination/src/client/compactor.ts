@@ -1,30 +1,30 @@
-/** Lets the leader give up old revisions, or the history would grow for ever. */
+/** Compacts old revisions periodically on the leader, so that the history does not grow without bound. */
 import type { LeaseNode } from '../lease/lease-clock.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
 import type { Ports } from '../system/system-ports.ts';
 
-export interface CompactorParts extends Pick<Ports, 'timers'> {
+export interface CompactorDeps extends Pick<Ports, 'timers'> {
   readonly node: Pick<LeaseNode, 'metrics' | 'propose'>;
   readonly state: CoordinationStateMachine;
-  readonly keptRevisions: number;
+  readonly retainedRevisions: number;
 }
 
-const LOOK_INTERVAL_MS = 500;
-/** In small steps: what is given up makes the next requests slower, and what is kept makes snapshots larger. */
+const CHECK_INTERVAL_MS = 500;
+/** Compact in small steps: each compacted revision slows a later request, and each retained one enlarges snapshots. */
 const STEP = 0.1;
 
-/** Keeps this many revisions at least, and about a tenth more at most. Ends with the node. */
-export function compactNowAndThen(parts: CompactorParts): void {
-  const { node, state, timers, keptRevisions } = parts;
+/** Retains at least `retainedRevisions` revisions and at most about 10% more. Runs until the node stops. */
+export function startCompactor(deps: CompactorDeps): void {
+  const { node, state, timers, retainedRevisions } = deps;
   const { stopped, state: role } = node.metrics();
   if (stopped !== null) {
     return;
   }
-  timers.setTimer(LOOK_INTERVAL_MS, () => compactNowAndThen(parts));
+  timers.setTimer(CHECK_INTERVAL_MS, () => startCompactor(deps));
   const { newest, oldest } = state.revisions;
-  if (role !== 'leader' || newest - oldest < (1 + STEP) * keptRevisions) {
+  if (role !== 'leader' || newest - oldest < (1 + STEP) * retainedRevisions) {
     return;
   }
   // If it does not get through, there will be a next time.
-  node.propose({ type: 'compact', revision: newest - keptRevisions }, { forward: false }).catch(() => undefined);
+  node.propose({ type: 'compact', revision: newest - retainedRevisions }, { forward: false }).catch(() => undefined);
 }

@@ -1,13 +1,16 @@
-/** A value that is parsed once for each change, and read at any time without waiting. */
+/** A live configuration value that is parsed once per change and read synchronously. */
 import type { Freshness } from 'zlayer-consensus/client';
 import type { KeyValue } from '../core/requests.ts';
 import { checkFunction } from './check-arguments.ts';
 import { itemOf } from './items.ts';
 
-/** A function that is given the text, or a schema, such as one of Zod, that is given the JSON in it. Both throw to refuse. */
+/**
+ * A function that parses the stored string, or a schema (such as Zod's) that parses its JSON. Either throws to reject a
+ * value.
+ */
 export type ConfigSchema<T> = ((text: string) => T) | { parse(json: unknown): T };
 
-/** @throws TypeError when it is neither */
+/** @throws TypeError if `schema` is neither a function nor an object with `parse` */
 export function parserOf<T>(schema: ConfigSchema<T>): (text: string) => T {
   if (typeof schema === 'function') {
     return schema;
@@ -16,80 +19,85 @@ export function parserOf<T>(schema: ConfigSchema<T>): (text: string) => T {
   return (text) => schema.parse(JSON.parse(text));
 }
 
-export interface ConfigParts<T> {
-  /** Of the whole state, as often as it is asked for; `null` when there will be no other. */
+export interface ConfigDeps<T> {
+  /** Returns the store's revision, or `null` after shutdown. Called on every access, so it must be cheap. */
   readonly newestRevision: () => number | null;
   readonly read: () => KeyValue | undefined;
-  /** As it was at an older revision; `null` if that is not known any more. */
+  /** Reads the key at an older revision. Returns `null` if that revision is not available. */
   readonly readAt: (revision: number) => KeyValue | undefined | null;
   readonly parse: (text: string) => T;
   readonly freshness: () => Freshness;
 }
 
+/** The parsed, automatically updated value of one key. Returned by `config`. */
 export class Config<T> {
-  readonly #parts: ConfigParts<T>;
+  readonly #deps: ConfigDeps<T>;
   #value: T | null = null;
   #error: unknown = null;
   #modRevision = 0;
-  /** Nothing has to be read again before there is another one. */
+  /** The key is read again only when the store's revision differs from this one. */
   #seenRevision: number | null = null;
 
   /** @internal Use `Coordination.config`. */
-  constructor(parts: ConfigParts<T>) {
-    this.#parts = parts;
+  constructor(deps: ConfigDeps<T>) {
+    this.#deps = deps;
     this.refresh();
   }
 
-  /** As this node knows it; `null` if there is no such key. What can't be parsed leaves the value before it. */
+  /**
+   * The latest valid value that this process has seen; `null` if the key does not exist. Invalid values are skipped.
+   */
   get value(): T | null {
     this.refresh();
     return this.#value;
   }
 
-  /** Why `value` may be out of date: the failure that keeps changes from arriving, or what `parse` threw; else `null`. */
+  /**
+   * The reason why `value` may be out of date: a failure to receive changes, or the parser's error. Otherwise `null`.
+   */
   get error(): unknown {
     this.refresh();
-    return this.#parts.freshness().error ?? this.#error;
+    return this.#deps.freshness().error ?? this.#error;
   }
 
-  /** For how long changes of the key may have been missed, in milliseconds. See `Keys.freshness`. */
+  /** The time in milliseconds during which changes may have been missed. See `Keys.freshness`. */
   get staleMs(): number {
-    return this.#parts.freshness().staleMs;
+    return this.#deps.freshness().staleMs;
   }
 
-  /** @internal To be called after changes: a good value must be seen before a compaction takes it. */
+  /** @internal Called after each change, so that a valid value is seen before a compaction removes it. */
   refresh(): void {
-    const revision = this.#parts.newestRevision();
+    const revision = this.#deps.newestRevision();
     if (revision === null || revision === this.#seenRevision) {
       return;
     }
     const isFirst = this.#seenRevision === null;
     this.#seenRevision = revision;
-    const newest = this.#parts.read();
+    const newest = this.#deps.read();
     const { modRevision = 0 } = newest ?? {};
     if (modRevision === this.#modRevision) {
       return;
     }
-    const refusal = this.#take(newest);
-    this.#error = refusal === null ? null : refusal.error;
-    if (refusal !== null && !isFirst) {
-      this.#takeBefore(modRevision);
+    const failure = this.#tryParse(newest);
+    this.#error = failure === null ? null : failure.error;
+    if (failure !== null && !isFirst) {
+      this.#fallBack(modRevision);
     }
     this.#modRevision = modRevision;
   }
 
-  /** Takes the newest good value of those that came since the last look, if there is one. */
-  #takeBefore(revision: number): void {
-    let older = this.#parts.readAt(revision - 1);
-    while (older !== null && older?.modRevision !== this.#modRevision && this.#take(older) !== null) {
-      older = this.#parts.readAt((older?.modRevision ?? 0) - 1);
+  /** Falls back to the newest valid value written since the previous refresh, if there is one. */
+  #fallBack(revision: number): void {
+    let older = this.#deps.readAt(revision - 1);
+    while (older !== null && older?.modRevision !== this.#modRevision && this.#tryParse(older) !== null) {
+      older = this.#deps.readAt((older?.modRevision ?? 0) - 1);
     }
   }
 
-  /** Returns what `parse` threw, or `null`. */
-  #take(keyValue: KeyValue | undefined): { readonly error: unknown } | null {
+  /** Parses and stores a value. Returns the parser's error, or `null` on success. */
+  #tryParse(keyValue: KeyValue | undefined): { readonly error: unknown } | null {
     try {
-      this.#value = keyValue === undefined ? null : this.#parts.parse(String(itemOf(keyValue).value));
+      this.#value = keyValue === undefined ? null : this.#deps.parse(String(itemOf(keyValue).value));
       return null;
     } catch (error) {
       return { error };

@@ -1,31 +1,41 @@
-/** The replicated keys on a node. */
-import type { CallOptions, ConsensusNode, NodePorts, ReadOptions } from 'zlayer-consensus';
+/** The key-value API on a cluster node, and the background work that each node runs for it. */
+import {
+  type CallOptions,
+  type ConsensusNode,
+  HEALTH_WARNINGS,
+  type NodePorts,
+  type ReadOptions,
+} from 'zlayer-consensus';
+import type { Freshness } from 'zlayer-consensus/client';
 import type { RangeRequest, Request, Response } from '../core/requests.ts';
+import { CoordinationError } from '../errors.ts';
 import { LeaseClock } from '../lease/lease-clock.ts';
 import { Renewals } from '../lease/renewals.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
 import { type Ports, SYSTEM_PORTS } from '../system/system-ports.ts';
-import { compactNowAndThen } from './compactor.ts';
+import { startCompactor } from './compactor.ts';
 import { Config, type ConfigSchema, parserOf } from './config.ts';
 import { Keys } from './keys.ts';
-import { LockQueues } from './lock-queues.ts';
-import { nextChange } from './next-change.ts';
-import { trackFreshness } from './node-freshness.ts';
-import { type ClientCall, leadersClock, serveClients } from './serve-clients.ts';
+import { LockQueues } from './lock-queue.ts';
+import { nextChange } from './observe.ts';
+import { type ClientCall, leaderRenewer, serveClients } from './serve-clients.ts';
 
+/** Options of `coordinate`. */
 export interface CoordinateOptions extends NodePorts {
   /**
-   * How many old revisions stay for watches that are slow or begin in the past. Default 10,000; `Infinity` leaves it to the
-   * application to propose compactions. The same on all nodes.
+   * The number of past revisions retained for watches that lag or start in the past. Default 10,000. `Infinity`
+   * disables automatic compaction. Use the same value on all nodes.
    */
-  readonly keptRevisions?: number | undefined;
+  readonly retainedRevisions?: number | undefined;
 }
 
-const KEPT_REVISIONS = 10_000;
+const RETAINED_REVISIONS = 10_000;
 
 /**
- * To be called once on every node, with the state machine it was built with: whichever leads has to end the leases whose
- * holders are gone, and give up old revisions.
+ * Adds the coordination API to a node. Call it once on every node, because any node may become the leader, which
+ * expires leases and compacts old revisions.
+ * @param state The state machine that `node` was built with.
+ * @throws TypeError if it was already called for `state`
  *
  * @example
  * ```ts
@@ -39,13 +49,13 @@ export function coordinate(
   options: CoordinateOptions = {},
 ): Coordination {
   const { clock = SYSTEM_PORTS.clock, timers = SYSTEM_PORTS.timers, random = SYSTEM_PORTS.random } = options;
-  compactNowAndThen({ node, state, timers, keptRevisions: options.keptRevisions ?? KEPT_REVISIONS });
+  startCompactor({ node, state, timers, retainedRevisions: options.retainedRevisions ?? RETAINED_REVISIONS });
   return new Coordination(node, state, { clock, timers, random });
 }
 
-/** Made by `coordinate`. */
+/** Keys, locks, elections and leases on a cluster node. Returned by `startCoordination` and `coordinate`. */
 export class Coordination extends Keys {
-  /** For its health, its members and its end. */
+  /** The underlying node, for health checks, metrics and membership changes. */
   readonly node: ConsensusNode<Request, Response>;
   readonly #state: CoordinationStateMachine;
   readonly #ports: Ports;
@@ -56,12 +66,12 @@ export class Coordination extends Keys {
     const leaseClock = new LeaseClock({ ...ports, node, state });
     const queues = new LockQueues(state);
     const access = {
-      renewals: new Renewals({ ...ports, node, leaseClock: leadersClock({ node, leaseClock }) }),
+      renewals: new Renewals({ ...ports, node, leaseClock: leaderRenewer({ node, leaseClock }) }),
       queues,
       freshness: trackFreshness(node, ports),
       propose: node.propose.bind(node),
       range: (request: RangeRequest, options?: ReadOptions) => node.read(() => state.range(request), options),
-      look: (request: RangeRequest) => state.range(request),
+      readMonotonic: (request: RangeRequest) => state.range(request),
       watch: state.watch.bind(state),
     };
     super(access, ports);
@@ -73,31 +83,40 @@ export class Coordination extends Keys {
   }
 
   /**
-   * Stops the node, after it has given back what it holds: signals are aborted, tasks have 10 seconds to end, and others
-   * take over at once. With `node.shutdown()` alone they wait until the leases are over.
+   * Releases all locks and leases, so that other nodes can take over immediately, and then shuts the node down. Running
+   * tasks are aborted and get 10 seconds to finish. After `node.shutdown()` alone, other nodes must wait for the leases
+   * to expire.
    */
   async shutdown(): Promise<void> {
-    await this.holdings.end(this.#ports);
+    await this.resources.end(this.#ports);
     await this.node.shutdown();
   }
 
-  /** How long a lease has until it ends unless it is renewed, ms, by the leader's clock; `null` if there is none. */
+  /**
+   * Queries the leader for the remaining TTL of a lease (etcd: `LeaseTimeToLive`).
+   * @returns Milliseconds until the lease expires unless it is renewed; `null` if it does not exist.
+   * @throws ConsensusError `TIMEOUT` if no leader responds in time
+   */
   leaseLeftMs(lease: bigint, options?: CallOptions): Promise<number | null> {
     return this.node.call({ type: 'lease-left', lease } satisfies ClientCall, options);
   }
 
   /**
-   * For a gateway: lets the time of somebody else's lease begin anew, without an entry. Resolves with whether it was
-   * still there; rejects when nobody could tell within about `timeoutMs`.
+   * Renews a lease on behalf of its holder, normally without a log entry. Intended for gateways.
+   * @param timeoutMs The approximate time to wait for the leader, in milliseconds.
+   * @returns True if the lease still existed.
+   * @throws ConsensusError if the renewal could not be confirmed in time
    */
   renewLease(lease: bigint, timeoutMs: number): Promise<boolean> {
     return this.#renewals.renew(lease, timeoutMs);
   }
 
   /**
-   * A value that is always current, for settings: `config.value` costs next to nothing and never waits. When the node has
-   * stopped, it is what was read last. Resolves when this node has all that was written before. Make it once: it follows
-   * its key for as long as the node runs.
+   * Tracks a key as a parsed configuration value. Reading `config.value` is cheap and synchronous; after shutdown it
+   * returns the last value. Call this once per key, because the watch runs until the node stops.
+   * @param schema Parses and validates each new value.
+   * @returns The config, once this node has applied all earlier writes.
+   * @throws ConsensusError `TIMEOUT` if no leader responds in time
    */
   async config<T>(key: string, schema: ConfigSchema<T>, options?: CallOptions): Promise<Config<T>> {
     const parse = parserOf(schema);
@@ -118,8 +137,38 @@ export class Coordination extends Keys {
         config.refresh();
       }
     };
-    // It ends with the node, which `error` reports. `value` reads the state itself, and throws if that fails.
+    // The loop ends when the node stops, which `error` reports. `value` reads the state directly and throws if that
+    // fails.
     follow().catch(() => undefined);
     return config;
   }
+}
+
+/**
+ * `health()` does not report when a node became unready, so it is sampled. `staleMs` is too high by at most this much.
+ */
+const SAMPLE_INTERVAL_MS = 500;
+
+/** Samples the node's health until it stops. Returns a function that reports how stale its keys may be. */
+function trackFreshness(
+  node: Pick<ConsensusNode<unknown, unknown>, 'health' | 'metrics'>,
+  { clock, timers }: Pick<Ports, 'clock' | 'timers'>,
+): () => Freshness {
+  let currentAtMs = Number.NEGATIVE_INFINITY;
+  const read = (): Freshness => {
+    const reason = node.health().reasons.find(({ code }) => code !== 'DRAINING' && !HEALTH_WARNINGS.has(code));
+    if (reason === undefined) {
+      currentAtMs = clock.nowMs();
+      return { staleMs: 0, error: null };
+    }
+    return { staleMs: clock.nowMs() - currentAtMs, error: new CoordinationError('STALE', reason.message) };
+  };
+  const sample = (): void => {
+    read();
+    if (node.metrics().stopped === null) {
+      timers.setTimer(SAMPLE_INTERVAL_MS, sample);
+    }
+  };
+  sample();
+  return read;
 }

@@ -1,57 +1,65 @@
-/** A lock whose holder can be seen by all, and may tell them something. */
+/** Leader election: a lock whose holder publishes a value that every process can observe. */
 import type { CallOptions, ReadOptions } from 'zlayer-consensus';
 import type { KeyValue, PutRequest, RangeRequest } from '../core/requests.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
 import type { KeysAccess } from './access.ts';
 import { itemOf, prefixRange } from './items.ts';
-import { leavable } from './leavable.ts';
 import {
+  acquireLock,
   type ChangeOptions,
   contenderPrefix,
   type HeldLock,
   type HeldLockOptions,
-  type LockParts,
-  takeLock,
+  type LockDeps,
 } from './lock.ts';
-import { look, nextChange } from './next-change.ts';
+import { abortableGenerator, nextChange, readCurrent } from './observe.ts';
 
+/** The leader of an election, as observers see it. */
 export interface Leader {
-  /** What it tells of itself, as its address. */
+  /** The value that the leader published, such as its address. */
   readonly value: string;
-  /** See `HeldLock`. */
+  /** The leader's fencing token. See `HeldLock.token`. */
   readonly token: number;
 }
 
-/** What the leader has. Its signal is aborted before anybody else can lead. */
+/** The handle of the elected candidate. Its signal aborts before the lease expires and another candidate is elected. */
 export interface Leadership extends HeldLock {
-  /** Changes what others see of this leader. @throws CoordinationError `LEASE_ENDED` when it leads no longer */
+  /**
+   * Publishes a new value without a new election.
+   * @throws CoordinationError `LEASE_ENDED` if this candidate is no longer the leader
+   */
   proclaim(value: string, options?: CallOptions): Promise<void>;
-  /** Lets the next one lead. If nobody can be told, that takes a TTL. */
+  /** Gives up leadership. If the cluster is unreachable, the next candidate is elected when the lease expires. */
   resign(): Promise<void>;
 }
 
-export interface ElectionParts extends LockParts {
-  readonly access: Pick<KeysAccess, 'range' | 'look' | 'watch'>;
+export interface ElectionDeps extends LockDeps {
+  readonly access: Pick<KeysAccess, 'range' | 'readMonotonic' | 'watch'>;
   change(operation: PutRequest, options: ChangeOptions): Promise<unknown>;
 }
 
-/** Made by `Coordination.election`. */
+/** A named leader election, modeled on etcd's `concurrency.Election`. Returned by `Keys.election`. */
 export class Election {
   readonly #name: string;
   readonly #prefix: string;
-  readonly #parts: ElectionParts;
+  readonly #deps: ElectionDeps;
 
-  /** @internal Use `Coordination.election`. */
-  constructor(name: string, parts: ElectionParts) {
+  /** @internal Use `Keys.election`. */
+  constructor(name: string, deps: ElectionDeps) {
     this.#name = name;
     this.#prefix = contenderPrefix(name);
-    this.#parts = parts;
+    this.#deps = deps;
   }
 
-  /** Resolves when this candidate leads, after all who came before it. It leads until it resigns or its signal is aborted. */
+  /**
+   * Waits until this candidate is elected. Candidates are elected in the order in which they campaigned.
+   * @param options Aborting `signal` cancels the campaign, or resigns after the election.
+   * @returns The leadership, which lasts until it is resigned or its signal aborts.
+   * @throws CoordinationError `LEASE_ENDED` if the candidate's lease is lost while it waits
+   */
   async campaign(options: HeldLockOptions = {}): Promise<Leadership> {
-    const { held, lease } = await takeLock(this.#parts, this.#name, options);
-    // Else a leader that was told to stop would keep all others waiting for as long as its process lives.
+    const { held, lease } = await acquireLock(this.#deps, this.#name, options);
+    // Resign on abort. Otherwise an aborted leader would block all other candidates until its process exits.
     const { signal } = options;
     signal?.addEventListener('abort', () => void lease.end(), { once: true, signal: lease.signal });
     if (signal?.aborted === true) {
@@ -67,47 +75,50 @@ export class Election {
       },
       proclaim: async (value, callOptions) => {
         const put = { type: 'put', key: proof.key, value: Buffer.from(value), lease: null } as const;
-        await this.#parts.change(put, { ...callOptions, lock: held });
+        await this.#deps.change(put, { ...callOptions, lock: held });
       },
       resign: () => lease.end(),
     };
   }
 
-  /** Who leads; `null` if nobody does. It may be gone for up to a TTL. */
+  /**
+   * Returns the current leader, or `null` if there is none. A crashed leader is reported until its lease expires.
+   * @throws ConsensusError `TIMEOUT` if the read cannot be served in time
+   */
   async leader(options?: ReadOptions): Promise<Leader | null> {
-    const { keyValues } = await this.#parts.access.range(this.#first, options);
+    const { keyValues } = await this.#deps.access.range(this.#first, options);
     return leaderOf(keyValues[0]);
   }
 
   /**
-   * Shows who leads as this node learns it: now, and after each change of the leader or of its value. Whoever reads slowly
-   * sees the newest, not all that were in between. Ends with the signal.
+   * Yields the current leader, and again whenever the leader or its value changes. A slow reader skips to the latest
+   * state. Aborting the signal ends the iteration.
    * @throws CoordinationError `CLOSED` when the node stops
    */
   watch({ signal }: WatchOptions = {}): AsyncGenerator<Leader | null, void, undefined> {
-    return leavable(signal, (own) => this.#watch({ signal: own }));
+    return abortableGenerator(signal, (own) => this.#watch({ signal: own }));
   }
 
   async *#watch(options: WatchOptions): AsyncGenerator<Leader | null, void, undefined> {
-    let shownRevision: number | null = null;
+    let yieldedRevision: number | null = null;
     for (;;) {
-      const seen = await look(this.#parts.access, this.#first, options);
+      const seen = await readCurrent(this.#deps.access, this.#first, options);
       if (seen === null) {
         return;
       }
       const { keyValues, revision } = seen;
       const [first] = keyValues;
       const changedRevision = first?.modRevision ?? 0;
-      if (changedRevision !== shownRevision) {
+      if (changedRevision !== yieldedRevision) {
         yield leaderOf(first);
       }
-      shownRevision = changedRevision;
+      yieldedRevision = changedRevision;
       const range = first === undefined ? prefixRange(this.#prefix) : { key: first.key };
-      await nextChange(this.#parts.access, { ...range, fromRevision: revision + 1 }, options);
+      await nextChange(this.#deps.access, { ...range, fromRevision: revision + 1 }, options);
     }
   }
 
-  /** Whoever came first. */
+  /** The request that reads the oldest candidate key, which is the leader's. */
   get #first(): RangeRequest {
     return { type: 'range', ...prefixRange(this.#prefix), sortBy: 'createRevision', limit: 1 };
   }

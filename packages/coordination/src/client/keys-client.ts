@@ -1,22 +1,24 @@
-/** The replicated keys from outside: for processes that are none of the nodes. */
-import { BusyError, type CallOptions, ConsensusError, type ReadOptions } from 'zlayer-consensus';
+/** The key-value API for processes that are not cluster nodes. */
+
+import { BusyError, type CallOptions, ConsensusError, type ReadOptions, type Timers } from 'zlayer-consensus';
 import { type ClientOptions, ConsensusClient } from 'zlayer-consensus/client';
-import type { RangeRequest, RangeResponse, Request, Response } from '../core/requests.ts';
-import { CompactedError, CoordinationError, type CoordinationErrorCode } from '../errors.ts';
+import { checkRequest } from '../core/check-request.ts';
+import type { RangeRequest, RangeResponse, Request, Response, TransactionResponse } from '../core/requests.ts';
+import { CoordinationError, type CoordinationErrorCode, RevisionCompactedError } from '../errors.ts';
 import { Renewals } from '../lease/renewals.ts';
 import { CLIENT_PORTS, type Ports } from '../system/system-ports.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
 import type { WatchedRevision, WatchRequest } from '../watch/watcher.ts';
 import type { KeysAccess } from './access.ts';
+import { Batcher } from './batcher.ts';
 import { ChangeQueue } from './change-queue.ts';
-import { clientRanges } from './client-ranges.ts';
 import { Config, type ConfigSchema, parserOf } from './config.ts';
 import { Keys } from './keys.ts';
-import type { Contender } from './lock-queues.ts';
+import type { Contender } from './lock-queue.ts';
 import { pause, RETRY_MS } from './persist.ts';
-import type { ClientCall, WatchedPiece } from './serve-clients.ts';
+import type { ClientCall, WatchBatch } from './serve-clients.ts';
 
-/** Nobody could answer a question, or take it, but somebody may later. */
+/** Nobody could response a question, or take it, but somebody may later. */
 const PASSING: ReadonlySet<string> = new Set([
   'TIMEOUT',
   'UNREACHABLE',
@@ -29,15 +31,19 @@ const PASSING: ReadonlySet<string> = new Set([
 
 const PAUSE_MS = 100;
 
-/** A node answers after half of it, if nothing happened. */
-const WAIT_MS = 20_000;
+/** The timeout of a long poll. The node sends an empty response after half of this time. */
+const POLL_TIMEOUT_MS = 20_000;
 
-/** Each is a call that waits, and a connection has 4,096 of these: the renewals of leases need some, too. */
+/**
+ * Each watch occupies one of a connection's 4,096 long polls. The rest are left for other calls, such as lease
+ * renewals.
+ */
 const WATCHES_MAX = 3000;
 
 /**
- * The same as `Coordination`, over a client. A `watch` without `fromRevision` begins when a node has answered: what is
- * written at the same time may come before.
+ * Keys, locks, elections and leases for a process outside the cluster, with the same API as `Coordination`.
+ *
+ * A `watch` without `fromRevision` starts when a node has responded, so it may miss concurrent writes.
  *
  * @example
  * ```ts
@@ -60,7 +66,11 @@ export class KeysClient extends Keys {
     this.#ports = ports;
   }
 
-  /** As that of a node: always current, as far as the cluster could tell this process: see `error` and `staleMs`. */
+  /**
+   * Tracks a key as a parsed configuration value, like `Coordination.config`. While the cluster is unreachable, the
+   * config keeps its last value and reports the outage in `error` and `staleMs`.
+   * @throws ConsensusError `TIMEOUT` or `UNREACHABLE` if the first read fails
+   */
   async config<T>(key: string, schema: ConfigSchema<T>, options?: CallOptions): Promise<Config<T>> {
     const parse = parserOf(schema);
     const request = { type: 'range', key: Buffer.from(key) } as const;
@@ -72,7 +82,7 @@ export class KeysClient extends Keys {
     const config = new Config({
       newestRevision: () => newest.revision,
       read: () => newest.keyValues[0],
-      // It is shown each change.
+      // Not needed: the watch below delivers every change.
       readAt: () => null,
       parse,
       freshness: () =>
@@ -83,7 +93,7 @@ export class KeysClient extends Keys {
       for (let isCurrent = true; !signal.aborted; isCurrent = false) {
         try {
           if (!isCurrent) {
-            newest = await this.access.look(request, signal);
+            newest = await this.access.readMonotonic(request, signal);
             failure = null;
             config.refresh();
           }
@@ -95,7 +105,7 @@ export class KeysClient extends Keys {
         } catch (error) {
           const currentAtMs: number = clock.nowMs() - config.staleMs;
           failure = { error: error instanceof Error ? error : new Error(String(error)), currentAtMs };
-          if (!(error instanceof CompactedError)) {
+          if (!(error instanceof RevisionCompactedError)) {
             await pause({ signal, timers }, RETRY_MS);
           }
         }
@@ -105,9 +115,12 @@ export class KeysClient extends Keys {
     return config;
   }
 
-  /** Gives back what this process holds: signals are aborted, tasks have 10 seconds to end, and others take over at once. */
+  /**
+   * Releases all locks and leases, so that other processes can take over immediately, and then closes the connections.
+   * Running tasks are aborted and get 10 seconds to finish.
+   */
   async close(): Promise<void> {
-    await this.holdings.end(this.#ports);
+    await this.resources.end(this.#ports);
     this.#closing.abort();
     await this.client.close();
   }
@@ -115,20 +128,20 @@ export class KeysClient extends Keys {
 
 function accessOf(client: ConsensusClient<Request, Response>, ports: Ports): KeysAccess {
   const ranges = clientRanges(client, ports.timers);
-  const changes = new ChangeQueue((request) => translated(client.propose(request)), ports.timers);
+  const changes = new ChangeQueue((request) => restoreErrors(client.propose(request)), ports.timers);
   const propose = (request: Request, options: CallOptions): Promise<Response> => {
-    // A deadline, a signal or a trace of its own can't be shared.
+    // A request with its own timeout, signal or trace cannot share a batch.
     const isPlain = Object.keys(options).length === 0 && client.tracing === null;
     if (isPlain && (request.type === 'put' || request.type === 'delete')) {
       return changes.propose(request);
     }
     changes.flush();
-    return translated(client.propose(request, options));
+    return restoreErrors(client.propose(request, options));
   };
   const ask = <T>(call: ClientCall, options: CallOptions): Promise<T> =>
-    translated(client.call<T>(call, { ...options, isLongPoll: call.type === 'watch' }));
+    restoreErrors(client.call<T>(call, { ...options, isLongPoll: call.type === 'watch' }));
   const range = (request: RangeRequest, options?: ReadOptions): Promise<RangeResponse> =>
-    translated(ranges(request, options));
+    restoreErrors(ranges(request, options));
   const renew = (leases: readonly bigint[], options: CallOptions): Promise<readonly bigint[] | null> =>
     ask({ type: 'renew', leases }, options);
   const wait: Wait = (call, signal) => lasting(ports, signal, (options) => ask(call, options));
@@ -139,15 +152,46 @@ function accessOf(client: ConsensusClient<Request, Response>, ports: Ports): Key
     freshness: () => client.freshness(),
     propose,
     range,
-    // Not stale: after a reconnect, a node that is behind would show something older than what was shown.
-    look: (request, signal) => lasting(ports, signal, (options) => range(request, options)),
+    // Use a linearizable read. After a reconnect, a stale read on a lagging node could go back in time.
+    readMonotonic: (request, signal) => lasting(ports, signal, (options) => range(request, options)),
     watch: (request, options) => {
-      // Asked at once, not when the first value is.
+      // Request the start revision now, not at the first `next()`.
       const from =
         request.fromRevision ?? wait<number>({ type: 'revision' }, options.signal).then((newest) => newest + 1);
       Promise.resolve(from).catch(() => undefined);
       return counted(watches, watch(wait, request, from, options));
     },
+  };
+}
+
+/** The number of single-key reads per query. It is small because the sizes of the values are unknown. */
+const KEYS_MAX = 16;
+
+/** Returns the read function of a client, which combines the single-key reads of one tick into one query. */
+function clientRanges(
+  client: Pick<ConsensusClient, 'query'>,
+  timers: Timers,
+): (request: RangeRequest, options?: ReadOptions) => Promise<RangeResponse> {
+  const send = async (success: readonly RangeRequest[]): Promise<readonly RangeResponse[]> => {
+    if (success.length === 1) {
+      return [await client.query<RangeResponse>(success[0])];
+    }
+    const { responses } = await client.query<TransactionResponse>({
+      type: 'transaction',
+      compare: [],
+      success,
+      failure: [],
+    });
+    return responses.filter((response) => response.type === 'range');
+  };
+  const batches = new Batcher({ send, requestsMax: KEYS_MAX, timers });
+  return async (request, options) => {
+    if (options !== undefined || request.end !== undefined || request.revision !== undefined) {
+      return await client.query<RangeResponse>(request, options);
+    }
+    // Validate first, so that an invalid request cannot fail the rest of its batch.
+    checkRequest(request);
+    return await batches.add(request);
   };
 }
 
@@ -164,7 +208,10 @@ async function whenFirst(wait: Wait, { prefix, key, signal }: Contender): Promis
 
 async function* counted<T>(watches: { count: number }, values: AsyncIterable<T>): AsyncGenerator<T, void, undefined> {
   if (watches.count >= WATCHES_MAX) {
-    throw new BusyError('WATCHES_MAX', `this client has ${WATCHES_MAX} watches: watch a prefix, or use another client`);
+    throw new BusyError(
+      'WATCHES_MAX',
+      `this client already has ${WATCHES_MAX} watches; watch a prefix or use another client`,
+    );
   }
   watches.count += 1;
   try {
@@ -183,7 +230,7 @@ async function* watch(
   try {
     for (let fromRevision = await from; ; ) {
       const call = { type: 'watch', request: { ...request, fromRevision } } as const;
-      const { revisions, nextRevision } = await wait<WatchedPiece>(call, signal);
+      const { revisions, nextRevision } = await wait<WatchBatch>(call, signal);
       for (const revision of revisions) {
         signal?.throwIfAborted();
         yield revision;
@@ -206,7 +253,7 @@ async function lasting<T>(
   for (;;) {
     signal?.throwIfAborted();
     try {
-      return await attempt({ signal, timeoutMs: WAIT_MS });
+      return await attempt({ signal, timeoutMs: POLL_TIMEOUT_MS });
     } catch (error) {
       const isStopping = error instanceof CoordinationError && error.code === 'CLOSED';
       const mayPass = ConsensusError.is(error) ? PASSING.has(error.code) : isStopping;
@@ -218,10 +265,10 @@ async function lasting<T>(
   }
 }
 
-/** What the application of a node threw comes as what it was. */
-async function translated<T>(answer: Promise<T>): Promise<T> {
+/** Restores a `CoordinationError` that was thrown on the node and arrived as data. */
+async function restoreErrors<T>(response: Promise<T>): Promise<T> {
   try {
-    return await answer;
+    return await response;
   } catch (error) {
     const { thrown } = error as {
       readonly thrown?: { name: string; message: string; fields: Record<string, unknown> };
@@ -231,7 +278,7 @@ async function translated<T>(answer: Promise<T>): Promise<T> {
     }
     const { code, compactRevision } = thrown.fields;
     throw code === 'COMPACTED' && typeof compactRevision === 'number'
-      ? new CompactedError(compactRevision - 1, compactRevision)
+      ? new RevisionCompactedError(compactRevision - 1, compactRevision)
       : new CoordinationError(code as CoordinationErrorCode, thrown.message);
   }
 }

@@ -1,4 +1,4 @@
-/** What an application does with the replicated keys, on a node or from outside. */
+/** The application API that nodes and remote clients share: keys, watches, leases, locks and elections. */
 import type { CallOptions, ReadOptions } from 'zlayer-consensus';
 import type { Freshness } from 'zlayer-consensus/client';
 import { checkRequest } from '../core/check-request.ts';
@@ -8,46 +8,47 @@ import type {
   GrantRequest,
   PutRequest,
   PutResponse,
-  RefusedResponse,
+  RejectedResponse,
   Response,
   SingleRequest,
   TransactionRequest,
   TransactionResponse,
 } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
-import { grantLease } from '../lease/grant-lease.ts';
-import { Lease } from '../lease/lease.ts';
+import { grantLease, Lease } from '../lease/lease.ts';
 import type { Ports } from '../system/system-ports.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
 import type { WatchRequest } from '../watch/watcher.ts';
-import { abortWhenGone } from './abort-when-gone.ts';
 import type { KeysAccess } from './access.ts';
 import { bytesOf, checkFunction, checkOptionNames, type Names } from './check-arguments.ts';
 import { Election } from './election.ts';
-import { Holdings } from './holdings.ts';
+import { HeldResources } from './held-resources.ts';
 import { type Item, itemOf, itemsOf, prefixRange, type WatchedItems } from './items.ts';
-import { leavable } from './leavable.ts';
 import {
+  abortOnDeletion,
+  acquireLock,
   type ChangeOptions,
   type HeldLock,
   type HeldLockOptions,
+  type LockDeps,
   type LockOptions,
-  type LockParts,
-  takeLock,
 } from './lock.ts';
-import { look, nextChange } from './next-change.ts';
+import { abortableGenerator, nextChange, readCurrent } from './observe.ts';
 import { persist } from './persist.ts';
 
+/** Options of `Keys.put`. */
 export interface PutOptions extends ChangeOptions {
-  /** The key is deleted when it ends. */
+  /** Attaches the key to this lease. The key is deleted when the lease ends. */
   readonly lease?: Lease;
 }
 
+/** Options of `Keys.lease`. */
 export interface LeaseOptions extends CallOptions {
-  /** How long the keys stay when their holder is gone. Default 10,000; at least 1000, and a few times an election timeout. */
+  /** The time to live in milliseconds. Default 10,000; at least 1,000. It should span several election timeouts. */
   readonly ttlMs?: number;
 }
 
+/** Options of `Keys.watch`. */
 export type WatchPrefixOptions = Omit<WatchRequest, 'key' | 'end'> & WatchOptions;
 
 const WATCH_OPTIONS: Names<WatchPrefixOptions> = {
@@ -60,17 +61,22 @@ const WATCH_OPTIONS: Names<WatchPrefixOptions> = {
 
 const TTL_MS = 10_000;
 
-/** Calls fail as those of the node do, and with a `CoordinationError` for what is refused. */
+/**
+ * The API shared by `Coordination` and `KeysClient`.
+ *
+ * A request that the store rejects throws a `CoordinationError` and has changed nothing. A cluster failure throws a
+ * `ConsensusError`; after `INDETERMINATE`, a write may or may not have been applied.
+ */
 export abstract class Keys {
   protected readonly access: KeysAccess;
-  protected readonly holdings: Holdings = new Holdings();
+  protected readonly resources: HeldResources = new HeldResources();
   readonly #ports: Ports;
-  readonly #lockParts: LockParts;
+  readonly #lockDeps: LockDeps;
 
   protected constructor(access: KeysAccess, ports: Ports) {
     this.access = access;
     this.#ports = ports;
-    this.#lockParts = {
+    this.#lockDeps = {
       ...ports,
       access,
       queues: access.queues,
@@ -79,30 +85,46 @@ export abstract class Keys {
   }
 
   /**
-   * How stale `watch`, `follow`, `election().watch` and `config` may be: they wait through outages without failing.
-   * On a node, `staleMs` is 0 while the node is ready, and otherwise the time since it was, with a `STALE` error.
-   * On a client it is that of `ConsensusClient.freshness`: at most about 10,000 while a healthy cluster is watched.
+   * Reports how stale `watch`, `follow`, `election().watch` and `config` may be, since they wait through outages
+   * instead of failing.
+   * @returns On a node, `staleMs` is 0 while the node is ready; otherwise it is the time since the node was last ready,
+   * and `error` is a `STALE` error. On a client, the result of `ConsensusClient.freshness`, which is at most about
+   * 10,000 ms while a healthy cluster is being watched.
    */
   freshness(): Freshness {
     return this.access.freshness();
   }
 
-  /** What the key holds, as fresh as `consistency` asks for; `null` if there is none. */
+  /**
+   * Reads a key. The read is linearizable unless `options.consistency` says otherwise.
+   * @returns The item, or `null` if the key does not exist.
+   * @throws CoordinationError `EMPTY_KEY` or `KEY_TOO_LONG`; ConsensusError `TIMEOUT`
+   */
   async get(key: string, options?: ReadOptions): Promise<Item | null> {
     const { keyValues } = await this.access.range({ type: 'range', key: bytesOf('key', key) }, options);
     return keyValues.map(itemOf)[0] ?? null;
   }
 
-  /** All keys that begin with `prefix`, in their order. */
+  /**
+   * Reads all keys that start with `prefix`. The read is linearizable unless `options.consistency` says otherwise.
+   * @returns The items in key order.
+   * @throws ConsensusError `TIMEOUT`, or `PAYLOAD_TOO_LARGE` if a client's response is too large
+   */
   async list(prefix: string, options?: ReadOptions): Promise<readonly Item[]> {
     const { keyValues } = await this.access.range({ type: 'range', ...prefixRange(prefix) }, options);
     return keyValues.map(itemOf);
   }
 
-  /** Resolves with the revision that it made. */
+  /**
+   * Creates or overwrites a key.
+   * @param value A string is stored as UTF-8.
+   * @returns The revision of the write.
+   * @throws CoordinationError `EMPTY_KEY`, `KEY_TOO_LONG`, `LEASE_NOT_FOUND`, or `LEASE_ENDED` if `options.lock` is no
+   * longer held; ConsensusError `TIMEOUT` or `INDETERMINATE`
+   */
   async put(key: string, value: string | Uint8Array, { lease, ...options }: PutOptions = {}): Promise<number> {
     if (lease !== undefined && !(lease instanceof Lease)) {
-      throw new TypeError('lease must be one of `keys.lease()`');
+      throw new TypeError('lease must be a Lease returned by `keys.lease()`');
     }
     const request = {
       type: 'put',
@@ -114,45 +136,63 @@ export abstract class Keys {
     return revision;
   }
 
-  /** Resolves with whether there was such a key. */
+  /**
+   * Deletes a key.
+   * @returns True if the key existed.
+   * @throws CoordinationError `LEASE_ENDED` if `options.lock` is no longer held; ConsensusError `TIMEOUT` or
+   * `INDETERMINATE`
+   */
   async delete(key: string, options: ChangeOptions = {}): Promise<boolean> {
     const response = await this.#change({ type: 'delete', key: bytesOf('key', key) }, options);
     return response.type === 'delete' && response.deleted > 0;
   }
 
-  /** Compares, then runs one list of operations or the other, all at once. */
+  /**
+   * Atomically evaluates `compare` and runs either `success` or `failure` (etcd: `Txn`).
+   * @returns The branch that ran, in `succeeded`, and the responses of its operations.
+   * @throws CoordinationError `DUPLICATE_KEY`, `TOO_MANY_OPERATIONS` or the error of an operation; ConsensusError
+   * `TIMEOUT` or `INDETERMINATE`
+   */
   async txn(transaction: Omit<TransactionRequest, 'type'>, options: CallOptions = {}): Promise<TransactionResponse> {
-    // A cast: a transaction that is not refused has an answer of its own.
+    // Safe: `#propose` throws for a rejection, and any other response has the type of its request.
     return (await this.#propose({ type: 'transaction', ...transaction }, options)) as TransactionResponse;
   }
 
-  /** Grants a lease, which is renewed until it is ended or this process is. */
+  /**
+   * Grants a lease and renews it in the background until `lease.end()` is called or the process exits.
+   * @throws CoordinationError `MALFORMED` or `TTL_TOO_LONG` for an invalid `ttlMs`; ConsensusError `TIMEOUT` or
+   * `INDETERMINATE`
+   */
   lease(options: LeaseOptions = {}): Promise<Lease> {
     return this.#grant(options);
   }
 
-  /** What happens to the keys that begin with `prefix`, from now on or from an older revision: see `state.watch`. */
+  /**
+   * Watches the keys that start with `prefix`, from the next revision or from `options.fromRevision`.
+   * @returns Each revision that changes these keys, once and in order. Aborting the signal ends the iteration.
+   * @throws RevisionCompactedError if the next revision has been compacted; CoordinationError `CLOSED` when the node stops
+   */
   watch(prefix: string, options: WatchPrefixOptions = {}): AsyncIterable<WatchedItems> {
     checkOptionNames(options, WATCH_OPTIONS);
     const { signal, ...request } = options;
     const watched = { ...request, ...prefixRange(prefix) };
-    return leavable(signal, (own) => itemsOf(this.access.watch(watched, { signal: own })));
+    return abortableGenerator(signal, (own) => itemsOf(this.access.watch(watched, { signal: own })));
   }
 
   /**
-   * All keys that begin with `prefix`: now, on a node as it knows them, and again whenever they have changed. Whoever
-   * reads slowly sees the newest, not all that were in between: for that there is `watch`, which is also cheaper where
-   * the keys are many, since all are read for each list. Ends with the signal.
+   * Yields all keys that start with `prefix`: immediately, and again after each change. A node reads its local state. A
+   * slow reader skips to the latest state. Each result reads the whole prefix, so use `watch` for many keys or to see
+   * every change. Aborting the signal ends the iteration.
    * @throws CoordinationError `CLOSED` when the node stops
    */
   follow(prefix: string, { signal }: WatchOptions = {}): AsyncGenerator<readonly Item[], void, undefined> {
-    return leavable(signal, (own) => this.#follow(prefix, { signal: own }));
+    return abortableGenerator(signal, (own) => this.#follow(prefix, { signal: own }));
   }
 
   async *#follow(prefix: string, options: WatchOptions): AsyncGenerator<readonly Item[], void, undefined> {
     const range = prefixRange(prefix);
     for (;;) {
-      const seen = await look(this.access, { type: 'range', ...range }, options);
+      const seen = await readCurrent(this.access, { type: 'range', ...range }, options);
       if (seen === null) {
         return;
       }
@@ -163,49 +203,56 @@ export abstract class Keys {
   }
 
   /**
-   * Runs the task while no one else holds the lock, in the order of the calls. Rejects when the lock was lost before the
-   * task ended, whatever came of it: see `HeldLock` for what it must do about that.
-   * Otherwise it ends with the task, while the lock is being given back: `shutdown` and `close` wait for that.
+   * Runs a task while holding the distributed lock `name`. Callers acquire the lock in the order of their requests. The
+   * lock is not reentrant.
+   * @param task Receives the fencing token and a signal that aborts when the lock is lost.
+   * @returns The result of the task. The lock is released in the background; `shutdown` and `close` wait for that.
+   * @throws CoordinationError `LEASE_ENDED` if the lock was lost before the task finished, even if the task succeeded.
+   * Otherwise, the error of the task, or the signal's reason if the wait was aborted.
    */
   lock<T>(name: string, options: HeldLockOptions, task: (held: HeldLock) => T | Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => void this.#hold(name, options, task, resolve).catch(reject));
   }
 
-  /** Who leads by holding the lock `name`, also in a `leaderTask`: to be seen by all, and to campaign for. */
+  /**
+   * Returns the election `name`. Its leader is the holder of the lock of that name, which may also be a `leaderTask`.
+   * @throws CoordinationError `MALFORMED` if `name` is empty or contains a zero byte
+   */
   election(name: string): Election {
     return new Election(name, {
-      ...this.#lockParts,
+      ...this.#lockDeps,
       access: this.access,
       change: (operation, options) => this.#change(operation, options),
     });
   }
 
   /**
-   * Runs a task on one of the nodes that ask for it, as the holder of the lock `name`, and on the next one when it returns
-   * or its node is gone. Resolves when the task has returned here, or has ended after the signal.
+   * Runs a task in one process at a time, under the lock `name`. When the task returns or its process fails, the next
+   * waiting process runs it.
    *
-   * This node is in the queue again a second after its lock was lost, or after the task threw what may pass: `LEASE_ENDED`,
-   * or a `ConsensusError` whose `retry` is not `'never'`, such as `TIMEOUT` or `INDETERMINATE` during an election.
-   * @throws whatever else the task throws while it has the lock; `STOPPED` and `FATAL`
+   * This process queues for the lock again one second after it lost the lock, or after the task threw a transient
+   * error: `LEASE_ENDED`, or a cluster error such as `TIMEOUT` or `INDETERMINATE` during an election.
+   * @returns Resolves when the task has returned in this process, or has finished after the signal aborted.
+   * @throws Any other error that the task throws while it holds the lock; ConsensusError `STOPPED` or `FATAL`
    */
   async leaderTask(
     name: string,
     options: HeldLockOptions,
     task: (held: HeldLock) => void | Promise<void>,
   ): Promise<void> {
-    await this.holdings.run(options.signal, (signal) =>
+    await this.resources.run(options.signal, (signal) =>
       persist({ ...this.#ports, signal }, () => this.#hold(name, options, task)),
     );
   }
 
   /**
-   * Keeps a key as long as this process lives: others see in `list` and `follow` who is there. Resolves after the signal,
-   * when the key is gone. A key that somebody deletes comes back after a second; one that somebody overwrites is left to
-   * them for as long as it is there.
-   *
-   * `task` is for what others must not take over before it has ended here: it runs while the key is there, and its signal
-   * is aborted before others can see the key vanish, unless they remove it themselves: then right after. It runs again when
-   * the key is back. When it returns, that is the end; what it throws counts as in `leaderTask`.
+   * Registers a key for as long as this process is alive, for service discovery with `list` and `follow`. If the key is
+   * deleted, it is created again after one second. If another process overwrites it, that value stays until it is
+   * deleted.
+   * @param task Work that must stop here before another process takes it over. It runs while the key exists, and again
+   * whenever the key is created again. Its signal aborts before the key can expire, or immediately after an explicit
+   * deletion. The registration ends when the task returns. Errors are handled as in `leaderTask`.
+   * @returns Resolves after the signal has aborted or the task has returned, and the lease has been ended.
    */
   async register(
     key: string,
@@ -217,18 +264,18 @@ export abstract class Keys {
     const attempt = async (signal: AbortSignal): Promise<void> => {
       const lease = await this.#grant({ ...options, signal }, put);
       // Only a deletion aborts the lease. If an overwrite did, two owners of one key would overwrite each other forever.
-      void abortWhenGone(this.#lockParts, lease, { key: put.key });
+      void abortOnDeletion(this.#lockDeps, lease, { key: put.key });
       try {
-        // If the lease or the key was lost, all begins again.
+        // If the lease or the key is lost, this throws and the registration is retried.
         await within(lease, () => task(AbortSignal.any([lease.signal, signal])));
       } finally {
         await lease.end();
       }
     };
-    await this.holdings.run(options.signal, (signal) => persist({ ...this.#ports, signal }, () => attempt(signal)));
+    await this.resources.run(options.signal, (signal) => persist({ ...this.#ports, signal }, () => attempt(signal)));
   }
 
-  /** Resolves when the lock is given back; `onResult` is told before that. */
+  /** Runs a task under a lock. Calls `onResult` when the task has finished, and resolves after the release. */
   async #hold<T>(
     name: string,
     options: HeldLockOptions,
@@ -236,8 +283,8 @@ export abstract class Keys {
     onResult?: (result: T) => void,
   ): Promise<void> {
     checkFunction('task', task);
-    await this.holdings.run(options.signal, async (signal) => {
-      const { held, lease } = await takeLock(this.#lockParts, name, { ...options, signal });
+    await this.resources.run(options.signal, async (signal) => {
+      const { held, lease } = await acquireLock(this.#lockDeps, name, { ...options, signal });
       try {
         const result = await within(lease, () => task(held));
         onResult?.(result);
@@ -247,11 +294,11 @@ export abstract class Keys {
     });
   }
 
-  /** If need be with a key that begins and ends with it. */
+  /** Grants a lease, optionally together with a key that is attached to it. */
   async #grant({ ttlMs = TTL_MS, ...options }: LeaseOptions, put?: GrantRequest['put']): Promise<Lease> {
-    const parts = { ...this.#ports, node: this.access, renewals: this.access.renewals };
-    const lease = await grantLease(parts, { ttlMs, ...(put && { put }) }, options);
-    this.holdings.add(lease);
+    const deps = { ...this.#ports, node: this.access, renewals: this.access.renewals };
+    const lease = await grantLease(deps, { ttlMs, ...(put && { put }) }, options);
+    this.resources.add(lease);
     return lease;
   }
 
@@ -259,29 +306,31 @@ export abstract class Keys {
     operation: PutRequest | DeleteRequest,
     { lock, ...options }: ChangeOptions,
   ): Promise<PutResponse | DeleteResponse> {
-    // Casts: the answers to puts and deletes, which are not refused here.
+    // The casts are safe: a response that is not a rejection has the type of its request.
     if (lock === undefined) {
       return (await this.#propose(operation, options)) as PutResponse | DeleteResponse;
     }
     const transaction = { compare: [lock.proof], success: [operation], failure: [] };
     const { responses } = await this.txn(transaction, options);
     if (responses.length === 0) {
-      throw new CoordinationError('LEASE_ENDED', 'the lock is lost: nothing was changed');
+      throw new CoordinationError('LEASE_ENDED', 'the lock is no longer held; nothing was changed');
     }
     return responses[0] as PutResponse | DeleteResponse;
   }
 
-  async #propose(request: SingleRequest, options: CallOptions): Promise<Exclude<Response, RefusedResponse>> {
+  async #propose(request: SingleRequest, options: CallOptions): Promise<Exclude<Response, RejectedResponse>> {
     checkRequest(request);
     const response = await this.access.propose(request, options);
-    if (response.type === 'refused') {
+    if (response.type === 'rejected') {
       throw new CoordinationError(response.code, response.message);
     }
     return response;
   }
 }
 
-/** That the lease was lost counts more than what came of the task, which may have thrown only because it was told so. */
+/**
+ * Runs a task under a lease. A lost lease overrides the task's outcome, since an error may only result from the abort.
+ */
 async function within<T>(lease: Lease, task: () => T | Promise<T>): Promise<T> {
   try {
     return await task();

@@ -1,39 +1,70 @@
 /**
- * All who want one lock, in the order of their coming, for those of them who wait on this node. These share one list, which
- * a watch keeps current: if each looked for the one before it, a thousand would look at a million keys.
+ * Wakes the callers that wait for a lock on this node. All waiters of one lock share one list of contenders, which a
+ * single watch keeps current. If each waiter searched for its predecessor, 1,000 waiters would read a million keys.
  */
-import { CompactedError, CoordinationError } from '../errors.ts';
+import { CoordinationError, RevisionCompactedError } from '../errors.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
 import { itemOf, itemsOf, prefixRange } from './items.ts';
 
-/** What becomes of one who waits: the token of the lock, or an error. */
+export interface Contender {
+  /** See `contenderPrefix`. */
+  readonly prefix: string;
+  /** The contender's key. This node must already have applied its creation. */
+  readonly key: string;
+  readonly signal: AbortSignal;
+}
+
+/** The queues of all locks that have waiters on this node. */
+export class LockQueues {
+  readonly #state: CoordinationStateMachine;
+  /** Keyed by prefix. A queue is removed with its last waiter. */
+  readonly #queues = new Map<string, LockQueue>();
+
+  constructor(state: CoordinationStateMachine) {
+    this.#state = state;
+  }
+
+  /**
+   * Resolves with the fencing token when this contender's key is the oldest one.
+   * @throws CoordinationError `LEASE_ENDED` if the key is deleted
+   */
+  async whenFirst({ prefix, key, signal }: Contender): Promise<number> {
+    signal.throwIfAborted();
+    const queue = this.#queues.get(prefix) ?? new LockQueue(this.#state, prefix, () => this.#queues.delete(prefix));
+    this.#queues.set(prefix, queue);
+    return await queue.whenFirst(key, signal);
+  }
+}
+
+/** Settles a waiter with the fencing token or an error. */
 type Outcome = Omit<PromiseWithResolvers<number>, 'promise'>;
 
-export class LockQueue {
+/** The queue of one lock. */
+class LockQueue {
   readonly #state: CoordinationStateMachine;
   readonly #prefix: string;
   readonly #onEnd: () => void;
-  /** Ends the watch, if there is one: the first one needs none. */
+  /** Ends the watch. An uncontended lock never starts one. */
   #end: AbortController | null = null;
   readonly #waiting = new Map<string, Outcome>();
-  /** The keys of all, with the revisions that created them. */
+  /** Maps the key of every contender, local or not, to its create revision, oldest first. */
   #contenders: Map<string, number> = new Map();
 
-  /** `onEnd`: nobody waits any more, and nobody may come to wait here. */
+  /** `onEnd` is called when the last waiter has left. The queue must not be used afterwards. */
   constructor(state: CoordinationStateMachine, prefix: string, onEnd: () => void) {
     this.#state = state;
     this.#prefix = prefix;
     this.#onEnd = onEnd;
   }
 
-  /** See `LockQueues`. */
+  /** See `LockQueues.whenFirst`. */
   async whenFirst(key: string, signal: AbortSignal): Promise<number> {
     const { promise, ...outcome } = Promise.withResolvers<number>();
     const isFirst = this.#waiting.size === 0;
     this.#waiting.set(key, outcome);
     const onAbort = (): void => {
       outcome.reject(signal.reason);
-      // A client that lost its connection may have asked again for the same key. That call keeps waiting.
+      // A client that reconnected may have sent a second request for the same key. That request keeps waiting.
       if (this.#waiting.get(key) === outcome) {
         this.#settle(key, () => undefined);
       }
@@ -51,11 +82,11 @@ export class LockQueue {
     }
   }
 
-  /** The list may be behind: what is gone from the state already might never be seen there. */
+  /** Checks the state directly, because the list may lag and might never contain a key that is already deleted. */
   #join(key: string): void {
     const { keyValues } = this.#state.range({ type: 'range', key: Buffer.from(key) });
     if (keyValues.length === 0) {
-      this.#lose(key);
+      this.#rejectDeleted(key);
     } else {
       this.#wakeFirst();
     }
@@ -69,8 +100,8 @@ export class LockQueue {
           await this.#follow(revision + 1);
         }
       } catch (error) {
-        // After a snapshot that no longer has the changes, all is read again.
-        if (error instanceof CompactedError) {
+        // An installed snapshot no longer contains the missed changes, so read the whole list again.
+        if (error instanceof RevisionCompactedError) {
           continue;
         }
         for (const key of this.#waiting.keys()) {
@@ -80,14 +111,14 @@ export class LockQueue {
     }
   }
 
-  /** Returns the revision that the list is of. */
+  /** Reads the list of contenders and returns the revision of the read. */
   #read(): number {
     const all = { type: 'range', ...prefixRange(this.#prefix), sortBy: 'createRevision', isKeysOnly: true } as const;
     const { keyValues, revision } = this.#state.range(all);
     this.#contenders = new Map(keyValues.map(itemOf).map(({ key, createRevision }) => [key, createRevision]));
     for (const key of this.#waiting.keys()) {
       if (!this.#contenders.has(key)) {
-        this.#lose(key);
+        this.#rejectDeleted(key);
       }
     }
     this.#wakeFirst();
@@ -99,11 +130,11 @@ export class LockQueue {
     const changes = this.#state.watch({ ...prefixRange(this.#prefix), fromRevision }, this.#end);
     for await (const { events } of itemsOf(changes)) {
       for (const { key, item } of events) {
-        // A key that is there already keeps its place.
+        // Overwriting a key does not change its position in the map.
         if (item !== null) {
           this.#contenders.set(key, item.createRevision);
         } else if (this.#contenders.delete(key)) {
-          this.#lose(key);
+          this.#rejectDeleted(key);
         }
       }
       this.#wakeFirst();
@@ -117,8 +148,8 @@ export class LockQueue {
     }
   }
 
-  #lose(key: string): void {
-    const error = new CoordinationError('LEASE_ENDED', 'somebody has deleted the key of who wants the lock');
+  #rejectDeleted(key: string): void {
+    const error = new CoordinationError('LEASE_ENDED', "the contender's key was deleted while it waited for the lock");
     this.#settle(key, ({ reject }) => reject(error));
   }
 

@@ -1,74 +1,81 @@
 /**
- * One after the other, in the order of their coming. As etcd's recipe has it, each contender has a key with a lease and
- * waits until all keys that were created before its own are gone; the end of one wakes one.
+ * A fair distributed lock, following etcd's recipe. Each contender creates a key with a lease and waits until all older
+ * keys of the lock are deleted, so a release wakes exactly one contender.
  */
-import type { CallOptions } from 'zlayer-consensus';
+import { type CallOptions, ConsensusError } from 'zlayer-consensus';
 import type { Comparison, GrantRequest } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import type { Lease } from '../lease/lease.ts';
 import type { Ports } from '../system/system-ports.ts';
-import { abortWhenGone, type HeldKeyParts } from './abort-when-gone.ts';
+import type { KeysAccess } from './access.ts';
 import { bytesOf, checkOptionNames, type Names } from './check-arguments.ts';
-import { HIDDEN } from './items.ts';
-import type { LockQueues } from './lock-queues.ts';
+import { INTERNAL_PREFIX } from './items.ts';
+import type { LockQueues } from './lock-queue.ts';
+import { nextChange, readCurrent } from './observe.ts';
+import { pause, RETRY_MS } from './persist.ts';
 
+/** Options of `Keys.register`, shared by locks and elections. */
 export interface LockOptions {
-  /** Ends the wait for the lock; its holder is told through `held.signal`. */
+  /** Cancels the wait for the lock. Once the lock is held, it aborts `held.signal`. */
   readonly signal?: AbortSignal;
-  /** How long others wait when the holder is gone. As for leases. */
+  /** The TTL of the lease in milliseconds, which is how long a crashed holder blocks others. Default 10,000. */
   readonly ttlMs?: number;
 }
 
+/** Options of `Keys.lock`, `Keys.leaderTask` and `Election.campaign`. */
 export interface HeldLockOptions extends LockOptions {
-  /** What others see of the holder, as its address. Default: nothing. */
+  /** A value for observers of the election, such as the holder's address. Default: the empty string. */
   readonly value?: string;
 }
 
 const OPTIONS: Names<HeldLockOptions> = { signal: true, ttlMs: true, value: true };
 
+/** A lock that this process holds. */
 export interface HeldLock {
   /**
-   * Greater than that of every holder before. Whoever the holder writes to should refuse one that is less than the greatest
-   * it has seen: nothing else stops a holder that stood still and doesn't know yet that its lock is lost.
+   * The fencing token, which is greater than that of every earlier holder. External systems should reject a token lower
+   * than the highest one they have seen. Nothing else stops a holder that was paused and does not know yet that it lost
+   * the lock.
    */
   readonly token: number;
   /**
-   * Aborted before anybody else can get the lock, by this node's clock; also when the caller's signal is. If the
-   * lock's key is deleted or its lease is revoked, the signal aborts immediately afterwards.
+   * Aborts before the lease can expire, measured by this process's monotonic clock, and when the caller's signal
+   * aborts. If the lock's key is deleted or its lease is revoked, the signal aborts immediately afterwards.
    */
   readonly signal: AbortSignal;
-  /** For `txn`: holds only as long as the lock does, whatever the holder believes. */
+  /** A comparison for `txn` that is true only while the lock is held. */
   readonly proof: Comparison;
 }
 
+/** Options of writes. */
 export interface ChangeOptions extends CallOptions {
-  /** Changes nothing unless this lock is still held: then the call fails with `LEASE_ENDED`. */
+  /** Applies the write only if this lock is still held. Otherwise the call fails with `LEASE_ENDED`. */
   readonly lock?: HeldLock | undefined;
 }
 
-/** What the keys of all who want a lock begin with: no other lock's do, nor those that an application sees. */
+/** Returns the prefix of a lock's contender keys. It overlaps neither other locks nor application keys. */
 export function contenderPrefix(name: string): string {
   if (typeof name === 'string' && name !== '' && !name.includes('\0')) {
-    return `${HIDDEN}lock${HIDDEN}${name}${HIDDEN}`;
+    return `${INTERNAL_PREFIX}lock${INTERNAL_PREFIX}${name}${INTERNAL_PREFIX}`;
   }
-  throw new CoordinationError('MALFORMED', 'a lock needs a name: a text without zero bytes');
+  throw new CoordinationError('MALFORMED', 'a lock name must be a non-empty string without zero bytes');
 }
 
-export interface LockParts extends Pick<Ports, 'random'>, HeldKeyParts {
+export interface LockDeps extends Pick<Ports, 'random'>, HeldKeyDeps {
   readonly queues: Pick<LockQueues, 'whenFirst'>;
   grant(options: CallOptions & { readonly ttlMs?: number }, put: NonNullable<GrantRequest['put']>): Promise<Lease>;
 }
 
-/** The lock is given back with the end of the lease, which is the caller's to make. */
-export interface TakenLock {
+/** The caller must end the lease to release the lock. */
+export interface AcquiredLock {
   readonly held: HeldLock;
   readonly lease: Lease;
 }
 
 /** Resolves when the lock is held. */
-export async function takeLock(parts: LockParts, name: string, given: HeldLockOptions): Promise<TakenLock> {
+export async function acquireLock(deps: LockDeps, name: string, given: HeldLockOptions): Promise<AcquiredLock> {
   checkOptionNames(given, OPTIONS);
-  const { queues, random, grant } = parts;
+  const { queues, random, grant } = deps;
   const { value = '', ...options } = given;
   const prefix = contenderPrefix(name);
   const key = `${prefix}${random.uniqueId()}`;
@@ -78,7 +85,7 @@ export async function takeLock(parts: LockParts, name: string, given: HeldLockOp
     const token = await queues.whenFirst({ prefix, key, signal });
     lease.signal.throwIfAborted();
     const proof = { key: Buffer.from(key), field: 'createRevision', is: '=', operand: token } as const;
-    void abortWhenGone(parts, lease, { key: proof.key, createRevision: token });
+    void abortOnDeletion(deps, lease, { key: proof.key, createRevision: token });
     return { held: heldLock(lease, { token, signal, proof }), lease };
   } catch (error) {
     await lease.end();
@@ -94,4 +101,53 @@ function heldLock(lease: Lease, { signal, ...rest }: HeldLock): HeldLock {
       return signal;
     },
   };
+}
+
+export interface HeldKeyDeps extends Pick<Ports, 'timers'> {
+  readonly access: Pick<KeysAccess, 'readMonotonic' | 'watch'>;
+}
+
+export interface HeldKey {
+  readonly key: Uint8Array;
+  /** If set, a key that was deleted and created again also counts as deleted. */
+  readonly createRevision?: number;
+}
+
+/**
+ * Watches a key that can be lost while its lease is alive: it can be deleted, or overwritten with another lease that
+ * then expires. Aborts the lease with `LEASE_ENDED` when the key is deleted, or with the error that prevents watching
+ * it.
+ */
+export async function abortOnDeletion({ access, timers }: HeldKeyDeps, lease: Lease, held: HeldKey): Promise<void> {
+  const { key, createRevision } = held;
+  const { signal } = lease;
+  while (!signal.aborted) {
+    try {
+      const seen = await readCurrent(access, { type: 'range', key, isKeysOnly: true }, { signal });
+      if (seen === null) {
+        return;
+      }
+      const [current] = seen.keyValues;
+      if (current === undefined || current.createRevision !== (createRevision ?? current.createRevision)) {
+        throw new CoordinationError('LEASE_ENDED', `the key ${JSON.stringify(String(Buffer.from(key)))} was deleted`);
+      }
+      await nextChange(access, { key, only: 'delete', fromRevision: seen.revision + 1 }, { signal });
+    } catch (error) {
+      if (isRetried(error)) {
+        await pause({ signal, timers }, RETRY_MS);
+      } else {
+        lease.abort(error);
+      }
+    }
+  }
+}
+
+/**
+ * A client with too many watches polls the key instead. A stopped node or a rejected credential also fails the renewals,
+ * so the lease runs out unless the cause goes away.
+ */
+function isRetried(error: unknown): boolean {
+  return error instanceof CoordinationError
+    ? error.code === 'CLOSED'
+    : ConsensusError.is(error) && (error.code === 'BUSY' || error.code === 'UNAUTHENTICATED');
 }

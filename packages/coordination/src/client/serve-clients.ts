@@ -1,26 +1,26 @@
-/** What a node does for clients: reads, and what one waits for, so that nobody has to ask again and again. */
+/** The node's side of `KeysClient`: queries, lease renewals, and long polls for watches and locks. */
 import { type CallHandler, type ConsensusNode, NotLeaderError } from 'zlayer-consensus';
 import type { RangeRequest, Request, Response, TransactionRequest } from '../core/requests.ts';
 import type { LeaseClock } from '../lease/lease-clock.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
 import type { Ports } from '../system/system-ports.ts';
 import type { WatchedRevision, WatchRequest } from '../watch/watcher.ts';
-import type { LockQueues } from './lock-queues.ts';
+import type { LockQueues } from './lock-queue.ts';
 
-/** Asked with `ConsensusClient.call`. */
+/** The calls that a node handles outside the log. */
 export type ClientCall =
-  /** The newest revision, of all that was written before. */
+  /** Returns the current revision, linearizably. */
   | { readonly type: 'revision' }
-  /** Those of the leases that are still there; `null` if the leader changed meanwhile. */
-  | { readonly type: 'renew'; readonly leases: readonly bigint[]; readonly isHandedOn?: true }
-  /** How many ms the lease has left; `null` if there is none. Only nodes ask, who reach the leader. */
+  /** Renews leases and returns those that still exist, or `null` if the leader changed during the call. */
+  | { readonly type: 'renew'; readonly leases: readonly bigint[]; readonly isForwarded?: true }
+  /** Returns the remaining TTL in milliseconds, or `null` for an unknown lease. Only nodes send it, to the leader. */
   | { readonly type: 'lease-left'; readonly lease: bigint }
-  /** The token of the lock, when this key is the first with the prefix; `null` if it is not yet. */
+  /** Returns the fencing token once `key` is the oldest key with the prefix, or `null` if the poll times out. */
   | { readonly type: 'when-first'; readonly prefix: string; readonly key: string }
   | { readonly type: 'watch'; readonly request: WatchRequest & { readonly fromRevision: number } };
 
-/** The answer to `watch`: none after a while, and where to go on. */
-export interface WatchedPiece {
+/** The response to a `watch` poll, with the revision at which to continue. It is empty if the poll timed out. */
+export interface WatchBatch {
   readonly revisions: readonly WatchedRevision[];
   readonly nextRevision: number;
 }
@@ -34,13 +34,16 @@ interface ServedNode extends Pick<Ports, 'timers'> {
 
 const REVISIONS_MAX = 100;
 
-/** Renews leases where their time is counted: here, or on the node that leads. */
-export function leadersClock({ node, leaseClock }: Pick<ServedNode, 'node' | 'leaseClock'>): Pick<LeaseClock, 'renew'> {
+/** Returns a renewer that renews leases locally on the leader, and otherwise forwards them to the leader. */
+export function leaderRenewer({
+  node,
+  leaseClock,
+}: Pick<ServedNode, 'node' | 'leaseClock'>): Pick<LeaseClock, 'renew'> {
   return {
     renew: async (leases, options) =>
       (await leaseClock.renew(leases, options)) ??
       (await node.call<readonly bigint[] | null>(
-        { type: 'renew', leases, isHandedOn: true } satisfies ClientCall,
+        { type: 'renew', leases, isForwarded: true } satisfies ClientCall,
         options,
       )),
   };
@@ -51,10 +54,10 @@ export function serveClients(served: ServedNode): void {
   node.onQuery((_view, request: RangeRequest | TransactionRequest) =>
     request?.type === 'transaction' ? state.readTransaction(request) : state.range(request),
   );
-  const answer: CallHandler<ClientCall> = async (call, { signal, timeoutMs }) => {
+  const handleCall: CallHandler<ClientCall> = async (call, { signal, timeoutMs }) => {
     if (call.type === 'renew') {
-      // Once only: two nodes may take each other for the leader.
-      const renewer = call.isHandedOn === true ? leaseClock : leadersClock(served);
+      // Forward at most once, because two nodes may each believe that the other is the leader.
+      const renewer = call.isForwarded === true ? leaseClock : leaderRenewer(served);
       return await renewer.renew(call.leases, { signal, timeoutMs });
     }
     if (call.type === 'lease-left') {
@@ -65,35 +68,35 @@ export function serveClients(served: ServedNode): void {
       await node.ensureLinearizable({ signal, timeoutMs });
       return state.newestRevision;
     }
-    // Answered in time, whatever happens.
-    const { promise: isLate, resolve } = Promise.withResolvers<null>();
+    // End a long poll after half of its timeout, so that the response arrives in time.
+    const { promise: timedOut, resolve } = Promise.withResolvers<null>();
     const timer = timers.setTimer(timeoutMs / 2, () => resolve(null));
     const end = new AbortController();
     const until = AbortSignal.any([signal, end.signal]);
     try {
       if (call.type === 'watch') {
         signal.addEventListener('abort', () => resolve(null), { signal: end.signal });
-        const piece = await watchOn(served, call.request, isLate);
-        if (piece.revisions.length === 0) {
-          // "Nothing happened" would keep the client at a node that is cut off.
+        const batch = await pollWatch(served, call.request, timedOut);
+        if (batch.revisions.length === 0) {
+          // An empty response from a partitioned node would keep the client from trying another one.
           signal.throwIfAborted();
           assertReady(node);
         }
-        return piece;
+        return batch;
       }
-      // This node may not have the key yet that the client has written.
+      // This node may not have applied the client's key yet.
       await node.ensureLinearizable({ signal, timeoutMs });
       const { prefix, key } = call;
-      return await Promise.race([queues.whenFirst({ prefix, key, signal: until }), isLate]);
+      return await Promise.race([queues.whenFirst({ prefix, key, signal: until }), timedOut]);
     } finally {
       timer.cancel();
       end.abort();
     }
   };
-  node.onCall(answer, { needsLeader: true });
+  node.onCall(handleCall, { needsLeader: true });
 }
 
-/** A short wait can end before the node has aborted the signal of the call. */
+/** Checks health directly, because a short poll can end before an unready node aborts the call's signal. */
 function assertReady(node: ServedNode['node']): void {
   const { ready, reasons } = node.health();
   if (!ready) {
@@ -102,26 +105,26 @@ function assertReady(node: ServedNode['node']): void {
   }
 }
 
-async function watchOn(
+async function pollWatch(
   { state, timers }: ServedNode,
   request: WatchRequest & { readonly fromRevision: number },
-  isLate: Promise<null>,
-): Promise<WatchedPiece> {
+  timedOut: Promise<null>,
+): Promise<WatchBatch> {
   const watch = state.watch(request);
   const revisions: WatchedRevision[] = [];
   let nextRevision = request.fromRevision;
   try {
-    // What is there already comes with the first; what comes later is asked for again.
-    for (let wait = isLate; revisions.length < REVISIONS_MAX; wait = nextTurn(timers)) {
+    // Wait for the first revision, then add only those that are available in the same tick.
+    for (let wait = timedOut; revisions.length < REVISIONS_MAX; wait = nextTurn(timers)) {
       const next = watch.next();
       next.catch(() => undefined);
-      const shown = await Promise.race([next, wait]);
-      if (shown === null || shown.done === true) {
+      const result = await Promise.race([next, wait]);
+      if (result === null || result.done === true) {
         nextRevision = Math.max(nextRevision, (watch.idleRevision ?? 0) + 1);
         break;
       }
-      revisions.push(shown.value);
-      nextRevision = shown.value.revision + 1;
+      revisions.push(result.value);
+      nextRevision = result.value.revision + 1;
     }
   } finally {
     void watch.return?.();

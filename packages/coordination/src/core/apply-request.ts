@@ -1,4 +1,4 @@
-/** Applies a request of the log to the state. Depends on nothing else, so that all nodes get the same. */
+/** Applies committed requests to the store. This code is deterministic, so all nodes reach the same state. */
 import { CoordinationError } from '../errors.ts';
 import { checkRequest } from './check-request.ts';
 import type {
@@ -15,10 +15,10 @@ import type { StateReader } from './state.ts';
 import { StateWriter } from './state-writer.ts';
 import type { Tables } from './tables.ts';
 
-/** Is told of each request that was applied, with the state after it. */
+/** Called after each request, with the resulting state. */
 export type OnApplied = (state: StateReader, request: SingleRequest, response: SingleResponse) => void;
 
-/** One after the other. */
+/** Applies the requests in order and returns one response for each. */
 export function applyRequests(
   tables: Tables,
   requests: readonly SingleRequest[],
@@ -42,7 +42,7 @@ export function applyRecovery(tables: Tables, revision: number): number {
   return state.revision;
 }
 
-/** What is refused has changed nothing: all that can be wrong is found before the first change. */
+/** A rejected request changes nothing, because all checks run before its first write. */
 function applyRequest(state: StateWriter, request: SingleRequest): SingleResponse {
   let response: SingleResponse;
   try {
@@ -52,7 +52,7 @@ function applyRequest(state: StateWriter, request: SingleRequest): SingleRespons
     if (!(error instanceof CoordinationError) || state.hasChanges) {
       throw error;
     }
-    response = { type: 'refused', code: error.code, message: error.message };
+    response = { type: 'rejected', code: error.code, message: error.message };
   }
   state.endRevision();
   return response;
@@ -82,7 +82,7 @@ function run(state: StateWriter, request: SingleRequest): SingleResponse {
 function runCompact(state: StateWriter, { revision }: CompactRequest): SingleResponse {
   state.checkRevision(revision);
   if (revision === state.compactRevision) {
-    throw new CoordinationError('COMPACTED', `revision ${revision} is the oldest that is kept already`);
+    throw new CoordinationError('COMPACTED', `the store is already compacted to revision ${revision}`);
   }
   state.compact(revision);
   return { type: 'done', revision: state.revision };
@@ -90,7 +90,7 @@ function runCompact(state: StateWriter, { revision }: CompactRequest): SingleRes
 
 function runGrant(state: StateWriter, { lease, ttlMs, put }: GrantRequest): SingleResponse {
   if (state.lease(lease) !== undefined) {
-    throw new CoordinationError('LEASE_EXISTS', `there is a lease ${lease} already: choose another id`);
+    throw new CoordinationError('LEASE_EXISTS', `lease ${lease} already exists; choose another ID`);
   }
   state.beginLease(lease, ttlMs);
   if (put !== undefined) {
@@ -113,7 +113,7 @@ function runRenew(state: StateWriter, { leases }: RenewRequest): SingleResponse 
 function runRevoke(state: StateWriter, { lease, period }: RevokeRequest): SingleResponse {
   state.checkLease(lease);
   if (period !== undefined && period !== state.lease(lease)?.period) {
-    throw new CoordinationError('LEASE_RENEWED', `lease ${lease} is no longer in period ${period}`);
+    throw new CoordinationError('LEASE_RENEWED', `lease ${lease} was renewed after period ${period}`);
   }
   state.revoke(lease);
   return { type: 'done', revision: state.revision };

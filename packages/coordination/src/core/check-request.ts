@@ -1,37 +1,41 @@
-/** Finds what is wrong with a request, whoever made it: nothing of it is trusted to have its type. */
+/** Validates requests. They may come from any client, so their static types are not trusted. */
 import { CoordinationError, type CoordinationErrorCode } from '../errors.ts';
-import { checkKeysChangeOnce } from './changed-keys.ts';
-import type { Comparison, KeyRange, RangeRequest, SingleRequest, TransactionRequest } from './requests.ts';
+import type { Comparison, KeyRange, Operation, RangeRequest, SingleRequest, TransactionRequest } from './requests.ts';
+import { isWithin, type KeyText, keyText, type Span, spanOf } from './rows.ts';
 
 /**
- * The longest key, in bytes, of which a 0 and those from 128 on count twice: they take two on the disk. There LMDB takes
- * 1,978 with all that belongs to a key.
+ * The maximum key length in bytes. Zero bytes and bytes from 128 up count twice, because they take two bytes on disk,
+ * where LMDB limits a key and its suffixes to 1,978 bytes.
  */
 export const KEY_BYTES_MAX = 1920;
 
-/** The longest TTL of a lease: 9,000,000,000 seconds, as in etcd. */
+/** The maximum TTL of a lease in milliseconds: 9,000,000,000 seconds, as in etcd. */
 export const LEASE_TTL_MS_MAX = 9_000_000_000_000;
 
-/** Comparisons or operations of a transaction; as in etcd, what a nested one may have is less by those around it. */
+/** The maximum number of comparisons or operations in a transaction. As in etcd, a nested one gets the remainder. */
 export const OPERATIONS_MAX = 128;
 
 export interface RequestLimits {
   readonly operationsMax: number;
 }
 
-/** @throws CoordinationError with a code that depends on the request alone, not on the state */
+/**
+ * Validates a request without reading the state.
+ * @throws CoordinationError `MALFORMED`, `EMPTY_KEY`, `KEY_TOO_LONG`, `INVERTED_RANGE`, `DUPLICATE_KEY`,
+ * `TOO_MANY_OPERATIONS` or `TTL_TOO_LONG`
+ */
 export function checkRequest(
   request: SingleRequest,
   { operationsMax }: RequestLimits = { operationsMax: OPERATIONS_MAX },
 ): void {
-  check(isObject(request), 'a request is no object');
+  check(isObject(request), 'a request must be an object');
   switch (request.type) {
     case 'range':
       checkRangeRequest(request);
       break;
     case 'put':
       checkKey(request.key);
-      check(request.value === null || isBytes(request.value), "'value' is neither a Uint8Array nor null");
+      check(request.value === null || isBytes(request.value), "'value' must be a Uint8Array or null");
       check(request.lease === undefined || request.lease === null || isLease(request.lease), NO_LEASE);
       break;
     case 'delete':
@@ -42,16 +46,20 @@ export function checkRequest(
       checkKeysChangeOnce(request);
       break;
     case 'compact':
-      check(isCount(request.revision), `'revision' is no revision`);
+      check(isCount(request.revision), "'revision' must be a non-negative integer");
       break;
     case 'grant':
       check(isLease(request.lease) && request.lease !== 0n, NO_LEASE);
-      check(isCount(request.ttlMs) && request.ttlMs > 0, "'ttlMs' is no whole number of at least 1");
-      check(request.ttlMs <= LEASE_TTL_MS_MAX, `a lease of ${request.ttlMs} ms is too long`, 'TTL_TOO_LONG');
+      check(isCount(request.ttlMs) && request.ttlMs > 0, "'ttlMs' must be a positive integer");
+      check(
+        request.ttlMs <= LEASE_TTL_MS_MAX,
+        `a TTL of ${request.ttlMs} ms exceeds the maximum of ${LEASE_TTL_MS_MAX} ms`,
+        'TTL_TOO_LONG',
+      );
       if (request.put === undefined) {
         break;
       }
-      check(isObject(request.put) && isBytes(request.put.value), "'put' has no key and value");
+      check(isObject(request.put) && isBytes(request.put.value), "'put' must have a key and a value");
       checkKey(request.put.key);
       break;
     case 'renew':
@@ -59,43 +67,46 @@ export function checkRequest(
       break;
     case 'revoke':
       check(isLease(request.lease) && request.lease !== 0n, NO_LEASE);
-      check(request.period === undefined || isCount(request.period), "'period' is no whole number from 0 on");
+      check(request.period === undefined || isCount(request.period), "'period' must be a non-negative integer");
       break;
     default:
-      throw new CoordinationError(
-        'MALFORMED',
-        `there is no request of type ${String((request as { type: unknown }).type)}`,
-      );
+      throw new CoordinationError('MALFORMED', `unknown request type ${String((request as { type: unknown }).type)}`);
   }
 }
 
-const NO_LEASE = "'lease' is no bigint of 64 bits, or 0n where there must be one";
+const NO_LEASE = "'lease' must be a signed 64-bit bigint, and not 0n where a lease is required";
 
 const SORT_FIELDS: readonly unknown[] = ['key', 'value', 'version', 'createRevision', 'modRevision', undefined];
 
 function checkRangeRequest(request: RangeRequest): void {
   checkKeyRange(request);
-  check(SORT_FIELDS.includes(request.sortBy), "'sortBy' names nothing that keys can be sorted by");
+  check(SORT_FIELDS.includes(request.sortBy), "'sortBy' must be key, value, version, createRevision or modRevision");
   const { revision, limit, minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request;
   for (const each of [revision, limit, minModRevision, maxModRevision, minCreateRevision, maxCreateRevision]) {
-    check(each === undefined || isCount(each), 'a limit or revision is no whole number from 0 on');
+    check(each === undefined || isCount(each), 'limits and revisions must be non-negative integers');
   }
 }
 
 function checkTransaction({ compare, success, failure }: TransactionRequest, operationsMax: number): void {
-  check([compare, success, failure].every(Array.isArray), 'a transaction lacks one of its lists');
+  check(
+    [compare, success, failure].every(Array.isArray),
+    'a transaction must have the arrays compare, success and failure',
+  );
   const count = Math.max(compare.length, success.length, failure.length);
   if (count > operationsMax) {
     throw new CoordinationError(
       'TOO_MANY_OPERATIONS',
-      `a transaction has ${count} comparisons or operations, ${operationsMax} are allowed there`,
+      `the transaction has ${count} comparisons or operations, but the limit is ${operationsMax}`,
     );
   }
   for (const comparison of compare) {
     checkComparison(comparison);
   }
   for (const operation of [...success, ...failure]) {
-    check(isObject(operation) && OPERATIONS.includes(operation.type), 'a transaction holds what is no operation');
+    check(
+      isObject(operation) && OPERATIONS.includes(operation.type),
+      'an operation must be a range, put, delete or transaction',
+    );
     if (operation.type === 'transaction') {
       checkTransaction(operation, operationsMax - count);
     } else {
@@ -107,12 +118,12 @@ function checkTransaction({ compare, success, failure }: TransactionRequest, ope
 const OPERATIONS: readonly unknown[] = ['range', 'put', 'delete', 'transaction'];
 
 function checkComparison(comparison: Comparison): void {
-  check(isObject(comparison), 'a comparison is no object');
+  check(isObject(comparison), 'a comparison must be an object');
   checkKeyRange(comparison);
-  check(['=', '!=', '<', '>'].includes(comparison.is), "'is' names no way to compare");
+  check(['=', '!=', '<', '>'].includes(comparison.is), "'is' must be =, !=, < or >");
   switch (comparison.field) {
     case 'value':
-      check(isBytes(comparison.operand), 'a value is compared with what is no Uint8Array');
+      check(isBytes(comparison.operand), 'the operand of a value comparison must be a Uint8Array');
       break;
     case 'lease':
       check(isLease(comparison.operand), NO_LEASE);
@@ -120,10 +131,13 @@ function checkComparison(comparison: Comparison): void {
     case 'version':
     case 'createRevision':
     case 'modRevision':
-      check(Number.isSafeInteger(comparison.operand), 'a number is compared with what is no whole number');
+      check(
+        Number.isSafeInteger(comparison.operand),
+        'the operand of a version or revision comparison must be an integer',
+      );
       break;
     default:
-      throw new CoordinationError('MALFORMED', "'field' names nothing that can be compared");
+      throw new CoordinationError('MALFORMED', "'field' must be value, lease, version, createRevision or modRevision");
   }
 }
 
@@ -133,16 +147,16 @@ function checkKeyRange({ key, end }: KeyRange): void {
   if (end === undefined) {
     return;
   }
-  check(isBytes(end), "'end' is no Uint8Array");
+  check(isBytes(end), "'end' must be a Uint8Array");
   checkLength(end, 2);
   const isOpen = end.byteLength === 0 || (end.byteLength === 1 && end[0] === 0);
-  check(isOpen || Buffer.compare(key, end) <= 0, 'the range ends before it begins', 'INVERTED_RANGE');
+  check(isOpen || Buffer.compare(key, end) <= 0, 'the end of the range is before its start', 'INVERTED_RANGE');
 }
 
-/** Where a range begins or ends may be longer by a 0: what comes next after the longest key. */
+/** Range bounds get `extraBytes`, so that they can name the successor of the longest key: that key plus a zero byte. */
 function checkKey(key: Uint8Array, extraBytes = 0): void {
-  check(isBytes(key), "'key' is no Uint8Array");
-  check(key.byteLength > 0, 'a key needs at least one byte', 'EMPTY_KEY');
+  check(isBytes(key), "'key' must be a Uint8Array");
+  check(key.byteLength > 0, 'a key must not be empty', 'EMPTY_KEY');
   checkLength(key, extraBytes);
 }
 
@@ -151,13 +165,70 @@ function checkLength(key: Uint8Array, extraBytes: number): void {
   const { byteLength } = key;
   check(
     2 * byteLength <= bytesMax || (byteLength <= bytesMax && bytesOnDisk(key) <= bytesMax),
-    `a key has ${byteLength} bytes; ${KEY_BYTES_MAX} are allowed, of which a 0 and those from 128 on count twice`,
+    `a key of ${byteLength} bytes exceeds the limit of ${KEY_BYTES_MAX} (bytes 0 and 128 to 255 count twice)`,
     'KEY_TOO_LONG',
   );
 }
 
 function bytesOnDisk(key: Uint8Array): number {
   return key.reduce((sum, byte) => sum + (byte === 0 || byte > 127 ? 2 : 1), 0);
+}
+
+interface ChangedKeys {
+  readonly puts: ReadonlySet<KeyText>;
+  readonly deletes: readonly Span[];
+}
+
+/**
+ * Checks that a transaction changes no key twice. As in etcd, deletes may overlap, and so may the two branches of a
+ * nested transaction. Unlike etcd, this also rejects a nested transaction that deletes a key put by an earlier one.
+ * @throws CoordinationError `DUPLICATE_KEY`
+ */
+function checkKeysChangeOnce({ success, failure }: TransactionRequest): void {
+  changedKeys(success);
+  changedKeys(failure);
+}
+
+function changedKeys(operations: readonly Operation[]): ChangedKeys {
+  const puts = new Set<KeyText>();
+  const deletes: Span[] = [];
+  for (const operation of operations) {
+    const own = changedBy(operation);
+    for (const key of own.puts) {
+      if (puts.has(key) || deletes.some((span) => isWithin(key, span))) {
+        throw duplicate(key);
+      }
+    }
+    for (const key of puts) {
+      if (own.deletes.some((span) => isWithin(key, span))) {
+        throw duplicate(key);
+      }
+    }
+    for (const key of own.puts) {
+      puts.add(key);
+    }
+    deletes.push(...own.deletes);
+  }
+  return { puts, deletes };
+}
+
+function changedBy(operation: Operation): ChangedKeys {
+  switch (operation.type) {
+    case 'range':
+      return { puts: new Set(), deletes: [] };
+    case 'put':
+      return { puts: new Set([keyText(operation.key)]), deletes: [] };
+    case 'delete':
+      return { puts: new Set(), deletes: [spanOf(operation)] };
+    case 'transaction': {
+      const [success, failure] = [changedKeys(operation.success), changedKeys(operation.failure)];
+      return { puts: new Set([...success.puts, ...failure.puts]), deletes: [...success.deletes, ...failure.deletes] };
+    }
+  }
+}
+
+function duplicate(key: KeyText): CoordinationError {
+  return new CoordinationError('DUPLICATE_KEY', `the transaction would change the key ${JSON.stringify(key)} twice`);
 }
 
 function check(condition: boolean, message: string, code: CoordinationErrorCode = 'MALFORMED'): void {

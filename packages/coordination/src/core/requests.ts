@@ -1,46 +1,49 @@
 /**
- * What can be asked of the state, and its answers. The meaning is that of etcd's v3 API.
+ * Requests and responses of the key-value store. Their semantics are those of etcd's v3 API.
  *
- * Revisions and versions count up by one and are safe integers; ids of leases are 64-bit numbers that clients choose, so
- * they are bigints.
+ * Revisions and versions increase by one and are safe integers. Lease IDs are 64-bit numbers chosen by clients, so they
+ * are bigints.
  */
 import type { CoordinationErrorCode } from '../errors.ts';
 
+/** A key with its value and metadata, in bytes. */
 export interface KeyValue {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
-  /** The revision that created the key: the first put since it was last deleted. */
+  /** The revision of the first put since the key was last deleted. */
   readonly createRevision: number;
   /** The revision of the last put. */
   readonly modRevision: number;
-  /** Puts since the key was created. */
+  /** The number of puts since the key was created. */
   readonly version: number;
-  /** The lease that the key ends with; `0n` for none. */
+  /** The ID of the lease that the key is attached to; `0n` for none. */
   readonly lease: bigint;
 }
 
-/** One key, or all from `key` to `end`, exclusive. An `end` of one zero byte has no end: all keys from `key` on. */
+/** One key, or the keys in `[key, end)`. If `end` is a single zero byte, the range has no upper bound. */
 export interface KeyRange {
   readonly key: Uint8Array;
   readonly end?: Uint8Array;
 }
 
+/** The fields by which a range can be sorted. */
 export type SortField = 'key' | 'version' | 'createRevision' | 'modRevision' | 'value';
 
+/** Reads a key or a range of keys. */
 export interface RangeRequest extends KeyRange {
   readonly type: 'range';
-  /** Reads the state as of this revision; the newest by default. */
+  /** Reads the store as of this revision. Default: the current revision. */
   readonly revision?: number;
-  /** At most so many keys; all by default. */
+  /** The maximum number of keys to return. Default: no limit. */
   readonly limit?: number;
-  /** Default `'key'`. What is equal stays in the order of the keys. */
+  /** Default `'key'`. Ties are returned in key order. */
   readonly sortBy?: SortField;
   readonly isDescending?: boolean;
-  /** Leaves the values empty. */
+  /** Returns empty values. */
   readonly isKeysOnly?: boolean;
-  /** Also counts the keys, which takes a look at each of them. */
+  /** Also counts the keys in the range, which requires a scan of the whole range. */
   readonly withCount?: boolean;
-  /** Answers with the count alone. */
+  /** Returns only the count. */
   readonly isCountOnly?: boolean;
   readonly minModRevision?: number;
   readonly maxModRevision?: number;
@@ -48,26 +51,28 @@ export interface RangeRequest extends KeyRange {
   readonly maxCreateRevision?: number;
 }
 
+/** Creates or overwrites a key. */
 export interface PutRequest {
   readonly type: 'put';
   readonly key: Uint8Array;
-  /** `null` keeps the value that is there. */
+  /** `null` keeps the current value. */
   readonly value: Uint8Array | null;
-  /** `null` keeps the lease that is there; `0n`, the default, is none. */
+  /** `null` keeps the current lease. `0n`, the default, means no lease. */
   readonly lease?: bigint | null;
-  /** Answers with what was there before. */
+  /** Returns the previous key-value pair. */
   readonly withPrevious?: boolean;
 }
 
+/** Deletes a key or a range of keys. */
 export interface DeleteRequest extends KeyRange {
   readonly type: 'delete';
-  /** Answers with what was there before. */
+  /** Returns the deleted key-value pairs. */
   readonly withPrevious?: boolean;
 }
 
 /**
- * Holds if it does for all keys of the range. For a key that does not exist numbers are 0, and comparisons of its value
- * never hold.
+ * A condition of a transaction. It must be true for every key in the range. For a missing key, numeric fields are 0 and
+ * value comparisons are always false.
  */
 export type Comparison = KeyRange & { readonly is: '=' | '!=' | '<' | '>' } & (
     | { readonly field: 'version' | 'createRevision' | 'modRevision'; readonly operand: number }
@@ -75,11 +80,13 @@ export type Comparison = KeyRange & { readonly is: '=' | '!=' | '<' | '>' } & (
     | { readonly field: 'value'; readonly operand: Uint8Array }
   );
 
+/** A request that can be part of a transaction. */
 export type Operation = RangeRequest | PutRequest | DeleteRequest | TransactionRequest;
 
 /**
- * Runs `success` if all comparisons hold, else `failure`: all in one revision. Comparisons, also those of transactions
- * within it, see the state before it; ranges see what was done before them.
+ * Runs `success` if all comparisons are true and `failure` otherwise, atomically and in one revision. Comparisons,
+ * including those of nested transactions, see the state before the transaction. Ranges see the effects of the
+ * operations before them.
  */
 export interface TransactionRequest {
   readonly type: 'transaction';
@@ -88,115 +95,125 @@ export interface TransactionRequest {
   readonly failure: readonly Operation[];
 }
 
-/** Forgets what was before this revision. It stays readable itself. */
+/** Discards the history before `revision`. That revision itself remains readable. */
 export interface CompactRequest {
   readonly type: 'compact';
   readonly revision: number;
 }
 
+/** Creates a lease. */
 export interface GrantRequest {
   readonly type: 'grant';
-  /** Any 64-bit number but `0n`, chosen by the caller. */
+  /** The lease ID, chosen by the caller: any signed 64-bit number except `0n`. */
   readonly lease: bigint;
   readonly ttlMs: number;
-  /** Also puts a key that ends with it. */
+  /** Also puts a key that is attached to the new lease. */
   readonly put?: { readonly key: Uint8Array; readonly value: Uint8Array };
 }
 
-/** Lets the time of leases begin anew. */
+/** Restarts the TTL of leases. */
 export interface RenewRequest {
   readonly type: 'renew';
   readonly leases: readonly bigint[];
 }
 
-/** Ends a lease and deletes its keys. */
+/** Revokes a lease and deletes its keys. */
 export interface RevokeRequest {
   readonly type: 'revoke';
   readonly lease: bigint;
   /**
-   * Only if the lease still is in this period: each grant and renewal begins one, with a number of its own. For those who
-   * end it because its time is over, while a renewal may be on its way.
+   * Revokes the lease only if it is still in this period. Each grant and each replicated renewal starts a period with a
+   * new number. Expiry sets this field, so that it cannot revoke a lease whose renewal was already in flight.
    */
   readonly period?: number;
 }
 
+/** Any request except a batch. */
 export type SingleRequest = Operation | CompactRequest | GrantRequest | RenewRequest | RevokeRequest;
 
 /**
- * For those who have many at once: one entry of the log instead of many. Each request is done as if it had come by itself,
- * with a revision of its own, whatever becomes of the others.
+ * Several requests in one log entry. Each request is applied as if it had been proposed alone: it gets its own revision
+ * and succeeds or fails independently.
  */
 export interface BatchRequest {
   readonly type: 'batch';
   readonly requests: readonly SingleRequest[];
 }
 
-/** What goes through the log. */
+/** Any request that can be proposed. */
 export type Request = SingleRequest | BatchRequest;
 
-/** All answers have the revision of the state that they show. */
+/** The result of a range read. In every response, `revision` is the store's revision after the request. */
 export interface RangeResponse {
   readonly type: 'range';
   readonly revision: number;
   readonly keyValues: readonly KeyValue[];
-  /** Keys in the range, whatever was filtered or cut off by the limit; `null` if it was not asked for. */
+  /** The number of keys in the range before filters and `limit`; `null` unless requested. */
   readonly count: number | null;
-  /** Did the limit cut off keys? */
+  /** True if `limit` cut off further keys. */
   readonly hasMore: boolean;
 }
 
+/** The result of a put. */
 export interface PutResponse {
   readonly type: 'put';
   readonly revision: number;
-  /** `null` if there was nothing or it was not asked for. */
+  /** `null` if the key did not exist or `withPrevious` was not set. */
   readonly previous: KeyValue | null;
 }
 
+/** The result of a delete, with the number of deleted keys. */
 export interface DeleteResponse {
   readonly type: 'delete';
   readonly revision: number;
   readonly deleted: number;
-  /** Empty if it was not asked for. */
+  /** Empty unless `withPrevious` was set. */
   readonly previous: readonly KeyValue[];
 }
 
+/** The result of a transaction. */
 export interface TransactionResponse {
   readonly type: 'transaction';
   readonly revision: number;
-  /** Did the comparisons hold? */
+  /** True if all comparisons were true. */
   readonly succeeded: boolean;
-  /** One for each operation that was run. */
+  /** One response for each operation that ran. */
   readonly responses: readonly OperationResponse[];
 }
 
+/** The result of an `Operation`. */
 export type OperationResponse = RangeResponse | PutResponse | DeleteResponse | TransactionResponse;
 
+/** The result of a renewal. */
 export interface RenewResponse {
   readonly type: 'renew';
   readonly revision: number;
-  /** Those that had not ended before. */
+  /** The requested leases that still existed. */
   readonly renewed: readonly bigint[];
 }
 
-/** Of a request that only tells that it is done. */
+/** The response to a compaction, a grant or a revocation. */
 export interface DoneResponse {
   readonly type: 'done';
   readonly revision: number;
 }
 
-/** Nothing was changed. */
-export interface RefusedResponse {
-  readonly type: 'refused';
+/** The response to a rejected request. Nothing was changed. */
+export interface RejectedResponse {
+  readonly type: 'rejected';
   readonly code: CoordinationErrorCode;
   readonly message: string;
 }
 
-export type SingleResponse = OperationResponse | RenewResponse | DoneResponse | RefusedResponse;
+/** The result of a `SingleRequest`. */
+export type SingleResponse = OperationResponse | RenewResponse | DoneResponse | RejectedResponse;
 
+/** The result of a batch. */
 export interface BatchResponse {
   readonly type: 'batch';
-  /** One for each request. */
+  /** One response for each request, in order. */
   readonly responses: readonly SingleResponse[];
 }
 
+/** The result of any `Request`. */
 export type Response = SingleResponse | BatchResponse;

@@ -1,19 +1,19 @@
-/** Keys and values as the tables keep them. */
+/** The representation of keys, values and key ranges in the tables. */
 import type { KeyRange, KeyValue } from './requests.ts';
 
-/** A key with each byte as a character. */
+/** A key as a latin1 string, one character per byte, so that string order equals byte order. */
 export type KeyText = string;
 
-/** Most keys have no lease, for which there is a plain 0: a bigint takes as long to read as all other fields. */
-type Facts = readonly [createRevision: number, modRevision: number, version: number, lease: bigint | 0];
+/** "No lease" is the number 0, because decoding a bigint takes as long as decoding all other fields together. */
+type Metadata = readonly [createRevision: number, modRevision: number, version: number, lease: bigint | 0];
 
-/** What a key holds. */
-export type Row = readonly [value: Uint8Array, ...Facts];
+/** The value and metadata of a key. */
+export type Row = readonly [value: Uint8Array, ...Metadata];
 
-/** The same without the value, which lies with the change that is at this place within `modRevision`. */
-export type Head = readonly [place: number, ...Facts];
+/** The metadata of a key. Its value is stored in the change at `[modRevision, subRevision]`. */
+export type Head = readonly [subRevision: number, ...Metadata];
 
-/** What a revision did to a key: it deleted it if `value` is `null`, and created it if the head before is `NO_HEAD`. */
+/** One write to a key. It is a deletion if `value` is `null`, and a creation if `before` equals `NO_HEAD`. */
 export type Change = readonly [key: KeyText, value: Uint8Array | null, lease: bigint | 0, ...before: Head];
 
 export const NO_HEAD: Head = [0, 0, 0, 0, 0];
@@ -22,22 +22,22 @@ export function leaseOf(row: Row | Head): bigint {
   return row[4] === 0 ? 0n : row[4];
 }
 
-export function headBefore([, , , place, createRevision, modRevision, version, lease]: Change): Head | undefined {
-  return version === 0 ? undefined : [place, createRevision, modRevision, version, lease];
+export function headBefore([, , , subRevision, createRevision, modRevision, version, lease]: Change): Head | undefined {
+  return version === 0 ? undefined : [subRevision, createRevision, modRevision, version, lease];
 }
 
-/** `revision`: that of the change. */
+/** Returns the row that a change made at `revision` produced, or `undefined` for a deletion. */
 export function rowAfter([, value, lease, , createRevision, , version]: Change, revision: number): Row | undefined {
   return value === null ? undefined : [value, version === 0 ? revision : createRevision, revision, version + 1, lease];
 }
 
-/** Keys in `[from, to)`; `null` for no end. */
+/** The keys in `[from, to)`. A `to` of `null` means no upper bound. */
 export interface Span {
   readonly from: KeyText;
   readonly to: KeyText | null;
 }
 
-/** Up to this length it is faster to pass bytes as arguments than to make a `Buffer` of them. */
+/** Up to this length, `String.fromCharCode` is faster than creating a `Buffer`. */
 const SHORT_KEY_BYTES = 64;
 
 export function keyText(key: Uint8Array): KeyText {
@@ -59,7 +59,7 @@ export function spanOf({ key, end }: KeyRange): Span {
   return { from, to: to === '\0' ? null : to };
 }
 
-/** No key lies between the two. */
+/** Returns the smallest key that is greater than `key`. */
 function nextKey(key: KeyText): KeyText {
   return `${key}\0`;
 }
@@ -68,7 +68,7 @@ export function isSingleKey({ from, to }: Span): boolean {
   return to === nextKey(from);
 }
 
-/** Does it have all keys that begin with its first one? */
+/** True if the span contains exactly the keys that have `from` as a prefix. */
 export function isPrefix({ from, to }: Span): boolean {
   const last = from.length - 1;
   return to === from.slice(0, last) + String.fromCharCode(from.charCodeAt(last) + 1);
@@ -78,7 +78,7 @@ export function isWithin(key: KeyText, { from, to }: Span): boolean {
   return key >= from && (to === null || key < to);
 }
 
-/** Copies the value: what a caller does to it must not change the state. */
+/** Copies the value, so that a caller cannot modify the state through it. */
 export function keyValueOf(key: KeyText, row: Row): KeyValue {
   const [value, createRevision, modRevision, version] = row;
   const lease = leaseOf(row);

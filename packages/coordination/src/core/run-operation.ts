@@ -1,4 +1,4 @@
-/** Puts, deletes and transactions. Each is checked as a whole before it changes anything. */
+/** Executes puts, deletes and transactions. Each is fully checked before its first write. */
 import { CoordinationError } from '../errors.ts';
 import type {
   Comparison,
@@ -32,7 +32,7 @@ export function runDelete(state: StateWriter, request: DeleteRequest): DeleteRes
   return { type: 'delete', revision: state.revision, deleted, previous };
 }
 
-/** @throws CoordinationError when any operation that would run can't; nothing is done then */
+/** @throws CoordinationError if any operation of the chosen branch would fail; nothing is changed then */
 export function runTransaction(state: StateWriter, request: TransactionRequest): TransactionResponse {
   const plan = planOf(state, request);
   checkPlan(state, plan);
@@ -44,11 +44,14 @@ export function runTransaction(state: StateWriter, request: TransactionRequest):
   });
 }
 
-/** @throws CoordinationError as a range does, and `MALFORMED` when it would change something */
+/** @throws CoordinationError `FUTURE_REVISION`, `COMPACTED`, or `MALFORMED` if the chosen branch contains a write */
 export function readTransaction(state: StateReader, request: TransactionRequest): TransactionResponse {
   return runPlan(state, planOf(state, request), (step) => {
     if (step.type !== 'range') {
-      throw new CoordinationError('MALFORMED', `a transaction with a ${step.type} can't be read: propose it`);
+      throw new CoordinationError(
+        'MALFORMED',
+        `a read-only transaction cannot contain a ${step.type}; propose it instead`,
+      );
     }
     return runRange(state, step);
   });
@@ -56,7 +59,7 @@ export function readTransaction(state: StateReader, request: TransactionRequest)
 
 type Step = Exclude<Operation, TransactionRequest>;
 
-/** The branches that are taken. Chosen before anything changes, as etcd does. */
+/** The chosen branches. As in etcd, all comparisons are evaluated before the first write. */
 interface Plan {
   readonly succeeded: boolean;
   readonly steps: readonly (Step | Plan)[];
@@ -97,7 +100,7 @@ function checkPut(state: StateWriter, { key, value, lease = 0n }: PutRequest): v
     state.checkLease(lease);
   }
   if ((value === null || lease === null) && state.get(keyText(key)) === undefined) {
-    throw new CoordinationError('KEY_NOT_FOUND', 'the put keeps the value or lease of a key that does not exist');
+    throw new CoordinationError('KEY_NOT_FOUND', 'cannot keep the value or lease of a key that does not exist');
   }
 }
 
@@ -119,7 +122,7 @@ function holds(state: StateReader, comparison: Comparison): boolean {
     }
     isEmpty = false;
   }
-  // Nothing is no value, not even an empty one.
+  // A missing key has no value, not even an empty one, so value comparisons fail.
   return !isEmpty || (comparison.field !== 'value' && holdsFor(state, NO_HEAD, comparison));
 }
 

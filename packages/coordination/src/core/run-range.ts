@@ -1,10 +1,11 @@
-/** Answers a range request. */
-import { Foremost } from './foremost.ts';
+/** Executes range reads. */
+
 import type { KeyValue, RangeRequest, RangeResponse, SortField } from './requests.ts';
 import { type Head, type KeyText, keyValueOf, type Row, spanOf } from './rows.ts';
 import type { StateReader } from './state.ts';
+import { TopK } from './top-k.ts';
 
-/** Values are read of what is shown, and of all only to sort by them. */
+/** `row` is loaded during the scan only when sorting by value. Otherwise only the returned keys load their values. */
 type Found = readonly [key: KeyText, head: Head, row?: Row];
 
 const EMPTY = new Uint8Array(0);
@@ -17,35 +18,35 @@ export function runRange(state: StateReader, request: RangeRequest): RangeRespon
     state.checkRevision(atRevision);
   }
   const order = orderOf(request);
-  const found = new Foremost<Found>(order ?? asFound, limit === 0 ? Number.POSITIVE_INFINITY : limit);
+  const found = new TopK<Found>(order ?? scanOrder, limit === 0 ? Number.POSITIVE_INFINITY : limit);
   let count = 0;
   for (const each of state.range(spanOf(request), atRevision === 0 ? state.revision : atRevision)) {
     count += 1;
-    if (!isCountOnly && isWanted(each[1], request)) {
+    if (!isCountOnly && matchesFilters(each[1], request)) {
       found.add(request.sortBy === 'value' ? [...each, state.rowOf(each[1])] : each);
     }
-    // Without an order of its own, one more than the limit is enough to know whether there are more.
+    // In key order, one key beyond the limit is enough to determine `hasMore`.
     if (order === null && !isCounted && limit > 0 && found.count > limit) {
       break;
     }
   }
-  const shown = found.take();
+  const selected = found.take();
   return {
     type: 'range',
     revision: state.revision,
-    keyValues: shown.map((each) => keyValueFor(state, request, each)),
+    keyValues: selected.map((each) => keyValueFor(state, request, each)),
     count: isCounted ? count : null,
-    hasMore: shown.length < found.count,
+    hasMore: selected.length < found.count,
   };
 }
 
 function keyValueFor(state: StateReader, { isKeysOnly = false }: RangeRequest, [key, head, row]: Found): KeyValue {
-  const [, ...facts] = head;
-  return keyValueOf(key, isKeysOnly ? [EMPTY, ...facts] : (row ?? state.rowOf(head)));
+  const [, ...metadata] = head;
+  return keyValueOf(key, isKeysOnly ? [EMPTY, ...metadata] : (row ?? state.rowOf(head)));
 }
 
-/** As in etcd, a bound of 0 is none. */
-function isWanted([, createRevision, modRevision]: Head, request: RangeRequest): boolean {
+/** Applies the revision filters. As in etcd, a bound of 0 means no bound. */
+function matchesFilters([, createRevision, modRevision]: Head, request: RangeRequest): boolean {
   return (
     isBetween(modRevision, request.minModRevision, request.maxModRevision) &&
     isBetween(createRevision, request.minCreateRevision, request.maxCreateRevision)
@@ -56,7 +57,7 @@ function isBetween(revision: number, min = 0, max = 0): boolean {
   return revision >= min && (max === 0 || revision <= max);
 }
 
-const asFound = (): number => 0;
+const scanOrder = (): number => 0;
 
 const orders: Readonly<Record<SortField, (left: Found, right: Found) => number>> = {
   key: ([left], [right]) => (left < right ? -1 : 1),
@@ -66,7 +67,7 @@ const orders: Readonly<Record<SortField, (left: Found, right: Found) => number>>
   version: ([, [, , , left]], [, [, , , right]]) => left - right,
 };
 
-/** `null` for the order in which keys are found. */
+/** Returns the comparator, or `null` for ascending key order, in which the scan already runs. */
 function orderOf({
   sortBy = 'key',
   isDescending = false,

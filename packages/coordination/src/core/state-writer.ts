@@ -1,13 +1,15 @@
-/** Changes the state. */
+/** Writes to the multi-version key-value store. `state.ts` describes the tables. */
 import { CoordinationError } from '../errors.ts';
 import { type Change, type Head, headBefore, type KeyText, leaseOf, NO_HEAD, type Span } from './rows.ts';
 import { type ChangeKey, type Counters, LAYOUT, type LeaseRow, leaseText, type PastKey, StateReader } from './state.ts';
 import type { Table, Tables } from './tables.ts';
 
-/** What is given up by a compaction is removed in the course of later requests: one must not stop the node for long. */
+/**
+ * A compaction only records its revision. Each later request sweeps this many revisions, so no request blocks for long.
+ */
 const SWEPT_PER_REQUEST = 4;
 
-/** A read of the past goes back through no more versions of a key than these. */
+/** Every version with a multiple of this number is indexed in `past`, which bounds the cost of a historical read. */
 const INDEXED_VERSIONS = 8;
 
 export class StateWriter extends StateReader {
@@ -31,20 +33,20 @@ export class StateWriter extends StateReader {
     this.#counters = tables.table('counters');
   }
 
-  /** In this revision. */
+  /** True if the current request has changed a key. */
   get hasChanges(): boolean {
     return this.#changeCount > 0;
   }
 
-  /** `null` keeps the value or the lease that is there. Returns what was there before. */
+  /** Writes a key and returns its previous head. `null` keeps the current value or lease. */
   put(key: KeyText, value: Uint8Array | null, lease: bigint | null): Head | undefined {
     const before = this.#keys.get(key);
     const old = before ?? NO_HEAD;
     const oldLease = leaseOf(old);
     const newLease = lease ?? oldLease;
-    const place = this.#note([key, value ?? this.rowOf(old)[0], newLease || 0, ...old]);
+    const subRevision = this.#appendChange([key, value ?? this.rowOf(old)[0], newLease || 0, ...old]);
     const { revision } = this;
-    this.#keys.put(key, [place, before?.[1] ?? revision, revision, old[3] + 1, newLease || 0]);
+    this.#keys.put(key, [subRevision, before?.[1] ?? revision, revision, old[3] + 1, newLease || 0]);
     if (oldLease === newLease) {
       return before;
     }
@@ -57,7 +59,7 @@ export class StateWriter extends StateReader {
     return before;
   }
 
-  /** Returns how many keys there were. */
+  /** Returns the number of deleted keys. */
   deleteRange(span: Span): number {
     const keys = [...this.range(span)].map(([key]) => key);
     for (const key of keys) {
@@ -71,10 +73,13 @@ export class StateWriter extends StateReader {
     if (this.lease(lease) !== undefined) {
       return;
     }
-    throw new CoordinationError('LEASE_NOT_FOUND', `there is no lease ${lease}: it has ended, or never was`);
+    throw new CoordinationError(
+      'LEASE_NOT_FOUND',
+      `lease ${lease} not found: it expired, was revoked or never existed`,
+    );
   }
 
-  /** Grants or renews it. */
+  /** Starts a new period of the lease, for a grant or a renewal. */
   beginLease(lease: bigint, ttlMs: number): void {
     const [revision, compactRevision, sweptRevision, period] = this.counters;
     this.counters = [revision, compactRevision, sweptRevision, period + 1];
@@ -82,7 +87,7 @@ export class StateWriter extends StateReader {
   }
 
   revoke(lease: bigint): void {
-    // In the order of the keys, as in etcd.
+    // Delete in key order, as etcd does.
     for (const key of this.leasedKeys(lease)) {
       this.#delete(key);
     }
@@ -94,20 +99,20 @@ export class StateWriter extends StateReader {
     this.counters = [newest, revision, sweptRevision, period];
   }
 
-  /** Skips to at least `revision`, and compacts everything before it. */
+  /** Advances to at least `revision` and compacts all earlier revisions. */
   bumpRevision(revision: number): void {
     const [newest, , sweptRevision, period] = this.counters;
     const bumped = Math.max(revision, newest + 1);
     this.counters = [bumped, bumped, sweptRevision, period];
   }
 
-  /** What is changed from now on is another revision. */
+  /** Ends the current request. The next change starts a new revision. */
   endRevision(): void {
     this.#changeCount = 0;
     this.#sweep();
   }
 
-  /** To be called when all is done. */
+  /** Stores the counters. Must be called after the last request. */
   close(): void {
     if (this.counters !== this.#stored) {
       this.#counters.put(LAYOUT, this.counters);
@@ -116,29 +121,29 @@ export class StateWriter extends StateReader {
 
   #delete(key: KeyText): void {
     const before = this.#keys.get(key) ?? NO_HEAD;
-    this.#note([key, null, 0, ...before]);
+    this.#appendChange([key, null, 0, ...before]);
     this.#keys.remove(key);
     if (before[4] !== 0) {
       this.#leased.remove([leaseText(before[4]), key]);
     }
   }
 
-  /** Returns its place within the revision. */
-  #note(change: Change): number {
-    const place = this.#changeCount;
-    if (place === 0) {
+  /** Appends a change to the current revision and returns its sub-revision. */
+  #appendChange(change: Change): number {
+    const subRevision = this.#changeCount;
+    if (subRevision === 0) {
       const [revision, compactRevision, sweptRevision, period] = this.counters;
       this.counters = [revision + 1, compactRevision, sweptRevision, period];
     }
-    this.#changes.put([this.revision, place], change);
+    this.#changes.put([this.revision, subRevision], change);
     if (isIndexed(change)) {
-      this.#past.put([change[0], this.revision], place);
+      this.#past.put([change[0], this.revision], subRevision);
     }
     this.#changeCount += 1;
-    return place;
+    return subRevision;
   }
 
-  /** Removes more revisions than a request adds, so that it gets to an end. */
+  /** Deletes compacted history. A request sweeps more revisions than it adds, so the sweep always catches up. */
   #sweep(): void {
     const [revision, compactRevision, sweptRevision, period] = this.counters;
     if (sweptRevision === compactRevision) {
@@ -147,21 +152,21 @@ export class StateWriter extends StateReader {
     let swept = sweptRevision;
     for (let count = 0; count < SWEPT_PER_REQUEST && swept < compactRevision; count += 1) {
       const changes = this.changesBy(swept);
-      for (const [place, change] of changes.entries()) {
-        this.#sweepChange(change, [swept, place]);
+      for (const [subRevision, change] of changes.entries()) {
+        this.#sweepChange(change, [swept, subRevision]);
       }
       swept = changes.length > 0 ? swept + 1 : Math.min(this.#nextChangedRevision(swept), compactRevision);
     }
     this.counters = [revision, compactRevision, swept, period];
   }
 
-  /** A recovery leaves a gap in the revisions that is too wide to step through. */
+  /** Skips the gap that a recovery leaves in the revisions, which is too wide to step through. */
   #nextChangedRevision(afterRevision: number): number {
     const [next] = this.#changes.range({ from: [afterRevision + 1, 0], limit: 1 });
     return next?.[0][0] ?? Number.POSITIVE_INFINITY;
   }
 
-  /** A put stays for its value, until the change that replaced it is swept. */
+  /** A put holds the key's value, so it is deleted only when the change that replaced it is swept. */
   #sweepChange(change: Change, at: ChangeKey): void {
     const [key, value] = change;
     const before = headBefore(change);
@@ -177,7 +182,7 @@ export class StateWriter extends StateReader {
   }
 }
 
-/** Does it have a row in `past`? */
+/** True if the change has a row in `past`. */
 function isIndexed([, value, , , , , version]: Change): boolean {
   return value === null || (version > 0 && version % INDEXED_VERSIONS === 0);
 }

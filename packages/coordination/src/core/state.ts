@@ -1,32 +1,33 @@
 /**
- * The state at every revision that is kept.
+ * Reads the multi-version key-value store at any retained revision.
  *
  * | table | key | value |
  * |---|---|---|
- * | `changes` | revision, place within it | see `Change`: the only table with values |
- * | `keys` | key | its `Head`: what it holds now, and with which change the value lies |
- * | `past` | key, revision | the place of a change that deleted the key, or replaced one of every `INDEXED_VERSIONS` |
- * | `leases` | id | see `LeaseRow` |
- * | `leased` | id of a lease, key | 0: the key ends with the lease |
- * | `counters` | `LAYOUT` | see `Counters` |
+ * | `changes` | revision, sub-revision | a `Change`; this is the only table that holds values |
+ * | `keys` | key | the current `Head`, which points to the change that holds the value |
+ * | `past` | key, revision | the sub-revision of a deletion, or of every `INDEXED_VERSIONS`-th overwrite |
+ * | `leases` | lease ID | a `LeaseRow` |
+ * | `leased` | lease ID, key | 0; the row means that the key is attached to the lease |
+ * | `counters` | `LAYOUT` | the `Counters` |
  *
- * So a value is written once, at the end of a table, and keys are counted and compared without reading theirs.
+ * A value is written once, at the end of `changes`, and keys can be counted and compared without reading values.
  *
- * A key is changed at most once by a revision, and each change has the head that it replaced. To find what a key held at
- * revision 5, begin with the first revision after that in `past`, or else in `keys`, and go back from there. All
- * versions by key would be simpler, but each put would then write a page of its own to the disk.
+ * A revision changes a key at most once, and each change records the head that it replaced, so the versions of a key
+ * form a backward-linked list. A read at revision R starts from the key's first row after R in `past`, or from `keys`
+ * if there is none, and follows the list back. Indexing every version by key would be simpler, but each put would then
+ * dirty an additional disk page.
  */
-import { CompactedError, CoordinationError, damagedKeys } from '../errors.ts';
+import { CoordinationError, corruptStateError, RevisionCompactedError } from '../errors.ts';
 import { type Change, type Head, headBefore, isSingleKey, type KeyText, type Row, type Span } from './rows.ts';
 import type { ReadTable, ReadTables, TableRange } from './tables.ts';
 
-/** Of the last change, of the last compaction, how far what that gave up is removed, and the last period of a lease. */
+/** The current revision, the compaction revision, the progress of the sweep, and the latest lease period. */
 export type Counters = readonly [revision: number, compactRevision: number, sweptRevision: number, period: number];
 
-/** A new state has revision 1, the first change makes 2. */
+/** As in etcd, an empty store has revision 1 and the first write creates revision 2. */
 const FIRST_COUNTERS: Counters = [1, -1, -1, 0];
 
-/** Names the way in which the tables are used. */
+/** The version of the table layout. */
 export const LAYOUT = '3';
 
 export type LeaseRow = readonly [ttlMs: number, period: number];
@@ -39,7 +40,7 @@ export interface LeaseState {
 }
 
 export type PastKey = readonly [key: KeyText, revision: number];
-export type ChangeKey = readonly [revision: number, place: number];
+export type ChangeKey = readonly [revision: number, subRevision: number];
 
 export class StateReader {
   protected counters: Counters;
@@ -62,7 +63,7 @@ export class StateReader {
     return this.counters[0];
   }
 
-  /** The oldest revision that can be read; less than 1 before the first compaction. */
+  /** The oldest readable revision; less than 1 before the first compaction. */
   get compactRevision(): number {
     return this.counters[1];
   }
@@ -72,11 +73,11 @@ export class StateReader {
     if (revision > this.revision) {
       throw new CoordinationError(
         'FUTURE_REVISION',
-        `revision ${revision} is not there yet, the newest is ${this.revision}`,
+        `revision ${revision} is a future revision; the current revision is ${this.revision}`,
       );
     }
     if (revision < this.compactRevision) {
-      throw new CompactedError(revision, this.compactRevision);
+      throw new RevisionCompactedError(revision, this.compactRevision);
     }
   }
 
@@ -89,13 +90,13 @@ export class StateReader {
     return this.#goBack(later === undefined ? head : headBefore(this.#change(later[0][1], later[1])), revision);
   }
 
-  /** With its value. */
-  rowOf([place, createRevision, modRevision, version, lease]: Head): Row {
-    // A cast: no head names a change that deleted its key.
-    return [this.#change(modRevision, place)[1] as Uint8Array, createRevision, modRevision, version, lease];
+  /** Loads the value that a head points to. */
+  rowOf([subRevision, createRevision, modRevision, version, lease]: Head): Row {
+    // Safe: a head never points to a deletion, so the value is not null.
+    return [this.#change(modRevision, subRevision)[1] as Uint8Array, createRevision, modRevision, version, lease];
   }
 
-  /** What the keys of a span held at a revision, in their order. */
+  /** Iterates in key order over the keys of a span as of a revision. */
   *range(span: Span, revision: number = this.revision): IterableIterator<readonly [KeyText, Head]> {
     if (isSingleKey(span)) {
       const head = this.get(span.from, revision);
@@ -109,7 +110,7 @@ export class StateReader {
     }
   }
 
-  /** What each revision changed, from one on that is kept. */
+  /** Iterates over the changes of each revision, starting at `fromRevision`, which must not be compacted. */
   *history(fromRevision: number): IterableIterator<readonly [revision: number, changes: readonly Change[]]> {
     let revision = fromRevision;
     let changes: Change[] = [];
@@ -127,8 +128,8 @@ export class StateReader {
   }
 
   /**
-   * What one revision changed, in the order in which it did. Row by row: on the disk, the first range after a change has
-   * to put all changes in order.
+   * Returns the changes of one revision in order. It uses point reads, because on disk the first range read after a
+   * write has to sort all buffered writes.
    */
   changesBy(revision: number): readonly Change[] {
     const changes: Change[] = [];
@@ -149,26 +150,26 @@ export class StateReader {
     }
   }
 
-  /** The keys that end with a lease, in their order. */
+  /** Returns the keys that are attached to a lease, in key order. */
   leasedKeys(lease: bigint): readonly KeyText[] {
     const id = leaseText(lease);
     return Array.from(this.#leased.range({ from: [id, ''], to: [`${id}\0`, ''] }), ([[, key]]) => key);
   }
 
-  #change(revision: number, place: number): Change {
-    const change = this.#changes.get([revision, place]);
+  #change(revision: number, subRevision: number): Change {
+    const change = this.#changes.get([revision, subRevision]);
     if (change === undefined) {
-      throw damagedKeys(`change ${place} of revision ${revision} is needed, but gone`);
+      throw corruptStateError(`change ${subRevision} of revision ${revision} is missing`);
     }
     return change;
   }
 
-  /** From a head of a key to what the key held at a revision before that head was replaced. */
+  /** Follows the version list back from a later head to the head that was current at `revision`. */
   #goBack(later: Head | undefined, revision: number): Head | undefined {
     let head = later;
     while (head !== undefined && head[2] > revision) {
-      const [place, createRevision, modRevision] = head;
-      head = createRevision > revision ? undefined : headBefore(this.#change(modRevision, place));
+      const [subRevision, createRevision, modRevision] = head;
+      head = createRevision > revision ? undefined : headBefore(this.#change(modRevision, subRevision));
     }
     return head;
   }
@@ -182,14 +183,16 @@ export class StateReader {
     }
   }
 
-  /** Where to go back from, for each key. Reads `keys` and `past` side by side: a key may be in either, or in both. */
+  /**
+   * Yields the starting head for `#goBack` of each key. Merges `keys` and `past`, since a key may be in either or both.
+   */
   *#laterHeads({ from, to }: Span, revision: number): IterableIterator<readonly [KeyText, Head | undefined]> {
     const current = this.#keys.range(tableRange(from, to));
     let now = current.next();
     let lastKey: KeyText | null = null;
     const past = this.#past.range(tableRange<PastKey>([from, 0], to === null ? null : [to, 0]));
-    for (const [[key, until], place] of past) {
-      // At once, so that whoever has a limit need not wait for a row that counts.
+    for (const [[key, until], subRevision] of past) {
+      // Yield these keys first, so that a reader with a limit does not have to scan `past` for a relevant row.
       for (; now.done !== true && now.value[0] < key; now = current.next()) {
         yield now.value;
       }
@@ -200,7 +203,7 @@ export class StateReader {
       if (now.done !== true && now.value[0] === key) {
         now = current.next();
       }
-      yield [key, headBefore(this.#change(until, place))];
+      yield [key, headBefore(this.#change(until, subRevision))];
     }
     for (; now.done !== true; now = current.next()) {
       yield now.value;
@@ -208,7 +211,7 @@ export class StateReader {
   }
 }
 
-/** Such tables would show a wrong past. */
+/** True if the tables were written with another `LAYOUT`. Reading them would return wrong history. */
 export function hasOtherLayout(tables: ReadTables): boolean {
   return [...tables.table('counters').range()].some(([layout]) => layout !== LAYOUT);
 }
@@ -217,7 +220,7 @@ function tableRange<Key extends KeyText | PastKey>(from: Key, to: Key | null): T
   return to === null ? { from } : { from, to };
 }
 
-/** As an unsigned number, so that all have the same length. */
+/** Formats a lease ID as unsigned, fixed-width hexadecimal, for use as a table key. */
 export function leaseText(lease: bigint): string {
   return BigInt.asUintN(64, lease).toString(16).padStart(16, '0');
 }

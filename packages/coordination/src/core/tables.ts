@@ -1,6 +1,6 @@
-/** What the state is kept in: tables of rows in the order of their keys. Memory and disk implement it. */
+/** The storage interface of the key-value store: ordered tables, implemented in memory and on LMDB. */
 
-/** Lists are compared part by part; texts hold characters of one byte only, so that their order is that of the bytes. */
+/** Arrays are compared element by element. Strings must be latin1, so that they sort in byte order. */
 export type TableKey = string | readonly (string | number)[];
 
 export interface TableRange<Key extends TableKey> {
@@ -8,18 +8,18 @@ export interface TableRange<Key extends TableKey> {
   readonly from?: Key;
   /** The end, exclusive. */
   readonly to?: Key;
-  /** At most so many rows. */
+  /** The maximum number of rows. */
   readonly limit?: number;
 }
 
 export interface ReadTable<Key extends TableKey, Value> {
   get(key: Key): Value | undefined;
-  /** In ascending order; shows the rows at the time of the call, whatever is changed while they are read. */
+  /** Iterates in ascending order over the rows as of the call. Later writes are not visible. */
   range(range?: TableRange<Key>): IterableIterator<readonly [Key, Value]>;
 }
 
 export interface Table<Key extends TableKey, Value> extends ReadTable<Key, Value> {
-  /** The value is plain data, and never changed by anybody. */
+  /** `value` must be plain data and must not be modified afterwards. */
   put(key: Key, value: Value): void;
   remove(key: Key): void;
 }

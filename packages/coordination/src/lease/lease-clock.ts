@@ -1,9 +1,9 @@
 /**
- * Counts the time of all leases on the node that leads, and proposes the end of those whose time is over.
+ * Tracks the TTLs of all leases on the leader and proposes the revocation of expired ones (etcd: the lessor).
  *
- * What a leader has counted is lost with it: the next one gives each lease its full TTL again. A renewal that the old
- * leader answered for was asked for before the new one was elected, because a quorum still followed the old one then.
- * So no lease ends before its holder expects it.
+ * Expiry times are not replicated, so a new leader gives every lease its full TTL again. The old leader confirmed each
+ * renewal with a quorum, which means that the holder requested it before the new leader was elected. A lease therefore
+ * never expires earlier than its holder expects.
  */
 import type { CallOptions, ProposeOptions, RaftMetrics } from 'zlayer-consensus';
 import type { Request, Response } from '../core/requests.ts';
@@ -18,148 +18,150 @@ export interface LeaseNode {
   ensureLinearizable(options: CallOptions): Promise<unknown>;
 }
 
-export interface LeaseClockParts extends Pick<Ports, 'clock' | 'timers'> {
+export interface LeaseClockDeps extends Pick<Ports, 'clock' | 'timers'> {
   readonly node: LeaseNode;
   readonly state: CoordinationStateMachine;
 }
 
-interface CountedLease {
+interface TrackedLease {
   readonly ttlMs: number;
   /** See `RevokeRequest`. */
   readonly period: number;
-  readonly endsMs: number;
-  /** Its end was proposed, and may come at any time: only another period saves the lease. */
-  isEnding: boolean;
+  readonly expiresAtMs: number;
+  /** A revocation was proposed and may commit at any time. Only a renewal through the log can save the lease. */
+  isRevoking: boolean;
   isProposed: boolean;
 }
 
-/** How often a leader looks for leases whose time is over: they end as much later. */
-const LOOK_INTERVAL_MS = 500;
-/** Under way at once; others follow when these are applied. All together would have the leader refuse everybody else. */
-const ENDS_MAX = 256;
+/** The interval between expiry checks. A lease can outlive its TTL by this much. */
+const CHECK_INTERVAL_MS = 500;
+/**
+ * The maximum number of revocations in flight. Proposing thousands at once would make the leader reject other writes.
+ */
+const REVOCATIONS_MAX = 256;
 
 export class LeaseClock implements LeaseTracker {
-  readonly #parts: LeaseClockParts;
-  /** In which this node leads. */
+  readonly #deps: LeaseClockDeps;
+  /** The term in which this node is the leader; otherwise `null`. */
   #term: number | null = null;
-  /** All there are, on every node; but only a leader's times matter. */
-  readonly #counted = new Map<bigint, CountedLease>();
-  #endsUnderWay = 0;
-  /** Some whose time is over were left for later. */
+  /** All leases. Every node tracks them, but only the leader's expiry times are used. */
+  readonly #leases = new Map<bigint, TrackedLease>();
+  #revocationsInFlight = 0;
+  /** True if expired leases were skipped because too many revocations were in flight. */
   #isBehind = false;
 
-  /** Counts until the node stops. */
-  constructor(parts: LeaseClockParts) {
-    this.#parts = parts;
-    parts.state.trackLeases(this);
-    this.#look();
+  /** Starts the expiry checks, which run until the node stops. */
+  constructor(deps: LeaseClockDeps) {
+    this.#deps = deps;
+    deps.state.trackLeases(this);
+    this.#tick();
   }
 
   reset(leases: readonly LeaseState[]): void {
-    this.#counted.clear();
+    this.#leases.clear();
     for (const state of leases) {
-      this.#begin(state.lease, state);
+      this.#restart(state.lease, state);
     }
   }
 
   change(lease: bigint, state: LeaseState | undefined): void {
     if (state === undefined) {
-      this.#counted.delete(lease);
-    } else if (state.period !== this.#counted.get(lease)?.period) {
-      this.#begin(lease, state);
+      this.#leases.delete(lease);
+    } else if (state.period !== this.#leases.get(lease)?.period) {
+      this.#restart(lease, state);
     }
   }
 
   /**
-   * Lets the time of leases begin anew, without an entry. Returns those that had not ended, or `null` if this node did
-   * not lead all the time: then nobody may rely on what it counts.
+   * Restarts the TTL of leases without a log entry. Returns the leases that were still alive, or `null` if this node
+   * was not the leader for the whole call, in which case nothing was renewed.
    */
   async renew(leases: readonly bigint[], options: CallOptions): Promise<readonly bigint[] | null> {
     const term = this.#leadingTerm();
     if (term === null) {
       return null;
     }
-    await this.#parts.node.ensureLinearizable(options);
+    await this.#deps.node.ensureLinearizable(options);
     if (this.#leadingTerm() !== term) {
       return null;
     }
     return leases.filter((lease) => {
-      const counted = this.#counted.get(lease);
-      if (counted === undefined || counted.isEnding) {
+      const tracked = this.#leases.get(lease);
+      if (tracked === undefined || tracked.isRevoking) {
         return false;
       }
-      this.#begin(lease, counted);
+      this.#restart(lease, tracked);
       return true;
     });
   }
 
-  /** How long the lease has until it ends, if nobody renews it; `null` if there is none. */
+  /** Returns the remaining TTL in milliseconds, or `null` for an unknown lease. */
   leftMs(lease: bigint): number | null {
-    // It may have begun to lead since the last look.
+    // Restart the TTLs first if this node has become the leader since the last check.
     this.#leadingTerm();
-    const counted = this.#counted.get(lease);
-    return counted === undefined ? null : Math.max(0, counted.endsMs - this.#parts.clock.nowMs());
+    const tracked = this.#leases.get(lease);
+    return tracked === undefined ? null : Math.max(0, tracked.expiresAtMs - this.#deps.clock.nowMs());
   }
 
-  #begin(lease: bigint, { ttlMs, period }: Pick<CountedLease, 'ttlMs' | 'period'>): void {
-    const endsMs = this.#parts.clock.nowMs() + ttlMs;
-    this.#counted.set(lease, { ttlMs, period, endsMs, isEnding: false, isProposed: false });
+  #restart(lease: bigint, { ttlMs, period }: Pick<TrackedLease, 'ttlMs' | 'period'>): void {
+    const expiresAtMs = this.#deps.clock.nowMs() + ttlMs;
+    this.#leases.set(lease, { ttlMs, period, expiresAtMs, isRevoking: false, isProposed: false });
   }
 
-  #look(): void {
-    const { node, timers } = this.#parts;
+  #tick(): void {
+    const { node, timers } = this.#deps;
     if (node.metrics().stopped !== null) {
       return;
     }
-    timers.setTimer(LOOK_INTERVAL_MS, () => this.#look());
-    this.#endThoseOver();
+    timers.setTimer(CHECK_INTERVAL_MS, () => this.#tick());
+    this.#revokeExpired();
   }
 
-  #endThoseOver(): void {
+  #revokeExpired(): void {
     this.#isBehind = false;
     if (this.#leadingTerm() === null) {
       return;
     }
-    const nowMs = this.#parts.clock.nowMs();
-    for (const [lease, counted] of this.#counted) {
-      if (counted.endsMs <= nowMs && !counted.isProposed) {
-        if (this.#endsUnderWay === ENDS_MAX) {
+    const nowMs = this.#deps.clock.nowMs();
+    for (const [lease, tracked] of this.#leases) {
+      if (tracked.expiresAtMs <= nowMs && !tracked.isProposed) {
+        if (this.#revocationsInFlight === REVOCATIONS_MAX) {
           this.#isBehind = true;
           return;
         }
-        void this.#end(lease, counted);
+        void this.#revoke(lease, tracked);
       }
     }
   }
 
-  /** A node that begins to lead begins to count. */
+  /** Returns the term if this node is the leader, and restarts all TTLs when that term is new. */
   #leadingTerm(): number | null {
-    const { state, currentTerm } = this.#parts.node.metrics();
+    const { state, currentTerm } = this.#deps.node.metrics();
     const term = state === 'leader' ? currentTerm : null;
     if (term !== null && term !== this.#term) {
-      for (const [lease, counted] of this.#counted) {
-        this.#begin(lease, counted);
+      for (const [lease, tracked] of this.#leases) {
+        this.#restart(lease, tracked);
       }
     }
     this.#term = term;
     return term;
   }
 
-  async #end(lease: bigint, counted: CountedLease): Promise<void> {
-    counted.isEnding = true;
-    counted.isProposed = true;
-    this.#endsUnderWay += 1;
+  async #revoke(lease: bigint, tracked: TrackedLease): Promise<void> {
+    tracked.isRevoking = true;
+    tracked.isProposed = true;
+    this.#revocationsInFlight += 1;
     try {
-      // Never through another leader, who has counted from a later time on.
-      await this.#parts.node.propose({ type: 'revoke', lease, period: counted.period }, { forward: false });
+      // Never forward this: another leader has restarted the TTL.
+      await this.#deps.node.propose({ type: 'revoke', lease, period: tracked.period }, { forward: false });
     } catch {
       // Proposed again with the next look, as long as the lease is there and this node leads.
       this.#isBehind = false;
     }
-    counted.isProposed = false;
-    this.#endsUnderWay -= 1;
-    if (this.#isBehind && this.#endsUnderWay === 0) {
-      this.#endThoseOver();
+    tracked.isProposed = false;
+    this.#revocationsInFlight -= 1;
+    if (this.#isBehind && this.#revocationsInFlight === 0) {
+      this.#revokeExpired();
     }
   }
 }

@@ -1,57 +1,112 @@
-/** A lease as its holder has it: renewed until it is ended, and known to be over before others can see its end. */
-import { ConsensusError, type TimerHandle } from 'zlayer-consensus';
+/** The holder's side of a lease: it is renewed in the background, and the holder gives it up before it can expire. */
+
+import { type CallOptions, ConsensusError, type TimerHandle } from 'zlayer-consensus';
+import { checkRequest } from '../core/check-request.ts';
+import type { GrantRequest, Response } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import type { Ports } from '../system/system-ports.ts';
-import { insist } from './insist.ts';
+import { insist, isIndeterminate } from './insist.ts';
 import type { LeaseNode } from './lease-clock.ts';
 import type { Renewals } from './renewals.ts';
 
-export interface LeaseParts extends Pick<Ports, 'clock' | 'timers'> {
+export interface LeaseDeps extends Pick<Ports, 'clock' | 'timers'> {
   readonly node: Pick<LeaseNode, 'propose'>;
   readonly renewals: Renewals;
 }
 
-/** By so much of the TTL the holder gives up earlier: no two clocks run at the same speed, and timers fire late. */
-const SAFETY = 0.1;
+/** The holder gives up this fraction of the TTL early, because clocks run at different rates and timers fire late. */
+const TTL_SAFETY_MARGIN = 0.1;
 
 const BUSY_PAUSE_MS = 100;
 
+export interface GrantDeps extends LeaseDeps, Pick<Ports, 'random'> {}
+
+/** Its holder renews it three times in that time, with an answer of the leader each. */
+const TTL_MS_MIN = 1000;
+
+/** @throws CoordinationError, or what `propose` throws */
+export async function grantLease(
+  deps: GrantDeps,
+  terms: Pick<GrantRequest, 'ttlMs' | 'put'>,
+  options: CallOptions,
+): Promise<Lease> {
+  const { clock, random, node } = deps;
+  const { ttlMs } = terms;
+  const id = BigInt(1 + Math.floor(random.next() * Number.MAX_SAFE_INTEGER));
+  const request: GrantRequest = { type: 'grant', lease: id, ...terms };
+  checkRequest(request);
+  if (ttlMs < TTL_MS_MIN) {
+    const message = `a lease of ${ttlMs} ms is too short to be renewed in time; 'ttlMs' must be at least ${TTL_MS_MIN}`;
+    throw new CoordinationError('MALFORMED', message);
+  }
+  const requestedAtMs = clock.nowMs();
+  const isOfUse = (): boolean => options.signal?.aborted !== true && clock.nowMs() - requestedAtMs < ttlMs;
+  let mayExist = false;
+  const ask = async (): Promise<Response> => {
+    try {
+      return await node.propose(request, options);
+    } catch (error) {
+      mayExist ||= isIndeterminate(error);
+      throw error;
+    }
+  };
+  try {
+    const response = await insist(isOfUse, ask);
+    // It exists when an attempt before came through.
+    if (response.type === 'rejected' && !(mayExist && response.code === 'LEASE_EXISTS')) {
+      throw new CoordinationError(response.code, response.message);
+    }
+  } catch (error) {
+    // Nobody holds it: others should not wait until its time is over.
+    if (mayExist) {
+      void new Lease(id, { ttlMs, requestedAtMs }, deps).end();
+    }
+    throw error;
+  }
+  return new Lease(id, { ttlMs, requestedAtMs }, deps);
+}
+
+/** A lease that this process holds and renews. Returned by `Keys.lease`. */
 export class Lease {
   readonly id: bigint;
   readonly ttlMs: number;
-  readonly #parts: LeaseParts;
+  readonly #deps: LeaseDeps;
   readonly #abort = new AbortController();
-  #endsMs = 0;
+  #expiresAtMs = 0;
   #end: TimerHandle | null = null;
   #renewal: TimerHandle | null = null;
-  /** Why the last renewal failed. */
+  /** The error of the last renewal, reported as the cause if the lease is lost. */
   #failure: unknown;
 
-  /** `askedMs`: when it was asked for, by this node's monotonic clock. */
-  constructor(id: bigint, { ttlMs, askedMs }: { readonly ttlMs: number; readonly askedMs: number }, parts: LeaseParts) {
+  /** @internal Use `Keys.lease`. `requestedAtMs` is the monotonic time at which the grant was first requested. */
+  constructor(
+    id: bigint,
+    { ttlMs, requestedAtMs }: { readonly ttlMs: number; readonly requestedAtMs: number },
+    deps: LeaseDeps,
+  ) {
     this.id = id;
     this.ttlMs = ttlMs;
-    this.#parts = parts;
-    this.#extend(askedMs);
+    this.#deps = deps;
+    this.#extend(requestedAtMs);
   }
 
   /**
-   * Aborted when the lease was ended or could not be renewed in time, by this node's monotonic clock and before its keys
-   * can be deleted. A process that stood still learns it late, but at the latest when it asks for the signal.
+   * Aborts when the lease is ended or could not be renewed in time, before its keys can expire. Reading this property
+   * checks the monotonic clock, so a process that was paused sees the abort even before its timers run.
    */
   get signal(): AbortSignal {
     this.checkTime();
     return this.#abort.signal;
   }
 
-  /** Aborts the signal if it is time. */
+  /** Aborts the signal if the local deadline has passed. */
   checkTime(): void {
     if (this.#leftMs <= 0) {
       this.#finish('it could not be renewed in time', this.#failure);
     }
   }
 
-  /** @internal Stops renewing it, and aborts the signal with this reason. */
+  /** @internal Stops the renewals and aborts the signal with `reason`. */
   abort(reason: unknown): void {
     this.#end?.cancel();
     this.#renewal?.cancel();
@@ -60,19 +115,19 @@ export class Lease {
 
   /** Ends it, and deletes its keys. If nobody can be told, the time of the lease will run out. */
   async end(): Promise<void> {
-    this.#finish('its holder has ended it');
-    const revoke = () => this.#parts.node.propose({ type: 'revoke', lease: this.id }, { timeoutMs: this.ttlMs });
+    this.#finish('its holder ended it');
+    const revoke = () => this.#deps.node.propose({ type: 'revoke', lease: this.id }, { timeoutMs: this.ttlMs });
     const isOfUse = (): boolean => this.#leftMs > 0;
     const isBusy = (error: unknown): boolean => ConsensusError.is(error) && error.code === 'BUSY';
     // A moment of overload must not keep all who wait for a lock waiting for its TTL.
     while ((await insist(isOfUse, revoke).then(() => false, isBusy)) && isOfUse()) {
-      await new Promise<void>((resolve) => this.#parts.timers.setTimer(BUSY_PAUSE_MS, resolve));
+      await new Promise<void>((resolve) => this.#deps.timers.setTimer(BUSY_PAUSE_MS, resolve));
     }
   }
 
-  /** It was there after `askedMs`, so whoever counts its time has begun later. */
-  #extend(askedMs: number): void {
-    this.#endsMs = askedMs + this.ttlMs * (1 - SAFETY);
+  /** The leader restarted the TTL after `requestedAtMs`, so a deadline counted from `requestedAtMs` is conservative. */
+  #extend(requestedAtMs: number): void {
+    this.#expiresAtMs = requestedAtMs + this.ttlMs * (1 - TTL_SAFETY_MARGIN);
     this.#failure = undefined;
     this.#end?.cancel();
     this.#waitForEnd();
@@ -80,11 +135,11 @@ export class Lease {
   }
 
   get #leftMs(): number {
-    return this.#endsMs - this.#parts.clock.nowMs();
+    return this.#expiresAtMs - this.#deps.clock.nowMs();
   }
 
   #waitForEnd(): void {
-    this.#end = this.#parts.timers.setTimer(this.#leftMs, () => {
+    this.#end = this.#deps.timers.setTimer(this.#leftMs, () => {
       // A timer may fire a little early.
       if (!this.signal.aborted) {
         this.#waitForEnd();
@@ -93,17 +148,17 @@ export class Lease {
   }
 
   #renewIn(delayMs: number): void {
-    this.#renewal = this.#parts.timers.setTimer(delayMs, () => void this.#renew());
+    this.#renewal = this.#deps.timers.setTimer(delayMs, () => void this.#renew());
   }
 
   async #renew(): Promise<void> {
-    // After the process stood still, others would wait even longer for what is over here.
+    // After a long pause the lease is lost locally. Renewing it would only make other processes wait longer.
     if (this.signal.aborted) {
       return;
     }
-    const askedMs = this.#parts.clock.nowMs();
-    // Nobody answers: asked again until the time is over.
-    const isRenewed = await this.#parts.renewals.renew(this.id, this.ttlMs / 3).catch((error: unknown) => {
+    const requestedAtMs = this.#deps.clock.nowMs();
+    // A failed renewal is retried until the local deadline.
+    const isRenewed = await this.#deps.renewals.renew(this.id, this.ttlMs / 3).catch((error: unknown) => {
       this.#failure = error;
       return null;
     });
@@ -113,16 +168,18 @@ export class Lease {
     if (isRenewed === null) {
       this.#renewIn(this.ttlMs / 20);
     } else if (isRenewed) {
-      this.#extend(askedMs);
+      this.#extend(requestedAtMs);
     } else {
-      this.#finish('somebody has ended it');
+      this.#finish('it was revoked or has expired');
     }
   }
 
   #finish(reason: string, cause?: unknown): void {
     if (!this.#abort.signal.aborted) {
       const options = cause === undefined ? undefined : { cause };
-      this.abort(new CoordinationError('LEASE_ENDED', `lease ${this.id} is over: ${reason}`, options));
+      this.abort(new CoordinationError('LEASE_ENDED', `lease ${this.id} has ended: ${reason}`, options));
     }
   }
 }
+
+/** Asks for a lease until it is certain that there is one, or that it would be of no use any more. */

@@ -1,27 +1,27 @@
-/** Renews the leases that are held on this node, those that wait together at once. */
+/** Batcher the lease renewals of one node or client, with one round in flight at a time. */
 import type { CallOptions } from 'zlayer-consensus';
 import type { Ports } from '../system/system-ports.ts';
 import type { LeaseClock, LeaseNode } from './lease-clock.ts';
 
-export interface RenewalsParts extends Pick<Ports, 'timers'> {
+export interface RenewalsDeps extends Pick<Ports, 'timers'> {
   readonly node: Pick<LeaseNode, 'propose'>;
   readonly leaseClock: Pick<LeaseClock, 'renew'>;
 }
 
-/** From the end of one round to the next, however many leases there are. */
+/** The pause between rounds, which bounds the request rate for any number of leases. */
 const PAUSE_MS = 50;
 const LEASES_PER_ROUND_MAX = 1000;
 
 export class Renewals {
-  readonly #parts: RenewalsParts;
+  readonly #deps: RenewalsDeps;
   readonly #waiting: { readonly lease: bigint; readonly timeoutMs: number; readonly settle: Settle }[] = [];
   #isBusy = false;
 
-  constructor(parts: RenewalsParts) {
-    this.#parts = parts;
+  constructor(deps: RenewalsDeps) {
+    this.#deps = deps;
   }
 
-  /** Resolves with whether the lease was still there. Rejects when nobody could tell within about this time. */
+  /** Resolves with whether the lease still existed. Rejects if that is not confirmed within about `timeoutMs`. */
   renew(lease: bigint, timeoutMs: number): Promise<boolean> {
     return new Promise((resolve, reject) => {
       this.#waiting.push({ lease, timeoutMs, settle: { resolve, reject } });
@@ -38,7 +38,7 @@ export class Renewals {
     const leases = round.map(({ lease }) => lease);
     try {
       const renewed = new Set(
-        await this.#ask(leases, { timeoutMs: Math.min(...round.map(({ timeoutMs }) => timeoutMs)) }),
+        await this.#renewAll(leases, { timeoutMs: Math.min(...round.map(({ timeoutMs }) => timeoutMs)) }),
       );
       for (const { lease, settle } of round) {
         settle.resolve(renewed.has(lease));
@@ -48,15 +48,15 @@ export class Renewals {
         settle.reject(error);
       }
     }
-    this.#parts.timers.setTimer(PAUSE_MS, () => {
+    this.#deps.timers.setTimer(PAUSE_MS, () => {
       this.#isBusy = false;
       void this.#run();
     });
   }
 
-  /** Only when the leader changes meanwhile does it take an entry, for all of them. */
-  async #ask(leases: readonly bigint[], options: CallOptions): Promise<readonly bigint[]> {
-    const { node, leaseClock } = this.#parts;
+  /** Renews on the leader's clock. Only if the leader changes meanwhile does the round need a log entry. */
+  async #renewAll(leases: readonly bigint[], options: CallOptions): Promise<readonly bigint[]> {
+    const { node, leaseClock } = this.#deps;
     const renewed = await leaseClock.renew(leases, options);
     if (renewed !== null) {
       return renewed;

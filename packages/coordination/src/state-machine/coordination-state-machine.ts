@@ -1,4 +1,4 @@
-/** The state as a state machine of zlayer-consensus, wherever its tables are. */
+/** Adapts the key-value store to the state machine interface of zlayer-consensus, in memory or on disk. */
 import {
   type AppliedState,
   type Codec,
@@ -31,27 +31,27 @@ import { type Ports, SYSTEM_PORTS } from '../system/system-ports.ts';
 import { ChangeFeed, type Watch, type WatchOptions } from '../watch/change-feed.ts';
 import type { WatchRequest } from '../watch/watcher.ts';
 
-/** Follows the leases of a state, without reading them all again and again. */
+/** Receives every change to the set of leases. */
 export interface LeaseTracker {
-  /** These are all there are. */
+  /** Replaces all known leases, at the start and after a snapshot is installed. */
   reset(leases: readonly LeaseState[]): void;
-  /** One was granted, renewed, or has ended: then there is no state. Called within an apply; must not throw. */
+  /** Reports a grant or renewal, or a revocation if `state` is `undefined`. Called during `apply`; must not throw. */
   change(lease: bigint, state: LeaseState | undefined): void;
 }
 
 export type Apply = (tables: Tables, request: Request) => Response;
 
-/** A state machine that applies requests to tables, and shows them. */
+/** The underlying state machine, which stores the tables. */
 export interface TablesMachine extends StateMachine<Request, Response> {
   readonly snapshotFormats: readonly string[];
   readonly verify: NonNullable<StateMachine<Request, Response>['verify']>;
   readonly checksumOf: NonNullable<StateMachine<Request, Response>['checksumOf']>;
-  /** The tables can be used until `read` returns. */
+  /** The tables are valid only until `read` returns. */
   readTables<T>(read: (tables: ReadTables) => T): T;
 }
 
 /**
- * Made by `memoryStateMachine` or `diskStateMachine`.
+ * The replicated key-value store. Create it with `memoryStateMachine` or `diskStateMachine`.
  *
  * @example
  * ```ts
@@ -67,7 +67,7 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
   readonly #machine: TablesMachine;
   readonly #feed: ChangeFeed;
   #leaseTracker: LeaseTracker | null = null;
-  /** Set while a recovery is applied: only then may a compaction name a future revision, which it skips to. */
+  /** Set while a recovery is applied. Only then may a compaction name a future revision, to which the store skips. */
   #bumpRevision: number | undefined;
 
   constructor(makeMachine: (apply: Apply) => TablesMachine, { timers }: Pick<Ports, 'timers'> = SYSTEM_PORTS) {
@@ -88,7 +88,7 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
       if (request.type === 'batch') {
         return { type: 'batch', responses: applyRequests(tables, request.requests, onApplied) };
       }
-      // A cast: there is a response for each request.
+      // Safe: `applyRequests` returns one response for each request.
       return applyRequests(tables, [request], onApplied)[0] as SingleResponse;
     });
     this.isDurable = this.#machine.isDurable;
@@ -97,67 +97,65 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
     }
   }
 
-  /** For `node.read`. */
+  /** Passes this state machine to the callback of `node.read`. */
   read<T>(query: (state: CoordinationStateMachine) => T): T {
     return query(this);
   }
 
   /**
-   * Reads what this node has applied; in `node.read` it is as new as asked for there.
-   * @throws CoordinationError
+   * Reads the local state. Call it inside `node.read` for a linearizable result.
+   * @throws CoordinationError `COMPACTED`, `FUTURE_REVISION`, or a code of `checkRequest`
    */
   range(request: RangeRequest): RangeResponse {
     checkRequest(request);
     return this.#read((state) => runRange(state, request));
   }
 
-  /** The same for a transaction that only compares and reads: it needs no entry in the log. */
+  /** Like `range`, for a transaction that only compares and reads and therefore needs no log entry. */
   readTransaction(request: TransactionRequest): TransactionResponse {
     checkRequest(request, { operationsMax: Number.POSITIVE_INFINITY });
     return this.#read((state) => readTransaction(state, request));
   }
 
-  /** The newest revision of this node, and the oldest that is kept. */
+  /** The current revision and the oldest retained revision on this node. */
   get revisions(): { readonly newest: number; readonly oldest: number } {
     return this.#read(({ revision, compactRevision }) => ({ newest: revision, oldest: Math.max(1, compactRevision) }));
   }
 
-  /** The same without a look at the state, for those who ask all the time; `null` when the node has stopped. */
+  /** The current revision from a cache, cheap enough for every request; `null` after the node has stopped. */
   get newestRevision(): number | null {
     return this.#feed.newestRevision;
   }
 
-  /** A lease that has not ended, as far as this node knows. */
+  /** Returns a lease from the local state, or `undefined` if it does not exist. */
   lease(lease: bigint): LeaseState | undefined {
     return this.#read((state) => state.lease(lease));
   }
 
-  /** All that have not ended, as far as this node knows, in the order of their unsigned ids. */
+  /** Returns all leases in the local state, ordered by unsigned ID. */
   leases(): readonly LeaseState[] {
     return this.#read((state) => [...state.leases()]);
   }
 
-  /** The keys that end with a lease, in their order. */
+  /** Returns the keys that are attached to a lease, in key order. */
   leasedKeys(lease: bigint): readonly Uint8Array[] {
     return this.#read((state) => state.leasedKeys(lease).map(keyBytes));
   }
 
-  /** There can be but one: what it alone knows of renewals another one would not, and end their leases. */
+  /** Registers the only tracker. A second one would not see the first one's renewals and would expire live leases. */
   trackLeases(tracker: LeaseTracker): void {
     if (this.#leaseTracker !== null) {
-      throw new TypeError('call `coordinate` once for each node, and share what it returns');
+      throw new TypeError('`coordinate` was already called for this node; share the object that it returned');
     }
     this.#leaseTracker = tracker;
     this.#resetLeases();
   }
 
   /**
-   * Shows each revision that changes the keys, once and in order, as this node applies it. Begins with the call, not with
-   * the first value. It goes on when a snapshot is installed. What a slow reader has not taken yet is read from the state,
-   * so it may fall behind as far as the last compaction.
-   *
-   * Ends with the signal.
-   * @throws CompactedError here or later, when the next revision is no longer kept
+   * Delivers each revision that changes the watched keys, once and in order, as this node applies it. The watch starts
+   * with this call, not with the first `next()`, and survives snapshot installations. A slow reader is served from the
+   * stored history, so it can lag as far as the last compaction. Aborting the signal ends the iteration.
+   * @throws RevisionCompactedError from this call or from the iterator, if the next revision has been compacted
    * @throws CoordinationError `CLOSED` when the node stops
    */
   watch(request: WatchRequest, options: WatchOptions = {}): Watch {
@@ -217,11 +215,13 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
     return this.#machine.close();
   }
 
-  /** Before anything is applied: an error in there would count as the answer to a request, and the log would go on. */
+  /**
+   * Checked before any entry is applied: an error in `apply` would only fail that request, and the node would continue.
+   */
   #requireLayout(): void {
     if (this.#machine.readTables(hasOtherLayout)) {
-      const cure = 'start that release again, and copy the keys into a new cluster';
-      throw new StorageError(`another release has stored these keys, in a layout that this one does not read: ${cure}`);
+      const hint = 'run that release and copy the keys into a new cluster';
+      throw new StorageError(`the keys were stored by another release, in an unsupported layout; ${hint}`);
     }
   }
 

@@ -1,4 +1,4 @@
-/** The real clock, timers and randomness, kept apart from the rest of the package. */
+/** The real clock, timers and randomness. The rest of the package receives them as dependencies. */
 import type { Clock, Random, Timers } from 'zlayer-consensus';
 
 export interface Ports {
@@ -7,13 +7,13 @@ export interface Ports {
   readonly random: Random;
 }
 
-/** The longest delay the platform takes. */
+/** The longest delay that `setTimeout` accepts. */
 const DELAY_MS_MAX = 0x7fff_ffff;
 
-/** These timers keep no process alive: the node does that, as long as it runs. */
+/** For nodes. These timers do not keep the process alive, because a running node already does. */
 export const SYSTEM_PORTS: Ports = systemPorts('unref');
 
-/** A client that waits or holds something keeps its process alive, also while it has no connection. */
+/** For clients. A client that waits for or holds a lock keeps its process alive, even while it is disconnected. */
 export const CLIENT_PORTS: Ports = systemPorts('ref');
 
 function systemPorts(hold: 'ref' | 'unref'): Ports {

@@ -1,83 +1,86 @@
 /**
- * Tells those who watch keys what was changed.
+ * Delivers changes to watchers.
  *
- * Whoever keeps up is told of each request as it is applied. Whoever does not, begins with an old revision or outlives
- * the installation of a snapshot reads the history in the state instead, until there is nothing left to read.
+ * A current watcher (etcd: synced) is notified as each request is applied. A watcher that reads too slowly, starts at
+ * an old revision or is interrupted by a snapshot installation reads the stored history until it has caught up.
  */
 import { checkRequest } from '../core/check-request.ts';
 import type { SingleResponse } from '../core/requests.ts';
 import type { StateReader } from '../core/state.ts';
 import { CoordinationError } from '../errors.ts';
-import { CatchingUp, type CatchingUpParts } from './catching-up.ts';
+import { type CatchUpDeps, CatchUpReader } from './catch-up-reader.ts';
 import { type WatchedRevision, Watcher, type WatchRequest } from './watcher.ts';
 import { WatcherIndex } from './watcher-index.ts';
 
+/** Options of all watches. */
 export interface WatchOptions {
-  /** Ends the watch, and the loop over it. */
+  /** Ends the watch. The loop over it finishes without an error. */
   readonly signal?: AbortSignal;
 }
 
+/** An open watch. Iterate over it to receive the changes. */
 export interface Watch extends AsyncIterableIterator<WatchedRevision> {
   /**
-   * The newest revision, if the reader waits for the next one and has dealt with all before; else `null`. For those who
-   * want to go on from there later, although nothing happened to their keys.
+   * The current revision if the reader has consumed all events and is waiting for more; otherwise `null`. A reader can
+   * resume from the revision after it, even if its keys have not changed for a long time.
    */
   readonly idleRevision: number | null;
 }
 
 export class ChangeFeed {
-  readonly #parts: CatchingUpParts;
-  readonly #catchingUp: CatchingUp;
-  /** Those who have seen all there is. */
+  readonly #deps: CatchUpDeps;
+  readonly #catchUp: CatchUpReader;
+  /** The watchers that have been offered every revision. */
   readonly #current = new WatcherIndex();
-  /** All who are current have been told of it. */
-  #toldRevision = 0;
-  /** Of the state; `null` when that has to be asked. */
+  /** The last revision that was offered to the current watchers. */
+  #offeredRevision = 0;
+  /** The cached revision of the store; `null` if it must be read again. */
   #knownRevision: number | null = null;
   #isClosed = false;
 
-  constructor(parts: CatchingUpParts) {
-    this.#parts = parts;
-    this.#catchingUp = new CatchingUp(parts, (watcher) => this.#current.add(watcher));
+  constructor(deps: CatchUpDeps) {
+    this.#deps = deps;
+    this.#catchUp = new CatchUpReader(deps, (watcher) => this.#current.add(watcher));
   }
 
-  /** Of the state; `null` when that is closed. */
+  /** The current revision of the store; `null` after `close`. */
   get newestRevision(): number | null {
     if (this.#isClosed) {
       return null;
     }
-    this.#knownRevision ??= this.#parts.readState(({ revision }) => revision);
+    this.#knownRevision ??= this.#deps.readState(({ revision }) => revision);
     return this.#knownRevision;
   }
 
   /** See `CoordinationStateMachine.watch`. */
   watch(request: WatchRequest, { signal }: WatchOptions): Watch {
-    const { fromRevision = this.#askRevision() + 1, ...range } = request;
+    const { fromRevision = this.#requireRevision() + 1, ...range } = request;
     checkRequest({ type: 'range', key: range.key, ...(range.end && { end: range.end }), revision: fromRevision });
     const watcher = new Watcher(request, fromRevision);
-    // At once: what is changed before the first value is asked for belongs to it.
-    this.#catchingUp.add(watcher);
-    // Thousands may be given the same signal, and Node.js looks at all listeners that it has for each one that comes.
+    // Register now, so that changes made before the first `next()` are included.
+    this.#catchUp.add(watcher);
+    // Use a derived signal: thousands of watches may share one signal, and `addEventListener` is linear in its
+    // listeners.
     const own = signal && AbortSignal.any([signal]);
     const end = (): void => {
       own?.removeEventListener('abort', end);
       this.#current.delete(watcher);
-      this.#catchingUp.delete(watcher);
+      this.#catchUp.delete(watcher);
       watcher.end();
     };
     own?.addEventListener('abort', end);
     if (own?.aborted === true) {
       end();
     }
-    const shown = this.#show(watcher, end);
+    const revisions = this.#deliver(watcher, end);
     const idleRevision = (): number | null =>
-      watcher.isWaitedFor && this.#current.has(watcher) ? this.newestRevision : null;
+      watcher.isReaderWaiting && this.#current.has(watcher) ? this.newestRevision : null;
     return {
-      next: () => shown.next(),
-      // A generator that was never asked for anything runs nothing when it is left.
+      next: () => revisions.next(),
+      // `return()` on a generator that has not started skips its `finally` block, so clean up here.
       return: () => {
         end();
-        return shown.return();
+        return revisions.return();
       },
       get idleRevision() {
         return idleRevision();
@@ -88,9 +91,9 @@ export class ChangeFeed {
     };
   }
 
-  /** Called within each apply: a compaction may follow that leaves nothing to read afterwards. */
+  /** Called synchronously for each applied request, because the next request may compact these changes away. */
   onApplied(state: StateReader, response: SingleResponse): void {
-    if (response.type === 'refused') {
+    if (response.type === 'rejected') {
       return;
     }
     this.#knownRevision = response.revision;
@@ -100,18 +103,18 @@ export class ChangeFeed {
     try {
       const { revision } = response;
       this.#current.offer(state, revision, state.changesBy(revision));
-      this.#toldRevision = revision;
+      this.#offeredRevision = revision;
     } catch {
-      // The request is applied, whatever becomes of those who watch: they will meet the failure when they read.
+      // A failure here must not fail the apply. The watchers encounter it again when they read the history.
       this.interrupt();
     }
   }
 
-  /** The state was replaced: all go on with its history. */
+  /** Makes all watchers continue from the stored history, for example after a snapshot has replaced the state. */
   interrupt(): void {
     this.#knownRevision = null;
     for (const watcher of this.#current.clear()) {
-      watcher.skipTo(this.#toldRevision + 1);
+      watcher.skipTo(this.#offeredRevision + 1);
       watcher.wake();
     }
   }
@@ -123,34 +126,34 @@ export class ChangeFeed {
   close(): void {
     this.#isClosed = true;
     this.interrupt();
-    for (const watcher of this.#catchingUp.clear()) {
+    for (const watcher of this.#catchUp.clear()) {
       watcher.wake();
     }
   }
 
-  async *#show(watcher: Watcher, end: () => void): AsyncGenerator<WatchedRevision, void, undefined> {
+  async *#deliver(watcher: Watcher, end: () => void): AsyncGenerator<WatchedRevision, void, undefined> {
     try {
       while (!watcher.isEnded) {
-        const next = watcher.take(this.#askRevision());
+        const next = watcher.take(this.#requireRevision());
         if (next !== null) {
           yield next;
           continue;
         }
         if (!this.#current.has(watcher)) {
-          this.#catchingUp.add(watcher);
+          this.#catchUp.add(watcher);
         }
-        await watcher.news();
+        await watcher.whenReadable();
       }
     } finally {
       end();
     }
   }
 
-  #askRevision(): number {
+  #requireRevision(): number {
     const { newestRevision } = this;
     if (newestRevision !== null) {
       return newestRevision;
     }
-    throw new CoordinationError('CLOSED', 'the node whose state is watched was stopped');
+    throw new CoordinationError('CLOSED', 'cannot watch: the node was shut down');
   }
 }

@@ -1,4 +1,4 @@
-/** Finds those who want to know of a key: of thousands that watch keys or prefixes, a change concerns few. */
+/** Indexes watchers by key and by prefix, so that a change costs time only for the watchers that it affects. */
 import type { Change, Head, KeyText, Row } from '../core/rows.ts';
 import type { StateReader } from '../core/state.ts';
 import type { Watcher, WatchScope } from './watcher.ts';
@@ -8,9 +8,9 @@ type Groups = Map<KeyText, Set<Watcher>>;
 export class WatcherIndex {
   readonly #all = new Set<Watcher>();
   readonly #byKey: Groups = new Map();
-  /** First by the length of the prefix: there are few lengths, so none is forgotten. */
+  /** Keyed by prefix length first. There are few distinct lengths, so empty maps are never removed. */
   readonly #byPrefix = new Map<number, Groups>();
-  /** They watch other ranges, or want to know how far the state is. */
+  /** Watchers of arbitrary ranges and watchers with progress notifications. They are offered every change. */
   readonly #others = new Set<Watcher>();
 
   get size(): number {
@@ -44,7 +44,7 @@ export class WatcherIndex {
     }
   }
 
-  /** All of them, who are forgotten. */
+  /** Removes and returns all watchers. */
   clear(): readonly Watcher[] {
     const all = [...this.#all];
     for (const watcher of all) {
@@ -53,20 +53,20 @@ export class WatcherIndex {
     return all;
   }
 
-  /** Tells those whom a revision concerns, and forgets who has no room for it. Returns how many were told. */
+  /** Offers a revision to the affected watchers and removes those whose queue is full. Returns the number affected. */
   offer(state: Pick<StateReader, 'rowOf'>, revision: number, changes: readonly Change[]): number {
-    const rowOf = remembered(state);
-    const concerned = this.concernedBy(changes);
-    for (const [watcher, own] of concerned) {
+    const rowOf = memoizeRows(state);
+    const affected = this.affectedBy(changes);
+    for (const [watcher, own] of affected) {
       if (!watcher.offer(revision, own, rowOf)) {
         this.delete(watcher);
       }
     }
-    return concerned.size;
+    return affected.size;
   }
 
-  /** Those who may want to know of these changes, each with the ones that may matter to it. */
-  concernedBy(changes: readonly Change[]): ReadonlyMap<Watcher, readonly Change[]> {
+  /** Maps each watcher that may be affected to the changes that may match it. */
+  affectedBy(changes: readonly Change[]): ReadonlyMap<Watcher, readonly Change[]> {
     const byGroup = new Map<ReadonlySet<Watcher>, Change[]>();
     const add = (group: ReadonlySet<Watcher> | undefined, change: Change): void => {
       if (group !== undefined) {
@@ -104,8 +104,8 @@ export class WatcherIndex {
   }
 }
 
-/** Many may watch the same key. */
-function remembered(state: Pick<StateReader, 'rowOf'>): (head: Head) => Row {
+/** Memoizes `rowOf`, because many watchers may need the previous value of the same key. */
+function memoizeRows(state: Pick<StateReader, 'rowOf'>): (head: Head) => Row {
   const known = new Map<string, Row>();
   return (head) => {
     const change = `${head[2]} ${head[0]}`;

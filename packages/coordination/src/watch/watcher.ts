@@ -1,4 +1,4 @@
-/** One watch: where it is, and the changes that wait for their reader. */
+/** The state of one watch: its position in the history and its queue of undelivered events. */
 import type { KeyRange, KeyValue } from '../core/requests.ts';
 import {
   type Change,
@@ -16,39 +16,40 @@ import {
   spanOf,
 } from '../core/rows.ts';
 
+/** The keys and events to watch. */
 export interface WatchRequest extends KeyRange {
-  /** The first revision that is shown; any that is kept, or one to come. Default: the next one. */
+  /** The first revision to deliver: any retained or future revision. Default: the next revision. */
   readonly fromRevision?: number;
-  /** Leaves out what is not a put, or not a delete. */
+  /** Delivers only puts or only deletes. */
   readonly only?: KeyEvent['type'];
-  /** Also shows what the keys held before. */
+  /** Includes the previous key-value pair in each event. */
   readonly withPrevious?: boolean;
   /**
-   * Also shows every 1,000th revision, whatever it changed: whoever notes the revision can go on from there later, when
-   * the last change of the keys is long compacted.
+   * Also delivers every 1,000th revision, even without matching events. A reader that stores this revision can resume
+   * from it after the last change to its keys has been compacted.
    */
   readonly withProgress?: boolean;
 }
 
-/** What happened to a key. `previous` is `null` if there was nothing or it was not asked for. */
+/** A change to one key. `previous` is `null` if the key did not exist or `withPrevious` was not set. */
 export type KeyEvent =
   | { readonly type: 'put'; readonly keyValue: KeyValue; readonly previous: KeyValue | null }
   | { readonly type: 'delete'; readonly key: Uint8Array; readonly previous: KeyValue | null };
 
-/** All that one revision did to the watched keys, in the order in which it did. */
+/** All changes of one revision to the watched keys, in the order in which they were made. */
 export interface WatchedRevision {
   readonly revision: number;
-  /** Of the state, at the moment when this was handed over: a reader that is slower than the writes falls behind it. */
+  /** The store's revision at the time of delivery. The difference to `revision` is the reader's lag. */
   readonly newestRevision: number;
   readonly events: readonly KeyEvent[];
 }
 
-/** What waits for a reader; at least one revision, whatever it takes. */
+/** The limits of a watcher's queue. An empty queue accepts one revision of any size. */
 const QUEUED_REVISIONS_MAX = 100;
 const QUEUED_BYTES_MAX = 1024 * 1024;
 const PROGRESS_REVISIONS = 1000;
 
-/** `after` is `undefined` when the key was deleted; `before` when it was created, or nobody asked. */
+/** `after` is `undefined` for a deletion. `before` is `undefined` for a creation, or without `withPrevious`. */
 interface KeyChange {
   readonly key: KeyText;
   readonly before: Row | undefined;
@@ -60,7 +61,7 @@ interface QueuedRevision {
   readonly changes: readonly KeyChange[];
 }
 
-/** Which changes may matter: those of one key, of all keys with a prefix, or any. */
+/** The changes that can match a watcher: those of one key, of a prefix, or any. */
 export interface WatchScope {
   readonly type: 'key' | 'prefix' | 'other';
   /** The key or the prefix. */
@@ -85,13 +86,13 @@ export class Watcher {
     this.#nextRevision = nextRevision;
   }
 
-  /** What it wants of all before this one was queued. */
+  /** The next revision to offer. All matching events before it have been queued. */
   get nextRevision(): number {
     return this.#nextRevision;
   }
 
-  /** Has its reader taken all, and asked for more? */
-  get isWaitedFor(): boolean {
+  /** True if the reader has emptied the queue and is waiting for more. */
+  get isReaderWaiting(): boolean {
     return this.#wake !== null;
   }
 
@@ -104,18 +105,21 @@ export class Watcher {
     this.wake();
   }
 
-  /** `take` throws it when nothing is queued any more. */
+  /** Makes `take` throw `error` once the queue is empty. */
   fail(error: unknown): void {
     this.#failure = { error };
     this.wake();
   }
 
-  /** There is nothing for it before this revision. */
+  /** Records that there are no matching events before `revision`. */
   skipTo(revision: number): void {
     this.#nextRevision = Math.max(this.#nextRevision, revision);
   }
 
-  /** Queues what it wants of a revision, having seen all before. Returns `false` when there is no room. */
+  /**
+   * Queues the matching changes of a revision. Revisions must be offered in order. Returns `false` if the queue is
+   * full.
+   */
   offer(revision: number, all: readonly Change[], rowOf: (head: Head) => Row): boolean {
     if (revision < this.#nextRevision) {
       return true;
@@ -154,8 +158,8 @@ export class Watcher {
     return { revision, newestRevision, events: changes.map((change) => this.#eventOf(change)) };
   }
 
-  /** Resolves when something is queued, or at the next `wake`. */
-  async news(): Promise<void> {
+  /** Resolves when the queue is not empty, or at the next `wake`. */
+  async whenReadable(): Promise<void> {
     if (this.#queue.length > 0) {
       return;
     }

@@ -1,4 +1,4 @@
-/** Background loops retry or report their errors, and holders learn that their key is gone. */
+/** Background loops retry or report their errors, and lock holders notice when their key is deleted. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { describe, type TestContext, test } from 'node:test';
@@ -7,13 +7,13 @@ import type { Keys } from '../../src/client/keys.ts';
 import { KeysClient } from '../../src/client/keys-client.ts';
 import type { HeldLock } from '../../src/client/lock.ts';
 import { Cluster } from '../support/cluster.ts';
-import { HandTime } from '../support/hand-time.ts';
+import { ManualClock } from '../support/manual-clock.ts';
 
-/** A test that waited for a renewal or for the end of a lease would time out. */
+/** Shorter than any TTL here, so a test that waits for a renewal or an expiry times out. */
 const LONG = { ttlMs: 3_600_000 };
 const SOON = { timeout: 30_000 };
 
-function clientOf(t: TestContext, { hub, members }: Cluster, time?: HandTime): KeysClient {
+function clientOf(t: TestContext, { hub, members }: Cluster, time?: ManualClock): KeysClient {
   const endpoints = members.map(({ node }) => node.address);
   const client = new KeysClient({ endpoints, network: hub.network('client'), clock: time, timers: time });
   t.after(() => client.close());
@@ -38,7 +38,7 @@ for (const where of ['node', 'client']) {
       return [where === 'node' ? follower.keys : clientOf(t, cluster), leader.keys];
     };
 
-    test('its signal aborts, and lock rejects', SOON, async (t) => {
+    test('aborts the signal and rejects lock()', SOON, async (t) => {
       const [holder, other] = await start(t);
       const locked = holder.lock('lock', LONG, async (held) => {
         await deleteKey(other, held);
@@ -47,7 +47,7 @@ for (const where of ['node', 'client']) {
       await assert.rejects(locked, { code: 'LEASE_ENDED', message: /was deleted/ });
     });
 
-    test('a leader is told, even if the key was created again', SOON, async (t) => {
+    test('aborts the leadership even if the key is created again', SOON, async (t) => {
       const [holder, other] = await start(t);
       const leadership = await holder.election('primary').campaign(LONG);
       await leadership.proclaim('changing the value does not count');
@@ -59,7 +59,7 @@ for (const where of ['node', 'client']) {
   });
 }
 
-test('a holder whose watch is rejected keeps its lock, and polls its key', SOON, async (t) => {
+test('keeps the lock and polls its key when the watch is rejected', SOON, async (t) => {
   const cluster = await Cluster.start(t);
   const [leader] = await cluster.roles();
   const client = clientOf(t, cluster);
@@ -75,7 +75,7 @@ test('a holder whose watch is rejected keeps its lock, and polls its key', SOON,
   assert.equal(leadership.signal.reason.code, 'LEASE_ENDED');
 });
 
-test('a lease that could not be renewed names the cause', SOON, async (t) => {
+test('reports the renewal error as the cause of a lost lease', SOON, async (t) => {
   const [{ keys, node, time }] = await (await Cluster.start(t)).roles();
   const lease = await keys.lease({ ttlMs: 3000 });
   const cause = new Error('no quorum');
@@ -87,11 +87,11 @@ test('a lease that could not be renewed names the cause', SOON, async (t) => {
   assert.equal(lease.signal.reason.cause, cause);
 });
 
-describe('a config', () => {
-  test('of a client reports a rejected credential, and follows its key again afterwards', SOON, async (t) => {
+describe('config', () => {
+  test('reports a rejected credential on a client, and resumes watching afterwards', SOON, async (t) => {
     const cluster = await Cluster.start(t);
     const [leader] = await cluster.roles();
-    const time = new HandTime();
+    const time = new ManualClock();
     const client = clientOf(t, cluster, time);
     await leader.keys.put('limit', '1');
     const rejected = new UnauthenticatedError('the tokens differ');
@@ -112,7 +112,7 @@ describe('a config', () => {
     assert.match(String(config.error), /client was closed/);
   });
 
-  test('of a client watches with long polls, which are shortened after a failure', SOON, async (t) => {
+  test('watches with long polls on a client', SOON, async (t) => {
     const cluster = await Cluster.start(t);
     const client = clientOf(t, cluster);
     const ask = t.mock.method(client.client, 'call');
@@ -120,7 +120,7 @@ describe('a config', () => {
     await t.waitFor(() => assert.equal(ask.mock.calls[0]?.arguments[1]?.isLongPoll, true), SOON);
   });
 
-  test('of a node reports since when the node is removed', SOON, async (t) => {
+  test('reports the time since the node was removed', SOON, async (t) => {
     const [leader, { keys, node, time }] = await (await Cluster.start(t)).roles();
     const config = await keys.config('limit', Number);
     await t.waitFor(() => assert.ok(node.health().ready), SOON);
@@ -144,13 +144,13 @@ test('follow continues when the history was compacted while its reader was busy'
   await lists.return();
 });
 
-test('a node that is not ready does not answer a watch with an empty result', SOON, async (t) => {
+test('rejects a watch poll instead of returning an empty result when the node is not ready', SOON, async (t) => {
   const cluster = await Cluster.start(t);
   const [, { node, time }] = await cluster.roles();
   const { client } = clientOf(t, cluster);
   const revision = await client.call<number>({ type: 'revision' });
   const reasons = [{ code: 'NO_LEADER', message: 'no leader is known' }];
-  // Only this check sees it: the periodic one uses the health of `node.raft`.
+  // Only the poll's own check sees this mock. The periodic check uses the health of `node.raft`.
   t.mock.method(node, 'health', () => ({ ready: false, reasons }));
   const call = { type: 'watch', request: { key: Buffer.from('limit'), fromRevision: revision + 1 } };
   const ticking = setInterval(() => time.advance(1000), 5);

@@ -4,36 +4,36 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { PayloadTooLargeError } from 'zlayer-consensus';
 import { ChangeQueue } from '../../src/client/change-queue.ts';
 import type { Request, Response, SingleRequest, SingleResponse } from '../../src/core/requests.ts';
-import { HandTime } from '../support/hand-time.ts';
+import { ManualClock } from '../support/manual-clock.ts';
 
 const revoke = (lease: bigint): SingleRequest => ({ type: 'revoke', lease });
-/** Tells by its revision which request it answers. */
-const answerTo = (request: SingleRequest): SingleResponse => ({
+/** Returns a response whose revision identifies the request. */
+const responseTo = (request: SingleRequest): SingleResponse => ({
   type: 'done',
   revision: request.type === 'revoke' ? Number(request.lease) : 0,
 });
 
-/** A queue, and how many requests each entry had that it proposed; `refuse` may throw. */
-function queueWith(refuse: (count: number) => void = () => undefined) {
+/** Creates a queue and records the number of requests in each proposed entry. `reject` may throw. */
+function queueWith(reject: (count: number) => void = () => undefined) {
   const counts: number[] = [];
   const propose = async (request: Request): Promise<Response> => {
     const requests = request.type === 'batch' ? request.requests : [request];
     counts.push(requests.length);
-    refuse(requests.length);
-    return request.type === 'batch' ? { type: 'batch', responses: requests.map(answerTo) } : answerTo(request);
+    reject(requests.length);
+    return request.type === 'batch' ? { type: 'batch', responses: requests.map(responseTo) } : responseTo(request);
   };
-  return { queue: new ChangeQueue(propose, new HandTime()), counts };
+  return { queue: new ChangeQueue(propose, new ManualClock()), counts };
 }
 
-/** A queue with two entries under way, which are answered when the test says so, and three requests behind them. */
+/** Creates a queue with two entries in flight, which the test settles, and three requests waiting behind them. */
 async function busyQueue() {
-  const time = new HandTime();
+  const time = new ManualClock();
   const counts: number[] = [];
-  const unanswered: PromiseWithResolvers<Response>[] = [];
+  const pending: PromiseWithResolvers<Response>[] = [];
   const queue = new ChangeQueue((request) => {
     const answer = Promise.withResolvers<Response>();
     counts.push(request.type === 'batch' ? request.requests.length : 1);
-    unanswered.push(answer);
+    pending.push(answer);
     return answer.promise;
   }, time);
   for (const lease of [1n, 2n, 3n, 4n, 5n]) {
@@ -41,7 +41,7 @@ async function busyQueue() {
     await nextTurn();
   }
   assert.deepEqual(counts, [1, 1]);
-  return { queue, time, counts, unanswered };
+  return { queue, time, counts, pending };
 }
 
 async function revisionsOf(queue: ChangeQueue, count: number): Promise<readonly unknown[]> {
@@ -50,8 +50,8 @@ async function revisionsOf(queue: ChangeQueue, count: number): Promise<readonly 
   return responses.map((response) => 'revision' in response && response.revision);
 }
 
-describe('changes', () => {
-  test('that come together are one entry, and each gets its own answer', async () => {
+describe('ChangeQueue', () => {
+  test('combines concurrent writes into one entry and returns each its own response', async () => {
     const { queue, counts } = queueWith();
     assert.deepEqual(await revisionsOf(queue, 3), [1, 2, 3]);
     assert.deepEqual(await revisionsOf(queue, 1), [1]);
@@ -59,7 +59,7 @@ describe('changes', () => {
     assert.deepEqual(counts, [3, 1, 128, 128, 44]);
   });
 
-  test('go by themselves when they read, as their answers may be large, and overtake nothing', async () => {
+  test('proposes requests that return values separately and in order', async () => {
     const { queue, counts } = queueWith();
     const range = { type: 'range', key: Buffer.from('a') } as const;
     const reading = { type: 'transaction', compare: [], success: [], failure: [range] } as const;
@@ -70,12 +70,12 @@ describe('changes', () => {
   });
 
   for (const outcome of ['is answered', 'fails']) {
-    test(`gather while two entries are under way, until one of them ${outcome}`, async () => {
-      const { counts, unanswered } = await busyQueue();
+    test(`holds requests back while two entries are in flight, until one of them ${outcome}`, async () => {
+      const { counts, pending } = await busyQueue();
       if (outcome === 'fails') {
-        unanswered[1]?.reject(new Error('refused'));
+        pending[1]?.reject(new Error('refused'));
       } else {
-        unanswered[1]?.resolve(answerTo(revoke(2n)));
+        pending[1]?.resolve(responseTo(revoke(2n)));
       }
       await nextTurn();
       await nextTurn();
@@ -83,10 +83,10 @@ describe('changes', () => {
     });
   }
 
-  test('gather behind one entry until they are as many, or it is answered', async () => {
-    const { queue, counts, unanswered } = await busyQueue();
+  test('holds requests back behind one entry until they are as many or it completes', async () => {
+    const { queue, counts, pending } = await busyQueue();
     const answer = async (entry: number, response: Response): Promise<void> => {
-      unanswered[entry]?.resolve(response);
+      pending[entry]?.resolve(response);
       await nextTurn();
       await nextTurn();
     };
@@ -94,9 +94,9 @@ describe('changes', () => {
       void queue.propose(revoke(9n));
       await nextTurn();
     };
-    const three = { type: 'batch', responses: [1n, 2n, 3n].map(revoke).map(answerTo) } as const;
-    await answer(0, answerTo(revoke(1n)));
-    await answer(1, answerTo(revoke(2n)));
+    const three = { type: 'batch', responses: [1n, 2n, 3n].map(revoke).map(responseTo) } as const;
+    await answer(0, responseTo(revoke(1n)));
+    await answer(1, responseTo(revoke(2n)));
     await propose();
     await propose();
     assert.deepEqual(counts, [1, 1, 3]);
@@ -109,19 +109,19 @@ describe('changes', () => {
     assert.deepEqual(counts, [1, 1, 3, 3, 1]);
   });
 
-  test('wait no longer than 50 ms for entries that get no answer', async () => {
+  test('sends held requests after 50 ms if no entry completes', async () => {
     const { time, counts } = await busyQueue();
     time.advance(50);
     assert.deepEqual(counts, [1, 1, 3]);
   });
 
-  test('that gather are not overtaken by one that goes by itself', async () => {
+  test('flushes held requests before an unbatched request', async () => {
     const { queue, counts } = await busyQueue();
     void queue.propose({ type: 'range', key: Buffer.from('a') });
     assert.deepEqual(counts, [1, 1, 3, 1]);
   });
 
-  test('that are too large together are sent one by one', async () => {
+  test('sends requests individually when their batch is too large', async () => {
     const { queue, counts } = queueWith((count) => {
       if (count > 1) {
         throw new PayloadTooLargeError(10, 5);
@@ -132,12 +132,12 @@ describe('changes', () => {
   });
 });
 
-test('a request that is given up before it is proposed is left out, and an entry is given up with its last caller', async () => {
+test('drops a request that is aborted before it is proposed, and aborts an entry with its last caller', async () => {
   const proposed: { request: Request; signal: AbortSignal | undefined }[] = [];
   const queue = new ChangeQueue((request, signal) => {
     proposed.push({ request, signal });
     return new Promise(() => undefined);
-  }, new HandTime());
+  }, new ManualClock());
   const callers = [new AbortController(), new AbortController(), new AbortController()] as const;
   const [early] = callers.map(({ signal }, index) => queue.propose(revoke(BigInt(index)), signal));
   callers[0].abort();

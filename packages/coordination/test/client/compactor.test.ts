@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { compactNowAndThen } from '../../src/client/compactor.ts';
+import { startCompactor } from '../../src/client/compactor.ts';
 import type { Request } from '../../src/core/requests.ts';
 import { put } from '../support/bytes.ts';
-import { HandTime } from '../support/hand-time.ts';
-import { homes, Machine } from '../support/machines.ts';
+import { backends, Machine } from '../support/machines.ts';
+import { ManualClock } from '../support/manual-clock.ts';
 
-test('the leader gives up old revisions when there are a tenth more than are to be kept', async (t) => {
-  const machine = await Machine.open(homes.memory());
+test('compacts on the leader when the history exceeds retainedRevisions by 10%', async (t) => {
+  const machine = await Machine.open(backends.memory());
   t.after(() => machine.end());
-  const time = new HandTime();
+  const time = new ManualClock();
   let role: 'leader' | 'follower' = 'follower';
   const node = {
     metrics: () => ({ stopped: null, state: role, currentTerm: 1 }),
@@ -19,7 +19,7 @@ test('the leader gives up old revisions when there are a tenth more than are to 
       return response;
     },
   };
-  compactNowAndThen({ node, state: machine.state, timers: time, keptRevisions: 20 });
+  startCompactor({ node, state: machine.state, timers: time, retainedRevisions: 20 });
   const write = async (count: number): Promise<object> => {
     for (let written = 0; written < count; written += 1) {
       await machine.apply(put('a', ''));

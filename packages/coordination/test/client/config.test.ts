@@ -3,18 +3,18 @@ import { describe, test } from 'node:test';
 import { KeysClient } from '../../src/client/keys-client.ts';
 import { Cluster } from '../support/cluster.ts';
 
-describe('a setting that can not be parsed', () => {
-  test('leaves the last good one, though nobody has read that', async (t) => {
+describe('a config value that cannot be parsed', () => {
+  test('leaves the last valid value in place, even if that was never read', async (t) => {
     const cluster = await Cluster.start(t);
     const [{ keys, node }] = await cluster.roles();
     const client = new KeysClient({ endpoints: [node.address], network: cluster.hub.network('client') });
     t.after(() => client.close());
     const [onNode, onClient] = [await keys.config('limit', JSON.parse), await client.config('limit', JSON.parse)];
     const put = (text: string) => ({ type: 'put', key: Buffer.from('limit'), value: Buffer.from(text) }) as const;
-    // In one entry, so that nobody can look in between.
+    // One entry, so that no reader can run between the two puts.
     await node.propose({ type: 'batch', requests: ['1', '2', '{', '['].map(put) });
     assert.deepEqual([onNode.value, onNode.error instanceof SyntaxError], [2, true]);
-    // Each round takes a question to a node: the changes come with one of them.
+    // Each iteration is a round trip to a node, which gives the watch time to deliver the changes.
     while (onClient.error === null) {
       await client.get('limit');
     }

@@ -4,12 +4,12 @@ import { type Item, prefixRange } from '../../src/client/items.ts';
 import { contenderPrefix, type HeldLock, type HeldLockOptions } from '../../src/client/lock.ts';
 import { Cluster, type Member } from '../support/cluster.ts';
 
-/** For those whose time a test lets run out, and for those who must outlive them. */
+/** TTLs for leases that a test lets expire, and for leases that must outlive those. */
 const [SHORT, LONG] = [{ ttlMs: 3000 }, { ttlMs: 60_000 }];
 
 const text = (item: Item | null): string | null => item?.value.toString() ?? null;
 
-/** Holds a lock until the test says otherwise, and notes what is known about it. */
+/** Holds a lock until the test releases it, and records its state. */
 async function hold({ keys }: Member, options: HeldLockOptions) {
   const { promise: lock, resolve: take } = Promise.withResolvers<HeldLock>();
   const { promise: released, resolve: release } = Promise.withResolvers<void>();
@@ -17,19 +17,19 @@ async function hold({ keys }: Member, options: HeldLockOptions) {
     take(held);
     await released;
   });
-  // Looked at later.
+  // The test checks the outcome later.
   ended.catch(() => undefined);
   return { ...(await lock), release, ended };
 }
 
-/** Resolves when so many want the lock or have it, as far as this node knows. */
+/** Resolves when this node sees `count` contenders, including the holder. */
 async function whenWanted({ node, state }: Member, count: number): Promise<void> {
   const contenders = { type: 'range', ...prefixRange(contenderPrefix('lock')), isCountOnly: true } as const;
   await node.wait().metrics(() => state.range(contenders).count === count);
 }
 
-describe('the keys of a cluster', () => {
-  test('are the same on every node', async (t) => {
+describe('the key-value API', () => {
+  test('reads, writes and watches the same keys on every node', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second, third] = await cluster.roles();
     const watched = third.keys.watch('jobs/', { withPrevious: true });
@@ -71,31 +71,31 @@ describe('the keys of a cluster', () => {
   });
 });
 
-test('a call that can mean nothing is refused before anything is done', async (t) => {
+test('rejects invalid arguments before sending anything', async (t) => {
   const cluster = await Cluster.start(t);
   const [{ keys, state }] = await cluster.roles();
   const { newest } = state.revisions;
-  // Casts: what those who write JavaScript may give.
+  // The casts simulate JavaScript callers.
   const task = (() => null) as unknown as HeldLockOptions;
   await assert.rejects(keys.lock('lock', task, undefined as never), /task must be a function/);
   await assert.rejects(keys.leaderTask('lock', task, undefined as never), /task must be a function/);
   await assert.rejects(keys.config('limits', {} as never), /parse must be a function/);
   await assert.rejects(keys.put('a', '', { lease: 5n as never }), /lease must be/);
-  await assert.rejects(keys.put('a', ['x'] as never), /a value must be a text or bytes/);
+  await assert.rejects(keys.put('a', ['x'] as never), /a value must be a string or bytes/);
   await assert.rejects(
     keys.lock(7 as never, {}, () => null),
-    /a lock needs a name/,
+    /a lock name must be/,
   );
   await assert.rejects(
     keys.lock('lock', { timeoutMs: 500 } as object, () => null),
-    /only signal, ttlMs, value/,
+    /valid options are signal, ttlMs, value/,
   );
-  assert.throws(() => keys.watch('a', { from: 1 } as object), /no option 'from', only fromRevision/);
+  assert.throws(() => keys.watch('a', { from: 1 } as object), /unknown option 'from'; valid options are fromRevision/);
   assert.equal(state.revisions.newest, newest);
 });
 
-describe('keys that are followed', () => {
-  test('are shown whole: at once, and after changes', async (t) => {
+describe('follow', () => {
+  test('yields all keys immediately and after each change', async (t) => {
     const cluster = await Cluster.start(t);
     const [{ keys }] = await cluster.roles();
     const abort = new AbortController();
@@ -116,8 +116,8 @@ describe('keys that are followed', () => {
   });
 });
 
-describe('a setting', () => {
-  test('is current on every node, and stays when the newest is none', async (t) => {
+describe('config', () => {
+  test('updates on every node and keeps its value when the latest one is invalid', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second] = await cluster.roles();
     const config = await second.keys.config('limits', (text): { max: number } => JSON.parse(text));
@@ -140,7 +140,7 @@ describe('a setting', () => {
 });
 
 describe('a lock', () => {
-  test('is held by one at a time, in the order of their coming, whoever leads', async (t) => {
+  test('has one holder at a time, in request order, on leader and followers', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second, third] = await cluster.roles();
     const tokens: number[] = [];
@@ -165,7 +165,7 @@ describe('a lock', () => {
     await whenWanted(leader, 0);
   });
 
-  test('has the result of its task at once, while nobody can be told that it is free', async (t) => {
+  test('returns the result of its task without waiting for the release', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second] = await cluster.roles();
     const result = await second.keys.lock('lock', LONG, () => {
@@ -179,7 +179,7 @@ describe('a lock', () => {
     await whenWanted(leader, 0);
   });
 
-  test('goes to the next one when its holder is gone, and the leader with it', async (t) => {
+  test('passes to the next contender when its holder, which is also the leader, fails', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second, third] = await cluster.roles();
     const first = await hold(leader, SHORT);
@@ -191,7 +191,7 @@ describe('a lock', () => {
     assert.ok((await next).token > first.token);
   });
 
-  test('is lost to a holder that is cut off before another one gets it', async (t) => {
+  test('is lost by a partitioned holder before another contender acquires it', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second, third] = await cluster.roles();
     const first = await hold(leader, SHORT);
@@ -205,11 +205,11 @@ describe('a lock', () => {
     await whenWanted(third, 2);
     other.time.advance(SHORT.ttlMs + 1000);
     assert.ok((await next).token > first.token);
-    // Its work ended well, but nobody may rely on that.
+    // The task succeeded, but it ran partly without the lock, so the call must fail.
     await assert.rejects(first.ended, { code: 'LEASE_ENDED' });
   });
 
-  test('is no longer waited for after the signal, and leaves nothing behind', async (t) => {
+  test('stops waiting and removes its key when the signal aborts', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second] = await cluster.roles();
     const first = await hold(leader, LONG);
@@ -233,8 +233,8 @@ describe('a lock', () => {
   });
 });
 
-describe('a node that is shut down', () => {
-  test('gives back what it holds, so that nobody waits for its time to be over', async (t) => {
+describe('shutdown', () => {
+  test('releases all locks and leases without waiting for their TTL', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second, third] = await cluster.roles();
     const lease = await second.keys.lease(LONG);
@@ -265,8 +265,8 @@ describe('a node that is shut down', () => {
   });
 });
 
-describe('a change with a lock', () => {
-  test('is made only while that is held', async (t) => {
+describe('a write guarded by a lock', () => {
+  test('is applied only while the lock is held', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second] = await cluster.roles();
     const { release, ended, ...lock } = await hold(second, LONG);
@@ -288,8 +288,8 @@ async function whenAborted(signal: AbortSignal): Promise<void> {
   await new Promise((resolve) => signal.addEventListener('abort', resolve, { once: true }));
 }
 
-describe('what goes on for ever', () => {
-  test('is a task that runs on one node at a time, and elsewhere when that is cut off', async (t) => {
+describe('leaderTask and register', () => {
+  test('runs a leader task on one node at a time, and moves it when that node is partitioned', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second, third] = await cluster.roles();
     const abort = new AbortController();
@@ -321,7 +321,7 @@ describe('what goes on for ever', () => {
     await whenWanted(leader, 0);
   });
 
-  test('is a task that runs as long as others see its key', async (t) => {
+  test('runs a registered task only while other nodes can see its key', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second] = await cluster.roles();
     const started: (() => void)[] = [];
@@ -349,7 +349,7 @@ describe('what goes on for ever', () => {
     assert.deepEqual(await leader.keys.list('services/'), []);
   });
 
-  test('is a key that tells who is there', async (t) => {
+  test('keeps a registered key and restores it after its lease is revoked', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second] = await cluster.roles();
     const abort = new AbortController();
@@ -358,7 +358,7 @@ describe('what goes on for ever', () => {
     const ended = second.keys.register('services/1', 'here', { ttlMs: 6000, signal: abort.signal });
     const { type, item } = await next();
     assert.equal(type, 'put');
-    // Somebody ends its lease: it notices that its key is gone, and is there again after a pause.
+    // After the revocation, the holder notices the deletion and registers again after a pause.
     const paused = second.time.whenSet(1000);
     await leader.node.propose({ type: 'revoke', lease: item.lease });
     assert.equal((await next()).type, 'delete');
@@ -371,7 +371,7 @@ describe('what goes on for ever', () => {
   });
 });
 
-test('a lease that is held on another node than the leader is renewed without an entry', async (t) => {
+test('renews a lease held on a follower without a log entry', async (t) => {
   const cluster = await Cluster.start(t);
   const [leader, { keys, time }] = await cluster.roles();
   const { id, ttlMs } = await keys.lease(LONG);

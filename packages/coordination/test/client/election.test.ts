@@ -5,7 +5,7 @@ import { Cluster } from '../support/cluster.ts';
 const LONG = { ttlMs: 60_000 };
 
 describe('an election', () => {
-  test('shows everybody who leads, and what it says of itself', async (t) => {
+  test('reports the leader and its value to all observers', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second, third] = await cluster.roles();
     const shown = third.keys.election('shard').watch();
@@ -28,7 +28,7 @@ describe('an election', () => {
     assert.equal(await second.keys.election('shard').leader(), null);
   });
 
-  test('goes to the next candidate when the signal of the leader is aborted', async (t) => {
+  test("elects the next candidate when the leader's signal aborts", async (t) => {
     const cluster = await Cluster.start(t);
     const [{ keys }, second] = await cluster.roles();
     const abort = new AbortController();
@@ -37,7 +37,7 @@ describe('an election', () => {
     assert.ok((await second.keys.election('shard').campaign()).token > first.token);
   });
 
-  test('is no longer watched after the signal', async (t) => {
+  test('ends a watch when its signal aborts', async (t) => {
     const cluster = await Cluster.start(t);
     const [{ keys }] = await cluster.roles();
     const abort = new AbortController();
@@ -48,7 +48,7 @@ describe('an election', () => {
     assert.deepEqual(await waiting, { done: true, value: undefined });
   });
 
-  test('treats the holders of the lock of that name as its leaders', async (t) => {
+  test('reports the holder of the lock of the same name as the leader', async (t) => {
     const cluster = await Cluster.start(t);
     const [{ keys }, second] = await cluster.roles();
     await keys.leaderTask('sweep', { ...LONG, value: 'here' }, async ({ token }) => {

@@ -1,4 +1,4 @@
-/** The keys from outside: a process that is none of the nodes. */
+/** `KeysClient`: the API for processes outside the cluster. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
@@ -8,7 +8,7 @@ import { BusyError } from 'zlayer-consensus';
 import { prefixRange } from '../../src/client/items.ts';
 import { KeysClient } from '../../src/client/keys-client.ts';
 import { contenderPrefix } from '../../src/client/lock.ts';
-import { CompactedError } from '../../src/errors.ts';
+import { RevisionCompactedError } from '../../src/errors.ts';
 import { Cluster } from '../support/cluster.ts';
 
 let clients = 0;
@@ -23,8 +23,8 @@ function clientOf(t: TestContext, { hub, members }: Cluster): KeysClient {
   return client;
 }
 
-describe('the keys from outside', () => {
-  test('are those of the nodes', async (t) => {
+describe('KeysClient', () => {
+  test('reads and writes the same keys as the nodes', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader] = await cluster.roles();
     const client = clientOf(t, cluster);
@@ -40,7 +40,7 @@ describe('the keys from outside', () => {
     await assert.rejects(client.put('', 'x'), { name: 'CoordinationError', code: 'EMPTY_KEY' });
   });
 
-  test('are changed by one entry for the puts of a turn, in the order of the calls', async (t) => {
+  test('combines the puts of one tick into one entry, in call order', async (t) => {
     const cluster = await Cluster.start(t);
     const client = clientOf(t, cluster);
     const first = await client.put('a', '0');
@@ -53,7 +53,7 @@ describe('the keys from outside', () => {
     );
   });
 
-  test('are read by one question for the gets of a turn, of which a wrong one fails alone', async (t) => {
+  test('combines the gets of one tick into one query, and fails an invalid get alone', async (t) => {
     const client = clientOf(t, await Cluster.start(t));
     await client.put('a', '1');
     const { mock } = t.mock.method(client.client, 'query');
@@ -71,10 +71,10 @@ describe('the keys from outside', () => {
       success: [{ type: 'delete', key: Buffer.from('a') }],
       failure: [],
     };
-    await assert.rejects(client.client.query(writing), /can't be read: propose it/);
+    await assert.rejects(client.client.query(writing), /cannot contain a delete; propose it/);
   });
 
-  test('are watched without gap or repeat when the node is lost that tells of them', async (t) => {
+  test('resumes a watch without gaps or duplicates when its node fails', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second] = await cluster.roles();
     const client = clientOf(t, cluster);
@@ -102,10 +102,13 @@ describe('the keys from outside', () => {
       Array.from({ length: 20 }, (_, n) => `${n + 1}`),
     );
     await second.node.propose({ type: 'compact', revision: second.state.revisions.newest });
-    await assert.rejects(client.watch('n/', { fromRevision: 1 })[Symbol.asyncIterator]().next(), CompactedError);
+    await assert.rejects(
+      client.watch('n/', { fromRevision: 1 })[Symbol.asyncIterator]().next(),
+      RevisionCompactedError,
+    );
   });
 
-  test('are watched at another node when theirs is cut off from its peers', { timeout: 60_000 }, async (t) => {
+  test('moves a watch to another node when its node is partitioned', { timeout: 60_000 }, async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, ...others] = await cluster.roles();
     const client = clientOf(t, cluster);
@@ -120,7 +123,7 @@ describe('the keys from outside', () => {
     assert.equal(mock.callCount(), 1, 'the call was sent on, and did not run out of time');
   });
 
-  test('have locks that a client gets from another node when its own is cut off', { timeout: 60_000 }, async (t) => {
+  test('acquires a lock through another node when its node is partitioned', { timeout: 60_000 }, async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, holder, third] = await cluster.roles();
     const client = clientOf(t, cluster);
@@ -141,7 +144,7 @@ describe('the keys from outside', () => {
     assert.ok((await locked) > held.token);
   });
 
-  test('have watches that end at once when they are left, on a node too', async (t) => {
+  test('ends a pending watch immediately on return(), as a node does', async (t) => {
     const cluster = await Cluster.start(t);
     const [{ keys: own }] = await cluster.roles();
     for (const keys of [own, clientOf(t, cluster)]) {
@@ -155,7 +158,7 @@ describe('the keys from outside', () => {
     }
   });
 
-  test('refuse a client so many watches that its leases could not be renewed', async (t) => {
+  test('rejects watches beyond the limit that protects lease renewals', async (t) => {
     const client = clientOf(t, await Cluster.start(t));
     t.mock.method(client.client, 'call', (_call: unknown, { signal }: { signal: AbortSignal }) =>
       once(signal, 'abort').then(() => signal.throwIfAborted()),
@@ -170,7 +173,7 @@ describe('the keys from outside', () => {
     assert.equal((await next).done, true);
   });
 
-  test('have locks that nodes and clients take in turn, with tokens that grow', async (t) => {
+  test('shares a lock with nodes, with increasing fencing tokens', async (t) => {
     const cluster = await Cluster.start(t);
     const { members } = cluster;
     const [one, two] = [clientOf(t, cluster), clientOf(t, cluster)];
@@ -195,7 +198,7 @@ describe('the keys from outside', () => {
     );
   });
 
-  test('have leaders and settings that a client sees and is', async (t) => {
+  test('takes part in elections and follows config values', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader] = await cluster.roles();
     const client = clientOf(t, cluster);
@@ -206,7 +209,7 @@ describe('the keys from outside', () => {
     const config = await client.config('limit', Number);
     assert.equal(config.value, null);
     await leader.keys.put('limit', '5');
-    // Each round takes a question to a node: the value comes with one of them.
+    // Each iteration is a round trip to a node, which gives the watch time to deliver the value.
     while (config.value === null) {
       await client.get('limit');
     }
@@ -214,8 +217,8 @@ describe('the keys from outside', () => {
   });
 });
 
-describe('a client that waits', () => {
-  test('for a lock can be closed, and leaves the queue', async (t) => {
+describe('a waiting client', () => {
+  test('leaves the lock queue when it is closed', async (t) => {
     const cluster = await Cluster.start(t);
     const [{ keys, state }] = await cluster.roles();
     await keys.election('lock').campaign({ ttlMs: 60_000 });
@@ -249,7 +252,7 @@ describe('a client that waits', () => {
     assert.equal(stdout, 'ended by its signal\n');
   });
 
-  test('goes on when it is told that there is too much to do', async (t) => {
+  test('retries after BUSY', async (t) => {
     const cluster = await Cluster.start(t);
     const client = clientOf(t, cluster);
     for (const name of ['call', 'query'] as const) {
@@ -261,7 +264,7 @@ describe('a client that waits', () => {
     assert.equal((await shown.next()).value?.length, 1);
   });
 
-  test('is not shown the past by a node that is behind', async (t) => {
+  test('never reads older data from a lagging node', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, { node: behind }] = await cluster.roles();
     const client = new KeysClient({ endpoints: [behind.address], network: cluster.hub.network('client') });
@@ -277,7 +280,7 @@ describe('a client that waits', () => {
   });
 });
 
-test('a lock is given back although there was too much to do at that moment', async (t) => {
+test('retries the release of a lock after BUSY', async (t) => {
   const client = clientOf(t, await Cluster.start(t));
   const { resign } = await client.election('lock').campaign({ ttlMs: 60_000 });
   t.mock.method(client.client, 'propose', () => Promise.reject(new BusyError('session', 'later')), { times: 1 });

@@ -10,10 +10,10 @@ import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import type { LockMessage } from '../support/lock-process.ts';
 
 const KILLS = 4;
-/** So often the lock is held before its holder is killed. */
+/** The number of acquisitions before the holder is killed. */
 const HOLDS_PER_KILL = 20;
 
-test('a lock whose holders are killed has one at a time, each with a greater token', async (t) => {
+test('keeps mutual exclusion and increasing tokens while holders are killed', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'zlayer-lock-'));
   const addresses = await freeAddresses(3);
   const messages: LockMessage[] = [];
@@ -61,7 +61,7 @@ test('a lock whose holders are killed has one at a time, each with a greater tok
     if (type === 'held') {
       assert.ok(token > last, `${token} came after ${last}`);
     }
-    // Nobody else had it in between.
+    // No other process held the lock in between.
     else {
       assert.equal(token, last);
     }

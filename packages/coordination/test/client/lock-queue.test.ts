@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import { contenderPrefix } from '../../src/client/lock.ts';
-import { LockQueues } from '../../src/client/lock-queues.ts';
+import { LockQueues } from '../../src/client/lock-queue.ts';
 import type { Request } from '../../src/core/requests.ts';
 import { bytes, put } from '../support/bytes.ts';
-import { homes, Machine } from '../support/machines.ts';
+import { backends, Machine } from '../support/machines.ts';
 
 const prefix = contenderPrefix('lock');
 const [first, second, third] = [`${prefix}3`, `${prefix}2`, `${prefix}1`] as const;
@@ -12,14 +12,14 @@ const { signal } = new AbortController();
 const remove = (key: string): Request => ({ type: 'delete', key: bytes(key) });
 
 async function open(t: TestContext): Promise<{ machine: Machine; whenFirst(key: string): Promise<number> }> {
-  const machine = await Machine.open(homes.memory());
+  const machine = await Machine.open(backends.memory());
   t.after(() => machine.end());
   const queues = new LockQueues(machine.state);
   return { machine, whenFirst: (key) => queues.whenFirst({ prefix, key, signal }) };
 }
 
-describe('a client that waits for a lock', () => {
-  test('keeps its place when an earlier call for the same key is aborted', async (t) => {
+describe('LockQueues', () => {
+  test('keeps a waiter when an earlier call for the same key is aborted', async (t) => {
     const { machine } = await open(t);
     const queues = new LockQueues(machine.state);
     await machine.apply(put(first, ''), put(second, ''));
@@ -32,7 +32,7 @@ describe('a client that waits for a lock', () => {
     assert.equal(await later, 3);
   });
 
-  test('gets it in the order in which all have come, from wherever', async (t) => {
+  test('grants the lock in the order of creation, including remote contenders', async (t) => {
     const { machine, whenFirst } = await open(t);
     await machine.apply(put(first, ''), put(second, ''));
     const waiting = whenFirst(second);
@@ -43,7 +43,7 @@ describe('a client that waits for a lock', () => {
       void each.then((token) => order.push(token));
     }
     assert.equal(await whenFirst(first), 2);
-    // What others see of the holder has no influence on its place.
+    // Changing a contender's value does not change its position.
     await machine.apply(put(second, 'changed'), remove(first));
     assert.equal(await waiting, 3);
     assert.deepEqual(order, [3]);
@@ -51,7 +51,7 @@ describe('a client that waits for a lock', () => {
     assert.equal(await last, 4);
   });
 
-  test('gets it when the end of the one before came with a snapshot, and was compacted', async (t) => {
+  test('grants the lock when the release arrives in a snapshot and is already compacted', async (t) => {
     const [{ machine }, behind] = [await open(t), await open(t)];
     for (const each of [machine, behind.machine]) {
       await each.apply(put(first, ''), put(second, ''));
@@ -62,27 +62,27 @@ describe('a client that waits for a lock', () => {
     assert.equal(await waiting, 3);
   });
 
-  test('is told when somebody deletes its own key', async (t) => {
+  test('rejects a waiter whose key is deleted', async (t) => {
     const { machine, whenFirst } = await open(t);
     const fourth = `${prefix}0`;
     await machine.apply(...[first, second, third, fourth].map((key) => put(key, '')));
     const [waiting, last] = [whenFirst(second), whenFirst(fourth)];
     await machine.apply(...[second, third, first].map(remove));
     const gone = { code: 'LEASE_ENDED' };
-    // The others have not seen yet what is gone.
+    // The shared list has not seen this deletion yet.
     await Promise.all([assert.rejects(whenFirst(third), gone), assert.rejects(waiting, gone)]);
     assert.equal(await last, 5);
     await assert.rejects(whenFirst(second), gone);
   });
 
-  test('is told when the node stops', async () => {
-    const machine = await Machine.open(homes.memory());
+  test('rejects waiters when the node stops', async () => {
+    const machine = await Machine.open(backends.memory());
     await machine.apply(put(first, ''), put(second, ''));
     const waiting = new LockQueues(machine.state).whenFirst({ prefix, key: second, signal });
     await Promise.all([assert.rejects(waiting, { code: 'CLOSED' }), machine.end()]);
   });
 
-  test('shares one look at all others with the other waiting clients', async (t) => {
+  test('reads the contenders once for all waiters', async (t) => {
     const { machine, whenFirst } = await open(t);
     const keys = Array.from({ length: 50 }, (_, number) => `${prefix}each ${number}`);
     await machine.apply(put(first, ''), ...keys.map((key) => put(key, '')));

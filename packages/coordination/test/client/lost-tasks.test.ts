@@ -6,7 +6,7 @@ import { Cluster } from '../support/cluster.ts';
 
 const SHORT = { ttlMs: 3000 };
 
-test('a task that obeys its signal by throwing, as the calls of Node.js do, runs again when it may', async (t) => {
+test('restarts a task that throws on abort, as the APIs of Node.js do', async (t) => {
   const cluster = await Cluster.start(t);
   const [, { keys, time }] = await cluster.roles();
   type Task = (signal: AbortSignal) => Promise<void>;
@@ -22,7 +22,7 @@ test('a task that obeys its signal by throwing, as the calls of Node.js do, runs
       }
       time.stall(SHORT.ttlMs);
       time.advance(1);
-      // The pause before the next attempt.
+      // Skip the pause before the next attempt.
       void time.whenSet(1000).then(() => time.advance(1000));
       await once(new EventTarget(), 'never', { signal });
     });
@@ -30,7 +30,7 @@ test('a task that obeys its signal by throwing, as the calls of Node.js do, runs
   }
 });
 
-test('a key that is registered comes back when it is gone, and is left to another one who has it', async (t) => {
+test('restores a deleted registration, but does not overwrite one that another process took over', async (t) => {
   const cluster = await Cluster.start(t);
   const [{ keys, time }] = await cluster.roles();
   const [first, second] = [new AbortController(), new AbortController()];
@@ -41,7 +41,7 @@ test('a key that is registered comes back when it is gone, and is left to anothe
     const paused = time.whenSet(1000);
     await remove();
     assert.equal(await next(), 'gone');
-    // One more round, in which it has seen the same.
+    // One more round trip, so that the holder has seen the same state.
     await keys.put('other', '');
     assert.ok(signals.at(-1)?.aborted);
     await paused;
@@ -68,7 +68,7 @@ test('a key that is registered comes back when it is gone, and is left to anothe
   assert.deepEqual([await next(), signals.length], ['gone', 3]);
 });
 
-test('a task runs again after an error of the cluster that may pass, and any other one ends it', async (t) => {
+test('restarts a task after a transient cluster error and rejects with any other error', async (t) => {
   const cluster = await Cluster.start(t);
   const [{ keys, time }] = await cluster.roles();
   const [own, long] = [new Error('its own'), { ttlMs: 60_000 }];

@@ -11,17 +11,17 @@ import type {
 import { runRange } from '../../src/core/run-range.ts';
 import { type Counters, LAYOUT, StateReader } from '../../src/core/state.ts';
 import type { ReadTables } from '../../src/core/tables.ts';
-import { MemoryTables } from '../../src/memory/memory-tables.ts';
+import { MemoryTables } from '../../src/state-machine/memory-tables.ts';
 import { applyRequest } from '../support/apply-request.ts';
 import { bytes, put, shown } from '../support/bytes.ts';
 
-/** A state after some requests, all of which must be granted. */
+/** Returns the state after the requests, all of which must succeed. */
 function stateAfter(...requests: readonly SingleRequest[]): {
   readonly apply: (request: SingleRequest) => SingleResponse;
 } {
   const tables = new MemoryTables();
   for (const request of requests) {
-    assert.notEqual(applyRequest(tables, request).type, 'refused');
+    assert.notEqual(applyRequest(tables, request).type, 'rejected');
   }
   return { apply: (request) => applyRequest(tables, request) };
 }
@@ -44,7 +44,7 @@ const remove = (key: string, end?: string): Operation => ({ ...range(key, end), 
 const ALL = '\0';
 
 describe('revisions', () => {
-  test('begin at 1, and each request that changes something makes one', () => {
+  test('start at 1 and increase with each request that changes a key', () => {
     const state = stateAfter();
     assert.deepEqual(state.apply(remove('a')), { type: 'delete', revision: 1, deleted: 0, previous: [] });
     assert.deepEqual(state.apply(put('a', '1')), { type: 'put', revision: 2, previous: null });
@@ -58,7 +58,7 @@ describe('revisions', () => {
     });
   });
 
-  test('of a key begin anew when it was deleted', () => {
+  test('restart for a key that is deleted and created again', () => {
     const state = stateAfter(put('a', '1'), put('a', '2'), remove('a'), put('a', '3'), put('a', '4'));
     const [now] = keyValues(state.apply(range('a')));
     assert.deepEqual([now?.createRevision, now?.modRevision, now?.version], [5, 6, 2]);
@@ -75,7 +75,7 @@ describe('revisions', () => {
     assert.equal(shown(state.apply({ type: 'compact', revision: 5 })), 'FUTURE_REVISION');
   });
 
-  test('that were compacted are removed in the course of later requests', () => {
+  test('are swept incrementally by the requests after a compaction', () => {
     const tables = new MemoryTables();
     for (let count = 0; count < 500; count += 1) {
       applyRequest(tables, put('a', `${count}`));
@@ -85,14 +85,14 @@ describe('revisions', () => {
       applyRequest(tables, range('a'));
       return tables.table<string, Counters>('counters').get(LAYOUT)?.[2];
     });
-    // Each goes on where the one before came to: looking for it again would take long.
+    // Each sweep resumes where the previous one stopped, because searching for that position would be slow.
     assert.deepEqual(sweptRevisions.slice(0, 3), [9, 13, 17]);
     assert.equal(sweptRevisions.at(-1), 501);
     const rowsOf = (name: string) => [...tables.table(name).range()].length;
     assert.deepEqual(['keys', 'past', 'changes'].map(rowsOf), [1, 0, 2], 'the value, and the one before for watchers');
   });
 
-  test('that were compacted leave one value for each key, in few pieces of memory', () => {
+  test('leave one value per key after a compaction', () => {
     const tables = new MemoryTables();
     for (let count = 0; count < 3000; count += 1) {
       const busy = count % 7 === 0 ? remove('busy') : put('busy', `${count}`);
@@ -111,17 +111,17 @@ describe('revisions', () => {
     const rowsOf = (name: string) => [...tables.table(name).range()].length;
     assert.deepEqual(['keys', 'past', 'changes'].map(rowsOf), [31, 0, 31]);
     assert.deepEqual(shown(applyRequest(tables, range('still 100'))), ['still 100=100']);
-    assert.ok([...tables.parts()].filter(([name]) => name === 'changes').length <= 2);
+    assert.ok([...tables.chunks()].filter(([name]) => name === 'changes').length <= 2);
   });
 
-  test('whose value is gone are damage of this node, not a refusal that all would share', () => {
+  test('report a missing value as local corruption, not as a rejection', () => {
     const tables = new MemoryTables();
     applyRequest(tables, put('a', '1'));
     tables.table('changes').remove([2, 0]);
     assert.throws(() => applyRequest(tables, range('a')), { code: 'CORRUPTION', message: /remove this node/ });
   });
 
-  test('all show what was there, however many versions and lives a key has had since', () => {
+  test('return the right history for keys with many versions and deletions', () => {
     const state = stateAfter();
     const seen = Array.from({ length: 150 }, (_, count) => {
       const key = count % 3 === 0 ? 'a' : 'b';
@@ -142,7 +142,7 @@ describe('ranges', () => {
   const keysIn = (...given: Parameters<typeof range>) =>
     keyValues(state.apply(range(...given))).map(({ key }) => Buffer.from(key).toString('latin1'));
 
-  test('have one key without an end, and no end when that is a zero byte', () => {
+  test('cover one key without an end, and are unbounded if the end is a zero byte', () => {
     assert.deepEqual(keysIn('a'), ['a']);
     assert.deepEqual(keysIn('a', 'b'), ['a', 'a\0', 'a\xff']);
     assert.deepEqual(keysIn('b', ALL), ['b', '\xff']);
@@ -150,7 +150,7 @@ describe('ranges', () => {
     assert.deepEqual(keysIn('b', 'b'), []);
   });
 
-  test('count what a limit cuts off, if asked to', () => {
+  test('count the keys beyond the limit on request', () => {
     const response = state.apply(range('a', 'b', { limit: 2, withCount: true }));
     assert.ok(response.type === 'range');
     assert.deepEqual([response.keyValues.length, response.count, response.hasMore], [2, 3, true]);
@@ -159,7 +159,7 @@ describe('ranges', () => {
     assert.deepEqual([exact.count, exact.hasMore], [null, false]);
   });
 
-  test('look at one key more than their limit', () => {
+  test('scan only one key beyond their limit', () => {
     const tables = new MemoryTables();
     for (const key of 'abcdef') {
       applyRequest(tables, put(key, ''));
@@ -177,7 +177,7 @@ describe('ranges', () => {
     assert.deepEqual([keyValues.length, looks], [2, 3]);
   });
 
-  test('of the past do so too, whatever was deleted before', () => {
+  test('scan only one key beyond their limit at a past revision, regardless of deletions', () => {
     const tables = new MemoryTables();
     const keys = [...'abcdefghijklmnopqrstuvwxyz'];
     for (const request of [...keys.map((key) => put(key, '')), remove(ALL, ALL), ...keys.map((key) => put(key, ''))]) {
@@ -196,32 +196,32 @@ describe('ranges', () => {
       };
       return { ...rows, range: counted };
     };
-    // A cast: these are the same tables.
+    // Safe: the wrapper returns the same tables.
     const { keyValues } = runRange(new StateReader({ table } as ReadTables), range(ALL, ALL, { limit: 2, revision }));
     assert.equal(keyValues.length, 2);
     assert.ok(looks <= 8, `${looks} rows were read`);
   });
 
-  test('are sorted before the limit', () => {
+  test('are sorted before the limit is applied', () => {
     assert.deepEqual(keysIn(ALL, ALL, { sortBy: 'modRevision', isDescending: true, limit: 2 }), ['\xff', 'b']);
   });
 });
 
 describe('transactions', () => {
-  test('compare the state before them, also within', () => {
+  test('evaluate all comparisons, including nested ones, on the state before the transaction', () => {
     const isNew = { key: bytes('a'), field: 'version', is: '=', operand: 0 } as const;
     const nested = { ...transaction([put('b', 'new')], [put('b', 'old')]), compare: [isNew] };
     const state = stateAfter(transaction([put('a', '1'), nested]));
     assert.deepEqual(shown(state.apply(range(ALL, ALL))), ['a=1', 'b=new']);
   });
 
-  test('never find a value where there is no key', () => {
+  test('fail value comparisons for a missing key', () => {
     const compare = [{ key: bytes('a'), field: 'value', is: '!=', operand: bytes('x') } as const];
     const response = stateAfter().apply({ ...transaction([]), compare });
     assert.equal(response.type === 'transaction' && response.succeeded, false);
   });
 
-  test('are refused as a whole', () => {
+  test('are rejected atomically', () => {
     const state = stateAfter(put('a', '1'));
     for (const [operation, code] of [
       [put('c', '', 5n), 'LEASE_NOT_FOUND'],
@@ -233,7 +233,7 @@ describe('transactions', () => {
     assert.deepEqual(shown(state.apply(range(ALL, ALL))), ['a=1']);
   });
 
-  test('change no key twice', () => {
+  test('must not change a key twice', () => {
     const refused = [
       [put('a', '1'), put('a', '2')],
       [put('b', '1'), remove('a', 'c')],
@@ -250,7 +250,7 @@ describe('transactions', () => {
 describe('leases', () => {
   const grant = (lease: bigint): SingleRequest => ({ type: 'grant', lease, ttlMs: 1000 });
 
-  test('end with all keys that still belong to them, in one revision', () => {
+  test('delete all attached keys in one revision when revoked', () => {
     const largest = 2n ** 63n - 1n;
     const state = stateAfter(
       ...[grant(largest), grant(largest - 1n), put('a', '', largest), put('b', '', largest), put('c', '', largest)],
@@ -262,7 +262,7 @@ describe('leases', () => {
     assert.equal(shown(state.apply(grant(largest - 1n))), 'LEASE_EXISTS');
   });
 
-  test('stay with a key whose put keeps them', () => {
+  test('stay attached to a key when a put keeps the lease', () => {
     const state = stateAfter(grant(-1n), put('a', '1', -1n), { ...put('a', '2'), lease: null });
     assert.deepEqual(keyValues(state.apply(range('a')))[0]?.lease, -1n);
     state.apply({ type: 'revoke', lease: -1n });
@@ -270,7 +270,7 @@ describe('leases', () => {
   });
 });
 
-test('bad requests are refused with a code each', () => {
+test('rejects each kind of invalid request with its own code', () => {
   const long = 'x'.repeat(KEY_BYTES_MAX + 1);
   const reads = (length: number) => Array.from({ length }, () => range('a'));
   const bad: readonly (readonly [SingleRequest, string])[] = [
@@ -287,7 +287,7 @@ test('bad requests are refused with a code each', () => {
     assert.throws(() => checkRequest(request), { name: 'CoordinationError', code });
   }
   checkRequest(transaction([...reads(99), transaction(reads(28))]));
-  // Bytes of a log may hold anything.
+  // A log entry can decode to anything.
   for (const request of [null, {}, { type: 'put', key: 'a' }, { type: 'transaction', compare: [null] }]) {
     assert.equal(shown(applyRequest(new MemoryTables(), request as unknown as SingleRequest)), 'MALFORMED');
   }

@@ -2,23 +2,22 @@ import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import { IndeterminateError, NotLeaderError, type ProposeOptions } from 'zlayer-consensus';
 import type { Request, Response } from '../../src/core/requests.ts';
-import { grantLease } from '../../src/lease/grant-lease.ts';
-import { Lease } from '../../src/lease/lease.ts';
+import { grantLease, Lease } from '../../src/lease/lease.ts';
 import { LeaseClock, type LeaseNode } from '../../src/lease/lease-clock.ts';
 import { Renewals } from '../../src/lease/renewals.ts';
-import { HandTime } from '../support/hand-time.ts';
-import { homes, Machine } from '../support/machines.ts';
+import { backends, Machine } from '../support/machines.ts';
+import { ManualClock } from '../support/manual-clock.ts';
 
-/** Of the state that all nodes share here. */
+/** The state that all fake nodes share. */
 const LEASE = 7n;
 const TTL_MS = 3000;
 
-/** A node that leads when the test says so. */
+/** A fake node whose role the test controls. */
 class FakeNode implements LeaseNode {
-  readonly time = new HandTime();
+  readonly time = new ManualClock();
   readonly clock: LeaseClock;
   readonly renewals: Renewals;
-  /** Those of all nodes, its own first. */
+  /** The states of all nodes, starting with this node's. */
   readonly #machines: readonly [Machine, ...Machine[]];
   #term = 1;
   #isLeader = false;
@@ -40,22 +39,22 @@ class FakeNode implements LeaseNode {
     this.#term += 1;
   }
 
-  /** Nothing that it is asked for comes to an end. */
+  /** Makes all further calls hang. */
   cutOff(failure: Error | null): void {
     this.#failure = failure;
   }
 
-  /** The next request is applied, but who asked is not told. */
+  /** Applies the next request but loses its response. */
   loseAnswer(): void {
     this.#isAnswerLost = true;
   }
 
-  /** Requests are applied, but their answers have to wait. */
+  /** Applies requests but delays their responses. */
   answerAfter(answering: Promise<void>): void {
     this.#answering = answering;
   }
 
-  /** The next request comes after another one, which is on its way already. */
+  /** Applies another request, which was already in flight, before the next one. */
   overtakeWith(request: Request): void {
     this.#faster = [request];
   }
@@ -91,7 +90,7 @@ class FakeNode implements LeaseNode {
     return response;
   }
 
-  /** Time passes in small steps, and all that comes of each is done before the next. */
+  /** Advances time in small steps and lets all resulting work finish after each step. */
   async advance(ms: number): Promise<void> {
     for (let passedMs = 0; passedMs < ms; passedMs += 100) {
       this.time.advance(100);
@@ -108,7 +107,7 @@ async function start(t: TestContext): Promise<{
   isThere(lease?: bigint): boolean;
   leased(): readonly Uint8Array[];
 }> {
-  const machines = [await Machine.open(homes.memory()), await Machine.open(homes.memory())] as const;
+  const machines = [await Machine.open(backends.memory()), await Machine.open(backends.memory())] as const;
   t.after(() => Promise.all(machines.map((machine) => machine.end())));
   const leader = new FakeNode(machines[0], machines[1]);
   const follower = new FakeNode(machines[1], machines[0]);
@@ -127,12 +126,12 @@ async function start(t: TestContext): Promise<{
 const hold = (node: FakeNode): Lease =>
   new Lease(
     LEASE,
-    { ttlMs: TTL_MS, askedMs: node.time.nowMs() },
+    { ttlMs: TTL_MS, requestedAtMs: node.time.nowMs() },
     { clock: node.time, timers: node.time, node, renewals: node.renewals },
   );
 
 describe('a lease', () => {
-  test('ends when nobody renews it for its TTL, by the clock of the leader', async (t) => {
+  test("expires after its TTL without a renewal, by the leader's clock", async (t) => {
     const { leader, follower, isThere } = await start(t);
     await follower.advance(100_000);
     await leader.advance(TTL_MS);
@@ -141,7 +140,7 @@ describe('a lease', () => {
     assert.ok(!isThere());
   });
 
-  test('leaves room for other requests when thousands end with it, and all of them end without another look', async (t) => {
+  test('expires in bounded batches, without waiting for the next check, when thousands expire together', async (t) => {
     const { leader, isThere } = await start(t);
     const leases = Array.from({ length: 2000 }, (_, index) => BigInt(100 + index));
     const requests = leases.map((lease) => ({ type: 'grant', lease, ttlMs: TTL_MS }) as const);
@@ -158,9 +157,9 @@ describe('a lease', () => {
     assert.equal(leader.entries, leases.length + 1);
   });
 
-  test('tells how long it has left, and which keys end with it', async (t) => {
+  test('reports its remaining TTL and its keys', async (t) => {
     const { leader, leased } = await start(t);
-    // By then it knows that it leads, and counts from that moment.
+    // By now the node has noticed that it is the leader and has restarted the TTL.
     await leader.advance(500);
     await leader.advance(1000);
     assert.equal(leader.clock.leftMs(LEASE), TTL_MS - 1000);
@@ -173,7 +172,7 @@ describe('a lease', () => {
     assert.deepEqual(leased(), []);
   });
 
-  test('has its full TTL again when another node leads, or the same one in another term', async (t) => {
+  test('gets its full TTL again in each new term', async (t) => {
     const { leader, follower, isThere } = await start(t);
     await leader.advance(TTL_MS);
     leader.lead(false);
@@ -188,7 +187,7 @@ describe('a lease', () => {
     assert.ok(!isThere());
   });
 
-  test('lives as long as its holder, who needs no entry for that on the leader', async (t) => {
+  test('is renewed without a log entry by a holder on the leader', async (t) => {
     const { leader, isThere } = await start(t);
     const lease = hold(leader);
     await leader.advance(10 * TTL_MS);
@@ -198,7 +197,7 @@ describe('a lease', () => {
     assert.ok(!isThere() && lease.signal.aborted);
   });
 
-  test('lives as long as its holder on another node, too', async (t) => {
+  test('is renewed by a holder on a follower', async (t) => {
     const { leader, follower, isThere } = await start(t);
     const lease = hold(follower);
     for (let count = 0; count < 100; count += 1) {
@@ -207,7 +206,7 @@ describe('a lease', () => {
     assert.ok(isThere() && !lease.signal.aborted);
   });
 
-  test('is over for its holder before it can end elsewhere, when nobody answers', async (t) => {
+  test('aborts its signal before it can expire when renewals get no response', async (t) => {
     const { leader, follower, isThere } = await start(t);
     const lease = hold(follower);
     follower.cutOff(new NotLeaderError(2, null, null));
@@ -216,7 +215,7 @@ describe('a lease', () => {
     assert.equal(lease.signal.reason?.code, 'LEASE_ENDED');
   });
 
-  test('has its holder count from the moment when it asked, however late the answer comes', async (t) => {
+  test('counts the TTL from the renewal request, however late the response arrives', async (t) => {
     const { follower } = await start(t);
     const { signal } = hold(follower);
     const { promise, resolve } = Promise.withResolvers<void>();
@@ -225,14 +224,14 @@ describe('a lease', () => {
     resolve();
     await settle();
     follower.cutOff(new NotLeaderError(2, null, null));
-    // It was asked for after a third of the TTL.
+    // The renewal was requested after a third of the TTL.
     await follower.advance(1100);
     assert.ok(!signal.aborted);
     await follower.advance(200);
     assert.ok(signal.aborted);
   });
 
-  test('is over for a holder that stood still as soon as it asks', async (t) => {
+  test('aborts the signal of a paused holder as soon as it is read', async (t) => {
     const { leader, follower, isThere } = await start(t);
     const lease = hold(follower);
     const { signal } = lease;
@@ -243,7 +242,7 @@ describe('a lease', () => {
     assert.ok(lease.signal.aborted && signal.aborted);
   });
 
-  test('is not renewed by a holder that stood still until it was over', async (t) => {
+  test('is not renewed by a holder that was paused past its deadline', async (t) => {
     const { follower } = await start(t);
     const lease = hold(follower);
     follower.time.stall(TTL_MS);
@@ -252,7 +251,7 @@ describe('a lease', () => {
     assert.equal(follower.entries, 0);
   });
 
-  test('is over for its holder when somebody else has ended it', async (t) => {
+  test('aborts its signal when another process revokes it', async (t) => {
     const { leader, follower } = await start(t);
     const lease = hold(follower);
     await leader.propose({ type: 'revoke', lease: LEASE }, {});
@@ -260,19 +259,19 @@ describe('a lease', () => {
     assert.ok(lease.signal.aborted);
   });
 
-  test('is not renewed without an entry once its end was proposed', async (t) => {
+  test('cannot be renewed without a log entry once its revocation was proposed', async (t) => {
     const { leader, isThere } = await start(t);
     leader.cutOff(new NotLeaderError(1, null, null));
     await leader.advance(TTL_MS + 1000);
     leader.cutOff(null);
     assert.ok(isThere());
     assert.deepEqual(await leader.clock.renew([LEASE], {}), []);
-    // An entry begins another period, for which the proposal does not hold.
+    // A renewal through the log starts a new period, to which the proposed revocation does not apply.
     await leader.propose({ type: 'renew', leases: [LEASE] }, {});
     assert.deepEqual(await leader.clock.renew([LEASE], {}), [LEASE]);
   });
 
-  test('is not ended by a leader that does not know yet that it was renewed', async (t) => {
+  test('is not revoked by a leader that has not applied its renewal yet', async (t) => {
     const { leader, isThere } = await start(t);
     leader.overtakeWith({ type: 'renew', leases: [LEASE] });
     await leader.advance(TTL_MS + 1000);
@@ -284,14 +283,14 @@ describe('a lease', () => {
     assert.ok(!isThere());
   });
 
-  test('is renewed by no node that lost its leadership meanwhile', async (t) => {
+  test('is not renewed by a node that lost leadership during the call', async (t) => {
     const { leader } = await start(t);
     const renewed = leader.clock.renew([LEASE], {});
     leader.lead(true);
     assert.equal(await renewed, null);
   });
 
-  test('is granted once, also when the first answer is lost, and ended when nobody waits for it', async (t) => {
+  test('is granted once if the first response is lost, and revoked if the caller has aborted', async (t) => {
     const { leader, isThere } = await start(t);
     const { time, renewals } = leader;
     const random = { next: () => 0.5, uniqueId: () => '' };
@@ -309,15 +308,15 @@ describe('a lease', () => {
     assert.ok(!isThere(lease.id));
   });
 
-  test('is counted by one alone on each node', async (t) => {
-    const machine = await Machine.open(homes.memory());
+  test('can have only one tracker per node', async (t) => {
+    const machine = await Machine.open(backends.memory());
     t.after(() => machine.end());
     new FakeNode(machine);
     assert.throws(() => new FakeNode(machine), TypeError);
   });
 
-  test('that came with a snapshot is counted, too', async (t) => {
-    const [machine, other] = [await Machine.open(homes.memory()), await Machine.open(homes.memory())];
+  test('expires after it arrived in a snapshot', async (t) => {
+    const [machine, other] = [await Machine.open(backends.memory()), await Machine.open(backends.memory())];
     t.after(() => Promise.all([machine.end(), other.end()]));
     const node = new FakeNode(machine);
     node.lead(true);

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { Random } from '../../../../test/support/random.ts';
-import { grantLease } from '../../src/lease/grant-lease.ts';
 import type { Lease } from '../../src/lease/lease.ts';
+import { grantLease } from '../../src/lease/lease.ts';
 import { LeaseClock } from '../../src/lease/lease-clock.ts';
 import { Renewals } from '../../src/lease/renewals.ts';
-import { homes, Machine } from '../support/machines.ts';
+import { backends, Machine } from '../support/machines.ts';
 import { SimCluster, type SimNode } from '../support/sim-cluster.ts';
 
 interface HeldLease {
@@ -17,7 +17,7 @@ interface HeldLease {
 
 async function holdAtRandom(seed: number): Promise<{ readonly lost: number; readonly kept: number }> {
   const random = new Random(seed);
-  const [newest, ...machines] = await Promise.all(Array.from({ length: 4 }, () => Machine.open(homes.memory())));
+  const [newest, ...machines] = await Promise.all(Array.from({ length: 4 }, () => Machine.open(backends.memory())));
   assert.ok(newest !== undefined);
   const cluster = new SimCluster(random, newest, machines);
   const holders = cluster.nodes.map((node) => {
@@ -45,8 +45,8 @@ async function holdAtRandom(seed: number): Promise<{ readonly lost: number; read
       if (newest.state.lease(lease.id) !== undefined) {
         continue;
       }
-      // A holder that stands still learns it when it goes on and asks.
-      assert.ok(node.isStandingStill ? lease.signal.aborted : signal.aborted, `step ${step}: lease ${lease.id}`);
+      // A paused holder notices the loss when it resumes and reads the signal.
+      assert.ok(node.isPaused ? lease.signal.aborted : signal.aborted, `step ${step}: lease ${lease.id}`);
       counts.lost += 1;
       if (cluster.nowMs - grantedMs > 3 * lease.ttlMs) {
         counts.kept += 1;
@@ -58,9 +58,9 @@ async function holdAtRandom(seed: number): Promise<{ readonly lost: number; read
   return counts;
 }
 
-describe('leases while leaders change, nodes stand still and clocks differ', () => {
+describe('leases under leader changes, process pauses and clock drift', () => {
   for (const seed of [1, 2, 3, 4, 5, 6]) {
-    test(`never end before their holders know it, seed ${seed}`, async () => {
+    test(`never expire before their holders' signals abort, seed ${seed}`, async () => {
       const { lost, kept } = await holdAtRandom(seed);
       assert.ok(lost > 10 && kept > 3, `${lost} were lost, ${kept} of them after three TTLs`);
     });

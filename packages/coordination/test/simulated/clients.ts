@@ -1,26 +1,26 @@
-/** What runs in each process of the simulated cluster, as long as that lives. */
+/** The workloads that run in each simulated process. */
 import { ConsensusError } from 'zlayer-consensus';
 import type { Random } from '../../../../test/support/random.ts';
 import type { SimProcess } from '../../../testing/src/simulated/time/sim-process.ts';
 import type { Operation, Request } from '../../src/core/requests.ts';
-import { CompactedError, CoordinationError } from '../../src/errors.ts';
+import { CoordinationError, RevisionCompactedError } from '../../src/errors.ts';
 import type { ExpectedChanges } from '../support/expected-changes.ts';
 import { randomRange, randomRequest } from '../support/random-requests.ts';
 import { GUARDED, type Holders, LOCK } from './holders.ts';
-import type { Life } from './member.ts';
-import type { Truth } from './truth.ts';
+import type { Incarnation } from './member.ts';
+import type { Oracle } from './oracle.ts';
 
-const PATIENCE = { timeoutMs: 2000 };
+const TIMEOUT = { timeoutMs: 2000 };
 
-/** Again and again; whatever may happen to a call in a cluster at its worst is no reason to end. */
+/** Repeats a call forever, ignoring the errors that faults are expected to cause. */
 async function repeat(process: SimProcess, pauseMs: () => number, call: () => Promise<unknown>): Promise<never> {
   for (;;) {
     try {
       await call();
     } catch (error) {
-      const isUsual =
+      const isExpected =
         ConsensusError.is(error) || (error instanceof CoordinationError && error.code.startsWith('LEASE_'));
-      if (!isUsual) {
+      if (!isExpected) {
         throw error;
       }
     }
@@ -32,32 +32,44 @@ async function pause(process: SimProcess, ms: number): Promise<void> {
   await new Promise<void>((resolve) => process.setTimer(ms, resolve));
 }
 
-/** Changes and reads all kinds of things. */
-export async function request({ process, keys: { node } }: Life, random: Random, truth: Truth): Promise<never> {
+/** Proposes random requests. */
+export async function request(
+  { process, keys: { node } }: Incarnation,
+  random: Random,
+  oracle: Oracle,
+): Promise<never> {
   return await repeat(
     process,
     () => random.below(100),
     async () => {
-      const { knownRevision, store } = truth;
-      truth.answered(await node.propose(harmlessRequest(random, store.revision), PATIENCE), knownRevision);
+      const { knownRevision, store } = oracle;
+      oracle.checkResponse(await node.propose(harmlessRequest(random, store.revision), TIMEOUT), knownRevision);
     },
   );
 }
 
-export async function read({ process, state, keys: { node } }: Life, random: Random, truth: Truth): Promise<never> {
+export async function read(
+  { process, state, keys: { node } }: Incarnation,
+  random: Random,
+  oracle: Oracle,
+): Promise<never> {
   return await repeat(
     process,
     () => random.below(200),
     async () => {
-      const { knownRevision, store } = truth;
+      const { knownRevision, store } = oracle;
       const range = { ...randomRange(random, store.revision), revision: 0 };
-      truth.read(range, await node.read(() => state.range(range), PATIENCE), knownRevision);
+      oracle.read(range, await node.read(() => state.range(range), TIMEOUT), knownRevision);
     },
   );
 }
 
-/** Goes on where the process before it came to. */
-export async function watch({ process, state }: Life, random: Random, expected: ExpectedChanges): Promise<never> {
+/** Resumes where the watch of the previous process stopped. */
+export async function watch(
+  { process, state }: Incarnation,
+  random: Random,
+  expected: ExpectedChanges,
+): Promise<never> {
   for (;;) {
     try {
       for await (const shown of state.watch({ ...expected.request, fromRevision: expected.nextRevision })) {
@@ -67,7 +79,7 @@ export async function watch({ process, state }: Life, random: Random, expected: 
         }
       }
     } catch (error) {
-      if (!(error instanceof CompactedError)) {
+      if (!(error instanceof RevisionCompactedError)) {
         throw error;
       }
       expected.skip(error);
@@ -75,48 +87,48 @@ export async function watch({ process, state }: Life, random: Random, expected: 
   }
 }
 
-export async function lock({ process, keys }: Life, random: Random, holders: Holders): Promise<never> {
+export async function lock({ process, keys }: Incarnation, random: Random, holders: Holders): Promise<never> {
   return await repeat(
     process,
     () => random.below(500),
     async () => {
       await keys.lock(LOCK, { ttlMs: 1500 + random.below(2000) }, async (held) => {
-        holders.lockTaken(process, held);
+        holders.lockAcquired(process, held);
         await pause(process, random.below(1000));
-        // It may have lost the lock by now, and not know.
-        await keys.put(GUARDED, `${held.token}`, { ...PATIENCE, lock: held });
+        // The holder may have lost the lock by now without knowing.
+        await keys.put(GUARDED, `${held.token}`, { ...TIMEOUT, lock: held });
       });
     },
   );
 }
 
-export async function lease({ process, keys }: Life, random: Random, holders: Holders): Promise<never> {
+export async function lease({ process, keys }: Incarnation, random: Random, holders: Holders): Promise<never> {
   return await repeat(
     process,
     () => random.below(1000),
     async () => {
-      const held = await keys.lease({ ...PATIENCE, ttlMs: 1500 + random.below(2000) });
+      const held = await keys.lease({ ...TIMEOUT, ttlMs: 1500 + random.below(2000) });
       holders.leaseGranted(process, held);
-      await keys.put(`leases/${held.id}`, '', { ...PATIENCE, lease: held });
+      await keys.put(`leases/${held.id}`, '', { ...TIMEOUT, lease: held });
       await pause(process, random.below(10_000));
       await held.end();
     },
   );
 }
 
-/** Anything but what would delete the keys of those who want a lock; seldom what watches can't go on after. */
+/** Returns a random request that does not delete lock keys. Compactions are rare, because they interrupt watches. */
 function harmlessRequest(random: Random, now: number): Request {
   for (;;) {
     const made = randomRequest(random, now);
-    if (!deletesHidden(made) && (made.type !== 'compact' || random.once(20))) {
+    if (!deletesInternalKeys(made) && (made.type !== 'compact' || random.once(20))) {
       return made;
     }
   }
 }
 
-function deletesHidden(made: Request | Operation): boolean {
+function deletesInternalKeys(made: Request | Operation): boolean {
   if (made.type === 'transaction') {
-    return [...made.success, ...made.failure].some(deletesHidden);
+    return [...made.success, ...made.failure].some(deletesInternalKeys);
   }
   return made.type === 'delete' && made.end !== undefined && made.key[0] === 0;
 }

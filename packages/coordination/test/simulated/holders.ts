@@ -1,12 +1,12 @@
-/** Who holds locks and leases, as far as the holders believe it. */
+/** Tracks which processes believe that they hold locks and leases, and checks that against the store. */
 import assert from 'node:assert/strict';
 import type { SimProcess } from '../../../testing/src/simulated/time/sim-process.ts';
 import { prefixRange } from '../../src/client/items.ts';
 import { contenderPrefix, type HeldLock } from '../../src/client/lock.ts';
 import type { Lease } from '../../src/lease/lease.ts';
-import type { SlowStore } from '../support/slow-store.ts';
+import type { ReferenceStore } from '../support/reference-store.ts';
 
-/** The lock that all want, and the key that only its holder may write. */
+/** The contended lock, and the key that only its holder may write. */
 export const LOCK = 'lock';
 export const GUARDED = 'guarded';
 
@@ -18,15 +18,15 @@ interface Holding<Held> {
 export class Holders {
   #lock: Holding<HeldLock> | null = null;
   #leases: readonly Holding<Lease>[] = [];
-  /** So many leases ended, and so often the lock was taken. */
+  /** The number of ended leases and of lock acquisitions. */
   readonly counts = { leases: 0, locks: 0 };
 
-  /** Whoever had it before must know by now, if it asks; and its token must be smaller. */
-  lockTaken(process: SimProcess, held: HeldLock): void {
+  /** Asserts that the previous holder's signal has aborted and that its token is smaller. */
+  lockAcquired(process: SimProcess, held: HeldLock): void {
     const before = this.#lock;
     if (before !== null) {
       assert.ok(held.token > before.held.token, `token ${held.token} came after ${before.held.token}`);
-      assert.ok(!before.process.isAlive || before.held.signal.aborted, 'two hold the lock');
+      assert.ok(!before.process.isAlive || before.held.signal.aborted, 'two processes hold the lock');
     }
     this.#lock = { process, held };
     this.counts.locks += 1;
@@ -36,30 +36,30 @@ export class Holders {
     this.#leases = [...this.#leases, { process, held }];
   }
 
-  /** To be called after each request that was applied. */
-  check(store: SlowStore): void {
+  /** Must be called after each applied request. */
+  check(store: ReferenceStore): void {
     this.#checkLeases(store);
     this.#checkGuarded(store);
   }
 
-  /** None has ended before its holder knows, if it asks. */
-  #checkLeases(store: SlowStore): void {
+  /** Asserts that no lease has ended before its holder's signal aborted. */
+  #checkLeases(store: ReferenceStore): void {
     const ended = this.#leases.filter(({ held }) => !store.hasLease(held.id));
     for (const { process, held } of ended) {
-      assert.ok(!process.isAlive || held.signal.aborted, `lease ${held.id} ended before its time`);
+      assert.ok(!process.isAlive || held.signal.aborted, `lease ${held.id} expired early`);
     }
     this.#leases = this.#leases.filter((each) => !ended.includes(each));
     this.counts.leases += ended.length;
   }
 
-  /** What is written with the lock is written by whoever has it, whatever others believe. */
-  #checkGuarded(store: SlowStore): void {
+  /** Asserts that the guarded key was written by the actual holder of the lock. */
+  #checkGuarded(store: ReferenceStore): void {
     const [written] = store.find({ key: Buffer.from(GUARDED) });
     if (written?.modRevision !== store.revision) {
       return;
     }
     const contenders = store.find(prefixRange(contenderPrefix(LOCK)));
     const token = Math.min(...contenders.map(({ createRevision }) => createRevision));
-    assert.equal(`${Buffer.from(written.value)}`, `${token}`, 'somebody wrote without the lock');
+    assert.equal(`${Buffer.from(written.value)}`, `${token}`, 'the guarded key was written without the lock');
   }
 }

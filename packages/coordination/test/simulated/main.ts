@@ -1,4 +1,4 @@
-/** Simulated clusters from the command line: `npm run simulate -w zlayer-coordination -- --seed 1 --runs 100`. */
+/** Runs the simulation from the command line: `npm run simulate -w zlayer-coordination -- --seed 1 --runs 100`. */
 import { parseArgs } from 'node:util';
 import { SimRun } from './sim-run.ts';
 
@@ -7,7 +7,7 @@ const { values } = parseArgs({
 });
 const [first, runs] = [Number(values.seed), Number(values.runs)];
 if (!Number.isSafeInteger(first) || !Number.isSafeInteger(runs)) {
-  throw new RangeError('--seed and --runs are numbers');
+  throw new RangeError('--seed and --runs must be integers');
 }
 
 const FAULTY_MS = 60_000;
@@ -23,6 +23,6 @@ for (let seed = first; seed < first + runs; seed += 1) {
   }
   const { locks, leases } = run.holders.counts;
   console.log(
-    `seed ${seed}: ${run.truth.store.revision} revisions, ${locks} locks, ${leases} leases, ${run.crashes} crashes`,
+    `seed ${seed}: ${run.oracle.store.revision} revisions, ${locks} locks, ${leases} leases, ${run.crashes} crashes`,
   );
 }

@@ -1,4 +1,4 @@
-/** A machine of the simulated cluster: it has a disk, and a process with a node and its clients, or none. */
+/** A simulated machine: a disk and, unless it has crashed, a process with a node and its workloads. */
 import { ConsensusNodeBuilder, type Entry, type NodeId } from 'zlayer-consensus';
 import type { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { SimDisk } from '../../../testing/src/simulated/disk/sim-disk.ts';
@@ -8,27 +8,27 @@ import { SimNetwork } from '../../../testing/src/simulated/network/sim-network.t
 import { SimProcess } from '../../../testing/src/simulated/time/sim-process.ts';
 import { type Coordination, coordinate } from '../../src/client/coordination.ts';
 import type { Request, Response } from '../../src/core/requests.ts';
-import { memoryStateMachine } from '../../src/memory/memory-state-machine.ts';
 import type { CoordinationStateMachine } from '../../src/state-machine/coordination-state-machine.ts';
+import { memoryStateMachine } from '../../src/state-machine/memory-state-machine.ts';
 
-/** A process, once its node is there. */
-export interface Life {
+/** One run of a member's process, after its node has started. */
+export interface Incarnation {
   readonly id: NodeId;
   readonly process: SimProcess;
   readonly state: CoordinationStateMachine;
   readonly keys: Coordination;
 }
 
-export interface MemberParts {
+export interface MemberDeps {
   readonly fabric: SimFabric;
   readonly random: SeededRandom;
   readonly peers: readonly string[];
   readonly onApplied: (entry: Entry, response: Response | undefined) => void;
-  readonly onUp: (life: Life) => void;
+  readonly onUp: (incarnation: Incarnation) => void;
   readonly onFailed: (error: unknown) => void;
 }
 
-/** Snapshots are made and sent often, and elections are quick. */
+/** Frequent snapshots and fast elections. */
 const CONFIG = {
   heartbeatIntervalMs: 50,
   electionTimeoutMinMs: 300,
@@ -36,39 +36,39 @@ const CONFIG = {
   snapshotLogsSinceLast: 200,
   maxInSnapshotLogToKeep: 20,
 };
-const KEPT_REVISIONS = 100;
+const RETAINED_REVISIONS = 100;
 
 export class Member {
   readonly id: NodeId;
-  readonly #parts: MemberParts;
+  readonly #deps: MemberDeps;
   readonly #disk: SimDisk;
-  #lives = 0;
+  #starts = 0;
   #process: SimProcess | null = null;
   #network: SimNetwork | null = null;
 
-  constructor(id: NodeId, parts: MemberParts) {
+  constructor(id: NodeId, deps: MemberDeps) {
     this.id = id;
-    this.#parts = parts;
-    this.#disk = new SimDisk({ random: parts.random.fork('disk'), syncMaxMs: 2 });
+    this.#deps = deps;
+    this.#disk = new SimDisk({ random: deps.random.fork('disk'), syncMaxMs: 2 });
   }
 
-  /** `null` when none runs. */
+  /** `null` while the member is down. */
   get process(): SimProcess | null {
     return this.#process;
   }
 
   start(): void {
-    const { fabric, random, onFailed } = this.#parts;
-    this.#lives += 1;
-    const life = random.fork(`life-${this.#lives}`);
+    const { fabric, random, onFailed } = this.#deps;
+    this.#starts += 1;
+    const incarnation = random.fork(`incarnation-${this.#starts}`);
     const { timeline } = fabric;
-    const rate = life.between(0.97, 1.03);
+    const rate = incarnation.between(0.97, 1.03);
     const process = new SimProcess({ timeline, onSettled: () => undefined, startMs: 0, rate, wallOffsetMs: 0 });
     this.#process = process;
-    this.#run(process, life).catch(onFailed);
+    this.#run(process, incarnation).catch(onFailed);
   }
 
-  /** As `kill -9`, or a power cut. */
+  /** Simulates a power failure. */
   crash(): void {
     this.#process?.kill();
     this.#network?.crash();
@@ -76,9 +76,9 @@ export class Member {
     this.#disk.crash();
   }
 
-  /** Does not resolve if the process dies before. */
+  /** Never resolves if the process is killed first. */
   async #run(process: SimProcess, random: SeededRandom): Promise<void> {
-    const { fabric, peers, onUp } = this.#parts;
+    const { fabric, peers, onUp } = this.#deps;
     const { id } = this;
     const ports = { clock: process, timers: process, random };
     const network = new SimNetwork({ fabric, process, nodeId: id, addr: addressOf(id), maxInFlight: 1000 });
@@ -89,7 +89,7 @@ export class Member {
       .withPorts(ports)
       .buildWith(this.#disk.openStores(process), state, network);
     await node.bootstrapIfNeeded({ peers });
-    onUp({ id, process, state, keys: coordinate(node, state, { ...ports, keptRevisions: KEPT_REVISIONS }) });
+    onUp({ id, process, state, keys: coordinate(node, state, { ...ports, retainedRevisions: RETAINED_REVISIONS }) });
   }
 
   #watched(state: CoordinationStateMachine, process: SimProcess): CoordinationStateMachine {
@@ -97,9 +97,9 @@ export class Member {
     const watchedApply: typeof apply = async (entries) => {
       const responses = await apply(entries);
       for (const [position, entry] of entries.entries()) {
-        // A cast: this state machine never throws for one request alone.
+        // The cast is safe: this state machine never fails an individual entry.
         if (process.isAlive) {
-          this.#parts.onApplied(entry, responses[position] as Response | undefined);
+          this.#deps.onApplied(entry, responses[position] as Response | undefined);
         }
       }
       return responses;

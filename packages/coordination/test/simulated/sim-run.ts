@@ -1,6 +1,6 @@
 /**
- * A cluster at its worst, in simulated time: whole nodes crash, stand still, are cut off and have clocks of different
- * speeds, while clients use all that there is. At the end nothing is wrong any more, and all must get well.
+ * One simulation run. Nodes crash, pause, are partitioned and have drifting clocks while workloads use every feature.
+ * At the end all faults are healed, and the cluster must make progress again.
  */
 import assert from 'node:assert/strict';
 import { Random } from '../../../../test/support/random.ts';
@@ -12,24 +12,24 @@ import { ExpectedChanges } from '../support/expected-changes.ts';
 import { randomKeys } from '../support/random-requests.ts';
 import { lease, lock, read, request, watch } from './clients.ts';
 import { Holders } from './holders.ts';
-import { type Life, Member } from './member.ts';
-import { Truth } from './truth.ts';
+import { type Incarnation, Member } from './member.ts';
+import { Oracle } from './oracle.ts';
 
 const IDS = [1, 2, 3];
 const WATCHES_PER_MEMBER = 3;
 const FAULT_INTERVAL_MS = 500;
 const HOUR_MS = 3_600_000;
-/** For elections, for the leases of the dead to run out, and for slow readers. */
+/** Enough time for elections, for the leases of crashed holders to expire, and for slow readers. */
 const RECOVERY_MS = 20_000;
 
 export class SimRun {
-  readonly truth: Truth = new Truth();
+  readonly oracle: Oracle = new Oracle();
   readonly holders: Holders = new Holders();
   readonly #random: Random;
   readonly #timeline = new Timeline();
   readonly #fabric: SimFabric;
   readonly #members: readonly Member[];
-  /** They outlive the processes that read them. */
+  /** The expectations outlive the processes that read the watches. */
   readonly #watches: ReadonlyMap<number, readonly ExpectedChanges[]>;
   #failure: { readonly error: unknown } | null = null;
   crashes = 0;
@@ -54,9 +54,9 @@ export class SimRun {
         random: random.fork(id),
         peers: IDS.map((each) => addressOf(each)),
         onApplied: (entry, response) => {
-          this.#guard(() => this.truth.applied(entry, response) && this.holders.check(this.truth.store));
+          this.#guard(() => this.oracle.applied(entry, response) && this.holders.check(this.oracle.store));
         },
-        onUp: (life) => this.#use(life),
+        onUp: (incarnation) => this.#use(incarnation),
         onFailed: (error) => this.#fail(error),
       });
     });
@@ -68,7 +68,7 @@ export class SimRun {
     }
     while (this.#timeline.nowMs < faultyMs) {
       await this.#pass(this.#random.below(2 * FAULT_INTERVAL_MS));
-      this.#breakSomething();
+      this.#injectFault();
     }
     this.#fabric.heal();
     for (const member of this.#members) {
@@ -78,12 +78,12 @@ export class SimRun {
       }
     }
     const { counts } = this.holders;
-    const before = { ...counts, revision: this.truth.store.revision };
+    const before = { ...counts, revision: this.oracle.store.revision };
     await this.#pass(RECOVERY_MS);
-    assert.ok(counts.locks > before.locks && counts.leases > before.leases, 'locks or leases stand still');
-    assert.ok(this.truth.store.revision > before.revision, 'nothing is written');
+    assert.ok(counts.locks > before.locks && counts.leases > before.leases, 'locks or leases made no progress');
+    assert.ok(this.oracle.store.revision > before.revision, 'no writes after healing');
     for (const watched of [...this.#watches.values()].flat()) {
-      assert.equal(watched.next(before.revision), null, 'a watch stands still');
+      assert.equal(watched.next(before.revision), null, 'a watch made no progress');
     }
   }
 
@@ -94,7 +94,7 @@ export class SimRun {
     }
   }
 
-  #breakSomething(): void {
+  #injectFault(): void {
     const random = this.#random;
     const member = random.pick(this.#members as readonly [Member, ...Member[]]);
     const { process } = member;
@@ -123,28 +123,28 @@ export class SimRun {
         process.jumpWallClock(random.below(3) * HOUR_MS - HOUR_MS);
         break;
       default:
-        // A quiet time.
+        // No fault in this interval.
         break;
     }
   }
 
-  #use(life: Life): void {
+  #use(incarnation: Incarnation): void {
     const random = () => new Random(this.#random.below(2 ** 32));
-    const { truth, holders } = this;
-    const watched = this.#watches.get(life.id) ?? [];
+    const { oracle, holders } = this;
+    const watched = this.#watches.get(incarnation.id) ?? [];
     const clients = [
-      ...[request, request, read].map((use) => use(life, random(), truth)),
-      ...[lock, lock, lease].map((use) => use(life, random(), holders)),
-      ...watched.map((expected) => watch(life, random(), expected)),
+      ...[request, request, read].map((use) => use(incarnation, random(), oracle)),
+      ...[lock, lock, lease].map((use) => use(incarnation, random(), holders)),
+      ...watched.map((expected) => watch(incarnation, random(), expected)),
     ];
     for (const client of clients) {
-      client.catch((error: unknown) => life.process.isAlive && this.#fail(error));
+      client.catch((error: unknown) => incarnation.process.isAlive && this.#fail(error));
     }
   }
 
   #newWatch(): ExpectedChanges {
     const random = this.#random;
-    return new ExpectedChanges(this.truth.store, { ...randomKeys(random), withPrevious: random.once(2) }, 2);
+    return new ExpectedChanges(this.oracle.store, { ...randomKeys(random), withPrevious: random.once(2) }, 2);
   }
 
   #guard(check: () => unknown): void {

@@ -4,10 +4,10 @@ import { SimRun } from './sim-run.ts';
 
 const FAULTY_MS = 20_000;
 
-/** `npm run simulate -w zlayer-coordination -- --seed N --runs 1` runs one of them for longer. */
-describe('a cluster whose nodes crash, stand still and are cut off', () => {
+/** For a longer run, use `npm run simulate -w zlayer-coordination -- --seed N --runs 1`. */
+describe('a cluster under crashes, pauses and partitions', () => {
   for (const seed of [1]) {
-    test(`keeps what it promises of answers, watches, locks and leases, and gets well again, seed ${seed}`, async () => {
+    test(`keeps its guarantees for responses, watches, locks and leases, and recovers, seed ${seed}`, async () => {
       const run = new SimRun(seed);
       await run.run(FAULTY_MS);
       const { locks, leases } = run.holders.counts;

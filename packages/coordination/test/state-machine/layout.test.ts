@@ -6,11 +6,11 @@ import { test } from 'node:test';
 import { msgpackCodec } from 'zlayer-consensus';
 import { normalEntry } from 'zlayer-consensus/core';
 import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
-import { diskStateMachine } from '../../src/disk/disk-state-machine.ts';
+import { diskStateMachine } from '../../src/state-machine/disk-state-machine.ts';
 
 const IDENTITY = { nodeId: 1, clusterName: 'test', instanceId: 'store', clusterId: null };
 
-test('keys in another layout are refused before anything is applied, from a snapshot and at a start', async (t) => {
+test('rejects an unknown table layout in a snapshot and at startup, before applying anything', async (t) => {
   const root = await mkdtemp(join(tmpdir(), 'zlayer-layout-'));
   t.after(() => rm(root, { recursive: true }));
   const directory = join(root, 'earlier');
@@ -20,16 +20,16 @@ test('keys in another layout are refused before anything is applied, from a snap
   });
   await earlier.open(msgpackCodec(), IDENTITY);
   await earlier.apply([normalEntry({ term: 1, index: 1 }, 0, msgpackCodec().encodeRequest(null))]);
-  const refusal = { code: 'STORAGE', message: /another release/ };
+  const rejection = { code: 'STORAGE', message: /another release/ };
 
   const snapshot = await earlier.snapshot();
   const meta = { ...snapshot.applied, id: 'earlier', lastLogId: snapshot.applied.lastApplied };
   const joining = diskStateMachine({ directory: join(root, 'joining') });
   await joining.open(msgpackCodec(), IDENTITY);
-  await assert.rejects(joining.restore(meta, snapshot.codecId, snapshot.chunks()), refusal);
+  await assert.rejects(joining.restore(meta, snapshot.codecId, snapshot.chunks()), rejection);
   await Promise.all([joining.close(), earlier.close()]);
 
   const upgraded = diskStateMachine({ directory });
-  await assert.rejects(upgraded.open(msgpackCodec(), IDENTITY), refusal);
+  await assert.rejects(upgraded.open(msgpackCodec(), IDENTITY), rejection);
   await upgraded.close();
 });

@@ -3,12 +3,12 @@ import { describe, test } from 'node:test';
 import { Random } from '../../../../test/support/random.ts';
 import type { WatchedRevision } from '../../src/watch/watcher.ts';
 import { bytes } from '../support/bytes.ts';
-import { homes, Machine } from '../support/machines.ts';
+import { backends, Machine } from '../support/machines.ts';
 import { randomRange, randomRequest } from '../support/random-requests.ts';
 
 const ALL = { key: bytes('\0'), end: bytes('\0') };
 
-/** Everything that can be seen: the keys at each kept revision, what each has changed, and the leases. */
+/** Returns all observable state: the keys and changes of each retained revision, and the leases. */
 async function contentOf({ state }: Machine): Promise<object> {
   const { newest, oldest } = state.revisions;
   const revisions = Array.from({ length: newest - oldest + 1 }, (_, count) => oldest + count);
@@ -23,11 +23,11 @@ async function contentOf({ state }: Machine): Promise<object> {
   return { keys, changes, leases };
 }
 
-describe('the state in memory and that on the disk', () => {
+describe('the in-memory and on-disk state machines', () => {
   for (const seed of [1, 2, 3]) {
-    test(`give the same answers, and hold the same before and after a snapshot, seed ${seed}`, async (t) => {
+    test(`return the same responses and hold the same contents before and after a snapshot, seed ${seed}`, async (t) => {
       const random = new Random(seed);
-      const open = () => Promise.all([Machine.open(homes.memory()), Machine.open(homes.disk())]);
+      const open = () => Promise.all([Machine.open(backends.memory()), Machine.open(backends.disk())]);
       const [[memory, disk], copies] = [await open(), await open()];
       t.after(() => Promise.all([memory, disk, ...copies].map((machine) => machine.end())));
       for (let step = 0; step < 400; step += 1) {

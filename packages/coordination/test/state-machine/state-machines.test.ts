@@ -6,34 +6,34 @@ import { KEY_BYTES_MAX } from '../../src/core/check-request.ts';
 import type { Request, Response } from '../../src/core/requests.ts';
 import type { CoordinationStateMachine } from '../../src/state-machine/coordination-state-machine.ts';
 import { bytes, put } from '../support/bytes.ts';
-import { codec, homes, Machine } from '../support/machines.ts';
+import { backends, codec, Machine } from '../support/machines.ts';
 import { randomRequest } from '../support/random-requests.ts';
-import { SlowStore } from '../support/slow-store.ts';
+import { ReferenceStore } from '../support/reference-store.ts';
 
-for (const [name, makeHome] of Object.entries(homes)) {
+for (const [name, makeHome] of Object.entries(backends)) {
   describe(`the state machine, state in ${name}`, () => {
     runSuite(
       stateMachineSuite<Request, Response>({
         persistent: name === 'disk',
         codec,
         makeRequest: (number) => put(`key ${number % 50}`, `${number}`),
-        // What is wrong with a request is an answer, not a failure.
+        // An invalid request produces a rejection response, not an exception.
         makeFailingRequest: null,
         create: () => {
-          const home = makeHome();
+          const backend = makeHome();
           let machine: CoordinationStateMachine;
           const make = () => {
-            machine = home.make();
+            machine = backend.make();
             return machine;
           };
           const readState = () => machine.range({ type: 'range', key: bytes('\0'), end: bytes('\0') });
-          return { make, readState, remove: () => home.remove() };
+          return { make, readState, remove: () => backend.remove() };
         },
       }),
       test,
     );
 
-    test('takes the longest keys there can be, and what comes after them', async () => {
+    test('accepts keys of the maximum length and their successors as range bounds', async () => {
       const machine = await Machine.open(makeHome());
       await machine.apply({ type: 'grant', lease: -1n, ttlMs: 1000 });
       for (const key of [Buffer.alloc(KEY_BYTES_MAX, 'x'), Buffer.alloc(KEY_BYTES_MAX / 2, 0xff), Buffer.alloc(960)]) {
@@ -47,20 +47,20 @@ for (const [name, makeHome] of Object.entries(homes)) {
       await machine.end();
     });
 
-    test('answers as a store that keeps all keys of every revision, also after it was copied', async () => {
+    test('responds like the reference model, also after restoring a snapshot', async () => {
       const random = new Random(7);
-      const slow = new SlowStore();
+      const slow = new ReferenceStore();
       const machine = await Machine.open(makeHome());
       const copy = await Machine.open(makeHome());
       const step = async (machines: readonly Machine[]): Promise<void> => {
         const requests = [1, 2, 3].map(() => randomRequest(random, slow.revision));
         const expected = requests.map((request) => slow.apply(request));
         for (const each of machines) {
-          // One entry for all, or one for each.
+          // Use either one batch entry or one entry per request.
           const [first] = random.once(2) ? await each.apply({ type: 'batch', requests }) : [];
           const responses = first?.type === 'batch' ? first.responses : await each.apply(...requests);
           const shown = responses.map((response) =>
-            response.type === 'refused' ? { ...response, message: '' } : response,
+            response.type === 'rejected' ? { ...response, message: '' } : response,
           );
           assert.deepEqual(shown, expected);
         }

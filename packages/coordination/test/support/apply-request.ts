@@ -4,6 +4,6 @@ import type { Tables } from '../../src/core/tables.ts';
 
 export function applyRequest(tables: Tables, request: SingleRequest): SingleResponse {
   const [response] = applyRequests(tables, [request]);
-  // A cast: there is a response for each request.
+  // Safe: there is one response for each request.
   return response as SingleResponse;
 }

@@ -1,4 +1,4 @@
-/** Keys and values of tests, from texts and to them. */
+/** Converts test keys and values between strings and bytes. */
 import type { KeyValue, PutRequest, Response } from '../../src/core/requests.ts';
 
 export const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, 'latin1'));
@@ -12,10 +12,10 @@ export const put = (key: string, value: string, lease = 0n): PutRequest => ({
   lease,
 });
 
-/** `key=value` of each, or what came instead. */
+/** Returns `key=value` for each key of a range response; otherwise the error code or the response type. */
 export function shown(response: Response): readonly string[] | string {
   if (response.type !== 'range') {
-    return response.type === 'refused' ? response.code : response.type;
+    return response.type === 'rejected' ? response.code : response.type;
   }
   return response.keyValues.map((each: KeyValue) => `${text(each.key)}=${text(each.value)}`);
 }

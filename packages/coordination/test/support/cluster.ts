@@ -1,6 +1,5 @@
 /**
- * Whole nodes in one process, with real elections. Only leases live by time that the test moves, each node by a clock of
- * its own.
+ * Real nodes in one process, with real elections. Only the coordination layer runs on manual clocks, one per node.
  */
 import type { TestContext } from 'node:test';
 import { type ConsensusNode, ConsensusNodeBuilder } from 'zlayer-consensus';
@@ -8,19 +7,19 @@ import { MemHub } from 'zlayer-consensus/network/memory';
 import { MemStorage } from 'zlayer-consensus/storage/memory';
 import { type Coordination, coordinate } from '../../src/client/coordination.ts';
 import type { Request, Response } from '../../src/core/requests.ts';
-import { memoryStateMachine } from '../../src/memory/memory-state-machine.ts';
 import type { CoordinationStateMachine } from '../../src/state-machine/coordination-state-machine.ts';
-import { HandTime } from './hand-time.ts';
+import { memoryStateMachine } from '../../src/state-machine/memory-state-machine.ts';
+import { ManualClock } from './manual-clock.ts';
 
 export interface Member {
   readonly id: number;
   readonly node: ConsensusNode<Request, Response>;
   readonly state: CoordinationStateMachine;
-  readonly time: HandTime;
+  readonly time: ManualClock;
   readonly keys: Coordination;
 }
 
-/** Patient: on a busy machine a leader that is lost for no reason would fail a test. */
+/** Long election timeouts, because a spurious leader change on a busy machine would fail a test. */
 const CONFIG = { heartbeatIntervalMs: 100, electionTimeoutMinMs: 1500, electionTimeoutMaxMs: 2000 };
 
 export class Cluster {
@@ -32,14 +31,14 @@ export class Cluster {
     this.members = members;
   }
 
-  /** Three nodes, stopped when the test ends. */
+  /** Starts three nodes, which stop when the test ends. */
   static async start(t: TestContext): Promise<Cluster> {
     const hub = new MemHub();
     const members = await Promise.all([1, 2, 3].map((id) => startMember(hub, id)));
     const cluster = new Cluster(hub, members);
     t.after(async () => {
       hub.heal();
-      // As a crash would: nobody hands over to those who stop, too.
+      // Stop without a leadership transfer, since all nodes are stopping.
       await Promise.all(members.map(({ node }) => node.raft.shutdown()));
     });
     const peers = members.map(({ node }) => node.address);
@@ -47,7 +46,7 @@ export class Cluster {
     return cluster;
   }
 
-  /** The first of these that leads, once there is one. */
+  /** Resolves with the first of these members that is the leader. */
   async leader(among: readonly Member[] = this.members): Promise<Member> {
     const abort = new AbortController();
     const { signal } = abort;
@@ -63,12 +62,12 @@ export class Cluster {
     }
   }
 
-  /** A leader and the others. */
+  /** Resolves with the leader and the two followers. */
   async roles(): Promise<readonly [leader: Member, second: Member, third: Member]> {
     const leader = await this.leader();
     const [second, third] = this.members.filter((member) => member !== leader);
     if (second === undefined || third === undefined) {
-      throw new Error('a cluster has three members');
+      throw new Error('expected three members');
     }
     return [leader, second, third];
   }
@@ -80,6 +79,6 @@ async function startMember(hub: MemHub, id: number): Promise<Member> {
   const node = await new ConsensusNodeBuilder(id, address)
     .withConfig(CONFIG)
     .buildWith(new MemStorage(), state, hub.network(address));
-  const time = new HandTime();
+  const time = new ManualClock();
   return { id, node, state, time, keys: coordinate(node, state, { clock: time, timers: time }) };
 }

@@ -1,4 +1,4 @@
-/** Three processes that run all examples, and what they print. */
+/** Runs all examples in three processes and collects their output. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -12,7 +12,7 @@ const PROGRAM = fileURLToPath(new URL('./examples-process.ts', import.meta.url))
 
 interface RunningExamples {
   readonly child: ChildProcess;
-  /** Since it was started. */
+  /** The output since the process was last started. */
   readonly lines: string[];
 }
 
@@ -20,7 +20,7 @@ export class ExamplesCluster {
   readonly #directory = mkdtempSync(join(tmpdir(), 'zlayer-examples-'));
   readonly #addresses: readonly string[];
   readonly #running = new Map<number, RunningExamples>();
-  /** All that was ever printed. */
+  /** The output of all processes, including killed ones. */
   readonly lines: string[] = [];
   #onLine: () => void = () => undefined;
 
@@ -40,10 +40,10 @@ export class ExamplesCluster {
     const child = fork(PROGRAM, [`${id}`, ...this.#addresses], { cwd: this.#directory, silent: true });
     const lines: string[] = [];
     this.#running.set(id, { child, lines });
-    // The example of an election ends its process when it leads no more, and counts on somebody who starts it again.
+    // The election example exits when it loses leadership and expects a supervisor to restart it.
     child.once('exit', () => this.#running.get(id)?.child === child && this.start(id));
     if (child.stdout === null) {
-      throw new Error('a silent process has a pipe for its output');
+      throw new Error('expected a pipe for the output of the child process');
     }
     createInterface({ input: child.stdout }).on('line', (line) => {
       lines.push(line);
@@ -67,19 +67,19 @@ export class ExamplesCluster {
     rmSync(this.#directory, { recursive: true });
   }
 
-  /** Resolves with the node that prints such a line, or has done so since it was started. */
-  async whoSays(pattern: RegExp): Promise<number> {
+  /** Resolves with a node that has printed a matching line since it was last started. */
+  async whenAnyPrints(pattern: RegExp): Promise<number> {
     const find = () => [...this.#running].find(([, { lines }]) => lines.some((line) => pattern.test(line)));
     return (await this.#until(find))[0];
   }
 
-  /** Resolves when all that run have printed such a line. */
-  async allSay(pattern: RegExp): Promise<void> {
+  /** Resolves when every running node has printed a matching line. */
+  async whenAllPrint(pattern: RegExp): Promise<void> {
     await this.#whenAll((lines) => lines.some((line) => pattern.test(line)));
   }
 
-  /** Resolves when this is the last line of its kind that each has printed. */
-  async allShow(line: string, kind: RegExp): Promise<void> {
+  /** Resolves when `line` is the last line matching `kind` on every running node. */
+  async whenAllShow(line: string, kind: RegExp): Promise<void> {
     await this.#whenAll((lines) => lines.findLast((each) => kind.test(each)) === line);
   }
 

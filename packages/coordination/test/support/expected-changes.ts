@@ -1,26 +1,26 @@
-/** What a watch must show, by a store that keeps all revisions. */
+/** The events that a watch must deliver, according to the reference model. */
 import assert from 'node:assert/strict';
-import type { CompactedError } from '../../src/errors.ts';
+import type { RevisionCompactedError } from '../../src/errors.ts';
 import type { KeyEvent, WatchedRevision, WatchRequest } from '../../src/watch/watcher.ts';
-import type { SlowStore } from './slow-store.ts';
+import type { ReferenceStore } from './reference-store.ts';
 
 export class ExpectedChanges {
   readonly request: WatchRequest;
-  readonly #slow: SlowStore;
+  readonly #model: ReferenceStore;
   #nextRevision: number;
 
-  constructor(slow: SlowStore, request: WatchRequest, nextRevision: number) {
-    this.#slow = slow;
+  constructor(slow: ReferenceStore, request: WatchRequest, nextRevision: number) {
+    this.#model = slow;
     this.request = request;
     this.#nextRevision = nextRevision;
   }
 
-  /** It has seen all before. */
+  /** All earlier revisions have been delivered. */
   get nextRevision(): number {
     return this.#nextRevision;
   }
 
-  /** What comes next, up to the newest revision; `null` if there is nothing. */
+  /** Returns the next expected events up to `newestRevision`, or `null` if there are none. */
   next(newestRevision: number): Omit<WatchedRevision, 'newestRevision'> | null {
     for (let revision = this.#nextRevision; revision <= newestRevision; revision += 1) {
       const events = this.#events(revision);
@@ -31,23 +31,23 @@ export class ExpectedChanges {
     return null;
   }
 
-  /** Nothing is left out, shown twice, or shown otherwise than it was. */
+  /** Asserts that no event is missing, duplicated or altered. */
   check(shown: WatchedRevision): void {
     const { newestRevision, ...rest } = shown;
     assert.deepEqual({ ...rest, events: rest.events.toSorted(byKey) }, this.next(newestRevision));
     this.#nextRevision = shown.revision + 1;
   }
 
-  /** It was overtaken by a compaction, and goes on behind that. */
-  skip({ compactRevision }: CompactedError): void {
+  /** Continues at the compaction revision after the watch has failed with `COMPACTED`. */
+  skip({ compactRevision }: RevisionCompactedError): void {
     assert.ok(this.#nextRevision < compactRevision);
-    assert.ok(compactRevision <= this.#slow.compactRevision);
+    assert.ok(compactRevision <= this.#model.compactRevision);
     this.#nextRevision = compactRevision;
   }
 
   #events(revision: number): readonly KeyEvent[] {
     const { only, withPrevious } = this.request;
-    return this.#slow
+    return this.#model
       .changes(revision, this.request)
       .map(({ before, after }): KeyEvent => {
         const previous = withPrevious === true ? (before ?? null) : null;

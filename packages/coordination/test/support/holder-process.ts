@@ -1,4 +1,4 @@
-/** Holds a lock for as long as it may, with a lease that outlives any test, and tells when it has it. */
+/** A process that holds a lock indefinitely, with a TTL longer than any test, and reports the acquisition. */
 import { startCoordination } from '../../src/start-coordination.ts';
 
 process.on('disconnect', () => process.exit());

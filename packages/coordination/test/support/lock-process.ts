@@ -1,13 +1,13 @@
-/** A node with its data on the disk, which wants the same lock again and again, and tells when it has had it. */
+/** A durable node that acquires the same lock in a loop and reports each acquisition and release. */
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
 import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
 import { coordinate } from '../../src/client/coordination.ts';
-import { diskStateMachine } from '../../src/disk/disk-state-machine.ts';
+import { diskStateMachine } from '../../src/state-machine/disk-state-machine.ts';
 
-/** What it tells when it gets the lock, and again when it gives it back. By the clock that all processes share. */
+/** Sent on acquisition and on release. `atNs` is the monotonic clock, which all processes share. */
 export interface LockMessage {
   readonly token: number;
   readonly type: 'held' | 'released';
@@ -26,19 +26,19 @@ raft.attach(createServer(raft).listen(Number(own.split(':')[1]), '127.0.0.1'));
 await node.bootstrapIfNeeded({ peers });
 const keys = coordinate(node, state);
 
-function tell(message: Omit<LockMessage, 'atNs'>): void {
+function report(message: Omit<LockMessage, 'atNs'>): void {
   process.send?.({ ...message, atNs: `${process.hrtime.bigint()}` } satisfies LockMessage);
 }
 
 for (;;) {
-  // Ends when the lock was lost, or this node lost the others for a while; then it is in the queue again.
+  // Returns after each completed task. A lost lock or an outage is retried inside `leaderTask`.
   await keys.leaderTask('lock', { ttlMs: 2000 }, async (held) => {
-    tell({ token: held.token, type: 'held' });
+    report({ token: held.token, type: 'held' });
     for (let turn = 0; turn < 50; turn += 1) {
       await setImmediate();
     }
     if (!held.signal.aborted) {
-      tell({ token: held.token, type: 'released' });
+      report({ token: held.token, type: 'released' });
     }
   });
 }

@@ -1,44 +1,44 @@
-/** State machines without a node around them. */
+/** Runs state machines directly, without a node. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Codec, type Entry, msgpackCodec } from 'zlayer-consensus';
 import type { Request, Response } from '../../src/core/requests.ts';
-import { diskStateMachine } from '../../src/disk/disk-state-machine.ts';
-import { memoryStateMachine } from '../../src/memory/memory-state-machine.ts';
 import type { CoordinationStateMachine } from '../../src/state-machine/coordination-state-machine.ts';
+import { diskStateMachine } from '../../src/state-machine/disk-state-machine.ts';
+import { memoryStateMachine } from '../../src/state-machine/memory-state-machine.ts';
 
 export const codec: Codec<Request, Response> = msgpackCodec<Request, Response>();
 
 const IDENTITY = { nodeId: 1, instanceId: 'log', clusterId: 'log/cluster', clusterName: 'cluster' };
 
-/** Where a machine keeps its state, and what makes machines there. */
-export interface Home {
+/** The storage of a test machine: creates state machines on it and cleans it up. */
+export interface Backend {
   make(): CoordinationStateMachine;
   remove(): void;
 }
 
-export const homes = {
-  memory: (): Home => ({ make: memoryStateMachine, remove: () => undefined }),
-  disk: (): Home => {
+export const backends = {
+  memory: (): Backend => ({ make: memoryStateMachine, remove: () => undefined }),
+  disk: (): Backend => {
     const directory = mkdtempSync(join(tmpdir(), 'zlayer-coordination-'));
     return { make: () => diskStateMachine({ directory }), remove: () => rmSync(directory, { recursive: true }) };
   },
 };
 
-/** An open machine, and the log that it applies. */
+/** An open state machine and its log position. */
 export class Machine {
   readonly state: CoordinationStateMachine;
-  readonly #home: Home;
+  readonly #backend: Backend;
   #index = 0;
 
-  constructor(home: Home) {
-    this.#home = home;
-    this.state = home.make();
+  constructor(backend: Backend) {
+    this.#backend = backend;
+    this.state = backend.make();
   }
 
-  static async open(home: Home): Promise<Machine> {
-    const machine = new Machine(home);
+  static async open(backend: Backend): Promise<Machine> {
+    const machine = new Machine(backend);
     await machine.state.open(codec, IDENTITY);
     return machine;
   }
@@ -48,7 +48,7 @@ export class Machine {
     const entries = requests.map((request, offset) => entryOf(this.#index + 1 + offset, request));
     this.#index += requests.length;
     const responses = await this.state.apply(entries);
-    // A cast: no request of these makes `apply` throw, and none of the entries is blank.
+    // Safe: none of these requests makes `apply` throw, and there are no blank entries.
     return responses as readonly Response[];
   }
 
@@ -64,7 +64,7 @@ export class Machine {
 
   async end(): Promise<void> {
     await this.state.close();
-    this.#home.remove();
+    this.#backend.remove();
   }
 }
 

@@ -1,9 +1,9 @@
-/** Requests on few keys, so that they meet; some of them can't be granted. */
+/** Random requests on a small key space, so that they conflict. Some of them are invalid. */
 
 import type { Random } from '../../../../test/support/random.ts';
 import type { Comparison, KeyRange, Operation, RangeRequest, SingleRequest } from '../../src/core/requests.ts';
 
-/** The newest revision, about which most requests are. */
+/** The current revision. Most requests refer to revisions near it. */
 type Now = number;
 
 export function randomRequest(random: Random, now: Now): SingleRequest {
@@ -23,7 +23,7 @@ export function randomRequest(random: Random, now: Now): SingleRequest {
         ...(random.once(2) && { put: { key: randomKey(random), value: Uint8Array.of(random.below(3)) } }),
       };
     case 3:
-      // Periods are few at the beginning, and so are the leases that are still in their first ones.
+      // Small period numbers match only early in a run, so both outcomes occur.
       return { type: 'revoke', lease, ...(random.once(2) && { period: random.below(10) }) };
     case 4:
       return { type: 'renew', leases: random.list(3, () => BigInt(random.below(5)) - 1n) };
@@ -90,7 +90,7 @@ function randomComparison(random: Random, now: Now): Comparison {
   }
 }
 
-/** Of one or two bytes, among them the first and the last there are. */
+/** Returns a key of one or two bytes, including the smallest and largest byte values. */
 function randomKey(random: Random): Uint8Array {
   const byte = (): number => random.pick([0, 97, 98, 255]);
   return random.once(3) ? Uint8Array.of(byte(), byte()) : Uint8Array.of(byte());

@@ -1,28 +1,28 @@
 /**
- * What leases see of a cluster, at its worst: leaders that don't know yet that they are none, entries that come late or
- * never, nodes that are behind or stand still, and clocks that run at speeds of their own.
+ * An adversarial model of a cluster for lease tests: deposed leaders that still believe they lead, delayed and lost
+ * entries, lagging and paused nodes, and clock drift.
  */
 import { IndeterminateError, NotLeaderError, type ProposeOptions } from 'zlayer-consensus';
 import type { Random } from '../../../../test/support/random.ts';
 import type { Request, Response } from '../../src/core/requests.ts';
 import type { LeaseNode } from '../../src/lease/lease-clock.ts';
-import { HandTime } from './hand-time.ts';
 import type { Machine } from './machines.ts';
+import { ManualClock } from './manual-clock.ts';
 
 const STEP_MS = 20;
 
 interface LogEntry {
   readonly request: Request;
   readonly from: SimNode;
-  readonly answer: PromiseWithResolvers<Response>;
+  readonly result: PromiseWithResolvers<Response>;
 }
 
 export class SimCluster {
   readonly random: Random;
   readonly nodes: readonly SimNode[];
-  /** Applies what is committed at once: what it shows, any node may show. */
+  /** Applies committed entries immediately, so it has the newest state that any node could expose. */
   readonly newest: Machine;
-  /** So many are committed. */
+  /** The number of committed entries. */
   committed = 0;
   log: readonly LogEntry[] = [];
   leader: SimNode | null = null;
@@ -40,7 +40,7 @@ export class SimCluster {
     return this.#nowMs;
   }
 
-  /** Resolves after any time up to this. */
+  /** Resolves after a random delay of up to `maxMs`. */
   async pass(maxMs: number): Promise<void> {
     const atMs = this.#nowMs + this.random.below(maxMs);
     await new Promise<void>((run) => {
@@ -69,11 +69,11 @@ export class SimCluster {
     }
   }
 
-  /** The new one has all that is committed, and perhaps some of the rest. The old one hears of it later. */
+  /** The new leader has all committed entries and possibly some others. The old leader finds out later. */
   #changeLeader(): void {
     const kept = this.committed + this.random.below(this.log.length - this.committed + 1);
-    for (const { answer } of this.log.slice(kept)) {
-      answer.reject(new IndeterminateError('the leader was lost'));
+    for (const { result } of this.log.slice(kept)) {
+      result.reject(new IndeterminateError('the leader was lost'));
     }
     this.log = this.log.slice(0, kept);
     const old = this.leader;
@@ -87,18 +87,18 @@ export class SimCluster {
 }
 
 export class SimNode implements LeaseNode {
-  readonly time: HandTime = new HandTime();
+  readonly time: ManualClock = new ManualClock();
   readonly machine: Machine;
   readonly #cluster: SimCluster;
   readonly #speed: number;
   #term = 0;
   #isLeading = false;
-  /** All before it were there when it was elected: what it answers for comes after them. */
+  /** The log length at this node's election. A linearizable read must wait for that position. */
   #firstIndex = 0;
   #applied = 0;
-  #stillMs = 0;
-  /** Its timers did not fire in the last step. */
-  isStandingStill = false;
+  #pausedMs = 0;
+  /** True if the node was paused in the last step. */
+  isPaused = false;
 
   constructor(cluster: SimCluster, machine: Machine) {
     this.#cluster = cluster;
@@ -135,14 +135,14 @@ export class SimNode implements LeaseNode {
     }
     if (cluster.random.once(10) || (forward === false && cluster.leader !== this)) {
       await cluster.pass(2000);
-      throw new IndeterminateError('nobody knows what became of the request');
+      throw new IndeterminateError('the request timed out');
     }
-    const answer = Promise.withResolvers<Response>();
-    cluster.log = [...cluster.log, { request, from: this, answer }];
-    return await answer.promise;
+    const result = Promise.withResolvers<Response>();
+    cluster.log = [...cluster.log, { request, from: this, result }];
+    return await result.promise;
   }
 
-  /** Confirmed by a quorum at one moment after the call; what happens from then on, the leader may not know. */
+  /** Confirms leadership at one moment after the call. The node may be deposed afterwards without knowing. */
   async ensureLinearizable(): Promise<void> {
     const cluster = this.#cluster;
     await cluster.pass(200);
@@ -159,11 +159,11 @@ export class SimNode implements LeaseNode {
   async step(ms: number): Promise<void> {
     const { random, committed } = this.#cluster;
     if (random.once(300)) {
-      this.#stillMs = random.below(4000);
+      this.#pausedMs = random.below(4000);
     }
-    this.isStandingStill = this.#stillMs > 0;
-    if (this.isStandingStill) {
-      this.#stillMs -= ms;
+    this.isPaused = this.#pausedMs > 0;
+    if (this.isPaused) {
+      this.#pausedMs -= ms;
       this.time.stall(ms * this.#speed);
     } else {
       this.time.advance(ms * this.#speed);
@@ -178,10 +178,10 @@ export class SimNode implements LeaseNode {
     const entries = this.#cluster.log.slice(this.#applied, position);
     this.#applied += entries.length;
     const responses = await this.machine.apply(...entries.map(({ request }) => request));
-    for (const [index, { from, answer }] of entries.entries()) {
+    for (const [index, { from, result }] of entries.entries()) {
       const response = responses[index];
       if (from === this && response !== undefined) {
-        answer.resolve(response);
+        result.resolve(response);
       }
     }
   }

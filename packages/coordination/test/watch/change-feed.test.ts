@@ -2,16 +2,16 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { StateReader } from '../../src/core/state.ts';
-import { MemoryTables } from '../../src/memory/memory-tables.ts';
+import { MemoryTables } from '../../src/state-machine/memory-tables.ts';
 import { ChangeFeed } from '../../src/watch/change-feed.ts';
 import { applyRequest } from '../support/apply-request.ts';
 import { bytes, put } from '../support/bytes.ts';
-import { HandTime } from '../support/hand-time.ts';
+import { ManualClock } from '../support/manual-clock.ts';
 
-test('a watch that ended before it was read costs nothing any more', async () => {
+test('unregisters a watch that ends before its first read', async () => {
   const tables = new MemoryTables();
-  const feed = new ChangeFeed({ timers: new HandTime(), readState: (read) => read(new StateReader(tables)) });
-  /** How often the feed looks at the state to tell of a change. */
+  const feed = new ChangeFeed({ timers: new ManualClock(), readState: (read) => read(new StateReader(tables)) });
+  /** Counts how often the feed reads the state to deliver a change. */
   const looks = (): number => {
     const response = applyRequest(tables, put('b', ''));
     const state = new StateReader(tables);
@@ -34,16 +34,16 @@ test('a watch that ended before it was read costs nothing any more', async () =>
   assert.equal(looks(), 0);
 });
 
-test('a watch that is left while it waits ends, and does not come back', async () => {
+test('ends a pending watch on return() and does not register it again', async () => {
   const tables = new MemoryTables();
-  const feed = new ChangeFeed({ timers: new HandTime(), readState: (read) => read(new StateReader(tables)) });
+  const feed = new ChangeFeed({ timers: new ManualClock(), readState: (read) => read(new StateReader(tables)) });
   const watched = feed.watch({ key: bytes('a') }, {});
   const next = watched.next();
   await watched.return?.();
   assert.equal((await next).done, true);
 });
 
-describe('watches that begin in the past', () => {
+describe('watches that start at a past revision', () => {
   function withHistory(revisions: number) {
     const tables = new MemoryTables();
     for (let count = 0; count < revisions; count += 1) {
@@ -58,11 +58,11 @@ describe('watches that begin in the past', () => {
         }
       }
     }
-    const feed = new ChangeFeed({ timers: new HandTime(), readState: (look) => look(new CountingReader(tables)) });
+    const feed = new ChangeFeed({ timers: new ManualClock(), readState: (look) => look(new CountingReader(tables)) });
     return { tables, feed, read };
   }
 
-  test('read it together, and no more than a piece in one turn', async () => {
+  test('share one scan and read one chunk per tick', async () => {
     const { feed, read } = withHistory(3000);
     const all = Array.from({ length: 200 }, (_, at) =>
       feed.watch({ key: bytes(`key ${2999 - at}`), fromRevision: 1 + at }, {}).next(),
@@ -77,14 +77,14 @@ describe('watches that begin in the past', () => {
     assert.ok(read.revisions < 3100, `${read.revisions} in all`);
   });
 
-  test('take turns: one that is nearly there does not wait for one that is far behind', async () => {
+  test('are served in rotation, so one that is far behind does not delay the others', async () => {
     const { feed, read } = withHistory(5000);
     feed.watch({ key: bytes('none'), fromRevision: 1 }, {});
     await feed.watch({ key: bytes('key 4999'), fromRevision: 4990 }, {}).next();
     assert.ok(read.revisions < 1100, `${read.revisions} were read before`);
   });
 
-  test('fail when a compaction overtakes them, and when the node stops', async () => {
+  test('fail when their revision is compacted and when the node stops', async () => {
     const { tables, feed } = withHistory(10);
     const overtaken = feed.watch({ key: bytes('none'), fromRevision: 2 }, {}).next();
     applyRequest(tables, { type: 'compact', revision: 5 });

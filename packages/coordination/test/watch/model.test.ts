@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { Random } from '../../../../test/support/random.ts';
-import { CompactedError } from '../../src/errors.ts';
+import { RevisionCompactedError } from '../../src/errors.ts';
 import type { KeyEvent, WatchedRevision } from '../../src/watch/watcher.ts';
 import { ExpectedChanges } from '../support/expected-changes.ts';
-import { homes, Machine } from '../support/machines.ts';
+import { backends, Machine } from '../support/machines.ts';
 import { randomKeys, randomRequest } from '../support/random-requests.ts';
-import { SlowStore } from '../support/slow-store.ts';
+import { ReferenceStore } from '../support/reference-store.ts';
 
-/** A watch, and what it must show. */
+/** A watch and its expected events. */
 class CheckedWatch {
   readonly #shown: AsyncIterableIterator<WatchedRevision>;
   readonly #expected: ExpectedChanges;
@@ -19,7 +19,7 @@ class CheckedWatch {
     this.#expected = expected;
   }
 
-  /** Reads the next revision, if there is one up to the newest that the machine has. Returns whether there was. */
+  /** Reads and checks the next revision, if the machine has one for this watch. Returns whether it did. */
   async read(newestRevision: number): Promise<boolean> {
     if (this.isCompacted || this.#expected.next(newestRevision) === null) {
       return false;
@@ -29,7 +29,7 @@ class CheckedWatch {
       assert.equal(value.newestRevision, newestRevision);
       this.#expected.check(value);
     } catch (error) {
-      if (!(error instanceof CompactedError)) {
+      if (!(error instanceof RevisionCompactedError)) {
         throw error;
       }
       this.#expected.skip(error);
@@ -39,10 +39,10 @@ class CheckedWatch {
   }
 }
 
-/** One machine applies everything. Another one, which is watched, stays behind at times, and gets a snapshot then. */
-async function watchAtRandom(seed: number, makeHome: (typeof homes)['memory']): Promise<readonly CheckedWatch[]> {
+/** One machine applies everything. A second, watched machine sometimes lags and then installs a snapshot. */
+async function watchAtRandom(seed: number, makeHome: (typeof backends)['memory']): Promise<readonly CheckedWatch[]> {
   const random = new Random(seed);
-  const slow = new SlowStore();
+  const slow = new ReferenceStore();
   const [first, watched] = [await Machine.open(makeHome()), await Machine.open(makeHome())];
   const watches: CheckedWatch[] = [];
   let isBehind: boolean = false;
@@ -88,8 +88,8 @@ async function watchAtRandom(seed: number, makeHome: (typeof homes)['memory']): 
 describe('watches under random requests, compactions and snapshots', () => {
   const runs = [...[1, 2, 3, 4].map((seed) => ['memory', seed] as const), ['disk', 5] as const];
   for (const [name, seed] of runs) {
-    test(`show what a store of all revisions says, state in ${name}, seed ${seed}`, async () => {
-      const watches = await watchAtRandom(seed, homes[name]);
+    test(`deliver the same events as the reference model, state in ${name}, seed ${seed}`, async () => {
+      const watches = await watchAtRandom(seed, backends[name]);
       const compacted = watches.filter(({ isCompacted }) => isCompacted).length;
       assert.ok(compacted > 0 && compacted < watches.length, `${compacted} of ${watches.length}`);
     });

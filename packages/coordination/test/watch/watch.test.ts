@@ -4,12 +4,12 @@ import { describe, type TestContext, test } from 'node:test';
 import type { Request } from '../../src/core/requests.ts';
 import type { WatchedRevision, WatchRequest } from '../../src/watch/watcher.ts';
 import { bytes, put } from '../support/bytes.ts';
-import { homes, Machine } from '../support/machines.ts';
+import { backends, Machine } from '../support/machines.ts';
 
 const compact = (revision: number): Request => ({ type: 'compact', revision });
 
 async function openMachine(t: TestContext): Promise<Machine> {
-  const machine = await Machine.open(homes.memory());
+  const machine = await Machine.open(backends.memory());
   t.after(() => machine.end());
   return machine;
 }
@@ -28,7 +28,7 @@ async function take(watched: AsyncIterableIterator<WatchedRevision>, count: numb
 const upTo = (from: number, to: number): readonly number[] => Array.from({ length: to - from + 1 }, (_, i) => from + i);
 
 describe('a watch', () => {
-  test('shows the changes of a transaction together, in their order, with what was there before', async (t) => {
+  test('delivers the changes of a transaction together and in order, with previous values', async (t) => {
     const machine = await openMachine(t);
     await machine.apply(put('a', '1'));
     const watched = watch(machine, 'a', { end: bytes('d'), withPrevious: true });
@@ -48,7 +48,7 @@ describe('a watch', () => {
     });
   });
 
-  test('that is read slowly misses nothing, and sees how far it is behind', async (t) => {
+  test('delivers every event to a slow reader and reports its lag', async (t) => {
     const machine = await openMachine(t);
     const watched = watch(machine, 'a');
     for (let count = 0; count < 2000; count += 1) {
@@ -61,7 +61,7 @@ describe('a watch', () => {
     );
   });
 
-  test('tells how far a waiting reader is', async (t) => {
+  test('reports the revision of an idle reader', async (t) => {
     const machine = await openMachine(t);
     const watched = watch(machine, 'a');
     assert.equal(watched.idleRevision, null);
@@ -75,7 +75,7 @@ describe('a watch', () => {
     await watched.return?.();
   });
 
-  test('ends with an error of its own when what comes next is compacted', async (t) => {
+  test('fails with COMPACTED when its next revision is compacted', async (t) => {
     const machine = await openMachine(t);
     const watched = watch(machine, 'a');
     for (let count = 0; count < 300; count += 1) {
@@ -83,21 +83,21 @@ describe('a watch', () => {
     }
     await machine.apply(compact(250));
     const compacted = { code: 'COMPACTED', compactRevision: 250 };
-    // What waited for it already is not lost.
+    // Events that were already queued are still delivered.
     assert.deepEqual(await take(watched, 100), upTo(2, 101));
     await assert.rejects(watched.next(), compacted);
     assert.throws(() => watch(machine, 'a', { fromRevision: 249 }), compacted);
     assert.deepEqual(await take(watch(machine, 'a', { fromRevision: 250 }), 52), upTo(250, 301));
   });
 
-  test('that keeps up does not mind a compaction right after a change', async (t) => {
+  test('is unaffected by a compaction right after a change if it is current', async (t) => {
     const machine = await openMachine(t);
     const watched = watch(machine, 'a', { withPrevious: true });
     await machine.apply(put('a', '1'), put('a', '2'), put('a', '3'), compact(4));
     assert.deepEqual(await take(watched, 3), [2, 3, 4]);
   });
 
-  test('that keeps up is not taken for an old one when a snapshot comes, however quiet its key is', async (t) => {
+  test('survives a snapshot if it is current, however long its key has been unchanged', async (t) => {
     const [machine, other] = [await openMachine(t), await openMachine(t)];
     const watched = watch(machine, 'a');
     for (const each of [machine, other]) {
@@ -112,7 +112,7 @@ describe('a watch', () => {
     assert.equal((await next).value.revision, 5);
   });
 
-  test('tells now and then how far it is, if asked to', async (t) => {
+  test('delivers progress notifications on request', async (t) => {
     const machine = await openMachine(t);
     const watched = watch(machine, 'a', { withProgress: true });
     for (let count = 0; count < 2500; count += 1) {
@@ -123,7 +123,7 @@ describe('a watch', () => {
     assert.deepEqual(await take(watch(machine, 'a', { withProgress: true, fromRevision: 1 }), 3), [1000, 2000, 2502]);
   });
 
-  test('ends with its signal, while it waits and before', async (t) => {
+  test('ends when its signal aborts, before or during a wait', async (t) => {
     const machine = await openMachine(t);
     const abort = new AbortController();
     const { signal } = abort;
@@ -134,7 +134,7 @@ describe('a watch', () => {
     assert.equal((await watch(machine, 'a', { signal }).next()).done, true);
   });
 
-  test('adds nothing to a signal that thousands may share', async (t) => {
+  test('adds no listener to a shared signal', async (t) => {
     const machine = await openMachine(t);
     const abort = new AbortController();
     const { signal } = abort;
@@ -147,14 +147,14 @@ describe('a watch', () => {
   });
 
   test('fails when the node stops', async () => {
-    const machine = await Machine.open(homes.disk());
+    const machine = await Machine.open(backends.disk());
     const watched = watch(machine, 'a');
     const waiting = assert.rejects(watched.next(), { code: 'CLOSED' });
     await machine.end();
     await waiting;
   });
 
-  test('refuses keys and revisions that can not be', async (t) => {
+  test('rejects invalid keys and revisions', async (t) => {
     const machine = await openMachine(t);
     assert.throws(() => watch(machine, ''), { code: 'EMPTY_KEY' });
     assert.throws(() => watch(machine, 'b', { end: bytes('a') }), { code: 'INVERTED_RANGE' });

@@ -5,7 +5,7 @@ import { Watcher, type WatchRequest } from '../../src/watch/watcher.ts';
 import { WatcherIndex } from '../../src/watch/watcher-index.ts';
 import { bytes } from '../support/bytes.ts';
 
-test('a change concerns the watchers of its key or a prefix of it, and no others', () => {
+test('matches a change only to the watchers of its key or of a prefix of it', () => {
   const index = new WatcherIndex();
   const add = (key: string, options: Omit<WatchRequest, 'key'> = {}): Watcher => {
     const watcher = new Watcher({ key: bytes(key), ...options }, 1);
@@ -21,11 +21,11 @@ test('a change concerns the watchers of its key or a prefix of it, and no others
     add('k', { end: bytes('l') }),
   ];
   const changes = ['jobs/1', 'y'].map((text) => [text, null, 0, ...NO_HEAD] as const);
-  assert.deepEqual(index.concernedBy(changes).get(key), [changes[0]], 'each gets its own changes only');
-  assert.deepEqual(new Set(index.concernedBy(changes).keys()), new Set([range, progress, key, prefix, longer]));
+  assert.deepEqual(index.affectedBy(changes).get(key), [changes[0]], 'each gets its own changes only');
+  assert.deepEqual(new Set(index.affectedBy(changes).keys()), new Set([range, progress, key, prefix, longer]));
   for (const watcher of [key, longer, range]) {
     index.delete(watcher);
   }
-  assert.deepEqual(new Set(index.concernedBy(changes).keys()), new Set([progress, prefix]));
+  assert.deepEqual(new Set(index.affectedBy(changes).keys()), new Set([progress, prefix]));
   assert.equal(index.size, 2 + others.length);
 });

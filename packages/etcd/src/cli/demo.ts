@@ -1,4 +1,4 @@
-/** `--demo`: three members on this machine, each a process that can be killed. */
+/** `--demo`: runs a three-member cluster on this machine, one process per member. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
@@ -8,14 +8,16 @@ const PROGRAM = fileURLToPath(
   new URL(`./main${import.meta.filename.endsWith('.ts') ? '.ts' : '.js'}`, import.meta.url),
 );
 
-/** Those that etcd's own example takes. */
+/** The ports of etcd's own local cluster example. */
 const MEMBERS = [
   { name: 'n1', clientPort: 2379, peerPort: 2380 },
   { name: 'n2', clientPort: 22379, peerPort: 22380 },
   { name: 'n3', clientPort: 32379, peerPort: 32380 },
 ];
 
-/** Resolves when all have ended. One that is killed leaves the others; one that fails ends them. */
+/**
+ * Resolves when all members have exited. Killing a member leaves the others running; a member that fails stops them.
+ */
 export async function runDemo(print: (line: string) => void): Promise<void> {
   const cluster = MEMBERS.map(({ name, peerPort }) => `${name}=http://127.0.0.1:${peerPort}`).join(',');
   const children = MEMBERS.map(({ name, clientPort }): ChildProcess => {

@@ -1,7 +1,7 @@
-/** The command line and the environment, in the names of etcd. */
+/** Parses etcd's command-line flags and `ETCD_*` environment variables. */
 import type { EtcdOptions } from '../options.ts';
 
-/** What a flag sets. Lists have commas in between. */
+/** Flags that take a value. Lists are comma-separated. */
 const SETTINGS = new Map<string, (value: string, name: string, all: ReadonlyMap<string, string>) => EtcdOptions>([
   ['name', (name) => ({ name })],
   ['data-dir', (dataDir) => ({ dataDir })],
@@ -29,14 +29,14 @@ const SETTINGS = new Map<string, (value: string, name: string, all: ReadonlyMap<
   ['auto-compaction-retention', (value, name, all) => retentionOf(value, name, all.get('auto-compaction-mode'))],
 ]);
 
-/** Switches stand alone, or have `=true` or `=false`. */
+/** Boolean flags. They stand alone or take `=true` or `=false`. */
 const SWITCHES = new Map<string, (isOn: boolean) => EtcdOptions>([
   ['client-cert-auth', (clientCertAuth) => ({ clientCertAuth })],
   ['allow-unauthenticated', (allowUnauthenticated) => ({ allowUnauthenticated })],
   ['allow-unlocked', (allowUnlocked) => ({ allowUnlocked })],
 ]);
 
-/** Flags of etcd that many command lines have, and that have nothing to set here. */
+/** Common etcd flags that are accepted and ignored, because they have no equivalent here. */
 const WITHOUT_EFFECT: ReadonlySet<string> = new Set([
   ...['logger', 'log-level', 'log-outputs', 'log-format', 'metrics', 'snapshot-count', 'feature-gates'],
   ...['quota-backend-bytes', 'max-wals', 'max-snapshots', 'backend-batch-interval', 'backend-batch-limit'],
@@ -46,14 +46,14 @@ const SWITCHES_WITHOUT_EFFECT: ReadonlySet<string> = new Set([
   ...['peer-client-cert-auth', 'debug', 'initial-corrupt-check'],
 ]);
 
-/** Flags of etcd that are missing here and decide who gets in, or which cluster this is: no variable may pass for one. */
+/** Unsupported etcd flags that affect access control or cluster identity. Their variables are rejected, not ignored. */
 const NEVER_IGNORED: ReadonlySet<string> = new Set([
   ...['client-crl-file', 'peer-crl-file', 'client-cert-allowed-hostname', 'peer-cert-allowed-cn'],
   ...['peer-cert-allowed-hostname', 'cipher-suites', 'tls-min-version', 'config-file', 'force-new-cluster'],
   ...['discovery', 'discovery-srv', 'discovery-endpoints'],
 ]);
 
-/** As Go reads them. */
+/** The spellings that Go's `strconv.ParseBool` accepts. */
 const ON: readonly string[] = ['true', 'True', 'TRUE', 't', 'T', '1'];
 const OFF: readonly string[] = ['false', 'False', 'FALSE', 'f', 'F', '0'];
 
@@ -61,14 +61,17 @@ export interface Flags {
   readonly options: EtcdOptions;
   /** `--help`, `--version` and `--demo`. */
   readonly commands: readonly string[];
-  /** Flags and variables that change nothing here. */
+  /** The given flags and variables that are ignored. */
   readonly withoutEffect: readonly string[];
 }
 
 const COMMANDS: readonly string[] = ['help', 'h', 'version', 'demo'];
 const PREFIX = 'ETCD_';
 
-/** A flag counts more than its variable. @throws TypeError naming what is not known */
+/**
+ * Parses the arguments and the environment. A flag overrides its variable.
+ * @throws TypeError for an unknown flag or an invalid value
+ */
 export function readFlags(args: readonly string[], environment: Readonly<Record<string, string | undefined>>): Flags {
   const given = [...fromEnvironment(environment), ...fromArguments(args)];
   const all = new Map(given);
@@ -83,7 +86,7 @@ export function readFlags(args: readonly string[], environment: Readonly<Record<
   };
 }
 
-/** Options whose flags are not just their names with dashes. */
+/** Options whose flag is not simply the option name in kebab case. */
 const FLAGS_OF_OPTIONS = new Map([
   ['advertisePeerUrl', 'initial-advertise-peer-urls'],
   ['watchProgressIntervalMs', 'watch-progress-notify-interval'],
@@ -92,7 +95,7 @@ const FLAGS_OF_OPTIONS = new Map([
   ['lockTimeoutMs', 'lock-timeout'],
 ]);
 
-/** A message about options, for somebody who has given flags. */
+/** Replaces option names in a message with the corresponding flags. */
 export function withFlags(message: string): string {
   return message.replaceAll(/(?<= )[a-z]+[A-Z]\w+/g, (word) => {
     const name = FLAGS_OF_OPTIONS.get(word) ?? word.replaceAll(/[A-Z]/g, '-$&').toLowerCase();
@@ -105,14 +108,14 @@ type Given = readonly [name: string, value: string];
 function fromEnvironment(environment: Readonly<Record<string, string | undefined>>): readonly Given[] {
   return Object.entries(environment).flatMap(([variable, value = '']) => {
     if (variable.startsWith(PREFIX) && NEVER_IGNORED.has(nameOf(variable)) && value !== '' && !OFF.includes(value)) {
-      throw new TypeError(`${variable} asks for what is not done here: unset it to go on without`);
+      throw new TypeError(`${variable} is not supported; unset it to start without that feature`);
     }
     const name = flagOf(variable);
     return name !== null && value !== '' ? [[name, value] as const] : [];
   });
 }
 
-/** One that is not known is no error: others have variables with this beginning, too, as the image of etcd. */
+/** An unknown variable is not an error, because other software, such as etcd's container image, also sets `ETCD_*`. */
 function flagOf(variable: string): string | null {
   const name = nameOf(variable);
   return variable.startsWith(PREFIX) && (SETTINGS.has(name) || SWITCHES.has(name)) ? name : null;
@@ -123,14 +126,17 @@ function nameOf(variable: string): string {
   return name.replace(/^experimental-/, '');
 }
 
-/** As Go has them: one dash or two, and the value after `=` or as the next argument. Some flags began as `experimental-`. */
+/**
+ * Parses like Go's `flag` package: one or two dashes, and the value after `=` or in the next argument. An
+ * `experimental-` prefix is ignored.
+ */
 function fromArguments(args: readonly string[]): readonly Given[] {
   const given: Given[] = [];
   for (let i = 0; i < args.length; i += 1) {
     const text = args[i] ?? '';
     const [, name, , value] = /^--?(?:experimental-)?([a-z0-9-]+)(=(.*))?$/s.exec(text) ?? [];
     if (name === undefined) {
-      throw new TypeError(`${text} is no flag: see --help`);
+      throw new TypeError(`${text} is not a flag; see --help`);
     }
     if (value !== undefined) {
       given.push([name, value]);
@@ -149,12 +155,12 @@ function settingOf(name: string, value: string, all: ReadonlyMap<string, string>
   const setting = SETTINGS.get(name);
   if (setting !== undefined) {
     if (value === '') {
-      throw new TypeError(`--${name} needs a value`);
+      throw new TypeError(`--${name} requires a value`);
     }
     return setting(value, name, all);
   }
   if (!SWITCHES.has(name) && !hasNoEffect(name) && !COMMANDS.includes(name)) {
-    throw new TypeError(`--${name} is not known here: see --help for the flags of etcd that are`);
+    throw new TypeError(`unknown flag --${name}; see --help for the supported etcd flags`);
   }
   return SWITCHES.get(name)?.(isOn(name, value)) ?? {};
 }
@@ -165,45 +171,45 @@ function hasNoEffect(name: string): boolean {
 
 function isOn(name: string, value: string): boolean {
   if (!ON.includes(value) && !OFF.includes(value)) {
-    throw new TypeError(`--${name} is true or false, not ${value}`);
+    throw new TypeError(`--${name} must be true or false, not ${value}`);
   }
   return ON.includes(value);
 }
 
 function numberOf(value: string, name: string, unit = 'milliseconds'): number {
   if (!/^[0-9]+$/.test(value)) {
-    throw new TypeError(`--${name} is a whole number of ${unit}, not ${value}`);
+    throw new TypeError(`--${name} must be an integer number of ${unit}, not ${value}`);
   }
   return Number(value);
 }
 
 const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
 
-/** As Go writes them: 1h30m, 10s. */
+/** Parses a Go duration, such as 1h30m or 10s, into milliseconds. */
 function durationOf(value: string, name: string): number {
   const parts = [...value.matchAll(/([0-9]+)(ms|h|m|s)/g)];
   if (value === '' || parts.map(([part]) => part).join('') !== value) {
-    throw new TypeError(`--${name} is a time such as 10m or 5s, not ${value}`);
+    throw new TypeError(`--${name} must be a duration such as 10m or 5s, not ${value}`);
   }
   return parts.reduce((sum, [, count, unit = '']) => sum + Number(count) * (UNIT_MS[unit] ?? 0), 0);
 }
 
-/** As in etcd, a bare number is hours unless revisions are counted, and 0 keeps all. */
+/** As in etcd, a bare number means hours in periodic mode, and 0 disables automatic compaction. */
 function retentionOf(value: string, name: string, mode = 'periodic'): EtcdOptions {
   if (mode === 'revision') {
-    const keptRevisions = numberOf(value, name, 'revisions');
-    return keptRevisions === 0 ? {} : { keptRevisions };
+    const retainedRevisions = numberOf(value, name, 'revisions');
+    return retainedRevisions === 0 ? {} : { retainedRevisions };
   }
   if (mode !== 'periodic') {
-    throw new TypeError(`--auto-compaction-mode is periodic or revision, not ${mode}`);
+    throw new TypeError(`--auto-compaction-mode must be periodic or revision, not ${mode}`);
   }
-  const keptRevisionsMs = durationOf(/^[0-9]+$/.test(value) ? `${value}h` : value, name);
-  return keptRevisionsMs === 0 ? {} : { keptRevisionsMs };
+  const retentionMs = durationOf(/^[0-9]+$/.test(value) ? `${value}h` : value, name);
+  return retentionMs === 0 ? {} : { retentionMs };
 }
 
 function clusterStateOf(value: string): 'new' | 'existing' {
   if (value !== 'new' && value !== 'existing') {
-    throw new TypeError(`--initial-cluster-state is new or existing, not ${value}`);
+    throw new TypeError(`--initial-cluster-state must be new or existing, not ${value}`);
   }
   return value;
 }
@@ -212,12 +218,12 @@ function clusterOf(value: string): Readonly<Record<string, string>> {
   const members = value.split(',').map((member) => {
     const [, name, url] = /^([^=]+)=(.+)$/s.exec(member) ?? [];
     if (name === undefined || url === undefined) {
-      throw new TypeError(`--initial-cluster is NAME=URL,NAME=URL, not ${value}`);
+      throw new TypeError(`--initial-cluster must have the form NAME=URL,NAME=URL, not ${value}`);
     }
     return [name, url] as const;
   });
   if (new Set(members.flat()).size < 2 * members.length) {
-    throw new TypeError(`--initial-cluster has a name or a URL twice, but each member has one of its own: ${value}`);
+    throw new TypeError(`--initial-cluster contains a duplicate name or URL: ${value}`);
   }
   return Object.fromEntries(members);
 }

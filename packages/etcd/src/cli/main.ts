@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** The program `zlayer-etcd`. */
+/** The entry point of the `zlayer-etcd` command. */
 import { runCli } from './run-cli.ts';
 
 await runCli(process.argv.slice(2), process.env);

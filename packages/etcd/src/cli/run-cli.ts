@@ -1,4 +1,4 @@
-/** What `zlayer-etcd` does: starts a member, and lets it run until a signal comes. */
+/** The `zlayer-etcd` command: starts a member and runs it until a signal arrives. */
 
 import { once } from 'node:events';
 import { stopOnSignals } from 'zlayer-consensus';
@@ -12,36 +12,36 @@ import { API_VERSION } from '../version.ts';
 import { runDemo } from './demo.ts';
 import { readFlags, withFlags } from './flags.ts';
 
-const HELP = `An etcd on Node.js. Without flags it starts one member for this machine.
+const HELP = `An etcd-compatible server on Node.js. Without flags, it starts a single member on localhost.
 
-  --demo                              three members on this machine, in demo.etcd, and nothing else
-  --name NAME                         of this member; its id is derived from it. Default: default
+  --demo                              run three local members, with data in demo.etcd; other flags are ignored
+  --name NAME                         member name, from which the ID is derived. Default: default
   --data-dir DIRECTORY                Default: NAME.etcd
   --lock-timeout TIME                 how long to wait if another process uses the directory. Default: 0s
-  --allow-unlocked                    starts even if the file system cannot lock the directory
+  --allow-unlocked                    start even if the file system cannot lock the directory
   --listen-client-urls URL,URL        Default: http://localhost:2379
-  --advertise-client-urls URL,URL     what others tell clients. Default: where it listens
-  --listen-peer-urls URL,URL          Default: its URL for peers; all interfaces if that has a name
-  --listen-metrics-urls URL,URL       probes and metrics only
-  --initial-cluster NAME=URL,...      all members with their URLs for peers, the same at every start
-  --initial-advertise-peer-urls URL   the same for this member alone, without --initial-cluster
-  --initial-cluster-state existing    joins a cluster that is there, after etcdctl member add
-  --initial-cluster-token TEXT        what no other cluster has. Default: etcd-cluster
+  --advertise-client-urls URL,URL     client URLs in the member list. Default: the listen URLs
+  --listen-peer-urls URL,URL          Default: the peer URL, or all interfaces if it contains a host name
+  --listen-metrics-urls URL,URL       additional URLs for health probes and metrics only
+  --initial-cluster NAME=URL,...      all members with their peer URLs; required at every start
+  --initial-advertise-peer-urls URL   the peer URL of this member, if --initial-cluster is not given
+  --initial-cluster-state existing    join a running cluster, after etcdctl member add
+  --initial-cluster-token TOKEN       identifies the cluster. Default: etcd-cluster
   --heartbeat-interval MS, --election-timeout MS   Defaults: 100, 1000
-  --auto-compaction-retention TIME    how long old revisions stay. Default: until a client compacts
-  --auto-compaction-mode revision     the retention is a number of revisions then
-  --max-request-bytes N               Default: 1572864; none above 8 MiB is taken
+  --auto-compaction-retention TIME    how long to retain old revisions. Default: no automatic compaction
+  --auto-compaction-mode revision     interpret the retention as a number of revisions
+  --max-request-bytes N               Default: 1572864; requests above 8 MiB are always rejected
   --max-txn-ops N                     Default: 128
   --watch-progress-notify-interval TIME   Default: 10m
 
-Others than this machine need certificates:
+Connections from other machines require TLS certificates:
   --cert-file, --key-file, --trusted-ca-file                 for clients
-  --peer-cert-file, --peer-key-file, --peer-trusted-ca-file  between members
-  --allow-unauthenticated             serves clients and peers of other machines without
+  --peer-cert-file, --peer-key-file, --peer-trusted-ca-file  for peers
+  --allow-unauthenticated             accept clients and peers from other machines without certificates
 
-Each can be given as a variable, too: ETCD_DATA_DIR for --data-dir.`;
+Each flag can also be set as an environment variable, such as ETCD_DATA_DIR for --data-dir.`;
 
-const LOOK_INTERVAL_MS = 1000;
+const CHECK_INTERVAL_MS = 1000;
 
 export async function runCli(
   args: readonly string[],
@@ -53,14 +53,14 @@ export async function runCli(
     const { commands, withoutEffect } = flags;
     options = flags.options;
     if (commands.includes('version')) {
-      print(`zlayer-etcd speaks the API of etcd ${API_VERSION}`);
+      print(`zlayer-etcd implements the API of etcd ${API_VERSION}`);
     } else if (commands.includes('demo')) {
       await runDemo(print);
     } else if (commands.length > 0) {
       print(HELP);
     } else {
       for (const name of withoutEffect) {
-        print(`${name} changes nothing here`);
+        print(`${name} has no effect and is ignored`);
       }
       await serve(options);
     }
@@ -71,26 +71,26 @@ export async function runCli(
   }
 }
 
-/** A member that can't go on ends, as one of etcd does: else its clients would stay, and watch in vain. */
+/** Like etcd, a member exits when it fails or is removed. Otherwise its clients would keep watches that never fire. */
 async function serve(options: EtcdOptions): Promise<void> {
   const nodeOptions = resolveOptions(options).node;
   const etcd = await startEtcd(options);
   const { node } = etcd.keys;
   stopOnSignals(() => etcd.shutdown());
   print(`ready to serve clients at ${etcd.clientAddresses.join(' and ')}`);
-  let isLooking = false;
-  const endIfRemoved = async (): Promise<void> => {
-    isLooking = true;
+  let isChecking = false;
+  const exitIfRemoved = async (): Promise<void> => {
+    isChecking = true;
     if (await isRemoved(node, nodeOptions)) {
-      stopLooking();
-      print('this member was removed from its cluster, and ends');
+      stopChecking();
+      print('this member was removed from the cluster; shutting down');
       await etcd.shutdown();
     }
-    isLooking = false;
+    isChecking = false;
   };
-  const stopLooking = every(LOOK_INTERVAL_MS, () => {
-    if (!isLooking) {
-      void endIfRemoved();
+  const stopChecking = every(CHECK_INTERVAL_MS, () => {
+    if (!isChecking) {
+      void exitIfRemoved();
     }
   });
   await once(node.raft.shutdownSignal, 'abort');

@@ -1,10 +1,11 @@
-/** The API for those who speak no gRPC: each method under a path of its own, as etcd's gateway has it. */
+/** The JSON gateway: serves each gRPC method over HTTP/1.1, at the same path as etcd's gRPC gateway. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Call } from '../rpc/grpc-call.ts';
 import type { GrpcServer, Method } from '../rpc/grpc-server.ts';
-import { StatusError } from '../rpc/status.ts';
-import { status } from '../rpc/status-codes.ts';
-import { fromJson } from '../wire/json.ts';
-import { JsonCall } from './json-call.ts';
+import { whenDrained } from '../rpc/http2-stream.ts';
+import { StatusError, status, statusOf } from '../rpc/status.ts';
+import { fromJson, toJson } from '../wire/json.ts';
+import type { MethodDescription } from '../wire/schema.ts';
 
 const SERVICES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   'etcdserverpb.KV': {
@@ -42,13 +43,13 @@ const ROUTES: ReadonlyMap<string, string> = new Map(
 
 const BODY_BYTES_MAX = 4 * 1024 * 1024;
 
-/** `undefined` for a path that is none of the API. */
+/** Returns the method at an HTTP path, or `undefined` if the path is not part of the API. */
 export function findRoute(server: GrpcServer, path: string): Method | undefined {
   const route = ROUTES.get(path);
   return route === undefined ? undefined : server.find(route);
 }
 
-export async function answerJson(
+export async function handleJson(
   { description, handler }: Method,
   request: IncomingMessage,
   response: ServerResponse,
@@ -57,7 +58,7 @@ export async function answerJson(
     const messages = messagesIn(await bodyOf(request)).map((json) => fromJson(description.request, json));
     const call = new JsonCall(response, description);
     const listener = handler(call);
-    response.once('close', () => listener.onGone());
+    response.once('close', () => listener.onCancel());
     for (const message of messages) {
       listener.onMessage(message);
     }
@@ -70,7 +71,7 @@ export async function answerJson(
   }
 }
 
-/** Of those who send several, each begins where the one before it ends. @throws SyntaxError */
+/** Parses a body of zero or more concatenated JSON objects. @throws SyntaxError */
 function messagesIn(body: string): readonly unknown[] {
   return body.trim() === '' ? [{}] : body.split(/(?<=\})\s*(?=\{)/).map((text): unknown => JSON.parse(text));
 }
@@ -81,9 +82,67 @@ async function bodyOf(request: IncomingMessage): Promise<string> {
   for await (const chunk of request) {
     bytes += chunk.byteLength;
     if (bytes > BODY_BYTES_MAX) {
-      throw new StatusError(status.RESOURCE_EXHAUSTED, `a request has more than ${BODY_BYTES_MAX} bytes`);
+      throw new StatusError(status.RESOURCE_EXHAUSTED, `the request body exceeds ${BODY_BYTES_MAX} bytes`);
     }
     chunks.push(chunk);
   }
   return Buffer.concat(chunks).toString();
+}
+
+const HTTP_CODES = new Map<number, number>([
+  [status.INVALID_ARGUMENT, 400],
+  [status.OUT_OF_RANGE, 400],
+  [status.NOT_FOUND, 404],
+  [status.FAILED_PRECONDITION, 412],
+  [status.RESOURCE_EXHAUSTED, 429],
+  [status.UNIMPLEMENTED, 501],
+  [status.UNAVAILABLE, 503],
+  [status.DEADLINE_EXCEEDED, 504],
+]);
+
+/** A call over HTTP/1.1. Responses are JSON; a streaming method sends one object per line. */
+class JsonCall implements Call {
+  readonly headers = {};
+  readonly #response: ServerResponse;
+  readonly #method: MethodDescription;
+
+  constructor(response: ServerResponse, method: MethodDescription) {
+    this.#response = response;
+    this.#method = method;
+  }
+
+  get hasEnded(): boolean {
+    return this.#response.writableEnded || this.#response.destroyed;
+  }
+
+  send(message: object): void {
+    const json = toJson(this.#method.response, message);
+    this.#write(200, this.#method.isResponseStream ? { result: json } : json);
+  }
+
+  async whenWritable(): Promise<void> {
+    if (this.#response.writableNeedDrain && !this.hasEnded) {
+      await whenDrained(this.#response);
+    }
+  }
+
+  end(): void {
+    this.#response.end();
+  }
+
+  fail(error: unknown): void {
+    const { code, details } = statusOf(error);
+    this.#write(HTTP_CODES.get(code) ?? 500, { error: details, message: details, code });
+    this.end();
+  }
+
+  #write(httpCode: number, body: object): void {
+    if (this.hasEnded) {
+      return;
+    }
+    if (!this.#response.headersSent) {
+      this.#response.writeHead(httpCode, { 'content-type': 'application/json' });
+    }
+    this.#response.write(`${JSON.stringify(body)}${this.#method.isResponseStream ? '\n' : ''}`);
+  }
 }

@@ -1,20 +1,20 @@
-/** `RangeStream` of etcd 3.7: any number of keys, without a message that has them all. */
+/** etcd 3.7's `RangeStream`, which returns a range of any size as a sequence of messages. */
 import type { KeyValue, RangeResponse } from 'zlayer-coordination';
 import type { Member } from '../member/member.ts';
-import { StatusError } from '../rpc/status.ts';
-import { status } from '../rpc/status-codes.ts';
+import { StatusError, status } from '../rpc/status.ts';
 import type { RangeMessage } from '../wire/messages.ts';
-import { rangeRequest } from './to-request.ts';
+import { rangeRequest } from './convert.ts';
 
 const FIRST_KEYS = 10;
-/** Of a part, about. */
+/** The target size of one message. */
 const PART_BYTES = 1024 * 1024;
 const AFTER = Buffer.of(0);
 
 /**
- * All of one revision, whatever is written meanwhile. The last part also has what belongs to the whole.
- * @throws StatusError for orders and bounds, which etcd refuses, too
- * @throws CompactedError when a compaction overtakes it
+ * Streams the range as of one revision, regardless of concurrent writes. The last message carries the header and the
+ * count.
+ * @throws StatusError for sort orders and revision filters, which etcd also rejects
+ * @throws RevisionCompactedError if the revision is compacted during the scan
  */
 export async function* rangeStream(member: Member, message: RangeMessage): AsyncGenerator<object, void, undefined> {
   checkPlain(message);

@@ -1,14 +1,14 @@
-/** Whether the cluster has removed this member: nobody sends that entry to one that was down at the time. */
+/** Detects that this member was removed. A member that was down at the time never receives that log entry. */
 import type { CommonNodeOptions, ConsensusNode } from 'zlayer-consensus';
 import { ConsensusClient } from 'zlayer-consensus/client';
 
-/** `false` while that is not certain: a member that ends by mistake may be missed for the quorum. */
+/** Returns false unless the removal is certain, because a member that exits by mistake could cost the quorum. */
 export async function isRemoved(
   node: Pick<ConsensusNode<unknown, unknown>, 'nodeId' | 'address' | 'metrics' | 'health'>,
   { peers, tls, authToken, config }: Pick<CommonNodeOptions, 'peers' | 'tls' | 'authToken' | 'config'>,
 ): Promise<boolean> {
   const { membership: newest, committedMembership } = node.metrics();
-  // After a kill it may not know yet that the entry which added it is committed.
+  // Check both: after a crash, the member may not know yet that the entry that added it is committed.
   if (![newest, committedMembership].some(({ membership }) => membership.nodes.has(node.nodeId))) {
     return true;
   }
@@ -22,10 +22,10 @@ export async function isRemoved(
   try {
     client = new ConsensusClient({ endpoints, ...credentials, clusterName: config?.clusterName });
     const { committedIndex, members } = await client.status();
-    // Health takes the word of any peer, also of one that is too far behind to know that this member was added.
+    // `NOT_MEMBER` can come from a peer that lags too far to know this member, so require an up-to-date source.
     return committedIndex >= newest.logId.index && !members.some(({ id }) => id === node.nodeId);
   } catch {
-    // Nobody answers: it is asked again.
+    // No member responded. The caller checks again later.
     return false;
   } finally {
     await client?.close();

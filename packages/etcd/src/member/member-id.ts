@@ -1,15 +1,15 @@
-/** Ids that all members derive in the same way. etcd shows them as hexadecimal numbers. */
+/** Derives member and cluster IDs deterministically. etcd's tools display them in hexadecimal. */
 import { createHash } from 'node:crypto';
 
 /**
- * The id of the member of this name: 48 bits, so that the nodes of the library can have the same. A cluster of nine has
- * two with the same id once in 10^13 times, and they don't start then.
+ * Derives a member's ID from its name. The ID has 48 bits, so that it is also a valid node ID. In a cluster of nine,
+ * the chance of a collision is about 1 in 10^13, and colliding members fail to start.
  */
 export function memberIdOf(name: string): number {
   return Math.max(1, createHash('sha256').update(name).digest().readUIntBE(0, 6));
 }
 
-/** 64 bits of the id that the cluster got when it was formed. */
+/** Derives etcd's 64-bit cluster ID from the ID that the cluster received at bootstrap. */
 export function clusterIdOf(clusterId: string): bigint {
   return createHash('sha256').update(clusterId).digest().readBigUInt64BE(0);
 }

@@ -1,16 +1,15 @@
-/** The members of a cluster, as etcd lists them. */
+/** Presents the Raft membership as etcd's member list. */
 
 import type { BasicNode, JsonValue, RaftMetrics } from 'zlayer-consensus';
-import { StatusError } from '../rpc/status.ts';
-import { status } from '../rpc/status-codes.ts';
+import { StatusError, status } from '../rpc/status.ts';
 import type { MemberMessage } from '../wire/messages.ts';
 import { memberIdOf } from './member-id.ts';
 
-/** What a member tells of itself when it joins, kept with the membership. */
+/** The attributes that a member publishes when it joins. They are stored in the membership. */
 export interface MemberMetadata {
   readonly name: string;
   readonly clientUrls: readonly string[];
-  /** `http` or `https`, for its peers. */
+  /** The scheme of the peer URL: `http` or `https`. */
   readonly peerScheme: string;
 }
 
@@ -18,7 +17,7 @@ export function metadataOf({ name, clientUrls, peerScheme }: MemberMetadata): Js
   return { name, clientUrls: [...clientUrls], peerScheme };
 }
 
-/** In the order of their ids. */
+/** Returns the committed members, ordered by ID. */
 export function membersOf({ committedMembership }: RaftMetrics): readonly MemberMessage[] {
   const { configs, nodes } = committedMembership.membership;
   const voters = new Set(configs.flat());
@@ -27,12 +26,12 @@ export function membersOf({ committedMembership }: RaftMetrics): readonly Member
     .map(([id, node]) => ({ ID: BigInt(id), isLearner: !voters.has(id), ...describe(node) }));
 }
 
-/** The id that a member is announced with, before anybody knows its name. */
+/** Returns the provisional ID that `MemberAdd` reports, before the member's name is known. */
 export function announcedIdOf([url = '']: readonly string[]): bigint {
   return BigInt(memberIdOf(new URL(url).host));
 }
 
-/** Also by the id that it was announced with. @throws StatusError when there is no such member */
+/** Finds a member by its ID or its provisional ID. @throws StatusError if there is no such member */
 export function findMember(metrics: RaftMetrics, id: bigint): MemberMessage {
   const found = membersOf(metrics).find((member) => member.ID === id || announcedIdOf(member.peerURLs) === id);
   if (found === undefined) {
@@ -42,7 +41,7 @@ export function findMember(metrics: RaftMetrics, id: bigint): MemberMessage {
 }
 
 function describe({ addr, metadata }: BasicNode): Pick<MemberMessage, 'name' | 'peerURLs' | 'clientURLs'> {
-  // A cast: only this package forms clusters of this state, with `metadataOf`; a member that was added by hand has none.
+  // Safe: metadata is written only by `metadataOf`. A member that was added through the library has none.
   const { name = '', clientUrls = [], peerScheme = 'http' } = (metadata ?? {}) as Partial<MemberMetadata>;
   return { name, peerURLs: [`${peerScheme}://${addr}`], clientURLs: clientUrls };
 }

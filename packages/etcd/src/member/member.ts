@@ -1,4 +1,7 @@
-/** A member of the cluster, as the services of the API use it. */
+/** The local member, as the gRPC services use it: reads, writes and response headers. */
+
+import { readdir, stat } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { ConsensusNode, Logger, RaftMetrics } from 'zlayer-consensus';
 import {
   ChangeQueue,
@@ -10,32 +13,32 @@ import {
   type SingleRequest,
   type SingleResponse,
 } from 'zlayer-coordination';
-import { refusal, statusOfWrite } from '../rpc/status.ts';
-import { afterThisTurn } from '../system/timers.ts';
+import { rejection, statusOfWrite } from '../rpc/status.ts';
+import { afterThisTick } from '../system/timers.ts';
 import type { ResponseHeader } from '../wire/messages.ts';
 import { clusterIdOf } from './member-id.ts';
 import { proposePatiently } from './propose-patiently.ts';
 
-/** A request that only tells that it is done has no answer of its own kind. */
-type Answer<R extends SingleRequest> = R['type'] extends SingleResponse['type']
+/** The response type of a request. Requests without a response type of their own return a `DoneResponse`. */
+type ResponseTo<R extends SingleRequest> = R['type'] extends SingleResponse['type']
   ? Extract<SingleResponse, { readonly type: R['type'] }>
   : DoneResponse;
 
-export interface MemberTimes {
-  /** How long a request may take. It outlasts an election: those who ask meanwhile wait, and see no error. */
+export interface MemberTimeouts {
+  /** The request timeout. It is longer than an election, so a leader change causes latency rather than errors. */
   readonly requestMs: number;
-  /** The shortest time that a lease is granted for: its holder must outlast an election, too. */
+  /** The minimum lease TTL, which lets a lease survive an election. */
   readonly leaseMsMin: number;
-  /** How often watches that want it are told the revision, when nothing has happened. */
+  /** The interval between progress notifications for idle watches. */
   readonly progressMs: number;
 }
 
-export interface MemberParts {
+export interface MemberDeps {
   readonly keys: Coordination;
   readonly state: CoordinationStateMachine;
-  /** Where the state has its files. */
+  /** The directory of the state machine's files. */
   readonly stateDirectory: string;
-  readonly times: MemberTimes;
+  readonly times: MemberTimeouts;
   readonly logger: Logger;
 }
 
@@ -44,14 +47,14 @@ export class Member {
   readonly keys: Coordination;
   readonly node: ConsensusNode<Request, Response>;
   readonly stateDirectory: string;
-  readonly times: MemberTimes;
+  readonly times: MemberTimeouts;
   readonly logger: Logger;
   readonly #changes: ChangeQueue;
   #clusterId: bigint | null = null;
-  /** What all answers of a turn tell. */
+  /** The header fields that all responses of one event-loop tick share. */
   #cluster: Omit<ResponseHeader, 'revision'> | null = null;
 
-  constructor({ keys, state, stateDirectory, times, logger }: MemberParts) {
+  constructor({ keys, state, stateDirectory, times, logger }: MemberDeps) {
     this.keys = keys;
     this.state = state;
     this.node = keys.node;
@@ -65,26 +68,26 @@ export class Member {
   }
 
   /**
-   * Changes the state once, although leaders are lost meanwhile. The signal ends the wait for one: the client has gone
-   * on elsewhere, and a late write would undo what it has done there.
-   * @throws StatusError when it is refused
+   * Applies a write exactly once, even across leader changes. The signal cancels the wait for a leader: the client may
+   * have moved to another member, and a late write could overwrite what it wrote there.
+   * @throws StatusError if the write is rejected or times out
    */
-  async change<R extends SingleRequest>(request: R, signal?: AbortSignal): Promise<Answer<R>> {
+  async change<R extends SingleRequest>(request: R, signal?: AbortSignal): Promise<ResponseTo<R>> {
     if (signal !== undefined) {
-      // By itself: in an entry it would wait as long as the most patient of the others.
+      // Wait before batching. A batch is cancelled only when all of its callers have aborted.
       await this.whenLeaderKnown(signal);
     }
     const response = await this.#changes.propose(request, signal).catch((error: unknown) => {
       throw statusOfWrite(error);
     });
-    if (response.type === 'refused') {
-      throw refusal(response.code, response.message);
+    if (response.type === 'rejected') {
+      throw rejection(response.code, response.message);
     }
-    // A cast: what is not refused has the answer that belongs to it.
-    return response as Answer<R>;
+    // Safe: a response that is not a rejection has the type of its request.
+    return response as ResponseTo<R>;
   }
 
-  /** Resolves when a leader is known, for a write. @throws StatusError when its time is over before */
+  /** Resolves when a leader is known. @throws StatusError with the status of a write that timed out */
   async whenLeaderKnown(signal: AbortSignal): Promise<void> {
     if (this.node.leaderId() === null) {
       await this.node.ensureLinearizable({ timeoutMs: this.times.requestMs, signal }).catch((error: unknown) => {
@@ -93,9 +96,9 @@ export class Member {
     }
   }
 
-  /** Reads the state: all that was acknowledged before, or with `stale` what this member has. */
+  /** Runs a query linearizably, or with `stale` on this member's current state. */
   async read<T>(consistency: 'linearizable' | 'stale', query: (state: CoordinationStateMachine) => T): Promise<T> {
-    // In a box of its own class: the node copies plain data, which is not needed here.
+    // The node copies plain data but not class instances. The box avoids that copy, which is not needed here.
     const options = { consistency, timeoutMs: this.times.requestMs };
     const { value } = await this.node.read(() => new Box(query(this.state)), options);
     return value;
@@ -111,7 +114,7 @@ export class Member {
   }
 
   #readCluster(): Omit<ResponseHeader, 'revision'> {
-    afterThisTurn(() => {
+    afterThisTick(() => {
       this.#cluster = null;
     });
     const { currentTerm, clusterId } = this.node.metrics();
@@ -126,4 +129,15 @@ class Box<T> {
   constructor(value: T) {
     this.value = value;
   }
+}
+
+/** Returns the total size of the files under a directory. */
+export async function fileBytesIn(directory: string): Promise<number> {
+  const entries = await readdir(directory, { recursive: true, withFileTypes: true });
+  const sizes = entries.map(async (entry) => {
+    // A file that was removed since the listing counts as empty.
+    const { size } = await stat(join(entry.parentPath, entry.name)).catch(() => ({ size: 0 }));
+    return entry.isFile() ? size : 0;
+  });
+  return (await Promise.all(sizes)).reduce((sum, size) => sum + size, 0);
 }

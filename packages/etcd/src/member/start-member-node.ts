@@ -1,15 +1,19 @@
-/** Starts the node of a member, and serves its peers where the operator wants that: behind NAT it is not its address. */
+/**
+ * Starts a member's Raft node. It can listen for peers on other addresses than it advertises, for example behind NAT.
+ */
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
 import { type CommonNodeOptions, ConfigError, type ConsensusNode, type Logger, startNode } from 'zlayer-consensus';
 import type { CoordinationStateMachine, Request, Response } from 'zlayer-coordination';
+import type { EtcdOptions } from '../options.ts';
 import type { ResolvedOptions } from '../resolve-options.ts';
+import { membersOf } from './member-list.ts';
 
-/** @throws ConfigError, and what `startNode` throws */
+/** @throws ConfigError, and the other errors of `startNode` */
 export async function startMemberNode(
   { node: options, peerPorts }: ResolvedOptions,
-  parts: { readonly stateMachine: CoordinationStateMachine; readonly logger: Logger },
+  deps: { readonly stateMachine: CoordinationStateMachine; readonly logger: Logger },
 ): Promise<ConsensusNode<Request, Response>> {
   const over = new AbortController();
   const listen: CommonNodeOptions['listen'] = async (service) => {
@@ -19,20 +23,38 @@ export async function startMemberNode(
           ? createServer(service)
           : createSecureServer({ ...options.tls, requestCert: true, rejectUnauthorized: true }, service);
       service.attach(server);
-      // To Go 0.0.0.0 is all interfaces, also those of IPv6.
+      // In Go, and therefore in etcd, 0.0.0.0 means all interfaces, including IPv6.
       server.listen({ port, exclusive: true, signal: over.signal, ...(host !== '0.0.0.0' && { host }) });
       await once(server, 'listening').catch((error: unknown) => {
-        const rule = `must be an address of this machine that is free (${String(error)})`;
+        const rule = `must be a local address that is not in use (${String(error)})`;
         throw new ConfigError([{ field: 'listenPeerUrls', value: `${host}:${port}`, rule }]);
       });
     }
   };
   try {
-    const node = await startNode({ ...options, ...parts, ...(peerPorts.length > 0 && { listen }) });
+    const node = await startNode({ ...options, ...deps, ...(peerPorts.length > 0 && { listen }) });
     node.raft.shutdownSignal.addEventListener('abort', () => over.abort());
     return node;
   } catch (error) {
     over.abort();
     throw error;
+  }
+}
+
+/**
+ * etcd reads its `--initial-*` flags only at the first start, so operators often drop them later. Here they determine
+ * the peer address at every start. A member that fell back to the default would be unreachable for its peers.
+ * @throws ConfigError if the default peer URL differs from the one in the membership
+ */
+export function checkPeerUrl(
+  node: Pick<ConsensusNode<unknown, unknown>, 'nodeId' | 'address' | 'metrics'>,
+  { initialCluster, advertisePeerUrl }: EtcdOptions,
+): void {
+  const members = membersOf(node.metrics());
+  const [known] = members.find(({ ID }) => ID === BigInt(node.nodeId))?.peerURLs ?? [];
+  const isDefault = initialCluster === undefined && advertisePeerUrl === undefined;
+  if (isDefault && members.length > 1 && known !== undefined && new URL(known).host !== node.address) {
+    const rule = `is required at every start; the other members know this member at ${known}`;
+    throw new ConfigError([{ field: 'advertisePeerUrl', rule }]);
   }
 }

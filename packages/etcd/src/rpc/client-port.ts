@@ -1,4 +1,4 @@
-/** Serves clients: gRPC and HTTP/1.1 on the same port, as etcd does. */
+/** A client listener that serves gRPC and HTTP/1.1 on the same port, as etcd does. */
 import { once } from 'node:events';
 import { createServer as createHttpServer, type RequestListener } from 'node:http';
 import { createServer as createHttp2Server, type ServerHttp2Session } from 'node:http2';
@@ -8,7 +8,7 @@ import { type Accept, ServerStream } from './http2-stream.ts';
 
 export interface ClientPortOptions {
   readonly host: string;
-  /** 0 for any that is free. */
+  /** 0 picks a free port. */
   readonly port: number;
   readonly tls?: TlsOptions | undefined;
 }
@@ -16,35 +16,35 @@ export interface ClientPortOptions {
 export interface ClientPort {
   /** `host:port`. */
   readonly address: string;
-  /** Takes no new connections, and tells clients to go on elsewhere; what they have begun here goes on. */
+  /** Stops accepting connections and sends GOAWAY. Calls in flight continue. */
   drain(): void;
-  /** Ends all connections. */
+  /** Closes all connections. */
   close(): void;
 }
 
-/** Without probes, a client whose machine is gone would keep its connection and its quiet watches for ever. */
+/** Without TCP keep-alive, the connection and idle watches of a client whose machine died would never be freed. */
 const SOCKET_OPTIONS = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 };
 
 const HTTP2_OPTIONS = {
-  // Requests at once, watches among them. Clients wait with more, or open another connection.
+  // Each watch call occupies a stream. Beyond the limit, clients queue their calls or open another connection.
   settings: { maxConcurrentStreams: 16_384, initialWindowSize: 8 * 1024 * 1024 },
-  // By default a connection ends, with all its watches, when 1,000 requests are given up within some seconds: an election
-  // is enough for that.
+  // By default, Node.js closes a connection, including its watches, after a burst of 1,000 cancelled requests. One
+  // election can cause that many.
   streamResetBurst: 100_000,
   streamResetRate: 10_000,
-  // MB of answers that a client has not taken yet; beyond it, its new calls are refused. One list exceeds the default, 10.
+  // The megabytes of unsent responses above which new calls are rejected. One large range exceeds the default of 10.
   maxSessionMemory: 2048,
 };
 
-/** What every connection of HTTP/2 begins with: `PRI * HTTP/2.0`. No method of HTTP/1.1 begins so. */
+/** Every HTTP/2 connection starts with `PRI * HTTP/2.0`. No HTTP/1.1 method starts with these bytes. */
 const HTTP2_PREFACE = Buffer.from('PRI');
 
-/** Whoever speaks HTTP/1.1, too, wants pages: those who can ask for HTTP/2 only speak gRPC. */
+/** Prefers HTTP/1.1: a client that offers it wants the HTTP endpoints, since gRPC clients offer only h2. */
 function chooseProtocol({ protocols }: { readonly protocols: readonly string[] }): string | undefined {
   return ['http/1.1', 'h2'].find((protocol) => protocols.includes(protocol));
 }
 
-/** Resolves when it listens. */
+/** Resolves when the port is listening. */
 export async function openClientPort(
   { host, port, tls }: ClientPortOptions,
   accept: Accept,
@@ -58,13 +58,13 @@ export async function openClientPort(
     sessions.add(session);
     session.once('close', () => sessions.delete(session));
   });
-  // Whoever speaks it wrongly loses the connection.
+  // A protocol error closes that client's session; nothing else needs to be done.
   http2.on('sessionError', () => undefined);
   const sockets = new Set<Socket>();
   const serve = (socket: Socket): void => {
     sockets.add(socket);
     socket.once('close', () => sockets.delete(socket));
-    // Whoever goes away early; later the two servers have listeners of their own.
+    // Handles a disconnect before the protocol is known. Afterwards, the HTTP servers add their own listeners.
     socket.on('error', () => socket.destroy());
     socket.once('readable', () => {
       const chunk: Buffer | null = socket.read();

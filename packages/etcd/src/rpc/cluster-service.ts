@@ -1,13 +1,12 @@
-/** `etcdserverpb.Cluster`: who belongs to the cluster. */
+/** `etcdserverpb.Cluster`: lists and changes the members. */
 
 import { ConsensusError } from 'zlayer-consensus';
-import { ExpectedMembers } from '../member/expected-members.ts';
+import { AnnouncedMembers } from '../member/announced-members.ts';
 import type { Member } from '../member/member.ts';
 import { findMember, membersOf } from '../member/member-list.ts';
 import type { Service } from './grpc-server.ts';
 import { unary } from './methods.ts';
-import { StatusError } from './status.ts';
-import { status } from './status-codes.ts';
+import { StatusError, status } from './status.ts';
 
 interface MemberChangeMessage {
   readonly ID: bigint;
@@ -20,29 +19,29 @@ interface MemberAddMessage {
 
 export function clusterService(member: Member): Service {
   const { node } = member;
-  const expected = new ExpectedMembers(member);
-  const list = () => ({ header: member.header(), members: [...membersOf(member.metrics()), ...expected.list()] });
+  const announced = new AnnouncedMembers(member);
+  const list = () => ({ header: member.header(), members: [...membersOf(member.metrics()), ...announced.list()] });
   return {
     MemberRemove: unary(async ({ ID }: MemberChangeMessage) => {
-      if (!expected.delete(ID)) {
+      if (!announced.delete(ID)) {
         await node.removeMember(Number(findMember(member.metrics(), ID).ID));
       }
       return list();
     }),
     MemberAdd: unary(({ peerURLs, isLearner }: MemberAddMessage) => {
-      const added = expected.add(peerURLs, isLearner);
+      const added = announced.add(peerURLs, isLearner);
       return { ...list(), member: added };
     }),
     MemberUpdate: unary(({ ID, peerURLs }: MemberChangeMessage & Pick<MemberAddMessage, 'peerURLs'>) => {
       const before = findMember(member.metrics(), ID);
       if (!peerURLs.every((url) => before.peerURLs.includes(url))) {
-        const cure = 'start it with its new URL in --initial-cluster, and it tells the others';
-        throw new StatusError(status.UNIMPLEMENTED, `a member tells its address by itself: ${cure}`);
+        const hint = 'restart the member with its new URL in --initial-cluster, and it notifies the others';
+        throw new StatusError(status.UNIMPLEMENTED, `MemberUpdate is not supported; ${hint}`);
       }
       return list();
     }),
     MemberPromote: unary(async ({ ID }: MemberChangeMessage) => {
-      if (expected.has(ID)) {
+      if (announced.has(ID)) {
         throw notInSync();
       }
       const { ID: id, peerURLs, isLearner } = findMember(member.metrics(), ID);

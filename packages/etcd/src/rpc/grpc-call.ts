@@ -1,38 +1,37 @@
-/** A call of gRPC: messages in both directions, and how it ended. */
+/** One gRPC call: message framing in both directions, and the final status. */
 import type { IncomingHttpHeaders } from 'node:http2';
 import type { MethodDescription } from '../wire/schema.ts';
 import type { ServerStream, StreamListener } from './http2-stream.ts';
-import { StatusError, statusOf } from './status.ts';
-import { status } from './status-codes.ts';
+import { StatusError, status, statusOf } from './status.ts';
 
-/** Before each message: whether it is compressed, and how long it is. */
+/** Each message is preceded by a compression flag and a 4-byte length. */
 const PREFIX_BYTES = 5;
-/** So much more than a request may have gets through etcd's gRPC, and is refused in other words. */
+/** etcd's gRPC layer accepts this much more than the request limit, and such requests get a different error. */
 const OVERHEAD_BYTES = 512 * 1024;
 
-/** Characters of a reason: headers have a limit. */
+/** The maximum length of a status message in characters, because headers are limited in size. */
 const DETAILS_MAX = 1000;
 
 const RESPONSE = { ':status': 200, 'content-type': 'application/grpc' };
 
-/** Whoever deals with a call. */
+/** Receives the client's side of a call. */
 export interface CallListener {
-  /** Decoded, as the method has it. */
+  /** Called with each decoded request message. */
   onMessage(message: object): void;
-  /** The client sends nothing more. */
+  /** The client has finished sending. */
   onEnd(): void;
-  /** The client gave up, or is gone. */
-  onGone(): void;
+  /** The client cancelled the call or disconnected. */
+  onCancel(): void;
 }
 
-/** As the methods of services see it. */
+/** A call as service methods see it, over gRPC or the JSON gateway. */
 export interface Call {
   readonly headers: IncomingHttpHeaders;
-  /** Has it ended? Then nothing is sent any more. */
-  readonly isOver: boolean;
+  /** True if the call has ended. Further messages are dropped. */
+  readonly hasEnded: boolean;
   send(message: object): void;
-  /** Resolves when the client has taken what was sent, or the call is over. */
-  whenRoom(): Promise<void>;
+  /** Resolves when the send buffer has drained or the call has ended. */
+  whenWritable(): Promise<void>;
   end(): void;
   fail(error: unknown): void;
 }
@@ -49,8 +48,8 @@ export class GrpcCall implements Call {
     this.#method = method;
   }
 
-  get isOver(): boolean {
-    return this.#stream.isOver;
+  get hasEnded(): boolean {
+    return this.#stream.hasEnded;
   }
 
   send(message: object): void {
@@ -66,8 +65,8 @@ export class GrpcCall implements Call {
     this.#stream.sendData(bytes);
   }
 
-  async whenRoom(): Promise<void> {
-    await this.#stream.whenRoom();
+  async whenWritable(): Promise<void> {
+    await this.#stream.whenWritable();
   }
 
   end(): void {
@@ -79,20 +78,20 @@ export class GrpcCall implements Call {
   }
 }
 
-/** Ends a call with the status that belongs to an error. */
+/** Ends a call with the status that corresponds to an error. */
 export function endCall(stream: ServerStream, error: unknown, hasBegun = false): void {
   const { code, details } = statusOf(error);
   const trailers = { 'grpc-status': `${code}`, 'grpc-message': percentEncoded(details.slice(0, DETAILS_MAX)) };
   stream.end(hasBegun ? trailers : { ...RESPONSE, ...trailers });
 }
 
-/** Puts the messages of a client together. */
+/** Reassembles and decodes request messages from HTTP/2 data chunks. */
 export class MessageReader implements StreamListener {
   readonly #call: GrpcCall;
   readonly #method: MethodDescription;
   readonly #listener: CallListener;
   readonly #bytesMax: number;
-  #parts: Buffer[] = [];
+  #chunks: Buffer[] = [];
   #bytes = 0;
   #needed = PREFIX_BYTES;
 
@@ -104,53 +103,53 @@ export class MessageReader implements StreamListener {
   }
 
   onData(chunk: Buffer): void {
-    if (this.#call.isOver) {
+    if (this.#call.hasEnded) {
       return;
     }
-    this.#parts.push(chunk);
+    this.#chunks.push(chunk);
     this.#bytes += chunk.byteLength;
     try {
-      while (this.#bytes >= this.#needed && !this.#call.isOver) {
+      while (this.#bytes >= this.#needed && !this.#call.hasEnded) {
         this.#readNext();
       }
     } catch (error) {
-      this.#refuse(error);
+      this.#reject(error);
     }
   }
 
   onEnd(): void {
-    if (this.#bytes > 0 && !this.#call.isOver) {
-      this.#refuse(new StatusError(status.INTERNAL, 'the last message is not complete'));
+    if (this.#bytes > 0 && !this.#call.hasEnded) {
+      this.#reject(new StatusError(status.INTERNAL, 'the last message is truncated'));
     }
     this.#listener.onEnd();
   }
 
-  onGone(): void {
-    this.#listener.onGone();
+  onCancel(): void {
+    this.#listener.onCancel();
   }
 
-  #refuse(error: unknown): void {
+  #reject(error: unknown): void {
     this.#call.fail(error);
-    this.#listener.onGone();
+    this.#listener.onCancel();
   }
 
   #readNext(): void {
-    const bytes = this.#parts.length === 1 ? (this.#parts[0] ?? EMPTY) : Buffer.concat(this.#parts, this.#bytes);
+    const bytes = this.#chunks.length === 1 ? (this.#chunks[0] ?? EMPTY) : Buffer.concat(this.#chunks, this.#bytes);
     const end = PREFIX_BYTES + bytes.readUInt32BE(1);
     if (bytes[0] !== 0) {
-      throw new StatusError(status.UNIMPLEMENTED, 'messages are taken without compression only');
+      throw new StatusError(status.UNIMPLEMENTED, 'compressed messages are not supported');
     }
     if (end - PREFIX_BYTES > this.#bytesMax) {
       throw tooLarge(end - PREFIX_BYTES, this.#bytesMax + OVERHEAD_BYTES);
     }
-    const isWhole = bytes.byteLength >= end;
-    const rest = isWhole ? bytes.subarray(end) : bytes;
-    this.#parts = rest.byteLength === 0 ? [] : [rest];
+    const isComplete = bytes.byteLength >= end;
+    const rest = isComplete ? bytes.subarray(end) : bytes;
+    this.#chunks = rest.byteLength === 0 ? [] : [rest];
     this.#bytes = rest.byteLength;
-    this.#needed = isWhole ? PREFIX_BYTES : end;
-    if (isWhole) {
+    this.#needed = isComplete ? PREFIX_BYTES : end;
+    if (isComplete) {
       const encoded = bytes.subarray(PREFIX_BYTES, end);
-      // What belongs to a long call may be kept for long: it must not keep the buffer that others share.
+      // Copy the messages of a stream. They may be retained for a long time and must not pin a shared buffer.
       const { request, isRequestStream } = this.#method;
       this.#listener.onMessage(request.decode(isRequestStream ? Buffer.from(encoded) : encoded));
     }
@@ -168,7 +167,7 @@ function tooLarge(bytes: number, messageBytesMax: number): StatusError {
 
 const EMPTY = Buffer.alloc(0);
 
-/** What is not printable ASCII, byte by byte. */
+/** Percent-encodes a `grpc-message` header: all bytes that are not printable ASCII, and `%`. */
 function percentEncoded(text: string): string {
   return Buffer.from(text)
     .toString('latin1')

@@ -1,39 +1,39 @@
-/** A request of HTTP/2 and its answer, as calls of gRPC need them. */
+/** A thin wrapper around an HTTP/2 stream, with the operations that gRPC needs. */
 import type { IncomingHttpHeaders, OutgoingHttpHeaders, ServerHttp2Stream } from 'node:http2';
-import { whenDrained } from './when-drained.ts';
+import type { Writable } from 'node:stream';
 
-/** Whoever deals with a request. */
+/** Receives the client's side of a stream. */
 export interface StreamListener {
-  /** Of the body. */
+  /** Called with each chunk of the request body. */
   onData(bytes: Buffer): void;
-  /** The client has sent all. */
+  /** The client has finished sending. */
   onEnd(): void;
-  /** The client gave up, or is gone. */
-  onGone(): void;
+  /** The client cancelled the stream or disconnected. */
+  onCancel(): void;
 }
 
-/** Called with each request as soon as its headers are there. */
+/** Called for each request when its headers have arrived. */
 export type Accept = (stream: ServerStream, headers: IncomingHttpHeaders) => StreamListener;
 
 export class ServerStream {
   readonly #stream: ServerHttp2Stream;
   #hasEnded = false;
-  /** For all who wait: a call may have thousands of watches. */
+  /** Shared by all waiters, because one call may have thousands of watches. */
   #drained: Promise<void> | null = null;
 
-  /** Hands a request to whoever answers it. */
+  /** Wraps a new stream and connects it to the listener that `accept` returns. */
   static serve(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, accept: Accept): void {
     const own = new ServerStream(stream);
-    // A client that gives up is told by `close`.
+    // A reset by the client is handled in the `close` listener.
     stream.on('error', () => undefined);
     const listener = accept(own, headers);
     stream.on('data', (bytes: Buffer) => listener.onData(bytes));
-    // The body also ends where the client gives up.
+    // `end` is also emitted when the client aborts.
     stream.on('end', () => stream.aborted || listener.onEnd());
     stream.on('close', () => {
       if (!own.#hasEnded) {
         own.#hasEnded = true;
-        listener.onGone();
+        listener.onCancel();
       }
     });
   }
@@ -42,8 +42,8 @@ export class ServerStream {
     this.#stream = stream;
   }
 
-  /** Nothing more is sent. */
-  get isOver(): boolean {
+  /** True if nothing more can be sent. */
+  get hasEnded(): boolean {
     return this.#hasEnded || this.#stream.destroyed || this.#stream.closed;
   }
 
@@ -52,20 +52,20 @@ export class ServerStream {
   }
 
   sendHeaders(headers: OutgoingHttpHeaders): void {
-    if (!this.isOver) {
+    if (!this.hasEnded) {
       this.#stream.respond(headers, { waitForTrailers: true });
     }
   }
 
   sendData(bytes: Buffer): void {
-    if (!this.isOver) {
+    if (!this.hasEnded) {
       this.#stream.write(bytes);
     }
   }
 
-  /** The last headers, behind all data; the only ones where there were none. */
+  /** Sends the trailers after all data, or as a trailers-only response if no headers were sent. */
   end(trailers: OutgoingHttpHeaders): void {
-    if (this.isOver) {
+    if (this.hasEnded) {
       return;
     }
     this.#hasEnded = true;
@@ -77,13 +77,24 @@ export class ServerStream {
     }
   }
 
-  /** Resolves when there is room for more data, or no use for it. */
-  async whenRoom(): Promise<void> {
-    if (!this.isOver && this.#stream.writableNeedDrain) {
+  /** Resolves when the send buffer has drained or the stream has closed. */
+  async whenWritable(): Promise<void> {
+    if (!this.hasEnded && this.#stream.writableNeedDrain) {
       this.#drained ??= whenDrained(this.#stream).then(() => {
         this.#drained = null;
       });
       await this.#drained;
     }
   }
+}
+
+/** Resolves when a full stream drains or closes. */
+export function whenDrained(stream: Writable): Promise<void> {
+  return new Promise((resolve) => {
+    const done = (): void => {
+      stream.off('drain', done).off('close', done);
+      resolve();
+    };
+    stream.on('drain', done).on('close', done);
+  });
 }

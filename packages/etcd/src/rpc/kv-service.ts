@@ -1,13 +1,22 @@
-/** `etcdserverpb.KV`: keys and values. */
+/** `etcdserverpb.KV`: reads, writes, transactions and compaction. */
 
 import { checkRequest, type Operation } from 'zlayer-coordination';
+import {
+  compactRequest,
+  deleteMessage,
+  deleteRequest,
+  putMessage,
+  putRequest,
+  rangeMessage,
+  rangeRequest,
+  transactionMessage,
+  transactionRequest,
+} from '../kv/convert.ts';
 import { rangeStream } from '../kv/range-stream.ts';
-import { compactRequest, deleteRequest, putRequest, rangeRequest, transactionRequest } from '../kv/to-request.ts';
-import { deleteMessage, putMessage, rangeMessage, transactionMessage } from '../kv/to-response.ts';
 import type { Member } from '../member/member.ts';
 import type { CompactionMessage, DeleteRangeMessage, PutMessage, RangeMessage, TxnMessage } from '../wire/messages.ts';
 import type { Service } from './grpc-server.ts';
-import { stream, unary, waiting } from './methods.ts';
+import { cancellable, stream, unary } from './methods.ts';
 
 export function kvService(member: Member, operationsMax: number): Service {
   return {
@@ -19,15 +28,15 @@ export function kvService(member: Member, operationsMax: number): Service {
       return rangeMessage(response, member.header(response.revision));
     }),
     RangeStream: stream((message: RangeMessage) => rangeStream(member, message)),
-    Put: waiting(async (message: PutMessage, signal) => {
+    Put: cancellable(async (message: PutMessage, signal) => {
       const response = await member.change(putRequest(message), signal);
       return putMessage(response, member.header(response.revision));
     }),
-    DeleteRange: waiting(async (message: DeleteRangeMessage, signal) => {
+    DeleteRange: cancellable(async (message: DeleteRangeMessage, signal) => {
       const response = await member.change(deleteRequest(message), signal);
       return deleteMessage(response, member.header(response.revision));
     }),
-    Txn: waiting(async (message: TxnMessage, signal) => {
+    Txn: cancellable(async (message: TxnMessage, signal) => {
       const request = transactionRequest(message);
       checkRequest(request, { operationsMax });
       const response = await (isRead(request)
@@ -35,7 +44,7 @@ export function kvService(member: Member, operationsMax: number): Service {
         : member.change(request, signal));
       return transactionMessage(response, member.header(response.revision));
     }),
-    // What was given up is removed later in any case, so that there is no use in waiting for it.
+    // `physical` is ignored: compacted history is always deleted incrementally, by later requests.
     Compact: unary(async (message: CompactionMessage) => {
       const response = await member.change(compactRequest(message));
       return { header: member.header(response.revision) };
@@ -49,7 +58,7 @@ function isRead(operation: Operation): boolean {
     : operation.type === 'range';
 }
 
-/** One that only compares has not asked for that, although etcd takes it so. */
+/** Unlike in etcd, a transaction that only compares is linearizable, because it has not requested a stale read. */
 function isSerializable({ success, failure }: TxnMessage): boolean {
   const operations = [...success, ...failure];
   return operations.length > 0 && operations.every(({ requestRange }) => requestRange?.serializable === true);

@@ -1,11 +1,11 @@
-/** `etcdserverpb.Lease`: keys that end with their holder. */
+/** `etcdserverpb.Lease`: grants, renews and revokes leases. */
 
 import type { Member } from '../member/member.ts';
 import { randomId } from '../system/timers.ts';
 import type { LeaseGrantMessage, LeaseMessage, LeaseTimeToLiveMessage } from '../wire/messages.ts';
 import type { Service } from './grpc-server.ts';
-import { type Dialogue, dialogue, type Listener, unary, waiting } from './methods.ts';
-import { NO_SPACE, refusal, StatusError } from './status.ts';
+import { type BidiCall, bidiStream, cancellable, type Listener, unary } from './methods.ts';
+import { NO_SPACE, rejection, StatusError } from './status.ts';
 
 export function leaseService(member: Member): Service {
   return {
@@ -15,14 +15,14 @@ export function leaseService(member: Member): Service {
       const { revision } = await member.change({ type: 'grant', lease, ttlMs });
       return { header: member.header(revision), ID: lease, TTL: ttlMs / 1000 };
     }),
-    LeaseRevoke: waiting(async ({ ID }: LeaseMessage, signal) => {
+    LeaseRevoke: cancellable(async ({ ID }: LeaseMessage, signal) => {
       if (ID === 0n) {
-        throw refusal('LEASE_NOT_FOUND', 'no lease has the id 0');
+        throw rejection('LEASE_NOT_FOUND', 'lease ID 0 is invalid');
       }
       const { revision } = await member.change({ type: 'revoke', lease: ID }, signal);
       return { header: member.header(revision) };
     }),
-    LeaseKeepAlive: dialogue(member, (call) => keepAlive(member, call)),
+    LeaseKeepAlive: bidiStream(member, (call) => keepAlive(member, call)),
     LeaseTimeToLive: unary(async ({ ID, keys }: LeaseTimeToLiveMessage) => {
       const { lease, leased } = await member.read('linearizable', (state) => ({
         lease: state.lease(ID),
@@ -42,7 +42,7 @@ export function leaseService(member: Member): Service {
   };
 }
 
-/** A renewal is an entry, which outlasts an election. Where no entry has room, the leader's clock alone is told. */
+/** Renews through the log, which waits out an election. If the disks are full, renews on the leader's clock instead. */
 async function renewLease(member: Member, lease: bigint): Promise<boolean> {
   try {
     return (await member.change({ type: 'renew', leases: [lease] })).renewed.length > 0;
@@ -54,22 +54,22 @@ async function renewLease(member: Member, lease: bigint): Promise<boolean> {
   }
 }
 
-function keepAlive(member: Member, call: Dialogue): Listener<LeaseMessage> {
+function keepAlive(member: Member, call: BidiCall): Listener<LeaseMessage> {
   const renew = async (ID: bigint): Promise<void> => {
-    // Made before: a lease that ends right after its renewal ends in a later revision.
+    // Read the header first, so that a revocation right after the renewal has a later revision.
     const header = member.header();
     const ttlMs = (await renewLease(member, ID)) ? (member.state.lease(ID)?.ttlMs ?? 0) : 0;
     await call.send({ header, ID, TTL: ttlMs / 1000 });
   };
-  const underWay = new Set<Promise<void>>();
+  const inFlight = new Set<Promise<void>>();
   return {
     onMessage: ({ ID }) => {
       const renewal = renew(ID)
         .catch(call.fail)
-        .finally(() => underWay.delete(renewal));
-      underWay.add(renewal);
+        .finally(() => inFlight.delete(renewal));
+      inFlight.add(renewal);
     },
-    finish: () => Promise.all(underWay),
+    finish: () => Promise.all(inFlight),
     onEnd: () => undefined,
   };
 }

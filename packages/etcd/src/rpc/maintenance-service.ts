@@ -1,22 +1,21 @@
-/** `etcdserverpb.Maintenance`: how a member is, and what keeps it well. */
+/** `etcdserverpb.Maintenance`: status, hashes, snapshots and leadership transfer. */
 
 import { createHash } from 'node:crypto';
-import { hashKeys } from '../kv/hash-keys.ts';
-import { revisionOf } from '../kv/to-request.ts';
-import { fileBytesIn } from '../member/file-bytes.ts';
+import { revisionOf } from '../kv/convert.ts';
+import { hashKeys } from '../kv/scan-keys.ts';
 import type { Member } from '../member/member.ts';
+import { fileBytesIn } from '../member/member.ts';
 import { findMember, membersOf } from '../member/member-list.ts';
 import { etcdDatabase } from '../snapshot/etcd-database.ts';
 import { nextTurn } from '../system/timers.ts';
 import { API_VERSION } from '../version.ts';
 import type { Service } from './grpc-server.ts';
 import { stream, unary } from './methods.ts';
-import { StatusError } from './status.ts';
-import { status } from './status-codes.ts';
+import { StatusError, status } from './status.ts';
 
 const ACTIVATE = 1;
 
-export function maintenanceService(member: Member, say: (line: string) => void): Service {
+export function maintenanceService(member: Member, log: (line: string) => void): Service {
   const hash = async (atRevision: number) => {
     const { newest, oldest } = member.state.revisions;
     const revision = atRevision === 0 ? newest : atRevision;
@@ -24,22 +23,22 @@ export function maintenanceService(member: Member, say: (line: string) => void):
     return { hash: await hashKeys(member.state, revision), hashRevision: revision, compactRevision };
   };
   return {
-    // There are none: a disk that is full refuses writes by itself, and takes them again by itself.
+    // There are no alarms: writes are rejected while the disks are full and resume automatically.
     Alarm: unary(({ action }: { readonly action: number }) => {
       if (action === ACTIVATE) {
-        throw new StatusError(status.UNIMPLEMENTED, 'there are no alarms here, and writes go on');
+        throw new StatusError(status.UNIMPLEMENTED, 'alarms are not supported; writes continue');
       }
       return { header: member.header(), alarms: [] };
     }),
-    // Its answer has no place for words, and an error would fail the jobs that operators have for etcd.
+    // Log and succeed: the response has no message field, and an error would fail existing maintenance jobs.
     Defragment: unary(() => {
-      say('defragmenting does nothing here: what is free in the files is used again, and they never shrink');
+      log('defragmentation has no effect: free pages are reused, and the files never shrink');
       return { header: member.header() };
     }),
     Hash: unary(async () => ({ header: member.header(), ...(await hash(0)) })),
     HashKV: unary(async ({ revision }: { readonly revision: bigint }) => {
-      const answer = await hash(revisionOf(revision));
-      return { header: member.header(), ...answer };
+      const hashes = await hash(revisionOf(revision));
+      return { header: member.header(), ...hashes };
     }),
     Snapshot: stream(() => snapshot(member)),
     MoveLeader: unary(async ({ targetID }: { readonly targetID: bigint }) => {
@@ -74,7 +73,7 @@ export function maintenanceService(member: Member, say: (line: string) => void):
   };
 }
 
-/** A database that etcd can restore, and its checksum, which `etcdctl` writes into the same file. */
+/** Streams a database that etcd can restore, followed by its SHA-256, which `etcdctl` appends to the file. */
 async function* snapshot(member: Member): AsyncGenerator<object, void, undefined> {
   await member.read('linearizable', () => null);
   const { bytes, chunks } = await etcdDatabase(member.state);

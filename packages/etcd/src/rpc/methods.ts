@@ -1,57 +1,56 @@
-/** How the methods of a service are written: what answers, in the form of a call of gRPC. */
+/** Adapters that turn plain functions into handlers for unary, server-streaming and bidirectional gRPC methods. */
 import { HEALTH_WARNINGS } from 'zlayer-consensus';
 import type { Member } from '../member/member.ts';
 import { every } from '../system/timers.ts';
 import type { Call } from './grpc-call.ts';
 import type { Handler } from './grpc-server.ts';
-import { StatusError } from './status.ts';
-import { status } from './status-codes.ts';
+import { StatusError, status } from './status.ts';
 
-/** Answers one request. What it throws ends the call, see `statusOf`. */
+/** Handles one request. A thrown error ends the call with the status from `statusOf`. */
 export type Unary<Request> = (request: Request) => object | Promise<object>;
 
-export function unary<Request>(answer: Unary<Request>): Handler {
+export function unary<Request>(handle: Unary<Request>): Handler {
   return single<Request>(async (request, call) => {
-    call.send(await answer(request));
+    call.send(await handle(request));
   });
 }
 
-/** Answers one request that writes, or may wait for long: the signal comes when the client gave up. */
-export function waiting<Request>(answer: (request: Request, signal: AbortSignal) => Promise<object>): Handler {
+/** Like `unary`, for writes and long waits. The signal aborts when the client cancels the call. */
+export function cancellable<Request>(handle: (request: Request, signal: AbortSignal) => Promise<object>): Handler {
   return abortable<Request>(async (request, signal, call) => {
-    call.send(await answer(request, signal));
+    call.send(await handle(request, signal));
   });
 }
 
-/** Answers one request with many messages, as fast as the client takes them. */
-export function stream<Request>(answer: (request: Request, signal: AbortSignal) => AsyncIterable<object>): Handler {
+/** Handles one request with a stream of responses, applying backpressure. */
+export function stream<Request>(handle: (request: Request, signal: AbortSignal) => AsyncIterable<object>): Handler {
   return abortable<Request>(async (request, signal, call) => {
-    for await (const message of answer(request, signal)) {
+    for await (const message of handle(request, signal)) {
       call.send(message);
-      await call.whenRoom();
-      if (call.isOver) {
+      await call.whenWritable();
+      if (call.hasEnded) {
         return;
       }
     }
   });
 }
 
-function abortable<Request>(answer: (request: Request, signal: AbortSignal, call: Call) => Promise<void>): Handler {
+function abortable<Request>(handle: (request: Request, signal: AbortSignal, call: Call) => Promise<void>): Handler {
   return (call) => {
-    const over = new AbortController();
-    const listener = single<Request>((request) => answer(request, over.signal, call))(call);
-    return { ...listener, onGone: () => over.abort() };
+    const cancelled = new AbortController();
+    const listener = single<Request>((request) => handle(request, cancelled.signal, call))(call);
+    return { ...listener, onCancel: () => cancelled.abort() };
   };
 }
 
-/** For methods that take one message. */
-function single<Request>(answer: (request: Request, call: Call) => Promise<void>): Handler {
+/** The common part of all methods that take a single request message. */
+function single<Request>(handle: (request: Request, call: Call) => Promise<void>): Handler {
   return (call) => {
-    let isAsked = false;
+    let hasRequest = false;
     const run = async (message: object): Promise<void> => {
       try {
-        // A cast: each method is given the messages that belong to it.
-        await answer(message as Request, call);
+        // Safe: the message was decoded with this method's request type.
+        await handle(message as Request, call);
         call.end();
       } catch (error) {
         call.fail(error);
@@ -59,24 +58,24 @@ function single<Request>(answer: (request: Request, call: Call) => Promise<void>
     };
     return {
       onMessage: (message) => {
-        if (!isAsked) {
-          isAsked = true;
+        if (!hasRequest) {
+          hasRequest = true;
           void run(message);
         }
       },
       onEnd: () => {
-        if (!isAsked) {
-          call.fail(new StatusError(status.INTERNAL, 'the call has no message'));
+        if (!hasRequest) {
+          call.fail(new StatusError(status.INTERNAL, 'the call has no request message'));
         }
       },
-      onGone: () => undefined,
+      onCancel: () => undefined,
     };
   };
 }
 
-/** A call in which both sides send messages until one of them ends it. */
-export interface Dialogue {
-  /** Resolves when there is room for more. After the end it does nothing. */
+/** The server's side of a bidirectional streaming call. */
+export interface BidiCall {
+  /** Resolves when the send buffer has drained. Does nothing after the call has ended. */
   send(message: object): Promise<void>;
   /** Ends the call with an error. */
   fail(error: unknown): void;
@@ -84,57 +83,58 @@ export interface Dialogue {
 
 export interface Listener<Request> {
   onMessage(message: Request): void;
-  /** The client sends nothing more. The call ends when this resolves; without it, the call goes on. */
+  /** Called when the client has finished sending. The call ends when the promise resolves. If absent, it stays open. */
   finish?(): Promise<unknown>;
-  /** Whoever ended it. */
+  /** Called once when the call ends, for any reason. */
   onEnd(): void;
 }
 
-const LOOK_INTERVAL_MS = 1000;
-/** A member that knows no leader for so long is cut off, or the others are: an election takes less. */
-const LOOKS_WITHOUT_LEADER = 5;
+const CHECK_INTERVAL_MS = 1000;
+/** An election takes less time, so a member that is unready for this many checks has lost contact with the quorum. */
+const UNREADY_CHECKS_MAX = 5;
 
-export function dialogue<Request>(
+export function bidiStream<Request>(
   { node }: Pick<Member, 'node'>,
-  open: (call: Dialogue) => Listener<Request>,
+  open: (call: BidiCall) => Listener<Request>,
 ): Handler {
   return (call) => {
-    let isOver = false;
+    let hasEnded = false;
     const end = (close: () => void): void => {
-      if (!isOver) {
-        isOver = true;
-        stopLooking();
+      if (!hasEnded) {
+        hasEnded = true;
+        stopChecking();
         listener.onEnd();
         close();
       }
     };
     const fail = (error: unknown): void => end(() => call.fail(error));
     const send = async (message: object): Promise<void> => {
-      if (!isOver) {
+      if (!hasEnded) {
         call.send(message);
-        await call.whenRoom();
+        await call.whenWritable();
       }
     };
     const listener = open({ send, fail });
     let missed = 0;
-    // Clients can ask to be sent away then, and go on elsewhere.
+    // With etcd's `WithRequireLeader`, a client asks to be disconnected in that case, so that it can try another
+    // member.
     const needsLeader = call.headers['hasleader'] === 'true';
-    const stopLooking = every(LOOK_INTERVAL_MS, () => {
+    const stopChecking = every(CHECK_INTERVAL_MS, () => {
       const codes = node.health().reasons.map(({ code }) => code);
       // A member that catches up or drains still receives changes.
       const isCutOff = codes.some(
         (code) => code !== 'CATCHING_UP' && code !== 'DRAINING' && !HEALTH_WARNINGS.has(code),
       );
       missed = isCutOff ? missed + 1 : 0;
-      if ((needsLeader || codes.includes('NOT_MEMBER')) && missed >= LOOKS_WITHOUT_LEADER) {
+      if ((needsLeader || codes.includes('NOT_MEMBER')) && missed >= UNREADY_CHECKS_MAX) {
         fail(new StatusError(status.UNAVAILABLE, 'etcdserver: no leader'));
       }
     });
     return {
-      // A cast: each method is given the messages that belong to it.
+      // Safe: the message was decoded with this method's request type.
       onMessage: (message) => listener.onMessage(message as Request),
       onEnd: () => void listener.finish?.().then(() => end(() => call.end())),
-      onGone: () => end(() => undefined),
+      onCancel: () => end(() => undefined),
     };
   };
 }

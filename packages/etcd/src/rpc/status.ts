@@ -1,11 +1,23 @@
-/** Why a call fails, in the words of etcd: its clients know them by code and text. */
-
+/** Maps errors to gRPC statuses. etcd clients recognize errors by code and text, so both must match etcd's. */
 import { ConsensusError } from 'zlayer-consensus';
 import { CoordinationError, type CoordinationErrorCode } from 'zlayer-coordination';
 import { formatMembershipError } from '../member/operator-messages.ts';
-import { status } from './status-codes.ts';
 
-/** Ends a call. */
+/** The gRPC status codes that this server uses. */
+export const status = {
+  UNKNOWN: 2,
+  INVALID_ARGUMENT: 3,
+  DEADLINE_EXCEEDED: 4,
+  NOT_FOUND: 5,
+  RESOURCE_EXHAUSTED: 8,
+  FAILED_PRECONDITION: 9,
+  OUT_OF_RANGE: 11,
+  UNIMPLEMENTED: 12,
+  INTERNAL: 13,
+  UNAVAILABLE: 14,
+} as const;
+
+/** An error that ends a call with a gRPC status. */
 export class StatusError extends Error {
   readonly code: number;
   readonly details: string;
@@ -21,8 +33,8 @@ export class StatusError extends Error {
 const TIMED_OUT = 'etcdserver: request timed out';
 export const NO_SPACE = 'etcdserver: mvcc: database space exceeded';
 
-/** The texts are those of etcd's `rpctypes`; a code without one keeps its own message. */
-const REFUSALS: Readonly<Partial<Record<CoordinationErrorCode, readonly [code: number, details: string]>>> = {
+/** The messages are those of etcd's `rpctypes`. Other codes keep their own message. */
+const REJECTIONS: Readonly<Partial<Record<CoordinationErrorCode, readonly [code: number, details: string]>>> = {
   EMPTY_KEY: [status.INVALID_ARGUMENT, 'etcdserver: key is not provided'],
   KEY_NOT_FOUND: [status.INVALID_ARGUMENT, 'etcdserver: key not found'],
   DUPLICATE_KEY: [status.INVALID_ARGUMENT, 'etcdserver: duplicate key given in txn request'],
@@ -35,20 +47,21 @@ const REFUSALS: Readonly<Partial<Record<CoordinationErrorCode, readonly [code: n
   CLOSED: [status.UNAVAILABLE, 'etcdserver: server stopped'],
 };
 
-export function refusal(code: CoordinationErrorCode, message: string): StatusError {
-  return new StatusError(...(REFUSALS[code] ?? [status.INVALID_ARGUMENT, message]));
+export function rejection(code: CoordinationErrorCode, message: string): StatusError {
+  return new StatusError(...(REJECTIONS[code] ?? [status.INVALID_ARGUMENT, message]));
 }
 
 /**
- * What may have been applied gets a code after which no client sends it again by itself. Go's does after
- * DEADLINE_EXCEEDED, npm's etcd3 also after UNAVAILABLE, UNKNOWN and ABORTED. Go's knows the error by its words alone.
+ * A write that may have been applied gets a code that no client retries automatically. The Go client retries after
+ * DEADLINE_EXCEEDED, and npm's etcd3 also after UNAVAILABLE, UNKNOWN and ABORTED. The Go client identifies the error by
+ * its message alone, so it still reports a timeout.
  */
 export function statusOf(error: unknown): StatusError {
   if (error instanceof StatusError) {
     return error;
   }
   if (error instanceof CoordinationError) {
-    return refusal(error.code, error.message);
+    return rejection(error.code, error.message);
   }
   if (!ConsensusError.is(error)) {
     return new StatusError(status.UNKNOWN, error instanceof Error ? error.message : String(error));
@@ -65,20 +78,20 @@ export function statusOf(error: unknown): StatusError {
     case 'MEMBERSHIP':
       return new StatusError(status.FAILED_PRECONDITION, formatMembershipError(error));
     case 'TRANSFER':
-      // Not UNAVAILABLE: Go's client would ask again and again, and writes wait during each attempt.
+      // Not UNAVAILABLE: the Go client would keep retrying, and each attempt blocks writes.
       return new StatusError(status.UNKNOWN, `${TIMED_OUT}, leader transfer took too long`);
     case 'STOPPED':
     case 'FATAL':
       return new StatusError(status.UNAVAILABLE, 'etcdserver: server stopped');
     default:
-      // A read, or a write that certainly was not applied.
+      // `safe` means a read, or a write that was definitely not applied.
       return error.retry === 'safe'
         ? new StatusError(status.UNAVAILABLE, TIMED_OUT)
         : new StatusError(status.UNKNOWN, error.message);
   }
 }
 
-/** A write whose time is over, and which certainly was not applied, ends as in etcd. */
+/** As in etcd, a write that timed out and was definitely not applied fails with DEADLINE_EXCEEDED. */
 export function statusOfWrite(error: unknown): StatusError {
   const usual = statusOf(error);
   const isLate = usual.details === TIMED_OUT && usual.code === status.UNAVAILABLE;

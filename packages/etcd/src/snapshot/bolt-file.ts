@@ -1,10 +1,10 @@
 /**
- * Writes a bbolt database from its first byte to its last, with little of it in memory: the first page tells where all
- * others are, so the sizes of the values are needed before the values.
+ * Writes a bbolt database sequentially, with little of it in memory. The meta pages come first and point to the root,
+ * so the layout is planned from the value sizes before any value is read.
  */
 import {
   branchPage,
-  bucketPlace,
+  bucketHeader,
   elementBytes,
   freeListPage,
   leafPage,
@@ -20,16 +20,16 @@ export interface BucketEntry {
 
 export interface Bucket {
   readonly name: string;
-  /** In the order of their keys. */
+  /** Sorted by key. */
   readonly entries: readonly BucketEntry[];
-  /** The value of `entries[index]`; asked for once, in order. */
+  /** Returns the value of `entries[index]`. Called once per entry, in order. */
   value(index: number): Uint8Array;
 }
 
 interface PlannedPage {
   readonly id: number;
   readonly firstKey: Uint8Array;
-  /** Indexes into the entries, or into the pages below. */
+  /** The index range of the entries in a leaf, or of the children of a branch. */
   readonly from: number;
   readonly to: number;
 }
@@ -44,19 +44,19 @@ const FREE_LIST = 2;
 
 export interface BoltFile {
   readonly bytes: number;
-  /** Whole pages. */
+  /** Each chunk consists of complete pages. */
   readonly chunks: Iterable<Buffer>;
 }
 
-/** Buckets are given in the order of their names; there are few enough for one page. */
+/** The buckets must be sorted by name and must fit into one root page. */
 export function boltFile(buckets: readonly Bucket[]): BoltFile {
   let nextId = FREE_LIST + 1;
-  const take = (pageCount: number): number => {
+  const allocate = (pageCount: number): number => {
     nextId += pageCount;
     return nextId - pageCount;
   };
-  const planned = buckets.map((bucket) => ({ bucket, levels: planBucket(bucket, take) }));
-  const root = take(1);
+  const planned = buckets.map((bucket) => ({ bucket, levels: planBucket(bucket, allocate) }));
+  const root = allocate(1);
   return { bytes: nextId * PAGE_BYTES, chunks: writePages(planned, root, nextId) };
 }
 
@@ -77,43 +77,43 @@ function* writePages(planned: readonly PlannedBucket[], root: number, end: numbe
       yield* pages.map(({ id, from, to }) => branchPage(id, levels[below]?.slice(from, to) ?? []));
     }
   }
-  const places = planned.map(({ bucket, levels }) => ({
+  const headers = planned.map(({ bucket, levels }) => ({
     key: Buffer.from(bucket.name),
-    value: bucketPlace(levels.at(-1)?.[0]?.id ?? 0),
+    value: bucketHeader(levels.at(-1)?.[0]?.id ?? 0),
     isBucket: true,
   }));
-  yield leafPage(root, places);
+  yield leafPage(root, headers);
 }
 
-type Take = (pageCount: number) => number;
+type Allocate = (pageCount: number) => number;
 
-function planBucket({ entries }: Bucket, take: Take): PlannedBucket['levels'] {
+function planBucket({ entries }: Bucket, allocate: Allocate): PlannedBucket['levels'] {
   const leaves = planLevel(
     entries.map(({ key, valueBytes }) => ({ key, bytes: elementBytes(key.byteLength, valueBytes) })),
-    take,
+    allocate,
   );
   const levels = [leaves];
   for (let below = leaves; below.length > 1; below = levels.at(-1) ?? []) {
     levels.push(
       planLevel(
         below.map(({ firstKey }) => ({ key: firstKey, bytes: elementBytes(firstKey.byteLength) })),
-        take,
+        allocate,
       ),
     );
   }
   return levels;
 }
 
-/** As many as fit into each page; what is larger has several for itself. At least one page, though there is nothing. */
+/** Packs elements into pages. An oversized element gets overflow pages. An empty level still has one page. */
 function planLevel(
   elements: readonly { readonly key: Uint8Array; readonly bytes: number }[],
-  take: Take,
+  allocate: Allocate,
 ): PlannedPage[] {
   const pages: PlannedPage[] = [];
   let from = 0;
   let bytes = 0;
   const finish = (to: number): void => {
-    pages.push({ id: take(pageCountFor(bytes)), firstKey: elements[from]?.key ?? new Uint8Array(0), from, to });
+    pages.push({ id: allocate(pageCountFor(bytes)), firstKey: elements[from]?.key ?? new Uint8Array(0), from, to });
     from = to;
     bytes = 0;
   };

@@ -1,12 +1,12 @@
 /**
- * The pages of a bbolt database, in which etcd keeps its data. All numbers are little-endian.
+ * Encodes the pages of bbolt, etcd's storage format. All numbers are little-endian.
  *
- * | page | has |
+ * | page | layout |
  * |---|---|
- * | any | 16 bytes: id, flags, count of elements, how many more pages belong to it |
- * | leaf | an element for each key: flags, distance to its bytes, size of the key, size of the value; then the bytes |
- * | branch | an element for each page below: distance to its first key, size of that, id of the page; then the keys |
- * | meta | where the root is, with a checksum |
+ * | any | a 16-byte header: ID, flags, element count, number of overflow pages |
+ * | leaf | per key: flags, data offset, key size, value size; then the keys and values |
+ * | branch | per child: offset of its first key, key size, page ID; then the keys |
+ * | meta | the root page, the free list and a checksum |
  */
 
 export const PAGE_BYTES = 4096;
@@ -18,16 +18,16 @@ const FLAGS = { branch: 0x01, leaf: 0x02, meta: 0x04, freeList: 0x10 } as const;
 export interface Entry {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
-  /** The value is the place of a bucket. */
+  /** True if the value is a bucket header. */
   readonly isBucket?: boolean;
 }
 
-/** What an entry takes of a leaf, or a page below of a branch. */
+/** Returns the size of a leaf entry, or of a branch entry if `valueBytes` is omitted. */
 export function elementBytes(keyBytes: number, valueBytes = 0): number {
   return ELEMENT_BYTES + keyBytes + valueBytes;
 }
 
-/** How many pages hold elements of so many bytes. */
+/** Returns the number of pages needed for elements of this total size. */
 export function pageCountFor(bytes: number): number {
   return Math.ceil((HEADER_BYTES + bytes) / PAGE_BYTES);
 }
@@ -66,34 +66,34 @@ export function branchPage(
   return page;
 }
 
-/** Nothing is free. */
+/** Returns an empty free list. */
 export function freeListPage(id: number): Buffer {
   return emptyPage({ id, flags: FLAGS.freeList, count: 0, pageCount: 1 });
 }
 
-/** `id`: 0 or 1. There are two, and the one with the later transaction counts. */
+/** `id` is 0 or 1. bbolt uses the meta page with the higher transaction ID. */
 export function metaPage(
   id: number,
-  place: { readonly root: number; readonly freeList: number; readonly end: number },
+  layout: { readonly root: number; readonly freeList: number; readonly end: number },
 ): Buffer {
   const page = emptyPage({ id, flags: FLAGS.meta, count: 0, pageCount: 1 });
   const meta = page.subarray(HEADER_BYTES, HEADER_BYTES + 64);
   meta.writeUInt32LE(0xed0cdaed, 0);
   meta.writeUInt32LE(2, 4);
   meta.writeUInt32LE(PAGE_BYTES, 8);
-  meta.writeBigUInt64LE(BigInt(place.root), 16);
-  meta.writeBigUInt64LE(BigInt(place.freeList), 32);
-  meta.writeBigUInt64LE(BigInt(place.end), 40);
+  meta.writeBigUInt64LE(BigInt(layout.root), 16);
+  meta.writeBigUInt64LE(BigInt(layout.freeList), 32);
+  meta.writeBigUInt64LE(BigInt(layout.end), 40);
   meta.writeBigUInt64LE(BigInt(id), 48);
   meta.writeBigUInt64LE(fnv1a(meta.subarray(0, 56)), 56);
   return page;
 }
 
-/** The value under which the root knows a bucket. */
-export function bucketPlace(root: number): Buffer {
-  const place = Buffer.alloc(16);
-  place.writeBigUInt64LE(BigInt(root), 0);
-  return place;
+/** Returns the value that the root bucket stores for a bucket with this root page. */
+export function bucketHeader(root: number): Buffer {
+  const header = Buffer.alloc(16);
+  header.writeBigUInt64LE(BigInt(root), 0);
+  return header;
 }
 
 interface PageHeader {
@@ -112,7 +112,7 @@ function emptyPage({ id, flags, count, pageCount }: PageHeader): Buffer {
   return page;
 }
 
-/** 64 bits, as Go's `hash/fnv`. */
+/** 64-bit FNV-1a, as in Go's `hash/fnv`. */
 function fnv1a(bytes: Uint8Array): bigint {
   return bytes.reduce((hash, byte) => BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n), 0xcbf29ce484222325n);
 }

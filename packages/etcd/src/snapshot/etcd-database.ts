@@ -1,38 +1,38 @@
-/** The keys and leases of a revision as the database that etcd would have, compacted up to it. */
+/** Exports the current keys and leases as an etcd database that is compacted to the current revision. */
 import type { CoordinationStateMachine } from 'zlayer-coordination';
-import { pagesOfKeys } from '../kv/pages-of-keys.ts';
+import { scanKeys } from '../kv/scan-keys.ts';
 import { encodeMessage } from '../wire/schema.ts';
 import { type BoltFile, type Bucket, boltFile } from './bolt-file.ts';
 
-/** Where a key is in etcd: by the revision that changed it last, and its place among what that changed. */
-interface Place {
+/** etcd stores a key-value pair under its last revision and a sub-revision. */
+interface StoredKey {
   readonly key: Uint8Array;
   readonly modRevision: number;
   readonly valueBytes: number;
 }
 
-/** @throws CompactedError when a compaction overtakes it, also while the file is read */
+/** @throws RevisionCompactedError if the revision is compacted during the export, including while the chunks are read */
 export async function etcdDatabase(state: CoordinationStateMachine): Promise<BoltFile> {
   const revision = state.revisions.newest;
   const leases = [...state.leases()];
-  const places: Place[] = [];
-  for await (const keyValues of pagesOfKeys(state, revision)) {
+  const storedKeys: StoredKey[] = [];
+  for await (const keyValues of scanKeys(state, revision)) {
     for (const keyValue of keyValues) {
       const { key, modRevision } = keyValue;
-      places.push({ key, modRevision, valueBytes: encodeMessage('KeyValue', keyValue).byteLength });
+      storedKeys.push({ key, modRevision, valueBytes: encodeMessage('KeyValue', keyValue).byteLength });
     }
   }
-  // Those of one revision stay in the order of their keys.
-  places.sort((left, right) => left.modRevision - right.modRevision);
+  // The sort is stable, so the keys of one revision stay in key order.
+  storedKeys.sort((left, right) => left.modRevision - right.modRevision);
   const valueAt = (index: number): Uint8Array => {
-    const { key = new Uint8Array(0) } = places[index] ?? {};
+    const { key = new Uint8Array(0) } = storedKeys[index] ?? {};
     const [keyValue = {}] = state.range({ type: 'range', key, revision }).keyValues;
     return encodeMessage('KeyValue', keyValue);
   };
   const compacted = revisionBytes(revision, 0);
   return boltFile([
     ...['alarm', 'auth', 'authRoles', 'authUsers', 'cluster'].map(emptyBucket),
-    { name: 'key', entries: entriesOf(places), value: valueAt },
+    { name: 'key', entries: entriesOf(storedKeys), value: valueAt },
     bucketOf(
       'lease',
       leases.map(({ lease, ttlMs }) => {
@@ -48,10 +48,10 @@ export async function etcdDatabase(state: CoordinationStateMachine): Promise<Bol
   ]);
 }
 
-function entriesOf(places: readonly Place[]): Bucket['entries'] {
+function entriesOf(storedKeys: readonly StoredKey[]): Bucket['entries'] {
   let sub = 0;
-  return places.map(({ modRevision, valueBytes }, index) => {
-    sub = places[index - 1]?.modRevision === modRevision ? sub + 1 : 0;
+  return storedKeys.map(({ modRevision, valueBytes }, index) => {
+    sub = storedKeys[index - 1]?.modRevision === modRevision ? sub + 1 : 0;
     return { key: revisionBytes(modRevision, sub), valueBytes };
   });
 }

@@ -1,14 +1,14 @@
-/** The real timers and randomness, kept apart from the rest of the package. */
+/** The real timers and randomness, isolated from the rest of the package. */
 import { randomBytes } from 'node:crypto';
 import { setImmediate, setTimeout } from 'node:timers/promises';
 
-/** Calls again and again until it is taken back. Keeps no process alive. */
+/** Calls `callback` periodically without keeping the process alive. Returns a function that stops the timer. */
 export function every(intervalMs: number, callback: () => void): () => void {
   const timer = setInterval(callback, intervalMs).unref();
   return () => clearInterval(timer);
 }
 
-/** Lets the event loop do what waits. */
+/** Yields to the event loop. */
 export async function nextTurn(): Promise<void> {
   await setImmediate();
 }
@@ -17,12 +17,15 @@ export async function pause(durationMs: number): Promise<void> {
   await setTimeout(durationMs);
 }
 
-/** Calls when all that has arrived was read. `process.nextTick` is too early: HTTP/2 runs those after each request. */
-export function afterThisTurn(callback: () => void): void {
+/**
+ * Calls `callback` after all pending I/O was handled. `process.nextTick` is too early: HTTP/2 runs it after each
+ * request.
+ */
+export function afterThisTick(callback: () => void): void {
   globalThis.setImmediate(callback);
 }
 
-/** Positive, of 63 bits: nobody else has it. */
+/** Returns a random positive 63-bit ID. */
 export function randomId(): bigint {
   return BigInt.asUintN(63, randomBytes(8).readBigUInt64BE(0)) || 1n;
 }

@@ -1,6 +1,6 @@
 /**
- * Messages as JSON, as protobuf has it: numbers of 64 bits are texts, bytes are in base64, and what has its default is
- * left out. Names may come in camel case, too.
+ * The protobuf JSON mapping: 64-bit integers are strings, bytes are base64, and default values are omitted. Input may
+ * use either the original or camel-case field names.
  */
 import type { Type } from 'protobufjs';
 import protobuf from 'protobufjs';
@@ -8,17 +8,17 @@ import { decoded, type MessageCodec } from './schema.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** As if it had come as bytes. @throws TypeError when it is no such message */
+/** Returns the same object that binary decoding would. @throws TypeError if `json` is not a valid message */
 export function fromJson({ type }: MessageCodec, json: unknown): object {
   if (typeof json !== 'object' || json === null || Array.isArray(json)) {
-    throw new TypeError('a message is an object');
+    throw new TypeError('a message must be a JSON object');
   }
   return decoded(type, type.fromObject(inCamelCase(json) as Fields));
 }
 
-/** Of a message that could be sent as bytes. */
-export function toJson({ writtenType }: MessageCodec, message: object): Fields {
-  return fieldsOf(writtenType, message as Fields);
+/** Converts a message that `encode` would accept. */
+export function toJson({ originalType }: MessageCodec, message: object): Fields {
+  return fieldsOf(originalType, message as Fields);
 }
 
 function inCamelCase(json: unknown): unknown {
@@ -37,18 +37,20 @@ function fieldsOf(type: Type, message: Fields): Fields {
   const fields: Record<string, unknown> = {};
   for (const field of type.fieldsArray) {
     const value = message[protobuf.util.camelCase(field.name)];
-    const shown =
-      field.repeated && Array.isArray(value) ? value.map((each) => shownAs(field, each)) : shownAs(field, value);
-    const isDefault = shown === undefined || (field.repeated && value === undefined);
-    if (!isDefault && !(Array.isArray(shown) && shown.length === 0)) {
-      fields[field.name] = shown;
+    const converted =
+      field.repeated && Array.isArray(value)
+        ? value.map((each) => jsonValueOf(field, each))
+        : jsonValueOf(field, value);
+    const isDefault = converted === undefined || (field.repeated && value === undefined);
+    if (!isDefault && !(Array.isArray(converted) && converted.length === 0)) {
+      fields[field.name] = converted;
     }
   }
   return fields;
 }
 
-/** `undefined` for a default. */
-function shownAs({ resolvedType, type, repeated }: protobuf.Field, value: unknown): unknown {
+/** Returns the JSON value of a field, or `undefined` for its default value. */
+function jsonValueOf({ resolvedType, type, repeated }: protobuf.Field, value: unknown): unknown {
   if (value === undefined || value === null) {
     return;
   }

@@ -1,6 +1,6 @@
 /**
- * The messages of `proto/etcd.proto`, as far as they are used here. What was decoded has all fields; of a `oneof` it has
- * one. In what is sent, 0, `false` and nothing are the same.
+ * Types for the messages of `proto/etcd.proto` that this package reads. A decoded message has every field, except that
+ * a `oneof` has only the field that is set. When encoding, 0, `false` and an absent field are equivalent.
  */
 
 export interface ResponseHeader {

@@ -1,4 +1,6 @@
-/** The messages and services of `proto`. 64-bit numbers are bigints when they come, and either when they go. */
+/**
+ * Loads the services and messages in `proto/`. 64-bit integers decode to bigints and encode from bigints or numbers.
+ */
 import { readFileSync } from 'node:fs';
 import type { Type } from 'protobufjs';
 import protobuf from 'protobufjs';
@@ -7,7 +9,7 @@ const FILES = ['etcd.proto', 'lock.proto', 'election.proto'].map((name) =>
   readFileSync(new URL(`../../proto/${name}`, import.meta.url), 'utf8'),
 );
 
-/** Names in camel case, or as they are written. */
+/** Parses the schema with camel-case field names, or with the original names if `keepCase` is set. */
 function parse({ keepCase }: { readonly keepCase: boolean }): protobuf.Root {
   const root = new protobuf.Root();
   for (const file of FILES) {
@@ -18,19 +20,19 @@ function parse({ keepCase }: { readonly keepCase: boolean }): protobuf.Root {
 }
 
 const root = parse({ keepCase: false });
-const writtenRoot = parse({ keepCase: true });
+const originalRoot = parse({ keepCase: true });
 
 export interface MethodDescription {
-  /** As clients call it. */
+  /** The HTTP/2 path, such as `/etcdserverpb.KV/Range`. */
   readonly path: string;
   readonly request: MessageCodec;
   readonly response: MessageCodec;
-  /** Does the client send one message, or any number of them? */
+  /** True if the client may send more than one message. */
   readonly isRequestStream: boolean;
   readonly isResponseStream: boolean;
 }
 
-/** Those of a service, by name: `etcdserverpb.KV`. */
+/** Returns the methods of a service, such as `etcdserverpb.KV`, by name. */
 export function methodsOf(service: string): ReadonlyMap<string, MethodDescription> {
   const { methodsArray } = root.lookupService(service);
   const methods = methodsArray.map(({ name, resolvedRequestType, resolvedResponseType, ...method }) => {
@@ -46,33 +48,33 @@ export function methodsOf(service: string): ReadonlyMap<string, MethodDescriptio
   return new Map(methods);
 }
 
-/** The bytes of one message by itself. */
+/** Encodes one message without gRPC framing. */
 export function encodeMessage(name: string, message: object): Buffer {
   return codecOf(root.lookupType(`etcdserverpb.${name}`)).encode(message);
 }
 
 export interface MessageCodec {
   readonly type: Type;
-  /** The same with the names of fields as they are written. */
-  readonly writtenType: Type;
+  /** The same type with the original field names, for JSON output. */
+  readonly originalType: Type;
   readonly encode: (message: object) => Buffer;
   readonly decode: (bytes: Buffer) => object;
 }
 
 function codecOf(type: Type | null): MessageCodec {
   if (type === null) {
-    throw new TypeError('a method has a message that is not there');
+    throw new TypeError('the schema does not define the message type of a method');
   }
   return {
     type,
-    writtenType: writtenRoot.lookupType(type.fullName),
-    // A cast: on Node.js the bytes of this package are Buffers.
+    originalType: originalRoot.lookupType(type.fullName),
+    // Safe: on Node.js, protobufjs returns a Buffer.
     encode: (message) => type.encode(type.fromObject(message)).finish() as Buffer,
     decode: (bytes) => decoded(type, type.decode(bytes)),
   };
 }
 
-/** What a sender leaves out has its default, except in a `oneof`. */
+/** Converts to a plain object. Absent fields get their defaults, except in a `oneof`. */
 export function decoded(type: Type, message: protobuf.Message): object {
   return type.toObject(message, { longs: BigInt, defaults: true });
 }

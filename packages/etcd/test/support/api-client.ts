@@ -1,4 +1,4 @@
-/** Calls the API with plain messages, and takes refusals for answers: to ask two servers the same. */
+/** A gRPC client with plain messages that returns errors as values, so that two servers can be compared. */
 import {
   type CallOptions,
   type ChannelCredentials,
@@ -14,33 +14,33 @@ export class ApiClient {
   readonly #client: Client;
 
   constructor(address: string, channel: ChannelCredentials = credentials.createInsecure()) {
-    // With TLS, an address is no name that it could ask for. Each client has a connection of its own.
+    // TLS cannot use an IP address as the server name. Each client has its own connection.
     this.#client = new Client(address, channel, {
       'grpc.ssl_target_name_override': 'localhost',
       'grpc.use_local_subchannel_pool': 1,
     });
   }
 
-  /** `method`: as in `KV.Range`. Resolves with what came back: a message, or `{ code, details }`. */
-  ask(method: string, request: object, metadata: Metadata = new Metadata()): Promise<object> {
-    return this.#ask(descriptionOf(method), request, metadata);
+  /** Calls a method such as `KV.Range`. Resolves with the response message, or with `{ code, details }`. */
+  call(method: string, request: object, metadata: Metadata = new Metadata()): Promise<object> {
+    return this.#call(descriptionOf(method), request, metadata);
   }
 
-  /** The same, and gives up after so long. */
-  askBriefly(method: string, request: object, timeoutMs: number): Promise<object> {
-    return this.#ask(descriptionOf(method), request, new Metadata(), { deadline: Date.now() + timeoutMs });
+  /** Like `call`, with a deadline. */
+  callWithDeadline(method: string, request: object, timeoutMs: number): Promise<object> {
+    return this.#call(descriptionOf(method), request, new Metadata(), { deadline: Date.now() + timeoutMs });
   }
 
-  /** Sends an empty message to a method that this package does not describe: `Auth/UserList`. */
-  askUnknown(method: string): Promise<object> {
-    return this.#ask(
+  /** Sends an empty message to a method that is not in this package's schema, such as `Auth/UserList`. */
+  callUnknown(method: string): Promise<object> {
+    return this.#call(
       { ...descriptionOf('Maintenance.Defragment'), path: `/etcdserverpb.${method}` },
       {},
       new Metadata(),
     );
   }
 
-  #ask(
+  #call(
     { path, request: sent, response: received }: MethodDescription,
     request: object,
     metadata: Metadata,
@@ -61,19 +61,19 @@ export class ApiClient {
     });
   }
 
-  /** Resolves with all messages that answer one. */
-  async askForAll(method: string, request: object): Promise<readonly object[]> {
+  /** Resolves with all messages of a response stream. */
+  async callStream(method: string, request: object): Promise<readonly object[]> {
     return await this.listen(method, request).toArray();
   }
 
-  /** The same, as they come. */
+  /** Returns the response stream of a call. */
   listen(method: string, request: object): ClientReadableStream<object> {
     const { path, request: sent, response: received } = descriptionOf(method);
     return this.#client.makeServerStreamRequest(path, sent.encode, received.decode, request);
   }
 
-  /** Begins a call in which both sides send messages. */
-  talk(method: string): ClientDuplexStream<object, object> {
+  /** Starts a bidirectional streaming call. */
+  watchCall(method: string): ClientDuplexStream<object, object> {
     const { path, request: sent, response: received } = descriptionOf(method);
     return this.#client.makeBidiStreamRequest(path, sent.encode, received.decode);
   }
@@ -88,7 +88,7 @@ function descriptionOf(method: string): MethodDescription {
   const area = { Lock: 'v3lockpb', Election: 'v3electionpb' }[service] ?? 'etcdserverpb';
   const description = methodsOf(`${area}.${service}`).get(name);
   if (description === undefined) {
-    throw new TypeError(`there is no method ${method}`);
+    throw new TypeError(`unknown method ${method}`);
   }
   return description;
 }

@@ -1,4 +1,4 @@
-/** Members in processes of their own, of etcd or of this package: both programs take the same flags. */
+/** A cluster of member processes. It can run etcd or zlayer-etcd, since both accept the same flags. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { rmSync } from 'node:fs';
@@ -18,13 +18,13 @@ export const OWN_PROGRAM: Program = [
 
 export interface ClusterOptions {
   readonly count: number;
-  /** Removed at the end. Default: one in memory. */
+  /** The data directory, which is removed at the end. Default: a directory in memory. */
   readonly directory?: string;
   readonly flags?: readonly string[];
 }
 
 export class Cluster {
-  /** Where the members serve clients. */
+  /** The client addresses of the members. */
   readonly addresses: readonly string[];
   readonly peers: readonly string[];
   readonly #program: Program;
@@ -51,7 +51,7 @@ export class Cluster {
     return cluster;
   }
 
-  /** Those of `flags` count more than the usual ones. */
+  /** `flags` override the default flags. */
   async startMember(index: number, flags: readonly string[] = []): Promise<void> {
     const [command, ...args] = this.#program;
     const [client, peer] = [`http://${this.addresses[index]}`, `http://${this.peers[index]}`];
@@ -74,23 +74,23 @@ export class Cluster {
     }
   }
 
-  /** Resolves with its exit code and signal. */
+  /** Resolves with the member's exit code and signal. */
   async whenEnded(index: number): Promise<unknown[]> {
     const child = this.#children.get(index);
     return child?.exitCode === null ? await once(child, 'exit') : [child?.exitCode, child?.signalCode];
   }
 
-  /** Of those that run. */
+  /** The process IDs of the running members. */
   get processIds(): readonly number[] {
     return [...this.#children.values()].flatMap(({ pid }) => pid ?? []);
   }
 
-  /** Resolves with its index, when there is one. */
+  /** Resolves with the index of the leader, once there is one. */
   async leader(): Promise<number> {
     for (;;) {
       for (const index of this.#children.keys()) {
         const client = new ApiClient(this.addresses[index] ?? '');
-        const status: { header?: { memberId: bigint }; leader?: bigint } = await client.ask('Maintenance.Status', {});
+        const status: { header?: { memberId: bigint }; leader?: bigint } = await client.call('Maintenance.Status', {});
         client.close();
         if (status.header !== undefined && status.header.memberId === status.leader) {
           return index;
@@ -105,7 +105,7 @@ export class Cluster {
   }
 }
 
-/** One says so in its log, the other one on its standard output. */
+/** etcd reports readiness in its log, and zlayer-etcd on standard output. */
 function whenReady(child: ChildProcess): Promise<void> {
   return new Promise((resolve, reject) => {
     let said = '';

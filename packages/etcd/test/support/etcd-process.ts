@@ -1,4 +1,4 @@
-/** A member in a process of its own, started by the program `zlayer-etcd`. */
+/** Runs one member in a child process, through the `zlayer-etcd` command. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
@@ -6,7 +6,7 @@ import { finished } from 'node:stream/promises';
 import { OWN_PROGRAM } from './cluster.ts';
 
 export class EtcdProcess {
-  /** Where it serves clients. */
+  /** The client address. */
   readonly address: string;
   readonly #child: ChildProcess;
 
@@ -15,7 +15,7 @@ export class EtcdProcess {
     this.#child = child;
   }
 
-  /** Resolves when it is ready. */
+  /** Resolves when the member is ready. */
   static async start(flags: readonly string[]): Promise<EtcdProcess> {
     const [command, ...args] = OWN_PROGRAM;
     const child = spawn(command, [...args, ...flags], {
@@ -32,10 +32,10 @@ export class EtcdProcess {
       }
     }
     await finished(child.stderr);
-    throw new Error(`zlayer-etcd ended: ${errors}`);
+    throw new Error(`zlayer-etcd exited: ${errors}`);
   }
 
-  /** Resolves with how it ended. */
+  /** Resolves with the exit status. */
   async end(signal: 'SIGTERM' | 'SIGKILL'): Promise<unknown[]> {
     this.#child.kill(signal);
     return await this.whenEnded();

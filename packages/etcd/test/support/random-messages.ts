@@ -1,4 +1,4 @@
-/** Requests as any client may send them, on few keys, so that they meet; many of them can't be granted. */
+/** Random etcd requests on a small key space, so that they conflict. Many of them are invalid. */
 import type { Random } from '../../../../test/support/random.ts';
 
 export interface RandomCall {
@@ -62,7 +62,7 @@ function put(random: Random): object {
   return {
     key: key(random),
     value: ignoreValue && !random.once(8) ? '' : value(random),
-    // Of two faults, a key and a lease that are not there, etcd tells now the one and now the other.
+    // If both the key and the lease are missing, etcd may report either error.
     lease: random.once(3) && !ignoreValue ? random.below(LEASES) : 0,
     prevKv: random.once(2),
     ignoreValue,
@@ -75,7 +75,7 @@ function deleteRange(random: Random): object {
 }
 
 function transaction(random: Random, now: number, depth: number): object {
-  // At most one nested transaction: etcd overlooks that a later one deletes what an earlier one has put.
+  // At most one nested transaction, because etcd misses a later one that deletes what an earlier one put.
   const operations = (): readonly object[] =>
     random
       .list(3, () => operation(random, now, depth))
@@ -90,7 +90,7 @@ function operation(random: Random, now: number, depth: number): object {
     case 2:
       return { requestPut: put(random) };
     case 3:
-      // Not from a key on: etcd overlooks that such a range has a key that is put, too.
+      // No unbounded range, because etcd misses that such a delete overlaps a put.
       return {
         requestDeleteRange: {
           key: key(random),
@@ -116,19 +116,19 @@ function comparison(random: Random, now: number): object {
     { ...common, target: 2, modRevision: operand },
     { ...common, target: 3, value: value(random) },
     { ...common, target: 4, lease: random.below(2) },
-    // Nothing to compare with.
+    // A comparison without an operand.
     { ...common, target: random.below(5) },
   ]);
 }
 
-/** Seldom without a key; ranges may end before they begin. */
+/** The key is occasionally empty, and the range may be inverted. */
 function keys(random: Random): object {
   return random.once(3) ? { key: key(random) } : { key: key(random), rangeEnd: random.once(4) ? NO_END : key(random) };
 }
 
 const NO_END = Buffer.of(0);
 
-/** Of one or two bytes, among them the first and the last there are. */
+/** Returns a key of one or two bytes, including the smallest and largest byte values. */
 function key(random: Random): Buffer {
   const byte = (): number => random.pick([0, 97, 98, 255]);
   if (random.once(40)) {

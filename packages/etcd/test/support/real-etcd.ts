@@ -1,4 +1,4 @@
-/** The etcd of this machine, for comparison: Debian's, or one of `npm run interop`. */
+/** The real etcd on this machine, for comparison: Debian's package, or a release built by `npm run interop`. */
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { rmSync } from 'node:fs';
@@ -6,7 +6,7 @@ import { createInterface } from 'node:readline';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { quickDirectory } from './quick-directory.ts';
 
-/** As in `3.4`. */
+/** The major and minor version, such as `3.4`. */
 export const etcdVersion: string | undefined = /Version: (\d+\.\d+)/.exec(
   `${spawnSync('etcd', ['--version']).stdout}`,
 )?.[1];
@@ -23,7 +23,7 @@ export class RealEtcd {
     this.#child = child;
   }
 
-  /** One member, which takes requests; if need be with what a snapshot has. */
+  /** Starts one member, optionally from a snapshot, and resolves when it accepts requests. */
   static async start(snapshot?: string): Promise<RealEtcd> {
     const [client = '', peer = ''] = await freeAddresses(2);
     const directory = quickDirectory();

@@ -1,4 +1,4 @@
-"""What python3-etcd3 offers, tried at HOST PORT."""
+"""Exercises python3-etcd3 against the server at HOST PORT."""
 import sys
 import threading
 

@@ -1,55 +1,55 @@
-/** Requests of one turn travel together: the way costs more than most of them by themselves. */
+/** Combines the requests of one event-loop tick into a batch, because a round trip costs more than most requests. */
 import { ConsensusError, type TimerHandle, type Timers } from 'zlayer-consensus';
 
-export interface BatchesParts<Request, Response> {
+export interface BatcherDeps<Request, Response> {
   /**
-   * Resolves with a response for each. After `PAYLOAD_TOO_LARGE` it is given them again, one by one. The signal comes
-   * when all their callers have given up.
+   * Sends a batch and resolves with one response per request. After `PAYLOAD_TOO_LARGE`, the requests are sent again
+   * individually. The signal aborts when the callers of all requests have aborted.
    */
   readonly send: (requests: readonly Request[], signal: AbortSignal | undefined) => Promise<readonly Response[]>;
   readonly requestsMax: number;
   readonly timers: Timers;
   /**
-   * While so many batches are under way, or more requests than it has, the next one gathers until one is answered, or
-   * for `GATHER_MS`. Without it none gathers.
+   * If set, the next batch keeps collecting requests while this many batches are in flight, or while more requests are
+   * in flight than it holds. It is sent when a response ends that condition, or after `LINGER_MS`.
    */
-  readonly underWayMax?: number;
+  readonly inFlightMax?: number;
 }
 
-/** Batches that get no answer must not hold others back: their deadlines begin when they are sent. */
-const GATHER_MS = 50;
+/** Bounds the delay behind batches that get no response. A request's timeout starts only when it is sent. */
+const LINGER_MS = 50;
 
 interface Waiting<Request, Response> extends PromiseWithResolvers<Response> {
   readonly request: Request;
   readonly signal: AbortSignal | undefined;
 }
 
-export class Batches<Request, Response> {
-  readonly #parts: BatchesParts<Request, Response>;
+export class Batcher<Request, Response> {
+  readonly #deps: BatcherDeps<Request, Response>;
   readonly #waiting: Waiting<Request, Response>[] = [];
-  #underWay = 0;
-  #requestsUnderWay = 0;
-  #gathering: TimerHandle | null = null;
+  #batchesInFlight = 0;
+  #requestsInFlight = 0;
+  #lingerTimer: TimerHandle | null = null;
 
-  constructor(parts: BatchesParts<Request, Response>) {
-    this.#parts = parts;
+  constructor(deps: BatcherDeps<Request, Response>) {
+    this.#deps = deps;
   }
 
-  /** A request whose signal comes before it is sent is left out. */
+  /** Adds a request to the next batch. It is dropped if its signal aborts before the batch is sent. */
   add(request: Request, signal?: AbortSignal): Promise<Response> {
     const { promise, resolve, reject } = Promise.withResolvers<Response>();
     const count = this.#waiting.push({ request, signal, promise, resolve, reject });
-    if (count === this.#parts.requestsMax) {
+    if (count === this.#deps.requestsMax) {
       this.flush();
-    } else if (count === 1 || (count === this.#requestsUnderWay && this.#gathering !== null)) {
-      this.#parts.timers.scheduleImmediate(() => this.#flushOrGather());
+    } else if (count === 1 || (count === this.#requestsInFlight && this.#lingerTimer !== null)) {
+      this.#deps.timers.scheduleImmediate(() => this.#flushOrLinger());
     }
     return promise;
   }
 
   flush(): void {
-    this.#gathering?.cancel();
-    this.#gathering = null;
+    this.#lingerTimer?.cancel();
+    this.#lingerTimer = null;
     const batch = this.#waiting.splice(0).filter(({ signal, reject }) => {
       if (signal?.aborted === true) {
         reject(signal.reason);
@@ -61,22 +61,25 @@ export class Batches<Request, Response> {
     }
   }
 
-  #flushOrGather(): void {
-    const { timers, underWayMax } = this.#parts;
-    if (underWayMax === undefined || (this.#underWay < underWayMax && this.#waiting.length >= this.#requestsUnderWay)) {
+  #flushOrLinger(): void {
+    const { timers, inFlightMax } = this.#deps;
+    if (
+      inFlightMax === undefined ||
+      (this.#batchesInFlight < inFlightMax && this.#waiting.length >= this.#requestsInFlight)
+    ) {
       this.flush();
     } else if (this.#waiting.length > 0) {
-      this.#gathering ??= timers.setTimer(GATHER_MS, () => this.flush());
+      this.#lingerTimer ??= timers.setTimer(LINGER_MS, () => this.flush());
     }
   }
 
   async #send(batch: readonly Waiting<Request, Response>[]): Promise<void> {
-    this.#underWay += 1;
-    this.#requestsUnderWay += batch.length;
-    const unwanted = whenAllAborted(batch.map(({ signal }) => signal));
+    this.#batchesInFlight += 1;
+    this.#requestsInFlight += batch.length;
+    const allAborted = whenAllAborted(batch.map(({ signal }) => signal));
     try {
       const requests = batch.map(({ request }) => request);
-      const responses = await this.#parts.send(requests, unwanted.signal);
+      const responses = await this.#deps.send(requests, allAborted.signal);
       for (const [index, response] of responses.entries()) {
         batch[index]?.resolve(response);
       }
@@ -89,11 +92,11 @@ export class Batches<Request, Response> {
         reject(error);
       }
     } finally {
-      unwanted.stopListening?.();
-      this.#underWay -= 1;
-      this.#requestsUnderWay -= batch.length;
-      if (this.#gathering !== null) {
-        this.#parts.timers.scheduleImmediate(() => this.#flushOrGather());
+      allAborted.stopListening?.();
+      this.#batchesInFlight -= 1;
+      this.#requestsInFlight -= batch.length;
+      if (this.#lingerTimer !== null) {
+        this.#deps.timers.scheduleImmediate(() => this.#flushOrLinger());
       }
     }
   }
@@ -108,7 +111,7 @@ function whenAllAborted(signals: readonly (AbortSignal | undefined)[]): {
   }
   const all = new AbortController();
   let listenedTo: AbortSignal | undefined;
-  // To one at a time: most batches are answered long before anybody gives up.
+  // Listen to one signal at a time, which is cheaper: most batches complete before any caller aborts.
   const listen = (): void => {
     listenedTo = signals.find((signal) => signal?.aborted === false);
     if (listenedTo === undefined) {

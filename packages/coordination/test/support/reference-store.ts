@@ -1,4 +1,4 @@
-/** The same as the state machine, so simple that it is obviously right: it keeps all keys of every revision. */
+/** The reference model of the store. It keeps all keys of every revision, which is slow but obviously correct. */
 
 import type {
   Comparison,
@@ -28,14 +28,14 @@ class Refusal extends Error {
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 
-export class SlowStore {
-  /** By revision. */
+export class ReferenceStore {
+  /** The keys of each revision. */
   #states: readonly Keys[] = [new Map(), new Map()];
   #compactRevision = -1;
-  /** With their periods. */
+  /** Maps each lease to its period. */
   readonly #leases = new Map<bigint, number>();
   #period = 0;
-  /** The keys while a request changes them. */
+  /** The working copy of the keys during a request. */
   #draft: Map<string, KeyValue> | null = null;
 
   get revision(): number {
@@ -50,12 +50,12 @@ export class SlowStore {
     return this.#leases.has(lease);
   }
 
-  /** The keys of a range as they are now. */
+  /** Returns the current keys of a range. */
   find(range: KeyRange): readonly KeyValue[] {
     return inRange(this.#now(), range);
   }
 
-  /** What a revision did to the keys of a range, in their order; `after` is missing where it deleted one. */
+  /** Returns the changes of a revision within a range, in key order. A deletion has no `after`. */
   changes(revision: number, range: KeyRange): readonly { readonly before?: KeyValue; readonly after?: KeyValue }[] {
     const [before, after] = [revision - 1, revision].map((each) => this.#states[each] ?? new Map());
     const keys = new Map([...(before ?? []), ...(after ?? [])]);
@@ -73,7 +73,7 @@ export class SlowStore {
       return response;
     } catch (error) {
       if (error instanceof Refusal) {
-        return { type: 'refused', code: error.code, message: '' };
+        return { type: 'rejected', code: error.code, message: '' };
       }
       throw error;
     } finally {
@@ -168,7 +168,7 @@ export class SlowStore {
     }
     const keys = this.#change();
     keys.set(hex(key), {
-      // Of a request that came from a log they are parts of something larger.
+      // Copy the bytes, because those of a decoded entry are views into a larger buffer.
       key: new Uint8Array(key),
       value: new Uint8Array(value ?? previous?.value ?? []),
       createRevision: previous?.createRevision ?? this.revision,
@@ -267,7 +267,7 @@ function compare(value: Uint8Array | number | bigint, { is, operand }: Compariso
   return { '=': found === 0, '!=': found !== 0, '<': found < 0, '>': found > 0 }[is];
 }
 
-/** What would run one after the other, for each way in which the nested transactions may decide. */
+/** Returns the sequence of operations for each possible outcome of the nested transactions. */
 function pathsOf(operations: readonly Operation[]): readonly Operation[][] {
   let paths: Operation[][] = [[]];
   for (const operation of operations) {

@@ -1,16 +1,12 @@
-/** The state in memory: rebuilt from snapshot and log after a restart. */
+/** Stores the keys in memory. After a restart they are rebuilt from the snapshot and the log. */
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import type { Request, Response } from '../core/requests.ts';
 import type { ReadTables } from '../core/tables.ts';
-import {
-  type Apply,
-  CoordinationStateMachine,
-  type TablesMachine,
-} from '../state-machine/coordination-state-machine.ts';
 import { type Ports, SYSTEM_PORTS } from '../system/system-ports.ts';
-import { MemoryTables, type TablePart } from './memory-tables.ts';
+import { type Apply, CoordinationStateMachine, type TablesMachine } from './coordination-state-machine.ts';
+import { MemoryTables, type TableChunk } from './memory-tables.ts';
 
-/** Simulators bring their own. */
+/** The clock and timers, which simulations replace. */
 export type StatePorts = Pick<Ports, 'clock' | 'timers'>;
 
 class MemoryMachine extends MemStateMachine<MemoryTables, Request, Response> implements TablesMachine {
@@ -20,10 +16,10 @@ class MemoryMachine extends MemStateMachine<MemoryTables, Request, Response> imp
       timers,
       initialState: () => new MemoryTables(),
       apply,
-      snapshot: (tables) => tables.parts(),
+      snapshot: (tables) => tables.chunks(),
       isSnapshotDetached: true,
-      // A cast: the bytes are those that a node made of the parts, or their checksum would not fit.
-      restore: (parts) => MemoryTables.from(parts as AsyncIterable<TablePart>),
+      // Safe: the snapshot's checksum was verified, so these are the chunks that a node wrote.
+      restore: (chunks) => MemoryTables.from(chunks as AsyncIterable<TableChunk>),
     });
   }
 
@@ -32,6 +28,7 @@ class MemoryMachine extends MemStateMachine<MemoryTables, Request, Response> imp
   }
 }
 
+/** Creates a state machine that stores the keys in memory. Pass it to the node and then to `coordinate`. */
 export function memoryStateMachine(ports: StatePorts = SYSTEM_PORTS): CoordinationStateMachine {
   return new CoordinationStateMachine((apply) => new MemoryMachine(apply, ports), ports);
 }

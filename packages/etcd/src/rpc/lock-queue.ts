@@ -1,32 +1,31 @@
 /**
- * Whoever has the oldest of the keys below a name holds it: a lock, or the lead in an election. Clients of etcd that
- * have code for it do the same with keys and leases, so that all of them wait for each other.
+ * The queue behind the Lock and Election services: the oldest key under a name holds the lock or leads. It uses the
+ * same keys as etcd's client-side recipes, so server-side and client-side contenders exclude each other.
  */
 import {
-  CompactedError,
   type KeyValue,
   type Operation,
   type RangeResponse,
+  RevisionCompactedError,
   type TransactionResponse,
   type WatchRequest,
 } from 'zlayer-coordination';
 import type { Member } from '../member/member.ts';
 import { randomId } from '../system/timers.ts';
-import { StatusError } from './status.ts';
-import { status } from './status-codes.ts';
+import { StatusError, status } from './status.ts';
 
-/** Of a lease that the client did not bring. */
+/** The TTL of the lease that is granted when the client does not provide one. */
 const LEASE_MS = 60_000;
 
 export interface Contender {
   readonly key: Uint8Array;
   readonly createRevision: number;
   readonly lease: bigint;
-  /** In which it entered, or was found to be there. */
+  /** The revision of the transaction that created or found the key. */
   readonly revision: number;
 }
 
-export class Contest {
+export class LockQueue {
   readonly #member: Member;
   readonly #prefix: Buffer;
 
@@ -36,10 +35,11 @@ export class Contest {
   }
 
   /**
-   * Resolves when it is first; when the signal comes before, its key is removed, unless the client may hold it.
-   * @throws StatusError when the lease has ended
+   * Enqueues the caller and resolves when its key is the oldest. If the signal aborts first, the key is deleted, unless
+   * the client might hold the lock through a retry.
+   * @throws StatusError if the lease has expired
    */
-  async win(givenLease: bigint, value: Uint8Array, signal: AbortSignal): Promise<Contender> {
+  async acquire(givenLease: bigint, value: Uint8Array, signal: AbortSignal): Promise<Contender> {
     const lease = givenLease === 0n ? await this.#grant(signal) : givenLease;
     const key = Buffer.concat([this.#prefix, Buffer.from(lease.toString(16))]);
     const own = { type: 'range', key } as const;
@@ -47,24 +47,24 @@ export class Contest {
     const success: readonly Operation[] = [{ type: 'put', key, value, lease }, own];
     const entry = { type: 'transaction', compare: [isNew], success, failure: [own] } as const;
     await this.#member.whenLeaderKnown(signal);
-    // Without the signal: a key that it may have left could not be removed.
+    // No signal here: after an abort it would be unknown whether the key exists and must be deleted.
     const { responses, revision } = await this.#member.change(entry);
     const found = responses.at(-1);
     const [entered] = found?.type === 'range' ? found.keyValues : [];
     const createRevision = entered?.createRevision ?? 0;
     const contender = { key, createRevision, lease, revision };
     if (entered !== undefined && Buffer.compare(entered.value, value) !== 0) {
-      // It ran before with the same lease, and says something else now.
-      await change(this.#member, contender, { type: 'put', key, value, lease });
+      // The client campaigned before with the same lease and now has a different value.
+      await changeIfOwned(this.#member, contender, { type: 'put', key, value, lease });
     }
     try {
       await this.#whenFirst(createRevision, signal);
     } catch (error) {
-      // This may come late. If the key is first by then, a client with a lease may have asked again, and hold the lock.
+      // The deletion may apply late. If the key is the oldest by then, the client may have retried and hold the lock.
       const isFirst = { ...this.#range, is: '>', field: 'createRevision', operand: createRevision - 1 } as const;
       const removal = { type: 'delete', key } as const;
       const unlessFirst = { type: 'transaction', compare: [isFirst], success: [], failure: [removal] } as const;
-      await change(this.#member, contender, givenLease === 0n ? removal : unlessFirst);
+      await changeIfOwned(this.#member, contender, givenLease === 0n ? removal : unlessFirst);
       throw error;
     }
     const { keyValues } = await this.#member.read('linearizable', (state) => state.range(own));
@@ -74,12 +74,12 @@ export class Contest {
     return contender;
   }
 
-  /** The first of all, if there is one. */
+  /** Returns the oldest key, if there is one. */
   async first(): Promise<KeyValue | undefined> {
     return (await this.#readFirst()).keyValues[0];
   }
 
-  /** The first now, and each one that follows or says something else. What others do meanwhile wakes nobody. */
+  /** Yields the current leader, and again when the leader or its value changes. Other candidates cause no wake-ups. */
   async *leaders(signal: AbortSignal): AsyncGenerator<KeyValue, void, undefined> {
     for (let shownRevision = 0; !signal.aborted; ) {
       const { keyValues, revision } = await this.#readFirst();
@@ -98,28 +98,28 @@ export class Contest {
     return this.#member.read('linearizable', (state) => state.range(request));
   }
 
-  /** Also resolves with the signal, and when only the state can tell what has changed. */
+  /** Also resolves when the signal aborts or the history has been compacted. */
   async #nextChange(request: WatchRequest, signal: AbortSignal): Promise<void> {
     try {
       const watched = this.#member.state.watch(request, { signal });
       await watched.next();
       await watched.return?.();
     } catch (error) {
-      if (!(error instanceof CompactedError)) {
+      if (!(error instanceof RevisionCompactedError)) {
         throw error;
       }
     }
   }
 
-  /** The keys of all. */
+  /** The range of all contenders' keys. */
   get #range(): { readonly key: Uint8Array; readonly end: Uint8Array } {
     const end = Buffer.from(this.#prefix);
-    // What follows a slash.
+    // '0' is the byte after '/'.
     end[end.length - 1] = 0x30;
     return { key: this.#prefix, end };
   }
 
-  /** Waits for the one before, not for all: else each who leaves would wake up everybody. */
+  /** Watches only the predecessor, so that a release does not wake every waiter. */
   async #whenFirst(createRevision: number, signal: AbortSignal): Promise<void> {
     const older = {
       sortBy: 'createRevision',
@@ -146,8 +146,8 @@ export class Contest {
   }
 }
 
-/** Changes a key if it is still that of the contender. */
-export async function change(
+/** Runs an operation only if the contender's key still has the same create revision. */
+export async function changeIfOwned(
   member: Member,
   { key, createRevision }: Pick<Contender, 'key' | 'createRevision'>,
   operation: Operation,

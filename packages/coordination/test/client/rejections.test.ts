@@ -14,8 +14,8 @@ const txn = (...success: readonly Operation[]): Omit<TransactionRequest, 'type'>
   failure: [],
 });
 
-describe('what can not be done', () => {
-  test('fails with a code of its own on any node, and changes nothing', async (t) => {
+describe('an invalid request', () => {
+  test('fails with its specific code on any node and changes nothing', async (t) => {
     const cluster = await Cluster.start(t);
     const [, { keys, node, state }] = await cluster.roles();
     for (const value of ['1', '2', '3']) {
@@ -54,14 +54,14 @@ describe('what can not be done', () => {
   });
 });
 
-describe('what a lease was for', () => {
-  test('is refused when it ran out while the leader changed', async (t) => {
+describe('a lease', () => {
+  test('rejects guarded writes after it expired during a leader change', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, holder, third] = await cluster.roles();
     const lease = await holder.keys.lease({ ttlMs: 3000 });
     await holder.keys.put('a', '', { lease });
     await leader.node.raft.shutdown();
-    // It renews nothing meanwhile, and doesn't know that.
+    // The paused holder sends no renewals and is not aware of it.
     holder.time.stall(3000);
     const { time } = await cluster.leader([holder, third]);
     const gone = third.keys.watch('a')[Symbol.asyncIterator]().next();
@@ -71,7 +71,7 @@ describe('what a lease was for', () => {
     assert.equal(lease.signal.reason?.code, 'LEASE_ENDED');
   });
 
-  test('does not depend on wall clocks, which may jump', async (t) => {
+  test('is unaffected by jumps of the wall clock', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, holder] = await cluster.roles();
     const lease = await holder.keys.lease(LONG);

@@ -1,12 +1,12 @@
-/** What others wait for as long as this node has it. It is given back before the node stops. */
+/** Tracks the leases and lock-holding tasks of a node or client, so that shutdown can release them. */
 import { CoordinationError } from '../errors.ts';
 import type { Lease } from '../lease/lease.ts';
 import type { Ports } from '../system/system-ports.ts';
 
-/** A task that does not mind its signal can't hold up the end for longer. */
-const PATIENCE_MS = 10_000;
+/** The maximum time that shutdown waits for a task that ignores its signal. */
+const SHUTDOWN_GRACE_MS = 10_000;
 
-export class Holdings {
+export class HeldResources {
   readonly #stop = new AbortController();
   readonly #tasks = new Set<Promise<unknown>>();
   readonly #leases = new Set<Lease>();
@@ -16,7 +16,7 @@ export class Holdings {
     lease.signal.addEventListener('abort', () => this.#leases.delete(lease), { once: true });
   }
 
-  /** Runs a task that gives back by itself what it holds, after its signal at the latest. */
+  /** Runs a task that releases its own leases. Its signal aborts with `signal` and at shutdown. */
   async run<T>(signal: AbortSignal | undefined, task: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const { signal: stop } = this.#stop;
     const running = task(AbortSignal.any(signal === undefined ? [stop] : [stop, signal]));
@@ -29,9 +29,9 @@ export class Holdings {
   }
 
   async end({ timers }: Pick<Ports, 'timers'>): Promise<void> {
-    this.#stop.abort(new CoordinationError('CLOSED', 'this node or client is being stopped'));
+    this.#stop.abort(new CoordinationError('CLOSED', 'this node or client is shutting down'));
     await new Promise<void>((resolve) => {
-      const timer = timers.setTimer(PATIENCE_MS, resolve);
+      const timer = timers.setTimer(SHUTDOWN_GRACE_MS, resolve);
       void Promise.allSettled(this.#tasks).then(() => {
         timer.cancel();
         resolve();

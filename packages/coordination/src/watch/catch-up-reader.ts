@@ -1,44 +1,48 @@
 /**
- * Those who are behind read the history in the state together, one piece a turn: a client that comes back resumes all of its
- * watches at once, and each by itself would keep the node from everything else.
+ * Replays history to watchers that are behind. Watchers at similar revisions share one scan, and each event-loop tick
+ * reads one bounded chunk. A client that reconnects resumes all of its watches at once; a separate scan for each would
+ * block the node.
  */
 import type { Change } from '../core/rows.ts';
 import type { StateReader } from '../core/state.ts';
-import { CompactedError } from '../errors.ts';
+import { RevisionCompactedError } from '../errors.ts';
 import type { Ports } from '../system/system-ports.ts';
 import type { Watcher } from './watcher.ts';
 import { WatcherIndex } from './watcher-index.ts';
 
-/** So many changed keys are looked at before the event loop has its turn. */
-const KEYS_PER_TURN = 1000;
-/** So much of a value counts as another key, and so many watchers that are told. */
+/** The work per tick, measured in changed keys. */
+const KEYS_PER_TICK = 1000;
+/** This many value bytes, or this many notified watchers, cost as much as one changed key. */
 const BYTES_PER_KEY = 4096;
 const WATCHERS_PER_KEY = 10;
 
-export interface CatchingUpParts extends Pick<Ports, 'timers'> {
+export interface CatchUpDeps extends Pick<Ports, 'timers'> {
   readState<T>(read: (state: StateReader) => T): T;
 }
 
-export class CatchingUp {
-  readonly #parts: CatchingUpParts;
+export class CatchUpReader {
+  readonly #deps: CatchUpDeps;
   readonly #onCurrent: (watcher: Watcher) => void;
-  /** Who has waited longest comes first. */
+  /** In the order in which they will be served. */
   readonly #behind = new Set<Watcher>();
   #isScheduled = false;
 
-  /** `onCurrent` gets those who have seen all there is. Whoever has no room for more is forgotten. */
-  constructor(parts: CatchingUpParts, onCurrent: (watcher: Watcher) => void) {
-    this.#parts = parts;
+  /**
+   * `onCurrent` receives each watcher that has caught up. A watcher whose queue is full is dropped until it is added
+   * again.
+   */
+  constructor(deps: CatchUpDeps, onCurrent: (watcher: Watcher) => void) {
+    this.#deps = deps;
     this.#onCurrent = onCurrent;
   }
 
-  /** @throws CompactedError */
+  /** @throws RevisionCompactedError */
   add(watcher: Watcher): void {
-    const [revision, compactRevision] = this.#parts.readState(
+    const [revision, compactRevision] = this.#deps.readState(
       (state) => [state.revision, state.compactRevision] as const,
     );
     if (watcher.nextRevision < compactRevision) {
-      throw new CompactedError(watcher.nextRevision, compactRevision);
+      throw new RevisionCompactedError(watcher.nextRevision, compactRevision);
     }
     if (watcher.nextRevision > revision) {
       this.delete(watcher);
@@ -53,7 +57,7 @@ export class CatchingUp {
     this.#behind.delete(watcher);
   }
 
-  /** All of them, who are forgotten. */
+  /** Removes and returns all watchers. */
   clear(): readonly Watcher[] {
     const all = [...this.#behind];
     this.#behind.clear();
@@ -65,11 +69,11 @@ export class CatchingUp {
       return;
     }
     this.#isScheduled = true;
-    this.#parts.timers.scheduleImmediate(() => {
+    this.#deps.timers.scheduleImmediate(() => {
       this.#isScheduled = false;
       const served = this.#takeNext();
       try {
-        this.#parts.readState((state) => this.#offerPiece(state, served));
+        this.#deps.readState((state) => this.#offerChunk(state, served));
       } catch (error) {
         for (const watcher of served) {
           watcher.fail(error);
@@ -79,11 +83,11 @@ export class CatchingUp {
     });
   }
 
-  /** The first in line, and those who are near enough to share a piece with it. */
+  /** Removes the longest-waiting watcher and all watchers that are close enough to share a chunk with it. */
   #takeNext(): readonly Watcher[] {
     const [first] = this.#behind;
     const isNear = ({ nextRevision }: Watcher): boolean =>
-      Math.abs(nextRevision - (first?.nextRevision ?? 0)) < KEYS_PER_TURN;
+      Math.abs(nextRevision - (first?.nextRevision ?? 0)) < KEYS_PER_TICK;
     const served = [...this.#behind].filter(isNear);
     for (const watcher of served) {
       this.#behind.delete(watcher);
@@ -91,12 +95,12 @@ export class CatchingUp {
     return served;
   }
 
-  #offerPiece(state: StateReader, served: readonly Watcher[]): void {
+  #offerChunk(state: StateReader, served: readonly Watcher[]): void {
     const index = new WatcherIndex();
     let fromRevision = Number.POSITIVE_INFINITY;
     for (const watcher of served) {
       if (watcher.nextRevision < state.compactRevision) {
-        watcher.fail(new CompactedError(watcher.nextRevision, state.compactRevision));
+        watcher.fail(new RevisionCompactedError(watcher.nextRevision, state.compactRevision));
       } else {
         index.add(watcher);
         fromRevision = Math.min(fromRevision, watcher.nextRevision);
@@ -114,11 +118,11 @@ export class CatchingUp {
   }
 }
 
-/** Returns the first revision that was not offered. */
+/** Offers one chunk of history. Returns the first revision that was not offered. */
 function offerFrom(fromRevision: number, state: StateReader, index: WatcherIndex): number {
   let keyCount = 0;
   for (const [revision, changes] of state.history(fromRevision)) {
-    if (keyCount >= KEYS_PER_TURN || index.size === 0) {
+    if (keyCount >= KEYS_PER_TICK || index.size === 0) {
       return revision;
     }
     keyCount += changes.reduce(withWeight, 0) + index.offer(state, revision, changes) / WATCHERS_PER_KEY;

@@ -1,16 +1,13 @@
-/** The state on the disk, where it may be larger than memory. Needs the packages `lmdb` and `fs-native-extensions`. */
+/** Stores the keys in LMDB, where they may exceed memory. Requires the packages `lmdb` and `fs-native-extensions`. */
 import type { LockOptions } from 'zlayer-consensus';
 import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
 import type { Request, Response } from '../core/requests.ts';
 import type { ReadTables } from '../core/tables.ts';
-import {
-  type Apply,
-  CoordinationStateMachine,
-  type TablesMachine,
-} from '../state-machine/coordination-state-machine.ts';
+import { type Apply, CoordinationStateMachine, type TablesMachine } from './coordination-state-machine.ts';
 
+/** Options of `diskStateMachine`. */
 export interface DiskStateOptions extends LockOptions {
-  /** Of this state alone; made if need be. On a local disk. */
+  /** A directory on a local disk that only this state machine uses. It is created if necessary. */
   readonly directory: string;
 }
 
@@ -24,6 +21,7 @@ class DiskMachine extends LmdbStateMachine<Request, Response> implements TablesM
   }
 }
 
+/** Creates a state machine that stores the keys on disk. Pass it to the node and then to `coordinate`. */
 export function diskStateMachine(options: DiskStateOptions): CoordinationStateMachine {
   return new CoordinationStateMachine((apply) => new DiskMachine(options, apply));
 }

@@ -1,18 +1,22 @@
-/** Requests of etcd's API as those of the replicated state. Both mean the same; only their forms differ. */
-
+/** Converts between etcd's KV messages and the store's requests and responses, which have the same semantics. */
 import type {
   CompactRequest,
   Comparison,
   DeleteRequest,
+  DeleteResponse,
   KeyRange,
+  KeyValue,
   Operation,
+  OperationResponse,
   PutRequest,
+  PutResponse,
   RangeRequest,
+  RangeResponse,
   SortField,
   TransactionRequest,
+  TransactionResponse,
 } from 'zlayer-coordination';
-import { refusal, StatusError } from '../rpc/status.ts';
-import { status } from '../rpc/status-codes.ts';
+import { rejection, StatusError, status } from '../rpc/status.ts';
 import type {
   CompactionMessage,
   CompareMessage,
@@ -20,6 +24,7 @@ import type {
   PutMessage,
   RangeMessage,
   RequestOpMessage,
+  ResponseHeader,
   TxnMessage,
 } from '../wire/messages.ts';
 
@@ -60,7 +65,7 @@ export function putRequest({ key, value, lease, prevKv, ignoreValue, ignoreLease
     throw new StatusError(status.INVALID_ARGUMENT, 'etcdserver: lease is provided');
   }
   const request = { type: 'put', key, value: ignoreValue ? null : value } as const;
-  // Most have neither, and are smaller and faster without.
+  // Omit unset fields. Most puts have neither, and their entries are smaller and faster to decode.
   return {
     ...request,
     ...(ignoreLease ? { lease: null } : lease !== 0n && { lease }),
@@ -83,7 +88,7 @@ export function transactionRequest({ compare, success, failure }: TxnMessage): T
 
 export function compactRequest({ revision }: CompactionMessage): CompactRequest {
   if (revision < 0n) {
-    throw refusal('COMPACTED', 'revisions begin with 0');
+    throw rejection('COMPACTED', 'a revision must not be negative');
   }
   return { type: 'compact', revision: revisionOf(revision) };
 }
@@ -107,7 +112,7 @@ function operationOf({ requestRange, requestPut, requestDeleteRange, requestTxn 
 function comparisonOf(message: CompareMessage): Comparison {
   const is = COMPARE_RESULTS[message.result];
   if (is === undefined) {
-    throw new StatusError(status.INVALID_ARGUMENT, `there is no comparison of kind ${message.result}`);
+    throw new StatusError(status.INVALID_ARGUMENT, `unknown comparison result ${message.result}`);
   }
   const range = { ...keyRange(message), is };
   switch (message.target) {
@@ -122,7 +127,7 @@ function comparisonOf(message: CompareMessage): Comparison {
     case 4:
       return { ...range, field: 'lease', operand: message.lease ?? 0n };
     default:
-      throw new StatusError(status.INVALID_ARGUMENT, `nothing can be compared by ${message.target}`);
+      throw new StatusError(status.INVALID_ARGUMENT, `unknown comparison target ${message.target}`);
   }
 }
 
@@ -133,7 +138,10 @@ interface WithRange {
   readonly rangeEnd: Uint8Array;
 }
 
-/** A range that ends before it begins has no keys for etcd. The state refuses it: its end is `key` then. */
+/**
+ * etcd treats an inverted range as empty, whereas the store rejects it. It is converted to the empty range `[key,
+ * key)`.
+ */
 export function keyRange({ key, rangeEnd }: WithRange): KeyRange {
   checkKey(key);
   if (rangeEnd.byteLength === 0) {
@@ -143,19 +151,52 @@ export function keyRange({ key, rangeEnd }: WithRange): KeyRange {
   return { key, end: isOpen || Buffer.compare(key, rangeEnd) < 0 ? rangeEnd : key };
 }
 
-/** The state checks this, too, but later: of several faults clients are told the first one. */
+/** The store checks this too, but later. Checking here reports the same error as etcd if a request has several. */
 function checkKey(key: Uint8Array): void {
   if (key.byteLength === 0) {
-    throw refusal('EMPTY_KEY', 'a key needs at least one byte');
+    throw rejection('EMPTY_KEY', 'a key must not be empty');
   }
 }
 
-/** As in etcd, what is negative counts as left out. */
+/** As in etcd, a negative value means that the field is unset. */
 export function revisionOf(value: bigint): number {
   return Math.max(0, safeOf(value));
 }
 
-/** No revision gets as far as the numbers that this changes. */
+/** Clamps to the safe integer range, which no real revision exceeds. */
 function safeOf(value = 0n): number {
   return Math.min(Math.max(Number(value), Number.MIN_SAFE_INTEGER), Number.MAX_SAFE_INTEGER);
+}
+
+/** Inside a transaction, etcd sets only the revision of a header. For a nested transaction, the header is empty. */
+export type Header = Partial<ResponseHeader>;
+
+export function rangeMessage({ keyValues, hasMore, count }: RangeResponse, header: Header): object {
+  return { header, kvs: keyValues, more: hasMore, count: count ?? 0 };
+}
+
+export function putMessage({ previous }: PutResponse, header: Header): object {
+  return { header, ...(previous && { prevKv: previous }) };
+}
+
+export function deleteMessage({ deleted, previous }: DeleteResponse, header: Header): object {
+  return { header, deleted, prevKvs: previous satisfies readonly KeyValue[] };
+}
+
+export function transactionMessage({ succeeded, responses }: TransactionResponse, header: Header): object {
+  return { header, succeeded, responses: responses.map(operationMessage) };
+}
+
+function operationMessage(response: OperationResponse): object {
+  const header = { revision: response.revision };
+  switch (response.type) {
+    case 'range':
+      return { responseRange: rangeMessage(response, header) };
+    case 'put':
+      return { responsePut: putMessage(response, header) };
+    case 'delete':
+      return { responseDeleteRange: deleteMessage(response, header) };
+    case 'transaction':
+      return { responseTxn: transactionMessage(response, {}) };
+  }
 }

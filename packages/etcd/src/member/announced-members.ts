@@ -1,42 +1,41 @@
 /**
- * Members that an operator has announced: they get their votes as soon as they have joined. Until then they change nothing:
- * a vote that nobody has could cost the quorum.
+ * Tracks members announced with `MemberAdd` and promotes them once they have joined as learners. An announcement does
+ * not change the Raft membership, because a voter that is not running could cost the cluster its quorum.
  */
 
-import { StatusError } from '../rpc/status.ts';
-import { status } from '../rpc/status-codes.ts';
+import { StatusError, status } from '../rpc/status.ts';
 import { every, pause } from '../system/timers.ts';
 import type { MemberMessage } from '../wire/messages.ts';
 import type { Member } from './member.ts';
 import { announcedIdOf, membersOf } from './member-list.ts';
 
-const LOOK_INTERVAL_MS = 500;
+const CHECK_INTERVAL_MS = 500;
 
-export class ExpectedMembers {
+export class AnnouncedMembers {
   readonly #member: Member;
-  readonly #expected = new Map<bigint, MemberMessage>();
-  #stopLooking: (() => void) | null = null;
+  readonly #announced = new Map<bigint, MemberMessage>();
+  #stopChecking: (() => void) | null = null;
 
   constructor(member: Member) {
     this.#member = member;
   }
 
-  /** Known to this member alone, as long as it runs. */
+  /** Lists the announced members that have not joined. Announcements exist only in this member's memory. */
   list(): readonly MemberMessage[] {
-    return [...this.#expected.values()].filter(({ peerURLs: [url = ''] }) => this.#find(url) === undefined);
+    return [...this.#announced.values()].filter(({ peerURLs: [url = ''] }) => this.#find(url) === undefined);
   }
 
-  /** Was it announced, and has not joined yet? */
+  /** True if the member was announced and has not joined yet. */
   has(id: bigint): boolean {
     return this.list().some(({ ID }) => ID === id);
   }
 
-  /** Returns whether it was expected. */
+  /** Withdraws an announcement. Returns false if there was none. */
   delete(id: bigint): boolean {
-    return this.has(id) && this.#expected.delete(id);
+    return this.has(id) && this.#announced.delete(id);
   }
 
-  /** @throws StatusError for an address that is none, or belongs to a member */
+  /** @throws StatusError if the URL is invalid or already belongs to a member */
   add(peerURLs: readonly string[], isLearner: boolean): MemberMessage {
     const [url = ''] = peerURLs;
     if (!URL.canParse(url) || new URL(url).port === '') {
@@ -46,8 +45,8 @@ export class ExpectedMembers {
       throw new StatusError(status.FAILED_PRECONDITION, 'etcdserver: Peer URLs already exists');
     }
     const member = { ID: announcedIdOf(peerURLs), name: '', peerURLs, clientURLs: [], isLearner };
-    this.#expected.set(member.ID, member);
-    this.#stopLooking ??= every(LOOK_INTERVAL_MS, () => this.#look());
+    this.#announced.set(member.ID, member);
+    this.#stopChecking ??= every(CHECK_INTERVAL_MS, () => this.#promoteJoined());
     return member;
   }
 
@@ -57,24 +56,27 @@ export class ExpectedMembers {
     );
   }
 
-  #look(): void {
-    for (const { ID, peerURLs, isLearner } of this.#expected.values()) {
+  #promoteJoined(): void {
+    for (const { ID, peerURLs, isLearner } of this.#announced.values()) {
       const [url = ''] = peerURLs;
       const joined = this.#find(url);
       if (joined !== undefined) {
-        this.#expected.delete(ID);
+        this.#announced.delete(ID);
       }
       if (joined?.isLearner === true && !isLearner) {
         void this.#promote(joined.ID, url);
       }
     }
-    if (this.#expected.size === 0) {
-      this.#stopLooking?.();
-      this.#stopLooking = null;
+    if (this.#announced.size === 0) {
+      this.#stopChecking?.();
+      this.#stopChecking = null;
     }
   }
 
-  /** A large state takes longer to arrive than one call may. Not after a removal: the call would add it again. */
+  /**
+   * Retries while the learner is a member, because transferring a large state can take longer than one call. It must
+   * stop after a removal, since `addVoter` would add the member again.
+   */
   async #promote(id: bigint, url: string): Promise<void> {
     const { node, logger } = this.#member;
     let lastWarning = '';
@@ -84,12 +86,12 @@ export class ExpectedMembers {
         await node.addVoter(Number(id), new URL(url).host);
         return;
       } catch (error) {
-        const warning = `the member at ${url} could not be promoted, which will be retried: ${String(error)}`;
+        const warning = `failed to promote the member at ${url}, will retry: ${String(error)}`;
         if (warning !== lastWarning) {
           logger.warn({ error }, warning);
         }
         lastWarning = warning;
-        await pause(LOOK_INTERVAL_MS);
+        await pause(CHECK_INTERVAL_MS);
       }
     }
   }

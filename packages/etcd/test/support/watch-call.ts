@@ -1,8 +1,8 @@
-/** A call of `Watch.Watch`, and what it has seen of each watch. */
+/** One `Watch.Watch` call that records the responses of each watch. */
 import type { ClientDuplexStream } from '@grpc/grpc-js';
 import type { ApiClient } from './api-client.ts';
 
-/** Of an answer, or of one of its events. */
+/** The fields of a response or of one of its events. */
 export interface Seen {
   readonly watchId: bigint;
   readonly [field: string]: unknown;
@@ -15,19 +15,19 @@ interface Message {
   readonly events: readonly { readonly kv: { readonly modRevision: bigint } }[];
 }
 
-export class WatchTalk {
-  /** By watch. How changes are put together into answers is up to the server. */
+export class WatchCall {
+  /** Keyed by watch ID and flattened, because servers may group events into responses differently. */
   readonly seen: Map<bigint, Seen[]> = new Map<bigint, Seen[]>();
-  /** For each message with events: does the next one continue it? */
+  /** The `fragment` flag of each response with events. */
   readonly areFragments: boolean[] = [];
   readonly #stream: ClientDuplexStream<object, object>;
   #onSeen: () => void = () => undefined;
 
   constructor(client: ApiClient) {
-    this.#stream = client.talk('Watch.Watch');
-    // Its end, which is no failure.
+    this.#stream = client.watchCall('Watch.Watch');
+    // Ending the call is not a failure.
     this.#stream.on('error', () => undefined);
-    // A cast: this is what the method answers.
+    // Safe: this is the response type of the method.
     this.#stream.on('data', (message) => this.#add(message as Message));
   }
 
@@ -37,12 +37,12 @@ export class WatchTalk {
     }
   }
 
-  /** Watches go on after that. */
-  sendNoMore(): void {
+  /** Half-closes the call. The watches continue. */
+  closeSend(): void {
     this.#stream.end();
   }
 
-  /** Resolves when something with these fields was seen. */
+  /** Resolves when a response or event with these fields has been received. */
   async whenSeen(wanted: Seen): Promise<void> {
     const isWanted = (each: Seen) => Object.entries(wanted).every(([field, value]) => each[field] === value);
     while (this.seen.get(wanted.watchId)?.some(isWanted) !== true) {

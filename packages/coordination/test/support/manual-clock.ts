@@ -1,15 +1,15 @@
-/** A clock that a test moves by hand, and its timers. */
+/** A manually advanced clock with timers. */
 import type { Clock, TimerHandle, Timers } from 'zlayer-consensus';
 
-interface HandTimer {
+interface ManualTimer {
   readonly dueMs: number;
   readonly callback: () => void;
 }
 
-export class HandTime implements Clock, Timers {
+export class ManualClock implements Clock, Timers {
   #nowMs = 0;
   #wallAheadMs = 0;
-  #timers: readonly HandTimer[] = [];
+  #timers: readonly ManualTimer[] = [];
 
   readonly #onSet = new Map<number, () => void>();
 
@@ -21,7 +21,7 @@ export class HandTime implements Clock, Timers {
     return this.#nowMs + this.#wallAheadMs;
   }
 
-  /** As when an administrator sets it. */
+  /** Changes the wall clock only, as an administrator or NTP would. */
   jumpWallClock(ms: number): void {
     this.#wallAheadMs += ms;
   }
@@ -41,17 +41,17 @@ export class HandTime implements Clock, Timers {
     setImmediate(callback);
   }
 
-  /** Resolves when somebody sets a timer for so long. */
+  /** Resolves when a timer with this delay is set. */
   async whenSet(delayMs: number): Promise<void> {
     await new Promise<void>((resolve) => this.#onSet.set(delayMs, resolve));
   }
 
-  /** Time passes, and nothing else happens: the process stands still. */
+  /** Advances time without firing timers, as in a process pause. */
   stall(ms: number): void {
     this.#nowMs += ms;
   }
 
-  /** Time passes, each timer firing when it is due. */
+  /** Advances time and fires each timer when it is due. */
   advance(ms: number): void {
     const untilMs = this.#nowMs + ms;
     for (let next = this.#next(); next !== undefined && next.dueMs <= untilMs; next = this.#next()) {
@@ -63,7 +63,7 @@ export class HandTime implements Clock, Timers {
     this.#nowMs = untilMs;
   }
 
-  #next(): HandTimer | undefined {
+  #next(): ManualTimer | undefined {
     return this.#timers.toSorted((left, right) => left.dueMs - right.dueMs)[0];
   }
 }

@@ -1,0 +1,59 @@
+/** Helpers for loops that read the state again after each change and do not need to see every event. */
+import type { RangeRequest, RangeResponse } from '../core/requests.ts';
+import { RevisionCompactedError } from '../errors.ts';
+import type { WatchOptions } from '../watch/change-feed.ts';
+import type { WatchRequest } from '../watch/watcher.ts';
+import type { KeysAccess } from './access.ts';
+
+/** Reads the current keys. Returns `null` if the signal aborts. */
+export async function readCurrent(
+  access: Pick<KeysAccess, 'readMonotonic'>,
+  request: RangeRequest,
+  { signal }: WatchOptions,
+): Promise<RangeResponse | null> {
+  try {
+    signal?.throwIfAborted();
+    return await access.readMonotonic(request, signal);
+  } catch (error) {
+    if (signal?.aborted === true) {
+      return null;
+    }
+    throw error;
+  }
+}
+
+/** Resolves at the next change of the watched keys, when the signal aborts, or if the history has been compacted. */
+export async function nextChange(
+  state: Pick<KeysAccess, 'watch'>,
+  request: WatchRequest,
+  options: WatchOptions,
+): Promise<void> {
+  try {
+    const changes = state.watch(request, options);
+    await changes.next();
+    await changes.return?.();
+  } catch (error) {
+    // After a compaction the caller simply reads the state again.
+    if (!(error instanceof RevisionCompactedError)) {
+      throw error;
+    }
+  }
+}
+
+/**
+ * Creates a generator whose `return()` takes effect immediately. Normally `return()` waits for a pending `next()`,
+ * which for a watch may never settle. The signal passed to `start` aborts with `given` and on `return()`.
+ */
+export function abortableGenerator<T>(
+  given: AbortSignal | undefined,
+  start: (signal: AbortSignal) => AsyncGenerator<T, void, undefined>,
+): AsyncGenerator<T, void, undefined> {
+  const left = new AbortController();
+  const values = start(given === undefined ? left.signal : AbortSignal.any([given, left.signal]));
+  const leave = values.return.bind(values);
+  values.return = (value) => {
+    left.abort();
+    return leave(value);
+  };
+  return values;
+}
