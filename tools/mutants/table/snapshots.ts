@@ -109,9 +109,9 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §10.2.1 together with §7: a leader that writes while it replicates',
     patches: [
       {
-        file: 'packages/consensus/src/engine/durable-gate.ts',
-        search: '|| this.#safeIndex() >= index)',
-        replace: '|| this.#safeIndex() >= Math.min(index, 0))',
+        file: 'packages/consensus/src/engine/group.ts',
+        search: 'if (this.applyQueue.settledIndex < index)',
+        replace: 'if (this.applyQueue.settledIndex < Math.min(index, 0))',
       },
     ],
     pinned: [32, 27, 34],

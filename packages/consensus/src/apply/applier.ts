@@ -22,7 +22,7 @@ export interface ApplierParts {
   readonly observer?: Observer;
   /** See `StateMachine`. */
   readonly keep: KeepResponse;
-  readonly taker: () => StateTaker;
+  readonly snapshots: () => SnapshotBarrier;
   /** The entry was applied; `response` is `undefined` for blank and membership entries. */
   readonly onResult: (logId: LogId, response: unknown, nowMs: number) => void;
   /** Everything up to here was applied. */
@@ -32,11 +32,11 @@ export interface ApplierParts {
 }
 
 /** The part that needs the state as it is after certain entries. */
-export interface StateTaker {
+export interface SnapshotBarrier {
   /** A call of `apply` ends with this entry. */
   readonly nextIndex: LogIndex;
   /** Nothing is applied until it resolves. It never rejects. */
-  readonly taking: Promise<void> | null;
+  readonly barrier: Promise<void> | null;
 }
 
 export class Applier {
@@ -140,9 +140,9 @@ export class Applier {
 
   /** What it returns must be awaited before anything more is applied. */
   #applyNext(): Promise<void> | null {
-    const { nextIndex, taking } = this.#parts.taker();
-    if (taking !== null) {
-      return taking;
+    const { nextIndex, barrier } = this.#parts.snapshots();
+    if (barrier !== null) {
+      return barrier;
     }
     const fromIndex = this.queue.applied.index + 1;
     const endIndex = nextIndex < fromIndex ? this.queue.endIndex : Math.min(this.queue.endIndex, nextIndex);

@@ -104,7 +104,8 @@ export function decodeSnapshotHeader(bytes: Uint8Array): SnapshotHeader {
   return decodeWhole('snapshot header', bytes, readSnapshotHeader);
 }
 
-function writeSnapshotHeader(writer: ByteWriter, { offer, snapshot }: SnapshotHeader): void {
+function writeSnapshotHeader(writer: ByteWriter, { purpose, offer, snapshot }: SnapshotHeader): void {
+  writer.boolean(purpose === 'repair');
   writer.counter(offer.term);
   writer.counter(offer.epoch);
   writeSnapshotMeta(writer, offer.meta);
@@ -113,6 +114,7 @@ function writeSnapshotHeader(writer: ByteWriter, { offer, snapshot }: SnapshotHe
 
 function readSnapshotHeader(reader: ByteReader): SnapshotHeader {
   return {
+    purpose: reader.boolean() ? 'repair' : 'install',
     offer: { term: reader.counter(), epoch: reader.counter(), meta: readSnapshotMeta(reader) },
     snapshot: readStoredSnapshot(reader),
   };

@@ -8,7 +8,7 @@ import { IndexQueue } from '../base/index-queue.ts';
 import { SerialMap } from '../base/serial-map.ts';
 import { whenAborted } from '../base/when-aborted.ts';
 import type { ConsensusConfig } from '../config.ts';
-import type { LogId } from '../core/ids.ts';
+import type { LogId, LogIndex } from '../core/ids.ts';
 import type { Message } from '../core/message.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { Observer } from '../ports/telemetry.ts';
@@ -353,5 +353,31 @@ export class Calls {
       }
     }
     return Math.max(this.#sorted.firstIndex(), nowMs + Math.floor(this.#calls.size / SWEPT_PER_MS));
+  }
+}
+
+/** Calls that wait for a growing log index, such as the applied index, to reach a given value. */
+export class IndexWaiters {
+  readonly #calls: Calls;
+  readonly #queue: IndexQueue;
+
+  constructor(calls: Calls) {
+    this.#calls = calls;
+    this.#queue = new IndexQueue((id) => calls.isWaiting(id));
+  }
+
+  get isEmpty(): boolean {
+    return this.#queue.firstIndex() === Number.POSITIVE_INFINITY;
+  }
+
+  /** Resolves at the first `advance` to `index` or beyond. */
+  wait(kind: CallKind, index: LogIndex, options: PendingOptions): Promise<void> {
+    return this.#calls.wait(kind, options, ({ id }) => this.#queue.add(index, id));
+  }
+
+  advance(index: LogIndex): void {
+    for (let id = this.#queue.take(index); id !== null; id = this.#queue.take(index)) {
+      this.#calls.resolve(id, undefined);
+    }
   }
 }

@@ -4,7 +4,7 @@ import { ApplyQueue, type ApplyQueueParts } from '../apply/apply-queue.ts';
 import { CorruptionError, NoClusterError } from '../base/errors.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { Effect } from '../core/effect.ts';
-import type { NodeId } from '../core/ids.ts';
+import type { LogIndex, NodeId } from '../core/ids.ts';
 import type { Input, StepTime } from '../core/input.ts';
 import type { CoreOptions } from '../core/options.ts';
 import { RaftCore } from '../core/raft.ts';
@@ -15,9 +15,8 @@ import type { Clock, Random, Timers } from '../ports/clock.ts';
 import type { Observer } from '../ports/telemetry.ts';
 import { CORRUPTION_HINT } from '../storage/file-io.ts';
 import { AdmissionControl } from './admission.ts';
-import { Calls } from './calls.ts';
+import { type CallKind, Calls, IndexWaiters } from './calls.ts';
 import { Changes } from './changes.ts';
-import { DurableGate } from './durable-gate.ts';
 import { InputQueue } from './input-queue.ts';
 import { type Proposal, Proposals } from './proposals.ts';
 import { Reads } from './reads.ts';
@@ -67,6 +66,8 @@ export type ExternalEffect = Exclude<Effect, Answer>;
 /** The core without a way to step it. */
 export type CoreView = Omit<RaftCore, 'step' | 'stepAll'>;
 
+const DURABLE: CallKind = Object.freeze({ what: 'writing the log to disk' });
+
 export class Group {
   readonly admission: AdmissionControl;
   readonly calls: Calls;
@@ -74,10 +75,10 @@ export class Group {
   readonly reads: Reads;
   readonly changes: Changes;
   readonly applyQueue: ApplyQueue;
-  readonly gate: DurableGate;
   /** For figures that are asked for in every turn, or that depend on an argument. The rest is in `status`. */
   readonly core: CoreView;
   readonly #core: RaftCore;
+  readonly #durableWaiters: IndexWaiters;
   readonly #onInput: () => void;
   readonly #mailbox = new InputQueue();
   #role: RoleName = 'follower';
@@ -93,10 +94,10 @@ export class Group {
     const applyQueue = new ApplyQueue({ stateMachine, log: this.core }, initial.applied);
     const settledIndex = (): number => applyQueue.settledIndex;
     this.applyQueue = applyQueue;
-    this.gate = new DurableGate(settledIndex, onInput);
     this.admission = new AdmissionControl({ clock, config, settledIndex, log: this.core });
     this.calls = new Calls({ clock, timers, config, observer, hint, admission: this.admission });
     const { calls } = this;
+    this.#durableWaiters = new IndexWaiters(calls);
     const post = (input: Input): void => this.post(input);
     this.proposals = new Proposals({
       calls,
@@ -125,7 +126,7 @@ export class Group {
   /** A write is durable. A leader needs to hear that now; a follower only when it waits for something. */
   onPersisted(seq: number): void {
     this.#mailbox.post({ type: 'persisted', seq });
-    if (this.core.awaitsDisk || this.gate.isAwaited || this.applyQueue.isHeldBack) {
+    if (this.core.awaitsDisk || !this.#durableWaiters.isEmpty || this.applyQueue.isHeldBack) {
       this.#onInput();
     }
   }
@@ -137,7 +138,19 @@ export class Group {
     this.admission.onApplied(applied.index, this.core.knownCommitIndex);
     this.#mailbox.post({ type: 'applied', logId: applied });
     this.reads.onApplied(readableIndex ?? 0);
-    this.gate.advance();
+    this.#durableWaiters.advance(this.applyQueue.settledIndex);
+  }
+
+  /**
+   * Resolves when all entries up to `index` are applied and durable in this node's log. An entry can be committed and applied before this node's own disk has it. A snapshot must wait here before it is published; otherwise a crash could leave it ahead of a log that holds different entries at those indexes.
+   * @throws the error that stopped the node
+   */
+  async whenDurable(index: LogIndex): Promise<void> {
+    if (this.applyQueue.settledIndex < index) {
+      // A follower may have queued the notification of a finished write without scheduling a step.
+      this.#onInput();
+      await this.#durableWaiters.wait(DURABLE, index, { timeoutMs: Number.MAX_SAFE_INTEGER });
+    }
   }
 
   /** A leader lets another voter take over, if there is one. */
@@ -165,14 +178,13 @@ export class Group {
       }
       this.#bring(effect, execute);
     }
-    this.gate.advance();
+    this.#durableWaiters.advance(this.applyQueue.settledIndex);
   }
 
   /** Ends every call. */
   stop(error: Error): void {
     this.#isStopped = true;
     this.calls.stop(error);
-    this.gate.stop();
   }
 
   #bring(effect: Effect, execute: (effect: ExternalEffect) => void): void {

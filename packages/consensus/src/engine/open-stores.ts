@@ -5,7 +5,7 @@ import type { StoreIdentity } from '../ports/log-store.ts';
 import { checkNewStore } from '../storage/store-identity.ts';
 import { loadInitialState, type StartState } from './recovery.ts';
 import type { RuntimeParts } from './runtime-parts.ts';
-import { answered, FOR_ALL_DATA } from './storage-timeout.ts';
+import { BULK_TIMEOUT_FACTOR, withStorageTimeout } from './storage-timeout.ts';
 
 export interface OpenedStores {
   readonly identity: StoreIdentity;
@@ -32,7 +32,7 @@ export async function openStores(parts: RuntimeParts): Promise<OpenedStores> {
   }
   const snapshot = await snapshotStore.open(identity, { storageTimeoutMs });
   const opening = stateMachine.open(codec, identity, { storageTimeoutMs });
-  const applied = await answered(parts, 'open the state', opening, FOR_ALL_DATA);
+  const applied = await withStorageTimeout(parts, 'open the state', opening, BULK_TIMEOUT_FACTOR);
   checkNewStore(identity, Math.max(applied.lastApplied.index, snapshot?.meta.lastLogId.index ?? 0));
   const initial = await loadInitialState({ ...parts, logState, snapshot, applied }).catch((error: unknown) => {
     // What the application throws for an entry stops the node here as it does later.

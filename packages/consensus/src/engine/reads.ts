@@ -1,11 +1,10 @@
 /** Linearizable reads: a position confirmed by the leader, then a wait until it is applied here. */
 
-import { IndexQueue } from '../base/index-queue.ts';
 import { SerialMap } from '../base/serial-map.ts';
 import type { Effect } from '../core/effect.ts';
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import type { Input, ReadPolicy } from '../core/input.ts';
-import type { CallKind, Calls, PendingOptions } from './calls.ts';
+import { type CallKind, type Calls, IndexWaiters, type PendingOptions } from './calls.ts';
 import { rejectionError } from './rejection-error.ts';
 
 /** A position from which on reading is linearizable. */
@@ -30,7 +29,7 @@ const READABLE: CallKind = Object.freeze({ ...APPLIED, countedAs: 'read' });
 export class Reads {
   readonly #parts: ReadsParts;
   /** The calls that wait for an index to be applied. */
-  readonly #waiting: IndexQueue;
+  readonly #waiting: IndexWaiters;
   /** The calls behind each question to the core, by the id of the first. */
   readonly #asked = new SerialMap<number[]>();
   /** Those behind a question for a read index that the core has not seen yet. */
@@ -38,7 +37,7 @@ export class Reads {
 
   constructor(parts: ReadsParts) {
     this.#parts = parts;
-    this.#waiting = new IndexQueue((id) => parts.calls.isWaiting(id));
+    this.#waiting = new IndexWaiters(parts.calls);
   }
 
   /** Asks this node, as leader, for a read position. */
@@ -65,7 +64,7 @@ export class Reads {
    */
   async whenApplied(index: LogIndex, options: PendingOptions): Promise<void> {
     if (!this.hasApplied(index)) {
-      await this.#wait(APPLIED, index, options);
+      await this.#waiting.wait(APPLIED, index, options);
     }
   }
 
@@ -75,7 +74,7 @@ export class Reads {
    */
   async whenReadable(index: LogIndex, options: PendingOptions): Promise<void> {
     if (!this.hasApplied(index)) {
-      await this.#wait(READABLE, index, options);
+      await this.#waiting.wait(READABLE, index, options);
     }
   }
 
@@ -93,9 +92,7 @@ export class Reads {
   }
 
   onApplied(appliedIndex: LogIndex): void {
-    for (let id = this.#waiting.take(appliedIndex); id !== null; id = this.#waiting.take(appliedIndex)) {
-      this.#parts.calls.resolve(id, undefined);
-    }
+    this.#waiting.advance(appliedIndex);
   }
 
   onGranted({ id, readLogId, leaseUntilMs }: Extract<Effect, { type: 'read-granted' }>): void {
@@ -121,10 +118,6 @@ export class Reads {
     this.#gathered = policy === 'read-index' ? ids : this.#gathered;
     this.#asked.set(id, ids);
     this.#parts.post({ type: 'read', id, policy });
-  }
-
-  #wait(awaited: CallKind, index: LogIndex, options: PendingOptions): Promise<void> {
-    return this.#parts.calls.wait(awaited, options, ({ id }) => this.#waiting.add(index, id));
   }
 
   /** Would `whenApplied` resolve at once? */

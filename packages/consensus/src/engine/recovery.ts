@@ -15,7 +15,7 @@ import { CORRUPTION_HINT } from '../storage/file-io.ts';
 import { bumpIndexAfterRecovery } from './bump-index.ts';
 import { type Replayed, replay } from './replay.ts';
 import { StartReport, type StartReportParts } from './start-progress.ts';
-import { restored } from './storage-timeout.ts';
+import { restoreWithTimeout } from './storage-timeout.ts';
 
 const READ_BYTES = 4 * 1024 * 1024;
 
@@ -165,7 +165,7 @@ async function restore(parts: RecoveryParts, snapshot: StoredSnapshot, report: S
   }
   try {
     const onTaken = (done: number): void => report.note({ step: 'restore', done, total: sizeBytes });
-    await restored(parts, snapshot, noted(reader.chunks(0), onTaken));
+    await restoreWithTimeout(parts, snapshot, noted(reader.chunks(0), onTaken));
   } finally {
     await reader.close();
   }

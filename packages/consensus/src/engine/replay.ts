@@ -45,7 +45,7 @@ export async function replay(parts: ReplayParts, upTo: LogId): Promise<Replayed>
       },
       cache: { slice: () => null },
       keep: (_logId, response) => response,
-      taker: () => ({ nextIndex: Number.POSITIVE_INFINITY, taking: snapshots.building }),
+      snapshots: () => ({ nextIndex: Number.POSITIVE_INFINITY, barrier: snapshots.building }),
       onResult: () => undefined,
       onApplied: ({ index }) => {
         snapshots.onApplied();

@@ -28,8 +28,8 @@ import { LogCache } from './log-cache.ts';
 import { type OpenedStores, openStores } from './open-stores.ts';
 import type { LeaderHint } from './rejection-error.ts';
 import type { CheckedParts, RuntimeParts } from './runtime-parts.ts';
+import { withStoreTimeouts } from './storage-timeout.ts';
 import { Switches } from './switches.ts';
-import { withPatientStores } from './timed-stores.ts';
 import { type Components, createComponents } from './wiring.ts';
 
 /** A running node. `Raft` and `ConsensusNode` are built on its public members; the other components are private. */
@@ -55,7 +55,7 @@ export class Runtime {
   static async start(given: RuntimeParts): Promise<Runtime> {
     const codec = new CheckedCodec(given.codec, given.stateMachine, given.config.maxRequestBytes);
     const stateMachine = new SessionStateMachine(given.stateMachine, codec);
-    const ports = { ...withPatientStores(given), observer: new Meter(given.observer), codec, stateMachine };
+    const ports = { ...withStoreTimeouts(given), observer: new Meter(given.observer), codec, stateMachine };
     try {
       const stores = await openStores(ports);
       const runtime = new Runtime(ports, stores);

@@ -48,7 +48,7 @@ import { EffectRouter } from './effect-router.ts';
 import { Peers } from './peers.ts';
 import { Persister } from './persister.ts';
 import { StepScheduler } from './step-scheduler.ts';
-import { lostError } from './storage-timeout.ts';
+import { storageTimeoutError } from './storage-timeout.ts';
 import { Ticker } from './ticker.ts';
 
 export interface Components {
@@ -199,7 +199,7 @@ function createApplier(context: NodeContext, snapshots: () => Snapshots): Applie
       timers,
       observer,
       keep: (logId, response) => responses.keep(logId, response),
-      taker: () => snapshots().builder,
+      snapshots: () => snapshots().builder,
       onResult: (logId, result, nowMs) => {
         group.proposals.settle(logId, result, nowMs);
         if (result instanceof FailedRequest) {
@@ -417,6 +417,6 @@ function createWatchdog(
     onSlow: (what, ms) =>
       events.emit({ type: 'slow', what: what === 'apply' && snapshots.builder.isBuilding ? 'snapshot' : what, ms }),
     onDiskHang: () => group.stepDown(),
-    onDiskLost: (ms) => fail(lostError('write the log', ms)),
+    onDiskLost: (ms) => fail(storageTimeoutError('write the log', ms)),
   });
 }

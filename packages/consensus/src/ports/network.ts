@@ -77,6 +77,11 @@ export interface StateChecksum extends ContentChecksum {
 
 /** What describes a snapshot that is sent. */
 export interface SnapshotHeader {
+  /**
+   * - `install`: the receiver is too far behind, and replaces its state and its log (§7).
+   * - `repair`: the receiver's state has diverged. It replaces its state and keeps its log.
+   */
+  readonly purpose: 'install' | 'repair';
   readonly offer: SnapshotOffer;
   readonly snapshot: StoredSnapshot;
 }

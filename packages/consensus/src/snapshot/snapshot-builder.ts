@@ -1,343 +1,342 @@
-/** Builds snapshots of this node's state, so that the log can be cut. */
+/** Builds snapshots of this node's state: when `shouldSnapshot` says so, for a peer, or on demand. */
 
 import { SnapshotError } from '../base/errors.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { SnapshotMeta } from '../core/message.ts';
-import type { Random, Timers } from '../ports/clock.ts';
-import type { StoredSnapshot } from '../ports/snapshot-store.ts';
+import type { Clock, Random, Timers } from '../ports/clock.ts';
+import type { SnapshotWriter, StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { AppliedState, ContentChecksum, StateMachine, StateSnapshot } from '../ports/state-machine.ts';
-import type { SnapshotSpace } from './fail-stop-snapshots.ts';
+import { type EndedInterval, type LogSinceSnapshot, type SnapshotPolicy, shouldSnapshot } from './snapshot-policy.ts';
+import type { StoreLock, WritableSnapshotStore } from './store-access.ts';
 
-export interface SnapshotBuilderParts {
+export interface SnapshotBuilderDeps {
   readonly stateMachine: StateMachine<unknown, unknown>;
-  readonly snapshotStore: SnapshotSpace;
+  readonly snapshotStore: WritableSnapshotStore;
+  readonly lock: StoreLock;
+  readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
-  /** Build after every entry whose index is a multiple of this, unless the log is short beside the last one; 0 = never. */
-  readonly logsSinceLast: number;
-  /** Build also when the log since the last one has so many bytes, and not fewer than that one; 0 = never for that. */
-  readonly logBytesSinceLast: number;
-  /** What the entries after `afterIndex` count for, up to `index`. */
+  readonly policy: SnapshotPolicy;
+  /** The minimum time between a failed build and the next attempt. */
+  readonly backoffMinMs: number;
+  /** Returns the size of the entries after `afterIndex`, up to and including `index`. */
   readonly logBytes: (afterIndex: LogIndex, index: LogIndex) => number;
-  /** `null` when nothing is being applied, or resolves when that is so. */
+  /** Resolves when no entry is partly applied; returns `null` if that is already the case. */
   readonly whenConsistent: () => Promise<void> | null;
-  /** Resolves when everything up to `index` is applied and on the disk of this node's log. */
+  /** Resolves when all entries up to `index` are applied and durable in this node's log. */
   readonly whenDurable: (index: LogIndex) => Promise<void>;
-  /** May a snapshot be written now? Not while one of the leader's is about to be installed. */
-  readonly mayWrite: () => boolean;
-  /** Has one of the leader's begun to arrive since? */
-  readonly hasGivenWay?: () => boolean;
-  /** Nothing may be made of this state. */
+  /** True if this node's state has diverged from the majority's. No snapshot of it is published. */
   readonly isStateWrong: () => boolean;
-  /** A log in memory costs more while it is kept than a snapshot does. */
-  readonly isLogDurable: boolean;
-  /** `checksum`: of the content of the state, if the state machine has one. */
+  /** `checksum` covers the content of the state; it is `null` if the state machine does not compute one. */
   readonly onBuilt: (snapshot: StoredSnapshot, checksum: ContentChecksum | null) => void;
+  /** Called for each failed sync or build, except for those started by `build`, whose caller gets the error. */
   readonly onFailed: (error: unknown) => void;
-  /** Of a state that is only synced when a snapshot is due. */
+  /** Present if the state is synced in place, instead of being copied, when a snapshot is due. */
   readonly inPlace?: InPlace | undefined;
 }
 
 export interface InPlace {
   /** See `StateMachine.syncInPlace`. */
   readonly sync: () => Promise<number>;
-  /** The state's own files hold all up to there: for the log that is as good as a snapshot. */
+  /** The state's own files now cover `meta.lastLogId`, so the log can be compacted as after a snapshot. */
   readonly onSynced: (meta: SnapshotMeta) => void;
-  /** Bytes that a snapshot may take on the disk now. */
-  readonly roomBytes: () => Promise<number>;
+  /** Resolves with the number of bytes of disk space that a snapshot may use. */
+  readonly availableBytes: () => Promise<number>;
 }
 
-/** Part of the policy's interval to wait after a failure. */
-const RETRY_AFTER = 0.1;
+/** A build may read the whole state before it fails, so the backoff is at least this many times as long as it took. */
+const BACKOFF_FACTOR = 4;
 
-/** A smaller snapshot is built for a log of any size. */
-const SMALL_BYTES: number = 1024 * 1024;
-
-/** The size of an interval is that of its last entries: the core does not know many more. */
-const MEASURED_ENTRIES = 10_000;
-
-/** No more intervals go by without a snapshot, however small the requests are. */
-const INTERVALS_MAX = 1024;
-
-/**
- * Even a small snapshot costs a node some milliseconds, and flushes. With intervals of so many entries or more, one in
- * each `PACE_MS` of the log's time is enough; shorter ones were chosen on purpose.
- */
-const PACED_ENTRIES_MIN = 10_000;
-const PACE_MS = 1000;
-
-/** One of so many is built at any pace: the log's time stands still while a clock that was set back catches up. */
-const PACED_INTERVALS_MAX = 32;
+/** The size of a long range of entries is extrapolated from this many, because the core knows only recent sizes. */
+const SAMPLED_ENTRIES = 10_000;
 
 export class SnapshotBuilder {
-  readonly #parts: SnapshotBuilderParts;
-  #lastIndex: LogIndex;
-  #lastBytes: number;
-  /** Where the last one was begun, whatever became of it: the log is measured from there. */
-  #triedIndex: LogIndex;
-  /** After a failure nothing is built by itself before this many entries are applied. */
-  #retryIndex: LogIndex = 0;
-  /** Up to here the log was too short for one, or too young. */
-  #passedIndex: LogIndex;
-  /** In which `PACE_MS` of the log's time one was last due. */
-  #period: number | null = null;
+  readonly #deps: SnapshotBuilderDeps;
+  /** The last index and the size of the newest usable snapshot. The index is 0 if there is none. */
+  #snapshotIndex: LogIndex;
+  #snapshotBytes: number;
+  /** The applied index at which a snapshot or sync was last due. The size trigger measures the log from here. */
+  #dueIndex: LogIndex;
+  /** The applied index and the log time at which the interval trigger was last evaluated. */
+  #intervalIndex: LogIndex;
+  #intervalTimeMs: number | null = null;
+  /** True from the moment a snapshot is due until an attempt to build it ends without an error. */
+  #isDue = false;
+  /** See `LogSinceSnapshot`; `null` unless a state that is synced in place was copied since its last sync. */
+  #bytesDuringBuild: number | null = null;
+  #backoff: { readonly error: unknown; readonly untilMs: number } | null = null;
   #building: Promise<StoredSnapshot | null> | null = null;
-  #taking: Promise<void> | null = null;
   #syncing: Promise<void> | null = null;
-  /** Somebody asked for the last one. */
-  #isWanted = false;
-  /** Of the log that came while the last one was built. */
-  #meanwhileBytes = 0;
+  #barrier: Promise<void> | null = null;
   #isStopped = false;
 
-  /** `lastBytes`: the size of the last snapshot. */
-  constructor(parts: SnapshotBuilderParts, lastSnapshot: LogId, lastBytes: number) {
-    this.#parts = parts;
-    // The log may begin where no snapshot ends, also if it was an earlier run that synced in place.
-    this.#lastIndex = lastBytes === 0 ? 0 : lastSnapshot.index;
-    this.#passedIndex = lastSnapshot.index;
-    this.#lastBytes = lastBytes;
-    this.#triedIndex = lastSnapshot.index;
+  /** `lastBytes` is 0 if the log starts at `lastSnapshot` without a stored snapshot, as after a sync in place. */
+  constructor(deps: SnapshotBuilderDeps, lastSnapshot: LogId, lastBytes: number) {
+    this.#deps = deps;
+    this.#snapshotIndex = lastBytes === 0 ? 0 : lastSnapshot.index;
+    this.#snapshotBytes = lastBytes;
+    this.#dueIndex = lastSnapshot.index;
+    this.#intervalIndex = lastSnapshot.index;
   }
 
-  /** The entry after which the next one may be built: the same on all nodes, so that their states can be compared. */
+  /** The index that ends the current interval. The applier ends a batch there, so that all nodes capture the same state. */
   get nextIndex(): LogIndex {
-    const { logsSinceLast, isStateWrong } = this.#parts;
-    if (logsSinceLast === 0 || this.#building !== null || isStateWrong()) {
+    const { policy, isStateWrong } = this.#deps;
+    if (policy.logsSinceLast === 0 || this.#building !== null || isStateWrong()) {
       return Number.POSITIVE_INFINITY;
     }
-    const seenIndex = Math.max(this.#lastIndex, this.#passedIndex);
-    return Math.max((Math.floor(seenIndex / logsSinceLast) + 1) * logsSinceLast, this.#retryIndex);
+    const index = Math.max(this.#snapshotIndex, this.#intervalIndex);
+    return (Math.floor(index / policy.logsSinceLast) + 1) * policy.logsSinceLast;
   }
 
-  /** Until it resolves nothing may be applied: the state is being taken as it is, to be compared. */
-  get taking(): Promise<void> | null {
-    return this.#taking;
+  /** Pending while the state at the end of an interval is being captured. Nothing may be applied until it resolves. */
+  get barrier(): Promise<void> | null {
+    return this.#barrier;
   }
 
   get isBuilding(): boolean {
     return this.#building !== null;
   }
 
-  onApplied(appliedIndex: LogIndex): void {
-    if (!this.#isDue(appliedIndex) && !this.#isLogLarge(appliedIndex)) {
-      return;
-    }
-    const { logsSinceLast, inPlace } = this.#parts;
-    if (inPlace !== undefined) {
-      this.#passedIndex = appliedIndex;
-      if (this.#syncing !== null || this.#isLogWanted(appliedIndex)) {
-        return;
-      }
-      this.#syncing = this.#sync(inPlace).finally(() => {
-        this.#syncing = null;
-      });
-    }
-    this.#triedIndex = appliedIndex;
-    const work = this.#syncing ?? this.build();
-    work.catch((error: unknown) => {
-      // Whatever is wrong, it is not put right by trying with every entry.
-      this.#retryIndex = appliedIndex + Math.ceil(logsSinceLast * RETRY_AFTER);
-      this.#parts.onFailed(error);
-    });
+  /** True if the last build failed and is still being retried, or may be retried shortly. */
+  get isFailing(): boolean {
+    const { clock, backoffMinMs } = this.#deps;
+    return this.#backoff !== null && (this.isBuilding || clock.nowMs() < this.#backoff.untilMs + backoffMinMs);
   }
 
-  /** A snapshot came from the leader. */
+  /** Starts a snapshot, or a sync in place, if one is due. */
+  onApplied(appliedIndex: LogIndex): void {
+    const { policy, logBytes, isStateWrong, inPlace } = this.#deps;
+    if (this.#building !== null || isStateWrong()) {
+      return;
+    }
+    const isTriggered = shouldSnapshot(policy, {
+      snapshotBytes: this.#snapshotBytes,
+      logBytes: logBytes(this.#dueIndex, appliedIndex),
+      interval: appliedIndex < this.nextIndex ? null : this.#endInterval(appliedIndex),
+      sinceOnDemand: this.#logSinceOnDemand(appliedIndex),
+    });
+    if (isTriggered && this.#syncing === null) {
+      this.#dueIndex = appliedIndex;
+      this.#isDue = inPlace === undefined;
+      this.#syncing = inPlace === undefined ? null : this.#sync(inPlace);
+    }
+    if (this.#isDue && !this.#isBackingOff) {
+      // A failure is reported through `onFailed`.
+      this.buildWithBackoff().catch(() => undefined);
+    }
+  }
+
+  /** A snapshot from the leader has replaced the state. */
   onInstalled(index: LogIndex, sizeBytes: number): void {
-    this.#lastIndex = Math.max(this.#lastIndex, index);
-    this.#triedIndex = Math.max(this.#triedIndex, index);
-    this.#lastBytes = sizeBytes;
+    this.#snapshotIndex = Math.max(this.#snapshotIndex, index);
+    this.#snapshotBytes = sizeBytes;
+    this.#dueIndex = Math.max(this.#dueIndex, index);
+    this.#isDue = false;
   }
 
   /**
-   * Builds one now, or joins the one being built. `null` when nothing was applied since the last one.
-   * @throws what the state machine throws: the node goes on with the log it has; or what the store does: it stops
+   * Builds a snapshot now, or joins the build in progress. Resolves with `null` if nothing was applied since the last snapshot, or if a snapshot from the leader takes precedence.
+   * @throws the state machine's error, after which the node continues with its log; or the store's, which stops the node
    */
   build(): Promise<StoredSnapshot | null> {
-    if (this.#building !== null) {
-      return this.#building;
-    }
-    const building = this.#build().finally(() => {
-      this.#building = null;
-    });
-    this.#building = building;
-    return building;
+    this.#building ??= this.#build()
+      .then((snapshot) => {
+        this.#isDue = false;
+        this.#backoff = null;
+        return snapshot;
+      })
+      .finally(() => {
+        this.#building = null;
+      });
+    return this.#building;
   }
 
-  /** Builds one, also when nothing was applied since the last one: that one can't be used. */
+  /**
+   * Like `build`, for callers that retry on their own, such as a peer that needs a snapshot and is sent one after every heartbeat. During the backoff after a failure, rejects with that failure instead of trying again.
+   */
+  async buildWithBackoff(): Promise<StoredSnapshot | null> {
+    if (this.#building !== null) {
+      return await this.#building;
+    }
+    if (this.#isBackingOff) {
+      throw this.#backoff?.error;
+    }
+    const { clock, backoffMinMs } = this.#deps;
+    const startedMs = clock.nowMs();
+    try {
+      return await this.build();
+    } catch (error) {
+      const nowMs = clock.nowMs();
+      this.#backoff = { error, untilMs: nowMs + Math.max(backoffMinMs, BACKOFF_FACTOR * (nowMs - startedMs)) };
+      this.#reportFailure(error);
+      throw error;
+    }
+  }
+
+  /** Replaces a stored snapshot that is unusable, even if nothing was applied since it was built. */
   rebuild(): Promise<StoredSnapshot | null> {
     if (this.#building === null) {
-      this.#lastIndex = 0;
+      this.#snapshotIndex = 0;
     }
-    return this.build();
+    return this.buildWithBackoff();
   }
 
-  /** Starts no further one; resolves when the one being built has ended. */
+  /** Abandons the build in progress at its next chunk, and resolves when it has ended. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     await Promise.allSettled([this.#building, this.#syncing]);
   }
 
-  async #sync({ sync, onSynced }: InPlace): Promise<void> {
-    // Taken first: what is applied meanwhile need not be on the disk afterwards.
-    const applied = this.#parts.stateMachine.applied();
-    this.#isWanted = false;
-    this.#lastBytes = await sync();
-    await this.#parts.whenDurable(applied.lastApplied.index);
+  get #isBackingOff(): boolean {
+    return this.#backoff !== null && this.#deps.clock.nowMs() < this.#backoff.untilMs;
+  }
+
+  #reportFailure(error: unknown): void {
     if (!this.#isStopped) {
-      onSynced(this.#meta(applied));
+      this.#deps.onFailed(error);
     }
   }
 
-  /**
-   * Whoever asked for a snapshot, a peer or a backup, goes on with the log behind it: that stays until it is large.
-   * What came during the build does not count, nor as much again, which comes while that is copied.
-   */
-  #isLogWanted(appliedIndex: LogIndex): boolean {
-    const keptBytes = Math.max(this.#parts.logBytesSinceLast, this.#lastBytes) + 2 * this.#meanwhileBytes;
-    const isFew = appliedIndex - this.#lastIndex < INTERVALS_MAX * MEASURED_ENTRIES;
-    return this.#isWanted && isFew && this.#bytesSinceLast(appliedIndex) < keptBytes;
+  #endInterval(appliedIndex: LogIndex): EndedInterval {
+    const { policy, stateMachine } = this.#deps;
+    const previousTimeMs = this.#intervalTimeMs;
+    const timeMs = stateMachine.applied().lastTimeMs;
+    this.#intervalIndex = appliedIndex;
+    this.#intervalTimeMs = timeMs;
+    const bytes = this.#estimateBytes(policy.logsSinceLast, appliedIndex);
+    return { number: Math.floor(appliedIndex / policy.logsSinceLast), bytes, timeMs, previousTimeMs };
   }
 
-  #bytesSinceLast(appliedIndex: LogIndex): number {
-    const entries = appliedIndex - this.#lastIndex;
-    const measured = Math.min(entries, MEASURED_ENTRIES);
-    return entries > 0 ? (this.#parts.logBytes(appliedIndex - measured, appliedIndex) / measured) * entries : 0;
-  }
-
-  /** Nobody may have left room for what is so rare, and a full disk would stop one leader after the other. */
-  async #requireRoom({ sync, roomBytes }: InPlace): Promise<void> {
-    const neededBytes = await sync();
-    if (neededBytes > (await roomBytes())) {
-      throw new SnapshotError(`a snapshot needs about ${neededBytes} bytes beside minFreeDiskBytes: make room`);
+  #logSinceOnDemand(appliedIndex: LogIndex): LogSinceSnapshot | null {
+    if (this.#bytesDuringBuild === null) {
+      return null;
     }
+    const entries = appliedIndex - this.#snapshotIndex;
+    return { entries, bytes: this.#estimateBytes(entries, appliedIndex), bytesDuringBuild: this.#bytesDuringBuild };
+  }
+
+  /** Estimates the size of the given number of entries that end at `lastIndex`. */
+  #estimateBytes(entries: number, lastIndex: LogIndex): number {
+    const sampled = Math.min(entries, SAMPLED_ENTRIES);
+    return entries > 0 ? (this.#deps.logBytes(lastIndex - sampled, lastIndex) / sampled) * entries : 0;
+  }
+
+  /** A failed sync is not retried before the next one is due. It is independent of the backoff, which limits builds. */
+  #sync({ sync, onSynced }: InPlace): Promise<void> {
+    const run = async (): Promise<void> => {
+      // Read first: entries that are applied during the sync are not guaranteed to be on disk afterwards.
+      const applied = this.#deps.stateMachine.applied();
+      this.#bytesDuringBuild = null;
+      this.#snapshotBytes = await sync();
+      await this.#deps.whenDurable(applied.lastApplied.index);
+      if (!this.#isStopped) {
+        onSynced(this.#meta(applied));
+      }
+    };
+    return run()
+      .catch((error: unknown) => this.#reportFailure(error))
+      .finally(() => {
+        this.#syncing = null;
+      });
   }
 
   async #build(): Promise<StoredSnapshot | null> {
-    const { snapshotStore, stateMachine, mayWrite, isStateWrong, onBuilt, whenDurable, inPlace } = this.#parts;
+    const { inPlace, whenConsistent } = this.#deps;
     if (inPlace !== undefined) {
-      await this.#requireRoom(inPlace);
-      this.#isWanted = true;
+      await requireSpace(inPlace);
+      this.#bytesDuringBuild ??= 0;
     }
-    const isWhole = this.#parts.whenConsistent();
-    if (isWhole !== null) {
-      await isWhole;
+    const consistent = whenConsistent();
+    if (consistent !== null) {
+      await consistent;
     }
     if (this.#isStopped) {
       return null;
     }
-    const view = await this.#take();
+    const view = await this.#capture();
     try {
-      const { lastApplied } = view.applied;
-      if (this.#isStopped || lastApplied.index <= this.#lastIndex || !mayWrite()) {
-        return null;
-      }
-      const meta = this.#meta(view.applied);
-      const writer = await snapshotStore.create(meta, view.codecId);
-      try {
-        for await (const chunk of view.chunks()) {
-          await writer.write(chunk);
-          await this.#breathe();
-          if (this.#isStopped) {
-            return null;
-          }
-        }
-        // Soon the log will be gone: what the store holds by now must be as good.
-        await stateMachine.verify?.(meta, view.codecId, writer.chunks());
-        await whenDurable(lastApplied.index);
-        if (this.#isStopped || isStateWrong()) {
-          return null;
-        }
-        const snapshot = await writer.publish();
-        this.#lastIndex = Math.max(this.#lastIndex, lastApplied.index);
-        this.#lastBytes = snapshot.sizeBytes;
-        this.#meanwhileBytes = this.#bytesSinceLast(stateMachine.applied().lastApplied.index);
-        onBuilt(snapshot, view.checksum?.() ?? null);
-        return snapshot;
-      } catch (error) {
-        if (this.#parts.hasGivenWay?.() === true) {
-          return null;
-        }
-        throw error;
-      } finally {
-        await writer.close({ keep: false });
-      }
+      return this.#isStopped || view.applied.lastApplied.index <= this.#snapshotIndex ? null : await this.#store(view);
     } finally {
       await view.close();
     }
   }
 
-  #isDue(appliedIndex: LogIndex): boolean {
-    if (appliedIndex < this.nextIndex) {
-      return false;
+  #capture(): Promise<StateSnapshot> {
+    const { stateMachine, policy } = this.#deps;
+    const isEndOfInterval = stateMachine.applied().lastApplied.index % policy.logsSinceLast === 0;
+    const view = stateMachine.snapshot();
+    if (isEndOfInterval) {
+      const lift = (): void => {
+        this.#barrier = null;
+      };
+      this.#barrier = view.then(lift, lift);
     }
-    const isRepeated = this.#retryIndex > this.#triedIndex;
-    const isDue = isRepeated || (this.#isWorthIt(appliedIndex) && this.#isTime(appliedIndex));
-    this.#passedIndex = isDue ? this.#passedIndex : appliedIndex;
-    return isDue;
+    return view;
   }
 
-  /**
-   * A state of a million objects is not written for each ten thousand small requests, but when these take as much room.
-   * Until then only every second, fourth, eighth ... of the entries counts: so nodes that know a little more or less of
-   * their logs still build after the same ones.
-   */
-  #isWorthIt(appliedIndex: LogIndex): boolean {
-    const { logsSinceLast, logBytes } = this.#parts;
-    if (this.#lastBytes <= SMALL_BYTES) {
-      return true;
+  async #store(view: StateSnapshot): Promise<StoredSnapshot | null> {
+    const lease = this.#deps.lock.tryAcquire();
+    if (lease === null) {
+      return null;
     }
-    const measured = Math.min(logsSinceLast, MEASURED_ENTRIES);
-    const intervalBytes = (logBytes(appliedIndex - measured, appliedIndex) / measured) * logsSinceLast;
-    let intervals = 1;
-    while (intervals * intervalBytes < this.#lastBytes && intervals < INTERVALS_MAX) {
-      intervals *= 2;
+    const meta = this.#meta(view.applied);
+    const writer = await this.#deps.snapshotStore.create(meta, view.codecId);
+    try {
+      return await this.#write(view, meta, writer);
+    } catch (error) {
+      // A snapshot from the leader has taken over the store, which is not a failure.
+      if (lease.isRevoked()) {
+        return null;
+      }
+      throw error;
+    } finally {
+      await writer.close({ keep: false });
     }
-    return Math.floor(appliedIndex / logsSinceLast) % intervals === 0;
   }
 
-  /** The time of an entry is the same on all nodes, and so is which one is the first of its period. */
-  #isTime(appliedIndex: LogIndex): boolean {
-    const { logsSinceLast, stateMachine, isLogDurable } = this.#parts;
-    const before = this.#period;
-    this.#period = Math.floor(stateMachine.applied().lastTimeMs / PACE_MS);
-    const isPaced =
-      isLogDurable &&
-      logsSinceLast >= PACED_ENTRIES_MIN &&
-      Math.floor(appliedIndex / logsSinceLast) % PACED_INTERVALS_MAX > 0;
-    return !isPaced || this.#period !== before;
-  }
-
-  /** Large requests fill the disk long before there are many; and a large state is not written for a short log. */
-  #isLogLarge(appliedIndex: LogIndex): boolean {
-    const { logBytesSinceLast, logBytes, isStateWrong } = this.#parts;
-    if (logBytesSinceLast === 0 || this.#building !== null || isStateWrong()) {
-      return false;
+  async #write(view: StateSnapshot, meta: SnapshotMeta, writer: SnapshotWriter): Promise<StoredSnapshot | null> {
+    const { stateMachine, timers, whenDurable, isStateWrong, onBuilt, inPlace } = this.#deps;
+    const { index } = meta.lastLogId;
+    for await (const chunk of view.chunks()) {
+      await writer.write(chunk);
+      // Lets heartbeats and requests through between two chunks.
+      await new Promise<void>((resolve) => timers.scheduleImmediate(resolve));
+      if (this.#isStopped) {
+        return null;
+      }
     }
-    return logBytes(this.#triedIndex, appliedIndex) >= Math.max(logBytesSinceLast, this.#lastBytes);
-  }
-
-  #take(): Promise<StateSnapshot> {
-    const { stateMachine, logsSinceLast } = this.#parts;
-    const isCommon = stateMachine.applied().lastApplied.index % logsSinceLast === 0;
-    const taken = stateMachine.snapshot();
-    if (!isCommon) {
-      return taken;
+    // The snapshot is about to replace the log, so the stored bytes must be readable.
+    await stateMachine.verify?.(meta, view.codecId, writer.chunks());
+    await whenDurable(index);
+    if (this.#isStopped || isStateWrong()) {
+      return null;
     }
-    const end = (): void => {
-      this.#taking = null;
-    };
-    this.#taking = taken.then(end, end);
-    return taken;
+    const snapshot = await writer.publish();
+    this.#snapshotIndex = Math.max(this.#snapshotIndex, index);
+    this.#snapshotBytes = snapshot.sizeBytes;
+    if (inPlace !== undefined) {
+      const appliedIndex = stateMachine.applied().lastApplied.index;
+      this.#bytesDuringBuild = this.#estimateBytes(appliedIndex - this.#snapshotIndex, appliedIndex);
+    }
+    onBuilt(snapshot, view.checksum?.() ?? null);
+    return snapshot;
   }
 
   #meta({ lastApplied, lastTimeMs, membership }: AppliedState): SnapshotMeta {
-    const id = `${lastApplied.term}-${lastApplied.index}-${this.#parts.random.uniqueId()}`;
+    const id = `${lastApplied.term}-${lastApplied.index}-${this.#deps.random.uniqueId()}`;
     return { id, lastLogId: lastApplied, lastTimeMs, membership };
   }
+}
 
-  /** Heartbeats and requests go between two chunks. */
-  #breathe(): Promise<void> {
-    return new Promise((resolve) => this.#parts.timers.scheduleImmediate(resolve));
+/**
+ * A state that is synced in place is rarely copied, so the operator may not have reserved space for a copy. Without this check, a peer that needs a snapshot would fill the disk of one leader after another.
+ */
+async function requireSpace({ sync, availableBytes }: InPlace): Promise<void> {
+  const neededBytes = await sync();
+  if (neededBytes > (await availableBytes())) {
+    throw new SnapshotError(
+      `a snapshot needs about ${neededBytes} bytes in addition to minFreeDiskBytes; free up disk space`,
+    );
   }
 }

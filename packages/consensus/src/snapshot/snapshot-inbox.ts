@@ -2,7 +2,7 @@
 
 import { BusyError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
-import type { Message, SnapshotOffer } from '../core/message.ts';
+import type { Message } from '../core/message.ts';
 import type { Timers } from '../ports/clock.ts';
 import type { PeerRequest, SnapshotChunk, SnapshotHeader } from '../ports/network.ts';
 import type { SnapshotAnswer } from './snapshot-stream.ts';
@@ -87,7 +87,7 @@ export class SnapshotInbox {
 
   /** A piece that is not the next one changes nothing: the answer says which one is. */
   async #take(from: NodeId, { header, offsetBytes, bytes }: SnapshotChunk): Promise<Incoming | Message> {
-    const incoming = this.#find(from, header.offer) ?? (await this.#begin(from, header));
+    const incoming = this.#find(from, header) ?? (await this.#begin(from, header));
     if ('type' in incoming || incoming.outcome !== null) {
       return incoming;
     }
@@ -101,10 +101,10 @@ export class SnapshotInbox {
     return incoming;
   }
 
-  #find(from: NodeId, { term, epoch, meta }: SnapshotOffer): Incoming | null {
+  #find(from: NodeId, { purpose, offer: { term, epoch, meta } }: SnapshotHeader): Incoming | null {
     const { offer } = this.#incoming?.header ?? {};
     const isSame = offer?.term === term && offer.epoch === epoch && offer.meta.id === meta.id;
-    return isSame && this.#incoming?.from === from ? this.#incoming : null;
+    return isSame && this.#incoming?.from === from && this.#incoming.header.purpose === purpose ? this.#incoming : null;
   }
 
   async #begin(from: NodeId, header: SnapshotHeader): Promise<Incoming | Message> {

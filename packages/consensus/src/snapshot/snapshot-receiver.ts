@@ -1,76 +1,70 @@
-/** Takes a leader's snapshot: to a temporary first, then in the place of state and log. */
+/**
+ * Receives a snapshot from the leader (§7): writes it to the store as an unfinished snapshot, verifies it, and then replaces the state and the log with it. A snapshot that this node cannot use never replaces a good one.
+ */
 
 import type { Applier } from '../apply/applier.ts';
 import { SnapshotError } from '../base/errors.ts';
 import type { InstallSnapshotEffect, SnapshotDecision } from '../core/effect.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
-import type { Message, SnapshotMeta } from '../core/message.ts';
+import { checkMembership } from '../core/membership/plan.ts';
+import type { Message } from '../core/message.ts';
 import type { CallKind, Calls } from '../engine/calls.ts';
 import type { LogCache } from '../engine/log-cache.ts';
-import { type PatienceParts, restored } from '../engine/storage-timeout.ts';
+import { restoreWithTimeout, type StorageTimeoutDeps } from '../engine/storage-timeout.ts';
 import type { LogStore } from '../ports/log-store.ts';
 import type { PeerRequest, SnapshotHeader } from '../ports/network.ts';
 import type { SnapshotWriter, StoredSnapshot } from '../ports/snapshot-store.ts';
-import type { SnapshotSpace } from './fail-stop-snapshots.ts';
-import { OfferedSnapshots, type OfferedSnapshotsParts } from './offered-snapshot.ts';
+import type { StateMachine } from '../ports/state-machine.ts';
 import { SnapshotInbox, type SnapshotReception, type SnapshotSink } from './snapshot-inbox.ts';
-import { STATE_ONLY } from './snapshot-sender.ts';
 import type { SnapshotAnswer } from './snapshot-stream.ts';
+import type { StoreLease, StoreLock, WritableSnapshotStore } from './store-access.ts';
 
-export interface SnapshotReceiverParts extends OfferedSnapshotsParts, PatienceParts {
-  readonly snapshotStore: SnapshotSpace;
+export interface SnapshotReceiverDeps extends StorageTimeoutDeps {
+  readonly stateMachine: StateMachine<unknown, unknown>;
+  readonly snapshotStore: WritableSnapshotStore;
+  readonly lock: StoreLock;
   readonly logStore: LogStore;
   readonly cache: LogCache;
   readonly applier: Applier;
   readonly calls: Calls;
   readonly post: (input: Input) => void;
+  /** Resolves with the number of bytes of disk space that a snapshot may use. */
+  readonly availableBytes: () => Promise<number>;
+  /** This node cannot use the snapshot. It continues with the data it has, and may never catch up. */
+  readonly onRejected: (header: SnapshotHeader, error: SnapshotError) => void;
   readonly onInstalled: (snapshot: StoredSnapshot, from: NodeId) => void;
-  /** Is this node's state known to be wrong, and does its log go on from this entry? */
-  readonly mayReplaceState: (lastLogId: LogId) => boolean;
-  readonly onStateReplaced: (snapshot: StoredSnapshot, from: NodeId) => void;
+  /** True if this node's state has diverged and its log continues from `lastLogId`. */
+  readonly mayRepair: (lastLogId: LogId) => boolean;
+  readonly onRepaired: (snapshot: StoredSnapshot, from: NodeId) => void;
 }
 
-/** One stream that was accepted. */
-interface Stream {
+/** A transfer that this node has accepted. */
+interface Transfer {
   readonly from: NodeId;
   readonly header: SnapshotHeader;
   readonly writer: SnapshotWriter;
-  readonly stream: symbol;
+  readonly lease: StoreLease;
 }
 
-interface Received {
-  readonly from: NodeId;
-  readonly writer: SnapshotWriter;
-  readonly codecId: string;
-}
+const DECISION: CallKind = Object.freeze({ what: 'the decision on a snapshot' });
 
-const DECISION: CallKind = Object.freeze({ what: 'what becomes of a snapshot' });
+const UPGRADE_HINT = 'run the same release and state machine as the leader';
 
 export class SnapshotReceiver {
-  readonly #parts: SnapshotReceiverParts;
-  readonly #offered: OfferedSnapshots;
+  readonly #deps: SnapshotReceiverDeps;
   readonly #inbox: SnapshotInbox;
-  /** Complete and verified, waiting for the core to decide; by snapshot id. */
-  readonly #received = new Map<string, Received>();
-  /** The stream whose bytes the store keeps: whatever is created after it takes its place there. */
-  #stream: symbol | null = null;
-  #isInstalling = false;
-  /** A complete one is read to see whether it can be. */
-  #isReading = false;
+  /** A complete and verified transfer that is waiting for the core's decision. */
+  #received: Transfer | null = null;
+  /** The leader keeps offering a snapshot that was rejected. Remembering it avoids transferring it again. */
+  #unreadable: { readonly id: string; readonly error: SnapshotError } | null = null;
 
-  constructor(parts: SnapshotReceiverParts) {
-    this.#parts = parts;
-    this.#offered = new OfferedSnapshots(parts);
-    this.#inbox = new SnapshotInbox({ timers: parts.timers, receive: (from, header) => this.receive(from, header) });
+  constructor(deps: SnapshotReceiverDeps) {
+    this.#deps = deps;
+    this.#inbox = new SnapshotInbox({ timers: deps.timers, receive: (from, header) => this.receive(from, header) });
   }
 
-  /** Has a stream begun since the last `tryYield`? */
-  get hasPlace(): boolean {
-    return this.#stream !== null;
-  }
-
-  /** The next piece of a snapshot from a peer. */
+  /** Handles the next chunk of a snapshot from a peer. */
   async take(from: NodeId, request: Extract<PeerRequest, { type: 'snapshot' }>): Promise<SnapshotAnswer> {
     return await this.#inbox.take(from, request);
   }
@@ -79,216 +73,262 @@ export class SnapshotReceiver {
     await this.#inbox.stop();
   }
 
-  /** Asks the core before the first byte: an old leader's or an old snapshot is refused. */
+  /** Decides whether to accept a transfer, before any data is sent. The core rejects stale leaders and stale snapshots. */
   async receive(from: NodeId, header: SnapshotHeader): Promise<SnapshotReception> {
-    if (header.offer.epoch === STATE_ONLY) {
-      return await this.#receiveState(from, header);
+    const { purpose, offer } = header;
+    if (purpose === 'repair') {
+      this.#requireRepairable(offer.meta.lastLogId);
+      return { accept: true, sink: await this.#begin(from, header, (transfer) => this.#repair(transfer)) };
     }
-    const verdict = await this.#ask<SnapshotDecision>((replyId) => ({
+    const decision = await this.#callCore<SnapshotDecision>((replyId) => ({
       type: 'snapshot-offered',
       from,
-      offer: header.offer,
+      offer,
       replyId,
     }));
-    if (!verdict.accept) {
-      return verdict;
+    if (!decision.accept) {
+      return decision;
     }
-    return { accept: true, sink: await this.#begin(from, header, (stream) => this.#finish(stream)) };
+    return { accept: true, sink: await this.#begin(from, header, (transfer) => this.#submit(transfer)) };
   }
 
-  /** Only the state is replaced, by one from which this node's log goes on: nothing that the core knows changes. */
-  async #receiveState(from: NodeId, header: SnapshotHeader): Promise<SnapshotReception> {
-    const { lastLogId } = header.offer.meta;
-    if (!this.#parts.mayReplaceState(lastLogId)) {
-      throw new SnapshotError(`a state as of entry ${lastLogId.term}:${lastLogId.index} is of no use here now`);
-    }
-    return { accept: true, sink: await this.#begin(from, header, (stream) => this.#replaceState(stream)) };
-  }
-
-  async #begin(
-    from: NodeId,
-    header: SnapshotHeader,
-    finish: (stream: Stream) => Promise<Message>,
-  ): Promise<SnapshotSink> {
-    this.#offered.requireReadable(header);
-    if (!this.tryYield()) {
-      throw new SnapshotError('another snapshot is being installed; retry after it');
-    }
-    const stream = Symbol(header.offer.meta.id);
-    this.#stream = stream;
-    const writer = await this.#parts.snapshotStore.create(header.offer.meta, header.snapshot.codecId);
-    try {
-      await this.#offered.requireRoom(header, writer);
-    } catch (error) {
-      await writer.close({ keep: true });
-      throw error;
-    }
-    return this.#sink({ from, header, writer, stream }, finish);
-  }
-
-  /**
-   * Makes room in the store for another snapshot. A stream under way is given up for it, but not one that is complete:
-   * it is newer than anything this node could build, and must stay until it is in place.
-   */
-  tryYield(): boolean {
-    if (this.#received.size > 0 || this.#isInstalling || this.#isReading) {
-      return false;
-    }
-    this.#stream = null;
-    return true;
-  }
-
-  /** The core decided: from now on nothing of the old log is applied, and what it appends follows the snapshot. */
+  /** Called as soon as the core decides to install a snapshot: no further entry of the old log may be applied. */
   prepare({ meta, discardLog }: InstallSnapshotEffect): void {
-    const { applier, cache } = this.#parts;
+    const { applier, cache } = this.#deps;
     applier.hold();
     if (discardLog) {
       cache.reset(meta.lastLogId.index);
     }
   }
 
-  /** Carries out what the core decided. */
-  async install(effect: InstallSnapshotEffect): Promise<void> {
-    const { meta, discardLog } = effect;
-    const received = this.#received.get(meta.id);
-    if (received === undefined) {
-      throw new SnapshotError(`snapshot ${meta.id} was to be installed but is not here`);
+  /** Replaces the state and the log. Called by the persister once all earlier writes are durable. */
+  async install({ meta, discardLog }: InstallSnapshotEffect): Promise<void> {
+    const transfer = this.#received;
+    if (transfer?.header.offer.meta.id !== meta.id) {
+      throw new SnapshotError(`cannot install snapshot ${meta.id}: it has not been received`);
     }
-    this.#received.delete(meta.id);
-    this.#isInstalling = true;
-    const { logStore, applier, onInstalled } = this.#parts;
+    this.#received = null;
+    const { logStore, applier, onInstalled } = this.#deps;
     await applier.whenQuiet();
-    const snapshot = await this.#takeOver(meta, received.codecId, received.writer);
+    const snapshot = await this.#restoreAndPublish(transfer);
     if (discardLog) {
       await logStore.truncate(meta.lastLogId.index + 1);
     }
     await logStore.purge(meta.lastLogId);
-    onInstalled(snapshot, received.from);
-    this.#isInstalling = false;
+    onInstalled(snapshot, transfer.from);
+    transfer.lease.unpin();
     applier.resume(meta.lastLogId);
   }
 
+  async #begin(
+    from: NodeId,
+    header: SnapshotHeader,
+    finish: (transfer: Transfer) => Promise<Message>,
+  ): Promise<SnapshotSink> {
+    this.#requireReadable(header);
+    const lease = this.#deps.lock.tryAcquire();
+    if (lease === null) {
+      throw new SnapshotError('another snapshot is being installed; retry later');
+    }
+    const writer = await this.#deps.snapshotStore.create(header.offer.meta, header.snapshot.codecId);
+    try {
+      await this.#requireSpace(header, writer);
+    } catch (error) {
+      await writer.close({ keep: true });
+      throw error;
+    }
+    return createSink({ from, header, writer, lease }, finish);
+  }
+
+  /** Passes a complete snapshot to the core, and resolves with the core's response to the leader. */
+  async #submit(transfer: Transfer): Promise<Message> {
+    await this.#pinAndVerify(transfer);
+    const {
+      from,
+      header: { offer },
+    } = transfer;
+    this.#received = transfer;
+    const response = await this.#callCore<Message>((replyId) => ({ type: 'snapshot-received', from, offer, replyId }));
+    // The core responded without installing the snapshot, so it no longer needs it.
+    if (this.#received === transfer) {
+      this.#received = null;
+      await discard(transfer);
+    }
+    return response;
+  }
+
+  /** Replaces only the state, without involving the core. Later entries are then applied again from this node's log. */
+  async #repair(transfer: Transfer): Promise<Message> {
+    await this.#pinAndVerify(transfer);
+    const { term, epoch, meta } = transfer.header.offer;
+    const { applier, onRepaired } = this.#deps;
+    try {
+      this.#requireRepairable(meta.lastLogId);
+    } catch (error) {
+      await discard(transfer);
+      throw error;
+    }
+    applier.hold();
+    await applier.whenQuiet();
+    let applied = applier.queue.applied;
+    try {
+      const snapshot = await this.#restoreAndPublish(transfer);
+      applied = meta.lastLogId;
+      onRepaired(snapshot, transfer.from);
+    } finally {
+      transfer.lease.unpin();
+      applier.resume(applied);
+    }
+    return { type: 'snapshot-response', term, epoch, matchIndex: 0 };
+  }
+
   /**
-   * In the place of snapshot and state. A state in memory comes first, so that a snapshot from which it can't be made
-   * leaves the stored one as it is. A state on the disk comes second: when a crash comes in between, the start finds a
-   * state behind the snapshot, and restores it again.
+   * An in-memory state is restored before the snapshot is published, so that a snapshot that cannot be restored leaves the stored one intact. A durable state is restored afterwards: if the node crashes in between, the next start finds a state that is older than the snapshot and restores it again.
    */
-  async #takeOver(meta: SnapshotMeta, codecId: string, writer: SnapshotWriter): Promise<StoredSnapshot> {
-    const { stateMachine } = this.#parts;
-    const restore = (): Promise<void> => restored(this.#parts, { meta, codecId }, writer.chunks());
+  async #restoreAndPublish({ header, writer }: Transfer): Promise<StoredSnapshot> {
+    const { stateMachine } = this.#deps;
+    const source = { meta: header.offer.meta, codecId: header.snapshot.codecId };
     if (!stateMachine.isDurable) {
-      await restore();
+      await restoreWithTimeout(this.#deps, source, writer.chunks());
     }
     const snapshot = await writer.publish();
     if (stateMachine.isDurable) {
-      await restore();
+      await restoreWithTimeout(this.#deps, source, writer.chunks());
     }
     await writer.close({ keep: false });
     return snapshot;
   }
 
-  #sink(stream: Stream, finish: (stream: Stream) => Promise<Message>): SnapshotSink {
-    const { writer, header } = stream;
-    const { sizeBytes } = header.snapshot;
-    let state: 'streaming' | 'finishing' | 'aborted' = 'streaming';
-    return {
-      offsetBytes: writer.offsetBytes,
-      write: async (chunk) => {
-        if (state !== 'streaming') {
-          throw new SnapshotError(`the stream of snapshot ${header.offer.meta.id} has ended`);
-        }
-        if (writer.offsetBytes + chunk.byteLength > sizeBytes) {
-          throw new SnapshotError(`it has ${sizeBytes} bytes, not more`);
-        }
-        await writer.write(chunk);
-      },
-      finish: async () => {
-        // The last bytes and the end of the line may come together: what is closed can't be installed.
-        if (state === 'aborted') {
-          throw new SnapshotError(`the stream of snapshot ${header.offer.meta.id} broke`);
-        }
-        state = 'finishing';
-        return await finish(stream);
-      },
-      // All bytes are here once it finishes: a line that breaks then takes nothing away from the installation.
-      abort: async () => {
-        if (state === 'finishing') {
-          return;
-        }
-        state = 'aborted';
-        await writer.close({ keep: true });
-      },
-    };
-  }
-
-  async #requireUsable(stream: Stream): Promise<void> {
-    const { header, writer } = stream;
-    const problem = this.#problem(stream);
-    this.#isReading = true;
-    try {
-      if (problem !== null) {
-        throw new SnapshotError(`snapshot ${header.offer.meta.id} ${problem}`);
-      }
-      await this.#offered.verify(header, writer);
-    } catch (error) {
-      await writer.close({ keep: false });
-      throw error;
-    } finally {
-      this.#isReading = false;
-    }
-  }
-
-  /** What was applied after it is applied again, from this node's log. */
-  async #replaceState(stream: Stream): Promise<Message> {
-    await this.#requireUsable(stream);
-    const { from, writer, header } = stream;
-    const { meta, term } = header.offer;
-    const { applier, mayReplaceState, onStateReplaced } = this.#parts;
-    if (!mayReplaceState(meta.lastLogId)) {
-      throw new SnapshotError(`snapshot ${meta.id} came too late`);
-    }
-    this.#isInstalling = true;
-    applier.hold();
-    await applier.whenQuiet();
-    let applied = applier.queue.applied;
-    try {
-      const snapshot = await this.#takeOver(meta, header.snapshot.codecId, writer);
-      applied = meta.lastLogId;
-      onStateReplaced(snapshot, from);
-    } finally {
-      this.#isInstalling = false;
-      applier.resume(applied);
-    }
-    return { type: 'snapshot-response', term, epoch: STATE_ONLY, matchIndex: 0 };
-  }
-
-  async #finish(stream: Stream): Promise<Message> {
-    await this.#requireUsable(stream);
-    const { from, writer } = stream;
-    const { offer, snapshot } = stream.header;
-    this.#received.set(offer.meta.id, { from, writer, codecId: snapshot.codecId });
-    const answer = await this.#ask<Message>((replyId) => ({ type: 'snapshot-received', from, offer, replyId }));
-    // Not wanted any more: the core answered without installing it.
-    if (this.#received.delete(offer.meta.id)) {
-      await writer.close({ keep: false });
-    }
-    return answer;
-  }
-
-  /** Resolves with the core's answer, whenever that comes; a node that stops gives none. */
-  #ask<T>(makeInput: (replyId: number) => Input): Promise<T> {
-    const { calls, post } = this.#parts;
+  /** Resolves with the core's response, without a timeout. Rejects if the node stops. */
+  #callCore<T>(makeInput: (replyId: number) => Input): Promise<T> {
+    const { calls, post } = this.#deps;
     return calls.wait<T>(DECISION, { timeoutMs: Number.MAX_SAFE_INTEGER }, ({ id }) => post(makeInput(id)));
   }
 
-  /** Why what arrived can't be installed; `null` when it can. */
-  #problem({ writer, header: { snapshot }, stream }: Stream): string | null {
-    if (this.#stream !== stream) {
-      return 'gave way to another one while it was streamed';
+  #requireRepairable(lastLogId: LogId): void {
+    if (!this.#deps.mayRepair(lastLogId)) {
+      throw new SnapshotError(
+        `this node cannot use a state as of entry ${lastLogId.term}:${lastLogId.index} for a repair`,
+      );
     }
-    if (writer.offsetBytes === snapshot.sizeBytes && writer.checksum === snapshot.checksum) {
-      return null;
-    }
-    return `arrived damaged: ${writer.offsetBytes} of ${snapshot.sizeBytes} bytes, checksum ${writer.checksum} instead of ${snapshot.checksum}`;
   }
+
+  /** Checks the header before anything is written. */
+  #requireReadable(header: SnapshotHeader): void {
+    if (this.#unreadable?.id === header.offer.meta.id) {
+      throw this.#unreadable.error;
+    }
+    const problem = headerProblem(header, this.#deps.stateMachine.snapshotFormats);
+    if (problem !== null) {
+      throw this.#rejectPermanently(header, problem);
+    }
+  }
+
+  /** Checks the free space before any data is sent, because a full disk stops the node. */
+  async #requireSpace(header: SnapshotHeader, { offsetBytes }: SnapshotWriter): Promise<void> {
+    const neededBytes = header.snapshot.sizeBytes - offsetBytes;
+    const availableBytes = await this.#deps.availableBytes();
+    if (neededBytes > availableBytes) {
+      const problem = `it needs ${neededBytes} bytes, but only ${Math.max(0, availableBytes)} are available`;
+      throw this.#reject(header, `${problem}; free up disk space`);
+    }
+  }
+
+  /** Checks a complete transfer before anything relies on it. On success, the caller must unpin the lease. */
+  async #pinAndVerify(transfer: Transfer): Promise<void> {
+    const { header, writer, lease } = transfer;
+    const { meta } = header.offer;
+    const problem = transferProblem(transfer);
+    if (problem !== null) {
+      await discard(transfer);
+      throw new SnapshotError(`snapshot ${meta.id} ${problem}`);
+    }
+    lease.pin();
+    try {
+      await this.#deps.stateMachine.verify?.(meta, header.snapshot.codecId, writer.chunks());
+    } catch (cause) {
+      const message = cause instanceof Error ? cause.message : String(cause);
+      const error = this.#rejectPermanently(header, `${message}; ${UPGRADE_HINT}`, cause);
+      await discard(transfer);
+      throw error;
+    }
+  }
+
+  #rejectPermanently(header: SnapshotHeader, problem: string, cause?: unknown): SnapshotError {
+    const error = this.#reject(header, problem, cause);
+    this.#unreadable = { id: header.offer.meta.id, error };
+    return error;
+  }
+
+  #reject(header: SnapshotHeader, problem: string, cause?: unknown): SnapshotError {
+    const error = new SnapshotError(`snapshot ${header.offer.meta.id} was rejected: ${problem}`, cause);
+    this.#deps.onRejected(header, error);
+    return error;
+  }
+}
+
+function createSink(transfer: Transfer, finish: (transfer: Transfer) => Promise<Message>): SnapshotSink {
+  const { writer, header } = transfer;
+  const { sizeBytes } = header.snapshot;
+  const { id } = header.offer.meta;
+  let state: 'streaming' | 'finishing' | 'aborted' = 'streaming';
+  return {
+    offsetBytes: writer.offsetBytes,
+    write: async (chunk) => {
+      if (state !== 'streaming') {
+        throw new SnapshotError(`the transfer of snapshot ${id} has already ended`);
+      }
+      if (writer.offsetBytes + chunk.byteLength > sizeBytes) {
+        throw new SnapshotError(`snapshot ${id} exceeds its announced size of ${sizeBytes} bytes`);
+      }
+      await writer.write(chunk);
+    },
+    finish: async () => {
+      // The last chunk and the abort can arrive together, and a closed writer cannot be installed.
+      if (state === 'aborted') {
+        throw new SnapshotError(`the transfer of snapshot ${id} was aborted`);
+      }
+      state = 'finishing';
+      return await finish(transfer);
+    },
+    // Once all bytes have arrived, losing the connection does not affect the installation.
+    abort: async () => {
+      if (state !== 'finishing') {
+        state = 'aborted';
+        await writer.close({ keep: true });
+      }
+    },
+  };
+}
+
+async function discard({ writer, lease }: Transfer): Promise<void> {
+  try {
+    await writer.close({ keep: false });
+  } finally {
+    lease.unpin();
+  }
+}
+
+function headerProblem(
+  { offer: { meta }, snapshot }: SnapshotHeader,
+  formats: readonly string[] | undefined,
+): string | null {
+  if (formats?.includes(snapshot.codecId) === false) {
+    return `it is in format '${snapshot.codecId}', and this node reads '${formats.join("', '")}'; ${UPGRADE_HINT}`;
+  }
+  if (snapshot.meta.id !== meta.id) {
+    return `its header also gives the ID ${snapshot.meta.id}`;
+  }
+  const rejection = checkMembership(meta.membership.membership);
+  return rejection === null ? null : `its membership is invalid (${rejection.code})`;
+}
+
+function transferProblem({ writer, header: { snapshot }, lease }: Transfer): string | null {
+  if (lease.isRevoked()) {
+    return 'was preempted by another snapshot during its transfer';
+  }
+  if (writer.offsetBytes === snapshot.sizeBytes && writer.checksum === snapshot.checksum) {
+    return null;
+  }
+  return `is corrupt: received ${writer.offsetBytes} of ${snapshot.sizeBytes} bytes, with checksum ${writer.checksum} instead of ${snapshot.checksum}`;
 }

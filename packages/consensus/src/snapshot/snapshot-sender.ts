@@ -33,13 +33,11 @@ export interface SnapshotSenderParts {
   readonly onFailed: (peer: NodeId, error: unknown) => void;
 }
 
-/** In the place of the epoch: only the state is to be replaced. The epochs of the core begin with 1. */
-export const STATE_ONLY = 0;
-
 interface Transfer {
   readonly to: NodeId;
   readonly term: Term;
   readonly epoch: number;
+  readonly purpose: SnapshotHeader['purpose'];
   readonly controller: AbortController;
 }
 
@@ -53,30 +51,16 @@ export class SnapshotSender {
     this.#parts = parts;
   }
 
+  /** Sends the snapshot that the core requested, and reports the outcome to the core. */
   send(to: NodeId, term: Term, epoch: number): void {
     this.abort(to, 'a newer transfer replaces it');
-    const controller = new AbortController();
-    this.#transfers.set(to, controller);
-    this.#transfer({ to, term, epoch, controller })
-      .catch((error: unknown) => {
-        // The end of one that was replaced says nothing about the one under way.
-        if (this.#transfers.get(to) !== controller) {
-          return;
-        }
-        this.#parts.onFailed(to, error);
-        this.#parts.post({ type: 'snapshot-send-failed', to, epoch });
-      })
-      .finally(() => {
-        if (this.#transfers.get(to) === controller) {
-          this.#transfers.delete(to);
-        }
-      });
+    this.#start({ to, term, epoch, purpose: 'install', controller: new AbortController() });
   }
 
-  /** Replaces the state of a peer whose log is in order. No epoch of the core is about that, so it hears of no end. */
+  /** Replaces the diverged state of a peer whose log is intact. The core is not involved, so the epoch is unused. */
   sendState(to: NodeId, term: Term): void {
     if (!this.#transfers.has(to)) {
-      this.send(to, term, STATE_ONLY);
+      this.#start({ to, term, epoch: 0, purpose: 'repair', controller: new AbortController() });
     }
   }
 
@@ -90,19 +74,43 @@ export class SnapshotSender {
     }
   }
 
-  async #transfer({ to, term, epoch, controller }: Transfer): Promise<void> {
+  #start(transfer: Transfer): void {
+    const { to, epoch, purpose, controller } = transfer;
+    this.#transfers.set(to, controller);
+    this.#transfer(transfer)
+      .catch((error: unknown) => {
+        // The failure of a transfer that was replaced says nothing about the current one.
+        if (this.#transfers.get(to) !== controller) {
+          return;
+        }
+        this.#parts.onFailed(to, error);
+        if (purpose === 'install') {
+          this.#parts.post({ type: 'snapshot-send-failed', to, epoch });
+        }
+      })
+      .finally(() => {
+        if (this.#transfers.get(to) === controller) {
+          this.#transfers.delete(to);
+        }
+      });
+  }
+
+  async #transfer(transfer: Transfer): Promise<void> {
+    const { to, purpose } = transfer;
     if (this.#parts.connection(to) === null) {
       throw new SnapshotError(`there is no line to node ${to}`);
     }
     if (this.#parts.isStateWrong()) {
       throw new SnapshotError('the state of this node is wrong, nobody must get it');
     }
-    const reader = await this.#latest(epoch);
+    const reader = await this.#latest(purpose);
     try {
-      const message = await this.#stream({ to, term, epoch, controller }, reader);
-      this.#parts.post({ type: 'message', from: to, message, replyId: 0 });
+      const message = await this.#stream(transfer, reader);
+      if (purpose === 'install') {
+        this.#parts.post({ type: 'message', from: to, message, replyId: 0 });
+      }
     } catch (error) {
-      const isRefusedState = epoch === STATE_ONLY && ConsensusError.is(error) && error.code === 'SNAPSHOT';
+      const isRefusedState = purpose === 'repair' && ConsensusError.is(error) && error.code === 'SNAPSHOT';
       if (isRefusedState) {
         this.#refusedStateId = reader.snapshot.meta.id;
       }
@@ -113,10 +121,10 @@ export class SnapshotSender {
   }
 
   /** A line that broke after it brought something ends nothing: the peer says where to go on. */
-  async #stream({ to, term, epoch, controller }: Transfer, reader: SnapshotReader): Promise<Message> {
+  async #stream({ to, term, epoch, purpose, controller }: Transfer, reader: SnapshotReader): Promise<Message> {
     const { signal } = controller;
     const { snapshot } = reader;
-    const header = { offer: { term, epoch, meta: snapshot.meta }, snapshot };
+    const header = { purpose, offer: { term, epoch, meta: snapshot.meta }, snapshot };
     const progress = this.#watchProgress(to);
     let arrivedBytes = 0;
     const send = async (piece: SnapshotChunk): Promise<SnapshotAnswer> => {
@@ -186,13 +194,13 @@ export class SnapshotSender {
     });
   }
 
-  async #latest(epoch: number): Promise<SnapshotReader> {
-    const stored = await this.#usable(epoch);
+  async #latest(purpose: Transfer['purpose']): Promise<SnapshotReader> {
+    const stored = await this.#usable(purpose);
     if (stored !== null) {
       return stored;
     }
     await this.#parts.rebuild();
-    const built = await this.#usable(epoch);
+    const built = await this.#usable(purpose);
     if (built === null) {
       throw new SnapshotError('there is no snapshot that reaches the log, and none could be built');
     }
@@ -200,14 +208,14 @@ export class SnapshotSender {
   }
 
   /** The stored one may have been found damaged, be older than what the log was purged to, or too old for a peer. */
-  async #usable(epoch: number): Promise<SnapshotReader | null> {
+  async #usable(purpose: Transfer['purpose']): Promise<SnapshotReader | null> {
     const { snapshotStore, purgedIndex } = this.#parts;
     const reader = await snapshotStore.latest();
     if (reader === null) {
       return null;
     }
     const { id, lastLogId } = reader.snapshot.meta;
-    const isRefused = epoch === STATE_ONLY && id === this.#refusedStateId;
+    const isRefused = purpose === 'repair' && id === this.#refusedStateId;
     if (!isRefused && lastLogId.index >= purgedIndex()) {
       return reader;
     }

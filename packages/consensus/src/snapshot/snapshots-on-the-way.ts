@@ -2,8 +2,8 @@
 import type { LogId } from '../core/ids.ts';
 import type { RuntimeParts } from '../engine/runtime-parts.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
-import { failStop } from './fail-stop-snapshots.ts';
 import { SnapshotBuilder } from './snapshot-builder.ts';
+import { failStop, StoreLock } from './store-access.ts';
 
 /** Those who wait for the node may lose patience: what was applied for so long is kept, ms. */
 const AFTER_MS = 10_000;
@@ -25,15 +25,16 @@ export class SnapshotsOnTheWay {
   /** `applied`: where the start begins. `fail`: the store can't write, and the node must not go on. */
   constructor(parts: OnTheWayParts, applied: LogId, fail: (error: unknown) => void) {
     this.#parts = parts;
-    const onDemand = { logsSinceLast: 0, logBytesSinceLast: 0, logBytes: () => 0, isLogDurable: false };
     this.#builder = new SnapshotBuilder(
       {
         ...parts,
-        ...onDemand,
+        policy: { logsSinceLast: 0, logBytesSinceLast: 0, isLogDurable: false },
+        logBytes: () => 0,
+        backoffMinMs: 0,
         snapshotStore: failStop(parts.snapshotStore, fail),
         whenConsistent: () => null,
         whenDurable: async () => undefined,
-        mayWrite: () => true,
+        lock: new StoreLock(),
         isStateWrong: () => false,
         onBuilt: (snapshot) => {
           this.#last = snapshot;

@@ -46,7 +46,7 @@ async function makeKit(lastIndex: number, cacheBytes: number = 1e9): Promise<Kit
       clock: time,
       timers: time,
       keep: (_id: LogId, response: unknown) => response,
-      taker: () => ({ nextIndex: Number.POSITIVE_INFINITY, taking: null }),
+      snapshots: () => ({ nextIndex: Number.POSITIVE_INFINITY, barrier: null }),
       onResult: (id, response) => kit.results.push(`${id.index}=${String(response)}`),
       onApplied: (id) => kit.applied.push(id.index),
       onFailure: (error) => kit.failures.push(error),

@@ -154,6 +154,7 @@ export const storedSnapshots: fc.Arbitrary<StoredSnapshot> = record({
 });
 
 export const snapshotHeaders: fc.Arbitrary<SnapshotHeader> = record({
+  purpose: fc.constantFrom('install' as const, 'repair' as const),
   offer: record({ term: counters, epoch: counters, meta: snapshotMetas }),
   snapshot: storedSnapshots,
 });

@@ -130,7 +130,7 @@ const others: Readonly<Record<string, readonly unknown[]>> = {
       versions: { min: 2, max: 3 },
     },
   ],
-  'snapshot header': [{ offer: { term: 5, epoch: 6, meta }, snapshot }],
+  'snapshot header': [{ purpose: 'install', offer: { term: 5, epoch: 6, meta }, snapshot }],
   'peer request': [
     { type: 'propose', payload: Uint8Array.of(1, 2, 3), timeoutMs: 1.5 },
     { type: 'read-index', timeoutMs: 5000 },
@@ -139,7 +139,11 @@ const others: Readonly<Record<string, readonly unknown[]>> = {
     { type: 'disk-room', hasRoom: false, timeoutMs: 5000 },
     {
       type: 'snapshot',
-      piece: { header: { offer: { term: 5, epoch: 6, meta }, snapshot }, offsetBytes: 7, bytes: Uint8Array.of(8) },
+      piece: {
+        header: { purpose: 'install', offer: { term: 5, epoch: 6, meta }, snapshot },
+        offsetBytes: 7,
+        bytes: Uint8Array.of(8),
+      },
       timeoutMs: 5000,
     },
     { type: 'call', call: { type: 'query', consistency: 'stale' }, payload: Uint8Array.of(9), timeoutMs: 5000 },

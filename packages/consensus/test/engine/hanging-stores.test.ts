@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { FatalError, StorageError } from '../../src/base/errors.ts';
-import { answered } from '../../src/engine/storage-timeout.ts';
+import { withStorageTimeout } from '../../src/engine/storage-timeout.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
 import { FakeCluster, type FakeNode, watch } from '../support/fake-node.ts';
@@ -99,7 +99,9 @@ class Parts {
 test('a process that stood still for hours still gets its answer', async () => {
   const time = new FakeTime();
   const { promise, resolve } = Promise.withResolvers<string>();
-  const answer = watch(answered({ timers: time, config: { storageTimeoutMs: TIMEOUT_MS } }, 'open the log', promise));
+  const answer = watch(
+    withStorageTimeout({ timers: time, config: { storageTimeoutMs: TIMEOUT_MS } }, 'open the log', promise),
+  );
   await time.advance(TIMEOUT_MS / 2);
   time.spend(10_000_000);
   time.io(() => resolve('here it is'));

@@ -33,7 +33,12 @@ test('a state that no snapshot can hold is a warning of health, and the node goe
     apply: (values, key) => values.set(key, key === 'bad' ? () => 1 : values.delete('bad')).size,
   });
   const node = await new ConsensusNodeBuilder<string, number>(1, 'node-1')
-    .withConfig({ snapshotLogsSinceLast: 5 })
+    .withConfig({
+      snapshotLogsSinceLast: 5,
+      heartbeatIntervalMs: 20,
+      electionTimeoutMinMs: 100,
+      electionTimeoutMaxMs: 200,
+    })
     .buildWith(
       { logStore: new MemLogStore(), snapshotStore: new MemSnapshotStore() },
       state,

@@ -3,11 +3,14 @@ import { test } from 'node:test';
 import { logId } from '../../src/core/ids.ts';
 import type { StoredSnapshot } from '../../src/ports/snapshot-store.ts';
 import { SnapshotBuilder } from '../../src/snapshot/snapshot-builder.ts';
+import { StoreLock } from '../../src/snapshot/store-access.ts';
 import { drive, entries, watch } from '../support/fake-node.ts';
 import { SeededRandom } from '../support/fake-ports.ts';
 import { FakeStateMachine } from '../support/fake-state-machine.ts';
 import { FakeSnapshotStore } from '../support/fake-stores.ts';
 import { FakeTime } from '../support/fake-time.ts';
+
+const BACKOFF_MS = 100;
 
 interface KitOptions {
   readonly logsSinceLast?: number;
@@ -23,22 +26,24 @@ async function makeKit(options: KitOptions = {}) {
   const machine = new FakeStateMachine();
   const store = new FakeSnapshotStore();
   await store.open();
-  const kit = { time, machine, store, built: [] as StoredSnapshot[], failures: [] as unknown[], mayWrite: true };
-  const stream = { isBegun: false };
+  const kit = { time, machine, store, built: [] as StoredSnapshot[], failures: [] as unknown[], lock: new StoreLock() };
   const builder = new SnapshotBuilder(
     {
       stateMachine: machine,
       snapshotStore: store,
       timers: time,
       random: new SeededRandom(1),
-      logsSinceLast: options.logsSinceLast ?? 10,
-      logBytesSinceLast: options.logBytesSinceLast ?? 0,
+      clock: time,
+      lock: kit.lock,
+      policy: {
+        logsSinceLast: options.logsSinceLast ?? 10,
+        logBytesSinceLast: options.logBytesSinceLast ?? 0,
+        isLogDurable: options.isLogDurable ?? true,
+      },
+      backoffMinMs: BACKOFF_MS,
       logBytes: (after, index) => 10 * (index - after),
-      isLogDurable: options.isLogDurable ?? true,
       whenConsistent: () => null,
       whenDurable: async () => undefined,
-      mayWrite: () => kit.mayWrite,
-      hasGivenWay: () => stream.isBegun,
       isStateWrong: () => false,
       onBuilt: (snapshot) => kit.built.push(snapshot),
       onFailed: (error) => kit.failures.push(error),
@@ -50,7 +55,7 @@ async function makeKit(options: KitOptions = {}) {
     void machine.apply(entries(1, machine.applied().lastApplied.index + 1, toIndex + 1));
     builder.onApplied(toIndex);
   };
-  return Object.assign(kit, { builder, apply, stream });
+  return Object.assign(kit, { builder, apply });
 }
 
 function builtIndexes({ built }: { readonly built: readonly StoredSnapshot[] }): number[] {
@@ -83,15 +88,66 @@ test('also after a restart, and after a snapshot of the leader', async () => {
   assert.deepEqual(builtIndexes(kit), [30]);
 });
 
-test('after a failure it is not tried again with every entry', async () => {
-  const kit = await makeKit({ logsSinceLast: 100 });
-  kit.store.gate.failNext('create', new Error('no room'));
-  for (let index = 95; index <= 112; index += 1) {
-    kit.apply(index);
+for (const [trigger, options] of [
+  ['interval', { logsSinceLast: 100 }],
+  ['size', { logsSinceLast: 0, logBytesSinceLast: 1000 }],
+] as const) {
+  test(`retries a failed build after the backoff, not after every entry (${trigger} trigger)`, async () => {
+    const kit = await makeKit(options);
+    kit.store.gate.failNext('create', new Error('disk full'));
+    for (let index = 95; index <= 112; index += 1) {
+      kit.apply(index);
+      await kit.time.runTurns();
+    }
+    assert.deepEqual([kit.failures.length, builtIndexes(kit)], [1, []]);
+    await kit.time.advance(BACKOFF_MS);
+    for (const index of [113, 114]) {
+      kit.apply(index);
+      await kit.time.runTurns();
+    }
+    assert.deepEqual(builtIndexes(kit), [113]);
+  });
+}
+
+for (const [tookMs, backoffMs] of [
+  [1, BACKOFF_MS],
+  [1000, 4000],
+] as const) {
+  test(`backs off for ${backoffMs} ms after a build for a peer fails in ${tookMs} ms`, async () => {
+    const kit = await makeKit();
+    const corrupt = new Error('a row is corrupt');
+    kit.apply(5);
+    kit.machine.gate.hold('snapshot');
+    kit.machine.gate.failNext('chunk', corrupt);
+    const first = watch(kit.builder.rebuild());
+    await kit.time.advance(tookMs);
+    kit.machine.gate.release();
     await kit.time.runTurns();
-  }
-  assert.equal(kit.failures.length, 1);
-  assert.deepEqual(builtIndexes(kit), [110]);
+    assert.deepEqual(first.result, { status: 'rejected', reason: corrupt });
+    await kit.time.advance(backoffMs - 1);
+    await assert.rejects(kit.builder.rebuild(), corrupt);
+    assert.deepEqual([kit.machine.gate.count('snapshot'), kit.failures], [1, [corrupt]]);
+    await kit.time.advance(1);
+    assert.equal((await drive(kit.time, kit.builder.rebuild()))?.meta.lastLogId.index, 5);
+  });
+}
+
+test('reports builds as failing until one succeeds or the retries stop', async () => {
+  const kit = await makeKit();
+  kit.apply(5);
+  const fail = async (): Promise<void> => {
+    kit.machine.gate.failNext('snapshot');
+    await assert.rejects(drive(kit.time, kit.builder.rebuild()), /injected/);
+  };
+  await fail();
+  await kit.time.advance(2 * BACKOFF_MS - 1);
+  assert.equal(kit.builder.isFailing, true);
+  await kit.time.advance(1);
+  assert.equal(kit.builder.isFailing, false);
+  await fail();
+  // An on-demand build ignores the backoff.
+  await drive(kit.time, kit.builder.build());
+  assert.deepEqual([kit.builder.isFailing, builtIndexes(kit)], [false, [5]]);
 });
 
 test('one is also built when the log has grown by so many bytes, and by no fewer than the last one has', async () => {
@@ -128,6 +184,7 @@ test('a large state is not built for a short log: when both are as large, after 
   kit.store.gate.failNext('create', new Error('no room'));
   await applyTo(160_000, 163_999);
   assert.deepEqual([builtIndexes(kit), kit.failures.length], [[], 1]);
+  await kit.time.advance(BACKOFF_MS);
   await applyTo(164_000);
   assert.deepEqual(builtIndexes(kit), [164_000], 'what failed is tried again soon');
 });
@@ -159,17 +216,6 @@ test('none is left out of short intervals, nor for a log in memory', async () =>
 
 test('some are built while the time of the log stands still', async () => {
   assert.deepEqual(await pacedOf(new Array(70).fill(5000)), [1, 32, 64]);
-});
-
-test('after a failure the log grows by as much again before it is tried for its size', async () => {
-  const kit = await makeKit({ logsSinceLast: 1000, logBytesSinceLast: 200 });
-  kit.store.gate.failNext('create', new Error('no room'));
-  for (let index = 1; index <= 45; index += 1) {
-    kit.apply(index);
-    await kit.time.runTurns();
-  }
-  assert.equal(kit.failures.length, 1);
-  assert.deepEqual(builtIndexes(kit), [40]);
 });
 
 test('0 means only on demand', async () => {
@@ -219,6 +265,7 @@ for (const call of ['create', 'write', 'publish'] as const) {
     assert.deepEqual([kit.failures, kit.built], [[broken], []]);
     assert.deepEqual([kit.machine.openViews, kit.store.openWriters], [0, 0]);
     assert.equal(await kit.store.inner.latest(), null);
+    await kit.time.advance(BACKOFF_MS);
     kit.apply(11);
     await kit.time.runTurns();
     assert.deepEqual(builtIndexes(kit), [11]);
@@ -257,7 +304,7 @@ test('stop ends the one being built at its next chunk; nothing is published, eve
 
 test("nothing is written while a leader's snapshot waits to be installed", async () => {
   const kit = await makeKit();
-  kit.mayWrite = false;
+  kit.lock.tryAcquire()?.pin();
   kit.apply(10);
   await kit.time.runTurns();
   assert.equal(kit.store.gate.count('create'), 0);
@@ -271,7 +318,7 @@ test("one whose place in the store a leader's snapshot takes has not failed", as
   await kit.time.runTurns();
   const { lastTimeMs, membership } = kit.machine.applied();
   const writer = await kit.store.create({ id: 'leader', lastLogId: logId(1, 50), lastTimeMs, membership }, 'any');
-  kit.stream.isBegun = true;
+  kit.lock.tryAcquire();
   kit.machine.gate.releaseOne();
   await kit.time.runTurns();
   await writer.close({ keep: false });

@@ -13,6 +13,7 @@ import type { SnapshotHeader } from '../../src/ports/network.ts';
 import type { SnapshotStore } from '../../src/ports/snapshot-store.ts';
 import type { SnapshotSink } from '../../src/snapshot/snapshot-inbox.ts';
 import { SnapshotReceiver } from '../../src/snapshot/snapshot-receiver.ts';
+import { StoreLock } from '../../src/snapshot/store-access.ts';
 import { FileSnapshotStore } from '../../src/storage/snapshots/index.ts';
 import { membershipOf } from '../support/core-kit.ts';
 import { entries, watch } from '../support/fake-node.ts';
@@ -44,7 +45,7 @@ async function makeKit(inner?: SnapshotStore) {
       clock: time,
       timers: time,
       keep: (_id: LogId, response: unknown) => response,
-      taker: () => ({ nextIndex: Number.POSITIVE_INFINITY, taking: null }),
+      snapshots: () => ({ nextIndex: Number.POSITIVE_INFINITY, barrier: null }),
       onResult: () => undefined,
       onApplied: () => undefined,
       onFailure: (error) => {
@@ -54,6 +55,8 @@ async function makeKit(inner?: SnapshotStore) {
     new ApplyQueue({ stateMachine: machine, log: { durableIndex: Number.MAX_SAFE_INTEGER } }, NO_LOG_ID),
   );
   const calls = makeCalls(time);
+  const lock = new StoreLock();
+  const repair = { isNeeded: false };
   const receiver = new SnapshotReceiver({
     timers: time,
     config: { storageTimeoutMs: 30_000 },
@@ -63,14 +66,30 @@ async function makeKit(inner?: SnapshotStore) {
     cache,
     applier,
     calls,
+    lock,
     post: (input) => posted.push(input),
-    onRefused: (_header, error) => refused.push(error.message),
-    snapshotRoomBytes: async () => room.bytes,
+    onRejected: (_header, error) => refused.push(error.message),
+    availableBytes: async () => room.bytes,
     onInstalled: ({ meta }) => installed.push(meta.lastLogId.index),
-    mayReplaceState: () => false,
-    onStateReplaced: () => assert.fail('no state is wanted'),
+    mayRepair: () => repair.isNeeded,
+    onRepaired: () => assert.fail('unexpected repair'),
   });
-  return { time, logStore, snapshots, machine, cache, posted, installed, applier, calls, receiver, refused, room };
+  return {
+    time,
+    logStore,
+    snapshots,
+    machine,
+    cache,
+    posted,
+    installed,
+    applier,
+    calls,
+    receiver,
+    refused,
+    room,
+    lock,
+    repair,
+  };
 }
 
 type Kit = Awaited<ReturnType<typeof makeKit>>;
@@ -85,6 +104,7 @@ async function headerOf(id: string, index: number, checksum?: number): Promise<S
   await writer.write(BYTES);
   const snapshot = await writer.publish();
   return {
+    purpose: 'install',
     offer: { term: 3, epoch: 9, meta },
     snapshot: { ...snapshot, checksum: checksum ?? snapshot.checksum },
   };
@@ -138,7 +158,7 @@ for (const [what, header, chunk] of [
     await sink.write(chunk);
     await assert.rejects(sink.finish(), (error) => {
       assert.ok(error instanceof SnapshotError);
-      assert.match(error.message, /damaged/);
+      assert.match(error.message, /corrupt/);
       return true;
     });
     assert.equal(kit.posted.filter(({ type }) => type === 'snapshot-received').length, 0);
@@ -269,7 +289,7 @@ test('while one waits to be installed no other stream, and no own snapshot, take
   const kit = await makeKit();
   const header = await headerOf('s', 20);
   await streamed(kit, header);
-  assert.equal(kit.receiver.tryYield(), false);
+  assert.equal(kit.lock.tryAcquire(), null);
   const second = kit.receiver.receive(2, header);
   const input = kit.posted.at(-1);
   assert.ok(input?.type === 'snapshot-offered');
@@ -278,15 +298,28 @@ test('while one waits to be installed no other stream, and no own snapshot, take
   const effect = installEffect(header, true);
   kit.receiver.prepare(effect);
   const installing = kit.receiver.install(effect);
-  assert.equal(kit.receiver.tryYield(), false);
+  assert.equal(kit.lock.tryAcquire(), null);
   await installing;
-  assert.deepEqual([kit.machine.state, kit.receiver.tryYield()], [['x', 'y'], true]);
+  assert.deepEqual([kit.machine.state, kit.lock.tryAcquire() !== null], [['x', 'y'], true]);
 });
 
-test('the place in the store is known to be of a stream until an own snapshot takes it', async () => {
+test('revokes the lease of a local build when a transfer begins', async () => {
   const kit = await makeKit();
+  const lease = kit.lock.tryAcquire();
+  assert.equal(lease?.isRevoked(), false);
   await accepted(kit, await headerOf('s', 20));
-  assert.deepEqual([kit.receiver.hasPlace, kit.receiver.tryYield(), kit.receiver.hasPlace], [true, true, false]);
+  assert.equal(lease?.isRevoked(), true);
+});
+
+test('discards a repair snapshot and releases the store if the repair is no longer needed when it arrives', async () => {
+  const kit = await makeKit();
+  kit.repair.isNeeded = true;
+  const reception = await kit.receiver.receive(2, { ...(await headerOf('s', 20)), purpose: 'repair' });
+  assert.ok(reception.accept);
+  await reception.sink.write(BYTES);
+  kit.repair.isNeeded = false;
+  await assert.rejects(reception.sink.finish(), SnapshotError);
+  assert.deepEqual([kit.posted, kit.snapshots.openWriters, kit.lock.tryAcquire() !== null], [[], 0, true]);
 });
 
 test('a stream whose place in the store was taken is refused at its end, instead of failing the installation', async () => {
@@ -295,7 +328,7 @@ test('a stream whose place in the store was taken is refused at its end, instead
   const sink = await accepted(kit, header);
   await sink.write(BYTES);
   const again = await accepted(kit, header);
-  await assert.rejects(sink.finish(), /gave way to another one/);
+  await assert.rejects(sink.finish(), /preempted by another snapshot/);
   watch(again.finish());
   await settle();
   assert.equal(kit.posted.at(-1)?.type, 'snapshot-received');
@@ -317,8 +350,8 @@ describe('a snapshot that this node can not read', () => {
     const membership = { logId: logId(0, 1), membership: membershipOf([[1], []]) };
     const bad: [SnapshotHeader, RegExp][] = [
       [{ ...good, snapshot: { ...snapshot, codecId: 'list/2' } }, /in format 'list\/2', and this node reads 'list\/1'/],
-      [{ ...good, offer: { ...given, meta: { ...given.meta, membership } } }, /membership can't be one/],
-      [{ ...good, snapshot: { ...snapshot, meta: { ...given.meta, id: 'other' } } }, /described as other, too/],
+      [{ ...good, offer: { ...given, meta: { ...given.meta, membership } } }, /membership is invalid/],
+      [{ ...good, snapshot: { ...snapshot, meta: { ...given.meta, id: 'other' } } }, /also gives the ID other/],
     ];
     for (const [header, problem] of bad) {
       const kit = await makeKit();
@@ -338,7 +371,7 @@ describe('a snapshot that this node can not read', () => {
     const header = await headerOf('s', 20);
     const sink = await accepted(kit, header);
     await sink.write(BYTES);
-    await assert.rejects(sink.finish(), /can't be taken: a field of the next release/);
+    await assert.rejects(sink.finish(), /was rejected: a field of the next release/);
     assert.equal(kit.posted.filter(({ type }) => type === 'snapshot-received').length, 0);
     assert.deepEqual([kit.snapshots.openWriters, await kit.snapshots.inner.latest()], [0, null]);
     assert.ok((await offer(kit, header)) instanceof SnapshotError);
@@ -354,7 +387,7 @@ describe('a snapshot that this node can not read', () => {
     kit.room.bytes = BYTES.byteLength - 5;
     const error = await offer(kit, header);
     assert.ok(error instanceof SnapshotError);
-    assert.match(error.message, /it needs 5 bytes, and there is room for 4: make more/);
+    assert.match(error.message, /it needs 5 bytes, but only 4 are available; free up disk space/);
     assert.deepEqual(kit.refused, [error.message]);
     kit.room.bytes += 1;
     assert.equal((await accepted(kit, header)).offsetBytes, 4);
@@ -368,7 +401,7 @@ describe('a snapshot that this node can not read', () => {
     await sink.write(BYTES);
     await assert.rejects(sink.write(BYTES), SnapshotError);
     watch(sink.finish());
-    assert.equal(kit.receiver.tryYield(), false);
+    assert.equal(kit.lock.tryAcquire(), null);
     reading.resolve();
     await settle();
     assert.equal(kit.posted.at(-1)?.type, 'snapshot-received');

@@ -15,7 +15,11 @@ const TIMEOUT_MS = 1000;
 
 function headerOf(id: string, sizeBytes: number, epoch = 5): SnapshotHeader {
   const meta = { id, lastLogId: logId(3, 9), lastTimeMs: 0, membership: NO_MEMBERSHIP };
-  return { offer: { term: 3, epoch, meta }, snapshot: { meta, sizeBytes, checksum: 0, codecId: 'x' } };
+  return {
+    purpose: 'install',
+    offer: { term: 3, epoch, meta },
+    snapshot: { meta, sizeBytes, checksum: 0, codecId: 'x' },
+  };
 }
 
 /** Bytes that differ from their neighbours, so that a piece in the wrong place is noticed. */

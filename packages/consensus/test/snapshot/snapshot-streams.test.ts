@@ -56,7 +56,7 @@ test('rule 6 a shutdown ends the streams to peers and the snapshot being built',
   const published = node.snapshotStore.gate.count('publish');
   const stopped = watch(node.runtime.shutdown());
   await time.runTurns();
-  assert.match(String(reasons[0]), /the node stops/);
+  assert.match(String(reasons[0]), /the node is stopping/);
   assert.deepEqual([stopped.status(), node.stateMachine.gate.count('close')], ['pending', 0]);
   node.stateMachine.gate.release();
   await time.runTurns();

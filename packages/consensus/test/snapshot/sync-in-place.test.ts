@@ -6,6 +6,7 @@ import { SessionStateMachine } from '../../src/apply/session-state-machine.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
 import { logId } from '../../src/core/ids.ts';
 import { SnapshotBuilder } from '../../src/snapshot/snapshot-builder.ts';
+import { StoreLock } from '../../src/snapshot/store-access.ts';
 import { Gate } from '../support/fake-gate.ts';
 import { drive, watch } from '../support/fake-node.ts';
 import { SeededRandom } from '../support/fake-ports.ts';
@@ -25,20 +26,20 @@ async function makeKit({ logBytesSinceLast = 0, startIndex = 0 } = {}) {
   await store.open();
   const gate = new Gate<'sync' | 'log'>();
   const seen = { synced: [] as number[], built: [] as number[], failures: [] as unknown[] };
-  const kit = { time, gate, ...seen, entryBytes: 10, stateBytes: 100, roomBytes: 100 };
+  const kit = { time, gate, ...seen, entryBytes: 10, stateBytes: 100, availableBytes: 100 };
   const builder = new SnapshotBuilder(
     {
       stateMachine: machine,
       snapshotStore: store,
       timers: time,
       random: new SeededRandom(1),
-      logsSinceLast: 10,
-      logBytesSinceLast,
+      clock: time,
+      policy: { logsSinceLast: 10, logBytesSinceLast, isLogDurable: true },
+      backoffMinMs: 100,
       logBytes: (after, index) => kit.entryBytes * Math.min(index - after, KNOWN_ENTRIES),
-      isLogDurable: true,
       whenConsistent: () => null,
       whenDurable: async () => void (await gate.enter('log')),
-      mayWrite: () => true,
+      lock: new StoreLock(),
       isStateWrong: () => false,
       onBuilt: ({ meta }) => kit.built.push(meta.lastLogId.index),
       onFailed: (error) => kit.failures.push(error),
@@ -48,7 +49,7 @@ async function makeKit({ logBytesSinceLast = 0, startIndex = 0 } = {}) {
           return kit.stateBytes;
         },
         onSynced: ({ lastLogId }) => kit.synced.push(lastLogId.index),
-        roomBytes: async () => kit.roomBytes,
+        availableBytes: async () => kit.availableBytes,
       },
     },
     logId(1, startIndex),
@@ -78,7 +79,7 @@ for (const call of ['sync', 'log'] as const) {
     const kit = await makeKit();
     kit.gate.hold(call);
     await kit.applyTo(25);
-    assert.deepEqual([kit.synced, kit.gate.heldCount, kit.builder.taking], [[], 1, null]);
+    assert.deepEqual([kit.synced, kit.gate.heldCount, kit.builder.barrier], [[], 1, null]);
     kit.gate.release();
     await kit.time.runTurns();
     assert.deepEqual(kit.synced, [10]);
@@ -171,11 +172,23 @@ for (const [what, entryBytes, lastIndex] of [
 
 test('a snapshot that would fill the disk is refused before a byte is written, and the log is cut as before', async () => {
   const kit = await makeKit({ logBytesSinceLast: 500 });
-  kit.roomBytes = kit.stateBytes - 1;
+  kit.availableBytes = kit.stateBytes - 1;
   await kit.applyTo(5);
-  await assert.rejects(drive(kit.time, kit.builder.build()), { code: 'SNAPSHOT', message: /100 bytes.*make room/ });
+  await assert.rejects(drive(kit.time, kit.builder.build()), {
+    code: 'SNAPSHOT',
+    message: /100 bytes.*free up disk space/,
+  });
   await kit.applyTo(10);
   assert.deepEqual([kit.synced, kit.machine.gate.calls], [[10], []]);
+});
+
+test('keeps syncing during the backoff after a failed build for a peer', async () => {
+  const kit = await makeKit();
+  kit.availableBytes = 0;
+  await kit.applyTo(5);
+  await assert.rejects(drive(kit.time, kit.builder.rebuild()), { code: 'SNAPSHOT' });
+  await kit.applyTo(20);
+  assert.deepEqual([kit.synced, kit.builder.isFailing], [[10, 20], true]);
 });
 
 test('a state that does not survive a restart gets its snapshots, whatever it says of syncing', () => {

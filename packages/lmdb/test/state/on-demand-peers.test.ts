@@ -124,7 +124,7 @@ test('a leader without room for a snapshot says so and goes on, and sends one wh
   const isFailing = (): boolean => leader.node.health().reasons.some(({ code }) => code === 'SNAPSHOTS_FAIL');
   for await (const event of events) {
     if (event.type === 'snapshot-failed') {
-      assert.match(event.error.message, /needs about \d+ bytes.*make room/);
+      assert.match(event.error.message, /needs about \d+ bytes.*free up disk space/);
     }
     if (isFailing()) {
       break;

@@ -138,7 +138,11 @@ export function snapshotRequest(bytes: Uint8Array): Extract<PeerRequest, { type:
   const snapshot = { meta, sizeBytes: 5_000_000, checksum: 0xffff_ffff, codecId: 'suite/1' };
   return {
     type: 'snapshot',
-    piece: { header: { offer: { term: 3, epoch: 5, meta }, snapshot }, offsetBytes: 2 ** 40, bytes },
+    piece: {
+      header: { purpose: 'install', offer: { term: 3, epoch: 5, meta }, snapshot },
+      offsetBytes: 2 ** 40,
+      bytes,
+    },
     timeoutMs: 60_000,
   };
 }

@@ -220,7 +220,11 @@ describe('receiving a whole snapshot through the API', () => {
     await reader.close();
     const header = (id: string): SnapshotHeader => {
       const meta = { ...built.meta, id };
-      return { offer: { term: node.metrics().currentTerm, epoch: 1, meta }, snapshot: { ...built, meta } };
+      return {
+        purpose: 'install',
+        offer: { term: node.metrics().currentTerm, epoch: 1, meta },
+        snapshot: { ...built, meta },
+      };
     };
     return { node, bytes, header };
   }

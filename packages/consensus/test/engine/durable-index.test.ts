@@ -2,16 +2,13 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { Applier } from '../../src/apply/applier.ts';
 import { ApplyQueue } from '../../src/apply/apply-queue.ts';
-import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
 import { blankEntry, type Entry } from '../../src/core/entry.ts';
 import { type LogId, logId, NO_LOG_ID } from '../../src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
-import { DurableGate } from '../../src/engine/durable-gate.ts';
 import { LogCache } from '../../src/engine/log-cache.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
-import { SnapshotBuilder } from '../../src/snapshot/snapshot-builder.ts';
-import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
-import { systemTimers } from '../../src/system/system-ports.ts';
+import { MemLogStore } from '../../src/storage/memory/index.ts';
+import { drive, FakeCluster, watch } from '../support/fake-node.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
 const ENTRIES = [1, 2, 3].map((index) => blankEntry(logId(1, index), 0));
@@ -46,7 +43,7 @@ function applierOf(machine: StateMachine<unknown, unknown>, log: { durableIndex:
     clock: time,
     timers: time,
     keep: (_id: LogId, response: unknown) => response,
-    taker: () => ({ nextIndex: Number.POSITIVE_INFINITY, taking: null }),
+    snapshots: () => ({ nextIndex: Number.POSITIVE_INFINITY, barrier: null }),
     onFailure,
   };
   return new Applier(
@@ -76,79 +73,35 @@ describe('what survives a restart by itself does not get ahead of the log', () =
     assert.deepEqual(applied, [1, 2, 3]);
     assert.equal(applier.queue.isHeldBack, false);
   });
-
-  test('a snapshot is published only once the log holds what it covers', async () => {
-    let durableIndex = 2;
-    let asked = 0;
-    const gate = new DurableGate(
-      () => durableIndex,
-      () => {
-        asked += 1;
-      },
-    );
-    const snapshotStore = new MemSnapshotStore();
-    await snapshotStore.open();
-    const stateMachine = new MemStateMachine<Map<string, number>, number, void>({
-      initialState: () => new Map(),
-      apply: () => undefined,
-    });
-    await stateMachine.open(msgpackCodec());
-    await stateMachine.apply(ENTRIES);
-    const waiting = Promise.withResolvers<void>();
-    const builder = new SnapshotBuilder(
-      {
-        stateMachine: stateMachine as StateMachine<unknown, unknown>,
-        snapshotStore,
-        timers: systemTimers,
-        random: { next: () => 0.5, uniqueId: () => 'id' },
-        logsSinceLast: 0,
-        logBytesSinceLast: 0,
-        logBytes: () => 0,
-        isLogDurable: true,
-        whenConsistent: () => null,
-        whenDurable: async (index) => {
-          const passing = gate.pass(index);
-          waiting.resolve();
-          await passing;
-        },
-        mayWrite: () => true,
-        isStateWrong: () => false,
-        onBuilt: () => undefined,
-        onFailed: (error) => assert.fail(String(error)),
-      },
-      NO_LOG_ID,
-      0,
-    );
-    const building = builder.build();
-    await waiting.promise;
-    assert.deepEqual({ isAwaited: gate.isAwaited, asked }, { isAwaited: true, asked: 1 });
-    gate.advance();
-    assert.equal(await snapshotStore.latest(), null);
-    durableIndex = 3;
-    gate.advance();
-    assert.deepEqual((await building)?.meta.lastLogId, logId(1, 3));
-    assert.equal(gate.isAwaited, false);
-  });
-
-  test('a node that stops lets nobody wait', async () => {
-    const gate = new DurableGate(
-      () => 0,
-      () => undefined,
-    );
-    const passing = gate.pass(5);
-    gate.stop();
-    await passing;
-    assert.equal(gate.isAwaited, false);
-  });
 });
 
-test('whoever comes after the node has stopped does not wait for a disk that tells nothing any more', async () => {
-  const gate = new DurableGate(
-    () => 0,
-    () => undefined,
-  );
-  gate.stop();
-  const passing = gate.pass(1);
-  assert.equal(gate.isAwaited, false);
-  await passing;
+describe('a snapshot does not get ahead of the log', () => {
+  /** The followers commit an entry that the leader's own disk does not have yet, and the leader starts a snapshot. */
+  async function buildAheadOfDisk() {
+    const cluster = await new FakeCluster().form();
+    const { leader, time } = cluster;
+    leader.logStore.gate.hold('append');
+    const { logId } = await drive(time, leader.propose('a'));
+    const building = watch(leader.runtime.snapshots.builder.build());
+    await time.runTurns();
+    assert.deepEqual([building.status(), await leader.snapshotStore.inner.latest()], ['pending', null]);
+    return { cluster, leader, building, logId };
+  }
+
+  test('publishes the snapshot once the entries that it covers are durable', async () => {
+    const { cluster, leader, logId } = await buildAheadOfDisk();
+    leader.logStore.gate.release();
+    await cluster.time.runTurns();
+    assert.deepEqual(leader.runtime.status.snapshot, logId);
+    await cluster.close();
+  });
+
+  test('abandons the snapshot, and rejects later waits, when the node stops', async () => {
+    const { cluster, leader, building, logId } = await buildAheadOfDisk();
+    watch(leader.runtime.shutdown());
+    await cluster.time.runTurns();
+    assert.deepEqual([building.status(), leader.snapshotStore.gate.count('publish')], ['rejected', 0]);
+    await assert.rejects(leader.runtime.group.whenDurable(logId.index), { code: 'STOPPED' });
+    await cluster.close();
+  });
 });

@@ -1,0 +1,106 @@
+/**
+ * Decides when a node takes a snapshot in order to compact its log (§7).
+ *
+ * There are two triggers. The size trigger fires when the log has grown by `logBytesSinceLast`, so that large requests cannot fill the disk. The interval trigger fires after every entry whose index is a multiple of `logsSinceLast`. All nodes reach the same multiples, which lets them compare the checksums of their states. The rules that skip intervals therefore depend on values that are the same, or nearly the same, on every node.
+ */
+
+export interface SnapshotPolicy {
+  /** The length of an interval in entries; 0 disables the interval trigger. */
+  readonly logsSinceLast: number;
+  /** The threshold of the size trigger in bytes; 0 disables it. */
+  readonly logBytesSinceLast: number;
+  /** A log in memory costs more to retain than a snapshot costs to build, so the rate limit does not apply to it. */
+  readonly isLogDurable: boolean;
+}
+
+export interface SnapshotStats {
+  /** The size of the last snapshot, or of the state if it was last synced in place. */
+  readonly snapshotBytes: number;
+  /** The size of the entries applied since the last snapshot or sync was started. */
+  readonly logBytes: number;
+  /** The interval that has just ended; `null` in the middle of an interval. */
+  readonly interval: EndedInterval | null;
+  /** `null` unless the state is synced in place and a snapshot was built on demand since the last sync. */
+  readonly sinceOnDemand: LogSinceSnapshot | null;
+}
+
+export interface EndedInterval {
+  /** The applied index divided by `logsSinceLast`, rounded down. */
+  readonly number: number;
+  /** The estimated size of the interval's entries. */
+  readonly bytes: number;
+  /** The timestamp of the interval's last entry. */
+  readonly timeMs: number;
+  /** The same timestamp for the previous interval; `null` if this node has not seen one since it started. */
+  readonly previousTimeMs: number | null;
+}
+
+export interface LogSinceSnapshot {
+  readonly entries: number;
+  readonly bytes: number;
+  /** The part of `bytes` that was applied while the snapshot was being built. */
+  readonly bytesDuringBuild: number;
+}
+
+/** A snapshot up to this size is cheap enough to build after every interval. */
+const SMALL_SNAPSHOT_BYTES: number = 1024 * 1024;
+
+/** A large state gets a snapshot at least once in this many intervals, however small the requests are. */
+const INTERVALS_MAX = 1024;
+
+/** The rate limit applies to intervals of at least this many entries. Shorter intervals were configured on purpose. */
+const RATE_LIMITED_ENTRIES_MIN = 10_000;
+const RATE_LIMIT_MS = 1000;
+
+/** One in this many intervals bypasses the rate limit, because log time stalls after a clock was set back. */
+const RATE_LIMITED_INTERVALS_MAX = 32;
+
+/** Bounds the log that is retained after an on-demand snapshot, in case the sizes of its entries are unknown. */
+const RETAINED_ENTRIES_MAX = 10_240_000;
+
+export function shouldSnapshot(policy: SnapshotPolicy, stats: SnapshotStats): boolean {
+  const { snapshotBytes, logBytes, interval, sinceOnDemand } = stats;
+  // Writing a snapshot that is larger than the log it replaces would cost more than it saves.
+  const thresholdBytes = Math.max(policy.logBytesSinceLast, snapshotBytes);
+  if (sinceOnDemand !== null && isStillNeeded(sinceOnDemand, thresholdBytes)) {
+    return false;
+  }
+  if (policy.logBytesSinceLast > 0 && logBytes >= thresholdBytes) {
+    return true;
+  }
+  return interval !== null && isWorthWriting(interval, snapshotBytes) && !isRateLimited(policy, interval);
+}
+
+/**
+ * A peer or a backup that requested a snapshot continues with the log that follows it. Syncing in place would compact that log and force another snapshot, so the log is retained until it is large. Entries applied during the build do not count, and neither does the same amount again, which arrives while the snapshot is being copied.
+ */
+function isStillNeeded({ entries, bytes, bytesDuringBuild }: LogSinceSnapshot, thresholdBytes: number): boolean {
+  return entries < RETAINED_ENTRIES_MAX && bytes < thresholdBytes + 2 * bytesDuringBuild;
+}
+
+/**
+ * A large state is written only when the log has grown to about the same size. The number of intervals between two snapshots is rounded up to a power of two, so that nodes with slightly different size estimates still choose common indexes.
+ */
+function isWorthWriting(interval: EndedInterval, snapshotBytes: number): boolean {
+  if (snapshotBytes <= SMALL_SNAPSHOT_BYTES) {
+    return true;
+  }
+  let stride = 1;
+  while (stride * interval.bytes < snapshotBytes && stride < INTERVALS_MAX) {
+    stride *= 2;
+  }
+  return interval.number % stride === 0;
+}
+
+/**
+ * Even a small snapshot costs a few milliseconds and several disk flushes, and a busy node ends many intervals per second. Only the first interval that ends in each second of log time counts. Entry timestamps are replicated, so all nodes choose the same interval.
+ */
+function isRateLimited(policy: SnapshotPolicy, { number, timeMs, previousTimeMs }: EndedInterval): boolean {
+  return (
+    policy.isLogDurable &&
+    policy.logsSinceLast >= RATE_LIMITED_ENTRIES_MIN &&
+    number % RATE_LIMITED_INTERVALS_MAX > 0 &&
+    previousTimeMs !== null &&
+    Math.floor(timeMs / RATE_LIMIT_MS) === Math.floor(previousTimeMs / RATE_LIMIT_MS)
+  );
+}

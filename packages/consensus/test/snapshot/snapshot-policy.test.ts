@@ -1,0 +1,52 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import {
+  type EndedInterval,
+  type SnapshotPolicy,
+  type SnapshotStats,
+  shouldSnapshot,
+} from '../../src/snapshot/snapshot-policy.ts';
+
+const MIB = 1024 * 1024;
+const POLICY: SnapshotPolicy = { logsSinceLast: 10_000, logBytesSinceLast: 64 * MIB, isLogDurable: true };
+const STATS: SnapshotStats = { snapshotBytes: 1000, logBytes: 0, interval: null, sinceOnDemand: null };
+
+function ended(interval: Partial<EndedInterval>, snapshotBytes = 1000): Partial<SnapshotStats> {
+  return { snapshotBytes, interval: { number: 1, bytes: MIB, timeMs: 5000, previousTimeMs: 4999, ...interval } };
+}
+
+function afterOnDemand(bytes: number, bytesDuringBuild = 0, entries = 1): Partial<SnapshotStats> {
+  return { ...ended({}), sinceOnDemand: { entries, bytes, bytesDuringBuild } };
+}
+
+const SAME_SECOND = { timeMs: 5999, previousTimeMs: 5000 };
+
+const CASES: readonly (readonly [boolean, string, Partial<SnapshotStats>, Partial<SnapshotPolicy>?])[] = [
+  [false, 'the log is below the size threshold', { logBytes: 64 * MIB - 1 }],
+  [true, 'the log reaches the size threshold', { logBytes: 64 * MIB }],
+  [false, 'the log is smaller than the last snapshot', { logBytes: 99 * MIB, snapshotBytes: 100 * MIB }],
+  [true, 'the log is as large as the last snapshot', { logBytes: 100 * MIB, snapshotBytes: 100 * MIB }],
+  [false, 'the size trigger is disabled', { logBytes: 100 * MIB }, { logBytesSinceLast: 0 }],
+  [true, 'an interval ends', ended({})],
+  [true, 'the state is small and the interval is tiny', ended({ bytes: 1 }, MIB)],
+  [false, 'the state is 3 intervals large, in interval 3', ended({ number: 3 }, 3 * MIB)],
+  [true, 'the state is 3 intervals large, in interval 4', ended({ number: 4 }, 3 * MIB)],
+  [false, 'entry sizes are unknown, in interval 512', ended({ number: 512, bytes: 0 }, 3 * MIB)],
+  [true, 'entry sizes are unknown, in interval 1024', ended({ number: 1024, bytes: 0 }, 3 * MIB)],
+  [false, 'a second interval ends in the same second', ended(SAME_SECOND)],
+  [true, 'the first interval since the start ends', ended({ previousTimeMs: null })],
+  [true, 'interval 32 ends in the same second', ended({ ...SAME_SECOND, number: 32 })],
+  [true, 'a short interval ends in the same second', ended(SAME_SECOND), { logsSinceLast: 9999 }],
+  [true, 'an in-memory log ends an interval in the same second', ended(SAME_SECOND), { isLogDurable: false }],
+  [false, 'the log after an on-demand snapshot is small', afterOnDemand(64 * MIB - 1)],
+  [true, 'the log after an on-demand snapshot is large', afterOnDemand(64 * MIB)],
+  [false, 'that log is large only because of the build', afterOnDemand(84 * MIB - 1, 10 * MIB)],
+  [true, 'that log exceeds the allowance for the build', afterOnDemand(84 * MIB, 10 * MIB)],
+  [true, 'that log has too many entries of unknown size', afterOnDemand(0, 0, 10_240_000)],
+];
+
+for (const [expected, condition, stats, policy] of CASES) {
+  test(`${expected ? 'takes a' : 'takes no'} snapshot when ${condition}`, () => {
+    assert.equal(shouldSnapshot({ ...POLICY, ...policy }, { ...STATS, ...stats }), expected);
+  });
+}
