@@ -73,7 +73,7 @@ describe('inspect', () => {
     await writeFile(file, bytes.subarray(0, -3));
     const { code, errors } = await runCommand(['verify', file]);
     assert.equal(code, 2);
-    assert.match(errors, /is damaged at byte/);
+    assert.match(errors, /is corrupt at byte/);
   });
 });
 
@@ -85,13 +85,16 @@ describe('verify', () => {
     assert.deepEqual(intact, {
       code: 0,
       signal: null,
-      stdout: `${directory} is intact\nverified: 5 entries, 1 snapshot\n`,
+      stdout: `${directory} is intact\nverified: 5 entries, 1 snapshot\nnext start: restore the snapshot at 1:12, then apply entries 13 to 17\n`,
       stderr: '',
     });
     await workspace.removeSnapshots(directory);
     const corrupt = await runProgram(['verify', directory]);
     assert.equal(corrupt.code, 2);
-    assert.match(corrupt.stdout, /is CORRUPT\n.*\nCORRUPT {2}.*\/log, index 1: missing: entries 1 to 12/);
+    assert.match(
+      corrupt.stdout,
+      /is CORRUPT\n.*\nCORRUPT {2}.*\/log, index 1: entries 1 to 12 were purged.*\nnext start: FAILS; put/,
+    );
     const json = JSON.parse((await runProgram(['verify', directory, '--json'])).stdout);
     assert.deepEqual([json.isIntact, json.issues[0].index], [false, 1]);
   });
@@ -206,7 +209,7 @@ describe('recover-quorum', () => {
     assert.doesNotMatch(text, /- (Lost|Excluded):/);
     const again = await runProgram([...command, String(index + 1)]);
     assert.equal(again.code, 1);
-    assert.match(again.stderr, /it is no request, but a membership entry/);
+    assert.match(again.stderr, /it is a membership entry, not a request/);
   });
 
   test('does not prompt with --yes, and rejects a directory that is in use', async (t) => {

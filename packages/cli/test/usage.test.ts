@@ -58,7 +58,7 @@ describe('errors', () => {
   test('are printed to stderr with a remedy, and the exit code is 1', async () => {
     const { code, stdout, stderr } = await runProgram(['verify', '/nowhere/at/all']);
     assert.deepEqual([code, stdout], [1, '']);
-    assert.match(stderr, /^zlayer-consensus verify: \/nowhere\/at\/all does not exist: name a directory/);
+    assert.match(stderr, /^zlayer-consensus verify: \/nowhere\/at\/all does not exist: pass the data directory/);
   });
 
   test('are also printed as JSON with --json', async () => {

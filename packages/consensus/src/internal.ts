@@ -21,7 +21,7 @@ export { encodeFrame } from './codec/peer-frame.ts';
 export { toRemoteFailure } from './codec/remote-error.ts';
 export { decodeAppliedState, encodeAppliedState } from './codec/store-bytes.ts';
 export { COUNTER_MAX } from './core/ids.ts';
-export { recoveryIndex } from './offline/new-owner.ts';
+export { recoveryIndex } from './offline/new-cluster.ts';
 export { assertSynchronous, entryFailure } from './ports/apply-function.ts';
 export { envelopeTo, MESSAGE_OVERHEAD_BYTES } from './ports/network.ts';
 export { followsApplied } from './ports/state-machine.ts';

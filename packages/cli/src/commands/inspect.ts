@@ -7,6 +7,7 @@ import {
   type InspectedEntry,
   inspectBackup,
   inspectStorage,
+  type StartPlan,
   type StorageIssue,
   type StorageReport,
   type VerifyReport,
@@ -16,6 +17,7 @@ import { type Context, EXIT_CODES } from '../context.ts';
 import {
   formatChecksum,
   formatCount,
+  formatEntryRange,
   formatLogId,
   formatNumber,
   formatPayload,
@@ -35,7 +37,7 @@ const INSPECT_HELP = `Shows the node's identity, term and vote, the log bounds, 
 
 Changes nothing. If a node is running on the directory, the output is a point-in-time view.`;
 
-const VERIFY_HELP = `Reads every log entry, every snapshot and every row of an on-disk state, and checks them against their checksums and against each other. Lists each issue with its file and index. Exits with 2 if it finds corruption; notes do not affect the exit code.
+const VERIFY_HELP = `Reads every log entry, every snapshot and every row of an on-disk state, and checks them against their checksums and against each other. Lists each issue with its file and index, and shows what the next start will do. Exits with 2 if it finds corruption; notes do not affect the exit code.
 
 Changes nothing, and works while a node is running on the directory. Long steps show their progress on stderr.`;
 
@@ -142,7 +144,21 @@ function formatVerifyReport(report: VerifyReport): string {
     `${directory} is ${isIntact ? 'intact' : 'CORRUPT'}${isInUse ? ' (in use: this is a point-in-time view)' : ''}`,
     `verified: ${counts.join(', ')}`,
     ...formatIssues(issues),
+    ...(report.nextStart === null ? [] : [`next start: ${formatStartPlan(report.nextStart)}`]),
   ].join('\n');
+}
+
+function formatStartPlan({ problems, snapshotToRestore, discardLog, applied, committed, bumpTo }: StartPlan): string {
+  if (problems[0] !== undefined) {
+    return `FAILS; ${problems[0].remedy}`;
+  }
+  const steps = [
+    snapshotToRestore !== null && `restore the snapshot at ${formatLogId(applied)}`,
+    discardLog && 'discard the log',
+    committed.index > applied.index && `apply ${formatEntryRange(applied.index + 1, committed.index + 1)}`,
+    bumpTo !== null && `bump the log index to ${bumpTo.index}`,
+  ];
+  return steps.filter((step) => step !== false).join(', then ') || 'nothing to restore or apply';
 }
 
 function isCorruption({ severity }: StorageIssue): boolean {

@@ -1,243 +1,236 @@
-/** From the stores of a node to the state it starts with (openraft's `StorageHelper::get_initial_state`). */
+/** Opens the stores of a node and executes the recovery plan (`storage/recovery-plan.ts`), before the network opens. */
 
+import { bumpIndexIn } from '../apply/session-bytes.ts';
 import { ConsensusError, CorruptionError } from '../base/errors.ts';
+import { fatalError } from '../base/fatal-error.ts';
 import { Slices } from '../base/slices.ts';
-import type { Entry } from '../core/entry.ts';
-import { COUNTER_MAX, isSameLogId, type LogId, type LogIndex, type Term } from '../core/ids.ts';
+import { blankEntry, type Entry } from '../core/entry.ts';
+import { isSameLogId, type LogId, type LogIndex } from '../core/ids.ts';
 import type { StoredMembership } from '../core/membership/membership.ts';
 import type { InitialState } from '../core/state.ts';
-import type { LogStore, LogStoreState } from '../ports/log-store.ts';
-import type { SnapshotStore, StoredSnapshot } from '../ports/snapshot-store.ts';
-import type { AppliedState } from '../ports/state-machine.ts';
+import type { LogStore, LogStoreState, StoreIdentity } from '../ports/log-store.ts';
+import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { FoundSnapshot } from '../snapshot/snapshots.ts';
-import type { OnTheWayParts } from '../snapshot/snapshots-on-the-way.ts';
-import { CORRUPTION_HINT } from '../storage/file-io.ts';
-import { bumpIndexAfterRecovery } from './bump-index.ts';
-import { type Replayed, replay } from './replay.ts';
-import { StartReport, type StartReportParts } from './start-progress.ts';
-import { restoreWithTimeout } from './storage-timeout.ts';
+import { planRecovery, type RecoveryPlan, shouldRestore } from '../storage/recovery-plan.ts';
+import { checkNewStore } from '../storage/store-identity.ts';
+import { buildSnapshot, type ReplayDeps, replay } from './replay.ts';
+import type { RuntimeParts } from './runtime-parts.ts';
+import { type StartProgress, StartProgressReporter } from './start-progress.ts';
+import { BULK_TIMEOUT_FACTOR, restoreWithTimeout, withStorageTimeout } from './storage-timeout.ts';
 
 const READ_BYTES = 4 * 1024 * 1024;
 
-const NOTHING: Replayed = Object.freeze({ snapshot: null, logBytes: 0 });
-
-export interface RecoveryParts extends OnTheWayParts, StartReportParts {
-  readonly logStore: LogStore;
-  /** What `logStore.open` resolved with. */
+export interface RecoveryDeps extends ReplayDeps {
+  readonly onStartProgress: (progress: StartProgress) => void;
+  /** The result of `logStore.open`. */
   readonly logState: LogStoreState;
-  /** What `snapshotStore.open` resolved with. */
+  /** The result of `snapshotStore.open`. */
   readonly snapshot: StoredSnapshot | null;
-  /** What `stateMachine.open` resolved with. */
-  readonly applied: AppliedState;
 }
 
 export type StartState = InitialState & FoundSnapshot;
 
+export interface OpenedStores {
+  readonly identity: StoreIdentity;
+  readonly initial: StartState;
+  /** Registers a listener for the failure of a background write. It is also called if the write has already failed. */
+  readonly onLateFailure: (listener: (error: unknown) => void) => void;
+}
+
 /**
- * Brings log, snapshot and state machine in line:
- * - a state behind the snapshot (an in-memory one is empty) is restored from it;
- * - a snapshot that is damaged gives way to the one before it, or to the log alone, if the log reaches back so far;
- * - a log that ends with a recovery entry continues at the index in that entry;
- * - a log that ends before the snapshot that was put in place of the state is purged up to it: that was interrupted;
- * - a log that ends before any other state on the disk is an older copy, which has lost votes and entries;
- * - a log that says something else at the position of the snapshot was about to be discarded for it, and is now;
- * - a log that starts after the applied state leaves a hole, which nothing can fill;
- * - what is known to be committed is applied.
- * @throws CorruptionError
+ * Opens the log, the snapshot store and the state machine, checks that they belong together, and recovers them.
+ * @throws CorruptionError, IdentityError or StorageError; the caller must close the stores
  */
-export async function loadInitialState(parts: RecoveryParts): Promise<StartState> {
-  const { logStore } = parts;
-  checkTerm(Math.max(parts.logState.hardState.term, parts.logState.lastLogId.term));
-  const report = new StartReport(parts);
-  const { snapshot: intact, damage } = await restoreIfBehind(parts, report);
-  const stored = { logState: parts.logState, snapshot: intact };
-  const { logState, snapshot: restored } = await bumpIndexAfterRecovery({ ...parts, report }, stored);
-  const { lastApplied } = parts.stateMachine.applied();
+export async function openStores(deps: RuntimeParts): Promise<OpenedStores> {
+  const lateFailure = Promise.withResolvers<unknown>();
+  const { nodeId, config, logger, logStore, snapshotStore, stateMachine, codec, random } = deps;
+  const { clusterName, storageTimeoutMs } = config;
+  const logState = await logStore.open({
+    nodeId,
+    clusterName,
+    newInstanceId: random.uniqueId(),
+    storageTimeoutMs,
+    onFailure: lateFailure.resolve,
+  });
+  const { identity, warning } = logState;
+  if (warning !== undefined) {
+    logger.warn({ nodeId }, warning);
+  }
+  const snapshot = await snapshotStore.open(identity, { storageTimeoutMs });
+  const opening = stateMachine.open(codec, identity, { storageTimeoutMs });
+  const applied = await withStorageTimeout(deps, 'open the state', opening, BULK_TIMEOUT_FACTOR);
+  checkNewStore(identity, Math.max(applied.lastApplied.index, snapshot?.meta.lastLogId.index ?? 0));
+  const initial = await loadInitialState({ ...deps, logState, snapshot }).catch((error: unknown) => {
+    // An error from the application's `apply` is fatal during the replay, as it is on a running node.
+    throw ConsensusError.is(error) ? error : fatalError(nodeId, error);
+  });
+  return { identity, initial, onLateFailure: (listener) => void lateFailure.promise.then(listener) };
+}
+
+/**
+ * Recovers the opened stores and returns the core's initial state. Every entry that is known to be committed is applied.
+ * @throws CorruptionError if the stores contradict each other
+ */
+export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> {
+  const { logStore, logState, stateMachine } = deps;
+  const reporter = new StartProgressReporter(deps);
+  const { snapshot: intact, corruption } = await restoreIfBehind(deps, reporter);
+  const plan = await createPlan(deps, intact);
+  throwIfProblem(deps, plan, corruption);
+
+  const replayed = await replay(deps, plan.committed, reporter);
+  let newest = replayed.snapshot ?? intact;
   let { lastPurged: purged, lastLogId: last } = logState;
-  if (purged.index > lastApplied.index) {
-    throw missingEntries(lastApplied, purged, { ...parts, damage });
+  if (plan.bumpTo !== null) {
+    newest = await bumpState(deps, plan.bumpTo, newest);
   }
-  // The state may have applied entries that were lost with the end of the log. They were committed, so the
-  // state is kept and the log continues after it.
-  const hasLostTail = logState.hardState.lostUpTo !== null;
-  if (last.index < lastApplied.index) {
-    if (parts.stateMachine.isDurable && !isEndOf(restored, lastApplied) && !hasLostTail) {
-      throw olderLog(lastApplied, last);
+  if (plan.bumpTo !== null || plan.discardLog) {
+    purged = plan.bumpTo ?? plan.applied;
+    if (last.index >= purged.index) {
+      await logStore.truncate(purged.index + 1);
     }
-    await logStore.purge(lastApplied);
-    purged = lastApplied;
-    last = lastApplied;
+    await logStore.purge(purged);
+    last = purged;
   }
-  const found = await logIdAt(logStore, lastApplied.index, purged);
-  if (found === null || !isSameLogId(found, lastApplied)) {
-    const isLogOutdated = found !== null && found !== purged && (isEndOf(restored, lastApplied) || hasLostTail);
-    if (!isLogOutdated) {
-      throw disagreement(lastApplied, found ?? purged);
-    }
-    await logStore.truncate(lastApplied.index + 1);
-    await logStore.purge(lastApplied);
-    purged = lastApplied;
-    last = lastApplied;
-  }
-  const { snapshot: built, logBytes } = await replayCommitted(parts, last, report);
-  const newest = built ?? restored;
-  // One that the log does not reach counts as none.
+
+  // A snapshot is useless if the log does not continue from it.
   const snapshot = newest !== null && newest.meta.lastLogId.index >= purged.index ? newest : null;
-  const replayed = parts.stateMachine.applied();
-  const tail = await scanTail(parts, replayed.lastApplied.index + 1, last.index);
+  const { lastApplied, membership, lastTimeMs } = stateMachine.applied();
+  const tail = await scanTail(deps, lastApplied.index + 1, last.index);
   return {
     hardState: logState.hardState,
     boundaries: await findBoundaries(logStore, purged, last),
     purged,
     last,
     committed: logState.committed,
-    applied: replayed.lastApplied,
-    snapshot:
-      snapshot === null || snapshot.meta.lastLogId.index > replayed.lastApplied.index
-        ? purged
-        : snapshot.meta.lastLogId,
+    applied: lastApplied,
+    snapshot: snapshot === null || snapshot.meta.lastLogId.index > lastApplied.index ? purged : snapshot.meta.lastLogId,
     snapshotBytes: snapshot?.sizeBytes ?? 0,
-    replayedBytes: logBytes,
-    membership: replayed.membership,
+    replayedBytes: plan.bumpTo === null ? replayed.logBytes : 0,
+    membership,
     logMemberships: tail.memberships,
-    lastTimeMs: Math.max(replayed.lastTimeMs, tail.lastTimeMs),
+    lastTimeMs: Math.max(lastTimeMs, tail.lastTimeMs),
   };
 }
 
-/** No node gets there by itself, and no message takes it there. Its peers would refuse every word of it. */
-function checkTerm(term: Term): void {
-  if (term < COUNTER_MAX) {
-    return;
-  }
-  throw new CorruptionError(
-    `the log is of term ${term}, after which there is none (they end at ${COUNTER_MAX}): remove this node and add it as new; ` +
-      'if all nodes of the cluster are like that, let `zlayer-consensus recover-quorum` begin anew with the data of one',
-  );
-}
-
-/** The committed position may be newer than the log, or than entries at its end that were about to be replaced. */
-async function replayCommitted(parts: RecoveryParts, last: LogId, report: StartReport): Promise<Replayed> {
-  const { logStore, logState, stateMachine } = parts;
-  const { committed } = logState;
-  if (committed.index <= stateMachine.applied().lastApplied.index || committed.index > last.index) {
-    return NOTHING;
-  }
-  const { logId } = await readOne(logStore, committed.index);
-  return isSameLogId(logId, committed) ? await replay({ ...parts, report }, committed) : NOTHING;
-}
-
-interface Restored {
-  /** The newest snapshot that is not known to be damaged. */
+interface RestoreResult {
+  /** The newest snapshot that is not known to be corrupt. */
   readonly snapshot: StoredSnapshot | null;
-  /** What was found wrong with newer ones. */
-  readonly damage: unknown;
+  /** The error from the newest corrupt snapshot, if there was one. */
+  readonly corruption: unknown;
 }
 
-async function restoreIfBehind(parts: RecoveryParts, report: StartReport): Promise<Restored> {
-  const { snapshotStore, logState, applied } = parts;
-  let { snapshot } = parts;
-  let damage: unknown = null;
-  while (snapshot !== null && fillsGap(snapshot.meta.lastLogId.index, applied.lastApplied, logState.lastPurged)) {
+/** Restores the newest snapshot if the state needs it. A corrupt snapshot is set aside in favor of the previous one. */
+async function restoreIfBehind(deps: RecoveryDeps, reporter: StartProgressReporter): Promise<RestoreResult> {
+  const { snapshotStore, stateMachine, logState } = deps;
+  const positions = { applied: stateMachine.applied().lastApplied, lastPurged: logState.lastPurged };
+  let { snapshot } = deps;
+  let corruption: unknown;
+  while (snapshot !== null && shouldRestore({ snapshot: snapshot.meta.lastLogId, ...positions })) {
     try {
-      await restore(parts, snapshot, report);
-      return { snapshot, damage };
+      await restore(deps, snapshot, reporter);
+      break;
     } catch (error) {
-      if (!isDamage(error) || snapshotStore.discardLatest === undefined) {
+      if (!isCorruption(error) || snapshotStore.discardLatest === undefined) {
         throw error;
       }
-      damage ??= error;
+      corruption ??= error;
       snapshot = await snapshotStore.discardLatest(error);
     }
   }
-  return { snapshot, damage };
+  return { snapshot, corruption };
 }
 
-/** Is a state at this index further than the applied one, and does the log go on from it? */
-function fillsGap(index: LogIndex, applied: LogId, purged: LogId): boolean {
-  return index > applied.index && index >= purged.index;
-}
-
-async function restore(parts: RecoveryParts, snapshot: StoredSnapshot, report: StartReport): Promise<void> {
-  const reader = await parts.snapshotStore.latest();
-  const { meta, sizeBytes } = snapshot;
+async function restore(deps: RecoveryDeps, snapshot: StoredSnapshot, reporter: StartProgressReporter): Promise<void> {
+  const reader = await deps.snapshotStore.latest();
   if (reader === null) {
-    throw new CorruptionError(`snapshot ${meta.id} was found at start but can't be opened`);
+    throw new CorruptionError(`snapshot ${snapshot.meta.id} was found at startup, but cannot be opened`);
+  }
+  async function* withProgress(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
+    let done = 0;
+    for await (const chunk of chunks) {
+      yield chunk;
+      done += chunk.byteLength;
+      reporter.report({ step: 'restore', done, total: snapshot.sizeBytes });
+    }
   }
   try {
-    const onTaken = (done: number): void => report.note({ step: 'restore', done, total: sizeBytes });
-    await restoreWithTimeout(parts, snapshot, noted(reader.chunks(0), onTaken));
+    await restoreWithTimeout(deps, snapshot, withProgress(reader.chunks(0)));
   } finally {
     await reader.close();
   }
 }
 
-/** Tells how many bytes were taken. */
-async function* noted(
-  chunks: AsyncIterable<Uint8Array>,
-  onTaken: (bytes: number) => void,
-): AsyncGenerator<Uint8Array, void> {
-  let bytes = 0;
-  for await (const chunk of chunks) {
-    yield chunk;
-    bytes += chunk.byteLength;
-    onTaken(bytes);
-  }
-}
-
-/** A state machine may have put an error of its own around that of the store. */
-function isDamage(error: unknown): boolean {
+/** Follows `cause`, because a state machine may wrap the store's error in its own. */
+function isCorruption(error: unknown): boolean {
   if (!(error instanceof Error)) {
     return false;
   }
-  return (ConsensusError.is(error) && error.code === 'CORRUPTION') || isDamage(error.cause);
+  return (ConsensusError.is(error) && error.code === 'CORRUPTION') || isCorruption(error.cause);
 }
 
-function missingEntries(
-  lastApplied: LogId,
-  purged: LogId,
-  { snapshotStore, damage }: { readonly snapshotStore: SnapshotStore; readonly damage: unknown },
-): CorruptionError {
-  const damaged = (snapshotStore.listCorrupt?.() ?? []).map(({ location, problem }) => `${location} (${problem})`);
-  const why = damaged.length === 0 ? '' : `; snapshots that are damaged: ${damaged.join(', ')}`;
-  return new CorruptionError(
-    `the log starts at index ${purged.index + 1}, but the state machine holds entries only up to ${lastApplied.index}, ` +
-      `and no snapshot covers those in between${why}: put the missing data back, or ${CORRUPTION_HINT}`,
-    damage ?? undefined,
-  );
+/** Reads the three entries that the plan depends on. */
+async function createPlan(deps: RecoveryDeps, snapshot: StoredSnapshot | null): Promise<RecoveryPlan> {
+  const { logStore, logState, stateMachine } = deps;
+  const { hardState, lastPurged, lastLogId, committed } = logState;
+  const entryAt = async (index: LogIndex): Promise<Entry | null> =>
+    index > lastPurged.index && index <= lastLogId.index ? await readEntry(logStore, index) : null;
+  const applied = stateMachine.applied().lastApplied;
+  const committedEntry = committed.index > applied.index ? await entryAt(committed.index) : null;
+  const lastEntry = await entryAt(lastLogId.index);
+  return planRecovery({
+    hardState,
+    lastPurged,
+    lastLogId,
+    committed,
+    hasCommittedEntry: committedEntry !== null && isSameLogId(committedEntry.logId, committed),
+    applied,
+    entryAtApplied: (await entryAt(applied.index))?.logId ?? null,
+    snapshot: snapshot?.meta.lastLogId ?? null,
+    isStateDurable: stateMachine.isDurable,
+    bumpIndex: lastEntry === null ? null : bumpIndexIn(lastEntry.payload),
+  });
 }
 
-/** What the log says of an index: `purged` itself, an entry of it, or nothing. */
-async function logIdAt(logStore: LogStore, index: LogIndex, purged: LogId): Promise<LogId | null> {
-  if (index === purged.index) {
-    return purged;
+function throwIfProblem({ snapshotStore }: RecoveryDeps, { problems: [problem] }: RecoveryPlan, cause: unknown): void {
+  if (problem === undefined) {
+    return;
   }
-  const [entry] = await logStore.read(index, index + 1, READ_BYTES);
-  return entry?.logId ?? null;
+  const corrupt = problem.type === 'gap' ? (snapshotStore.listCorrupt?.() ?? []) : [];
+  const files = corrupt.map((file) => `${file.location} (${file.problem})`).join(', ');
+  const details = files === '' ? '' : `; corrupt snapshots: ${files}`;
+  throw new CorruptionError(`${problem.message}${details}: ${problem.remedy}`, cause);
 }
 
-/** A stored snapshot is the proof that what it covers was committed, whatever the log says. */
-function isEndOf(snapshot: StoredSnapshot | null, applied: LogId): boolean {
-  return snapshot !== null && isSameLogId(snapshot.meta.lastLogId, applied);
+/**
+ * Completes `restoreBackup` or `recoverQuorum`: moves the state to the index that the recovery chose, and makes it durable
+ * there, like etcd's `--bump-revision --mark-compacted`. Returns the newest snapshot.
+ *
+ * ```text
+ *   after the recovery   ... 41 request | 42 membership | 43 recovery { bumpIndex: N }
+ *   applied              ... 41         | 42            | 43                           | N blank
+ *   after the start      snapshot at N, empty log; the next entry is N + 1
+ * ```
+ *
+ * The offline tools cannot do this themselves, because it requires the application's state machine. The recovery entry
+ * stays last in the log until the caller purges it, so the next start completes a bump that was interrupted at any point.
+ */
+async function bumpState(deps: RecoveryDeps, to: LogId, newest: StoredSnapshot | null): Promise<StoredSnapshot | null> {
+  const { logStore, logState, stateMachine } = deps;
+  if (!isSameLogId(stateMachine.applied().lastApplied, to)) {
+    const { timeMs } = await readEntry(logStore, logState.lastLogId.index);
+    await stateMachine.apply([blankEntry(to, timeMs)]);
+  }
+  if (stateMachine.syncInPlace !== undefined) {
+    await stateMachine.syncInPlace();
+    return newest;
+  }
+  return newest !== null && isSameLogId(newest.meta.lastLogId, to) ? newest : await buildSnapshot(deps);
 }
 
-/** A state on the disk applies only what the log has on the disk. */
-function olderLog(applied: LogId, last: LogId): CorruptionError {
-  return new CorruptionError(
-    `the state machine applied ${applied.term}:${applied.index}, but the log ends at ${last.term}:${last.index}: it is an older ` +
-      'copy of what it was; put the newest one back. Otherwise, ' +
-      CORRUPTION_HINT,
-  );
-}
-
-function disagreement(applied: LogId, found: LogId): CorruptionError {
-  return new CorruptionError(
-    `the state machine applied ${applied.term}:${applied.index}, but the log has ${found.term}:${found.index} there: log and state are not of the same node`,
-  );
-}
-
-/** Memberships and the last time of what is not applied yet. Both are in the applied state for the rest. */
+/** Collects the memberships and the latest timestamp of the entries that are not applied yet. */
 async function scanTail(
-  { logStore, clock, timers }: RecoveryParts,
+  { logStore, clock, timers }: RecoveryDeps,
   fromIndex: LogIndex,
   lastIndex: LogIndex,
 ): Promise<{ memberships: readonly StoredMembership[]; lastTimeMs: number }> {
@@ -251,11 +244,11 @@ async function scanTail(
     }
     const entries = await logStore.read(index, lastIndex + 1, READ_BYTES);
     if (entries.length === 0) {
-      throw new CorruptionError(`the log should reach ${lastIndex} but has no entry ${index}`);
+      throw missingEntry(index);
     }
     for (const entry of entries) {
       if (entry.logId.index !== index) {
-        throw new CorruptionError(`the log has no entry ${index}, which lies within it`);
+        throw missingEntry(index);
       }
       index += 1;
       if (entry.membership !== null) {
@@ -267,7 +260,7 @@ async function scanTail(
   return { memberships, lastTimeMs };
 }
 
-/** The first entry of each term, by halving: terms never decrease along the log. */
+/** Finds the first entry of each term by binary search, which works because terms never decrease along the log. */
 export async function findBoundaries(logStore: LogStore, purged: LogId, last: LogId): Promise<readonly LogId[]> {
   const boundaries: LogId[] = [];
   const search = async (from: LogId, to: LogId): Promise<void> => {
@@ -281,20 +274,24 @@ export async function findBoundaries(logStore: LogStore, purged: LogId, last: Lo
       boundaries.push(to);
       return;
     }
-    const middle = (await readOne(logStore, Math.floor((from.index + to.index) / 2))).logId;
+    const middle = (await readEntry(logStore, Math.floor((from.index + to.index) / 2))).logId;
     await search(from, middle);
     await search(middle, to);
   };
   if (last.index > purged.index) {
-    await search((await readOne(logStore, purged.index + 1)).logId, last);
+    await search((await readEntry(logStore, purged.index + 1)).logId, last);
   }
   return boundaries;
 }
 
-async function readOne(logStore: LogStore, index: LogIndex): Promise<Entry> {
+async function readEntry(logStore: LogStore, index: LogIndex): Promise<Entry> {
   const [entry] = await logStore.read(index, index + 1, 1);
   if (entry === undefined) {
-    throw new CorruptionError(`the log has no entry ${index}, which lies within it`);
+    throw missingEntry(index);
   }
   return entry;
+}
+
+function missingEntry(index: LogIndex): CorruptionError {
+  return new CorruptionError(`the log store did not return entry ${index}, although it is within the log's bounds`);
 }

@@ -25,7 +25,7 @@ import { ConditionWaiters } from './condition-waiters.ts';
 import type { NodeContext } from './context.ts';
 import { Group } from './group.ts';
 import { LogCache } from './log-cache.ts';
-import { type OpenedStores, openStores } from './open-stores.ts';
+import { type OpenedStores, openStores } from './recovery.ts';
 import type { LeaderHint } from './rejection-error.ts';
 import type { CheckedParts, RuntimeParts } from './runtime-parts.ts';
 import { withStoreTimeouts } from './storage-timeout.ts';

@@ -1,54 +1,54 @@
-/** How far a node is that starts: with a long log or a large state that takes its time. */
+/** Reports the progress of a slow start, to the application and to the log. */
 import type { NodeId } from '../core/ids.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/telemetry.ts';
 
-/** How far a node is that is starting. */
+/** The progress of a node that is starting. */
 export interface StartProgress {
-  /** First the newest snapshot is restored, if the state is behind it; then the entries after it are applied. */
+  /** The node first restores the newest snapshot, if its state is behind it, and then replays the entries after it. */
   readonly step: 'restore' | 'replay';
-  /** Bytes of the snapshot, or entries. */
+  /** The completed part of the step: bytes for `restore`, entries for `replay`. */
   readonly done: number;
+  /** The size of the step, in the same unit. */
   readonly total: number;
 }
 
-/** A start that is over sooner is not worth telling, and nobody needs to know it more often, ms. */
-const INTERVAL_MS = 1000;
-/** Lines in the log are for people. */
-const LINE_INTERVAL_MS = 10_000;
+/** The minimum time between two callbacks. A start that takes less than this reports nothing. */
+const CALLBACK_INTERVAL_MS = 1000;
+const LOG_INTERVAL_MS = 10_000;
 
-export interface StartReportParts {
+interface StartProgressDeps {
   readonly nodeId: NodeId;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly onStartProgress: (progress: StartProgress) => void;
 }
 
-export class StartReport {
-  readonly #parts: StartReportParts;
-  #toldMs: number;
-  #lineMs = Number.NEGATIVE_INFINITY;
+export class StartProgressReporter {
+  readonly #deps: StartProgressDeps;
+  #lastCallbackMs: number;
+  #lastLogMs = Number.NEGATIVE_INFINITY;
 
-  constructor(parts: StartReportParts) {
-    this.#parts = parts;
-    this.#toldMs = parts.clock.nowMs();
+  constructor(deps: StartProgressDeps) {
+    this.#deps = deps;
+    this.#lastCallbackMs = deps.clock.nowMs();
   }
 
-  /** To be called as often as anything is done. */
-  note(progress: StartProgress): void {
-    const { clock, logger, nodeId, onStartProgress } = this.#parts;
+  /** Throttles its output, so it may be called after every chunk or batch. */
+  report(progress: StartProgress): void {
+    const { clock, logger, nodeId, onStartProgress } = this.#deps;
     const nowMs = clock.nowMs();
-    if (nowMs - this.#toldMs < INTERVAL_MS) {
+    if (nowMs - this.#lastCallbackMs < CALLBACK_INTERVAL_MS) {
       return;
     }
-    this.#toldMs = nowMs;
+    this.#lastCallbackMs = nowMs;
     onStartProgress(progress);
-    if (nowMs - this.#lineMs < LINE_INTERVAL_MS) {
+    if (nowMs - this.#lastLogMs < LOG_INTERVAL_MS) {
       return;
     }
-    this.#lineMs = nowMs;
+    this.#lastLogMs = nowMs;
     const { step, done, total } = progress;
-    const what = step === 'restore' ? 'bytes of its snapshot are restored' : 'entries of its log are applied';
-    logger.info({ nodeId, ...progress }, `node ${nodeId} is starting: ${done} of ${total} ${what}`);
+    const unit = step === 'restore' ? 'bytes of its snapshot are restored' : 'entries of its log are applied';
+    logger.info({ nodeId, ...progress }, `node ${nodeId} is starting: ${done} of ${total} ${unit}`);
   }
 }

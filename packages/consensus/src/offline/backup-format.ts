@@ -1,17 +1,17 @@
 /**
- * One backup in one file:
+ * The format of a backup file:
  *
  * ```text
- *   magic      89 5A 4C 42 41 4B 55 0A ("ZLBAKU" between a byte that is no text and a line feed)
- *   frame *    bytes of the frame : u32 | frame, sealed: checksum, kind, format version
+ *   magic      89 5A 4C 42 41 4B 55 0A ("ZLBAKU" between a non-ASCII byte and a line feed)
+ *   frame *    length : u32 | checksum, kind, format version | one of the following
  *
- *   header     when, whose, the last entry, the snapshot's description, how many entries follow
- *   entries *  index of the first : u64 | how many : u32 | their records, back to back
- *   piece *    offset in the snapshot : u64 | bytes of the snapshot
- *   end        entries : u64 | bytes of the snapshot : u64 | CRC-32 of the file up to this frame : u32
+ *   header     creation time, source node, hard state, last entry, snapshot metadata, number of entries
+ *   entries *  first index : u64 | count : u32 | the records, back to back
+ *   chunk *    offset in the snapshot : u64 | snapshot bytes
+ *   end        number of entries : u64 | snapshot size : u64 | CRC-32 of the file before this frame : u32
  * ```
  *
- * The frames come in this order. A file that ends without `end` was not finished.
+ * The frames appear in this order. A file without an `end` frame is incomplete.
  */
 
 import type { MakeError } from '../codec/bytes.ts';
@@ -32,21 +32,21 @@ import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 
 export const BACKUP_MAGIC: Uint8Array = new Uint8Array([0x89, 0x5a, 0x4c, 0x42, 0x41, 0x4b, 0x55, 0x0a]);
 
-/** What a frame of one entry or of one piece takes at most. */
+/** The maximum size of a frame: the largest record, plus the frame's own fields. */
 export const FRAME_BYTES_MAX: number = MAX_RECORD_BYTES + 1024;
 
-/** Whose backup it is, and of when. */
+/** The description of a backup, stored at the start of the file. */
 export interface BackupHeader {
-  /** The wall clock when it was made, ms. */
+  /** The creation time, in milliseconds since 1970. */
   readonly createdMs: number;
-  /** Whose data it is. */
+  /** The node that was backed up. */
   readonly source: StoreIdentity;
   readonly hardState: HardState;
-  /** The last entry that it covers: all up to it was committed. */
+  /** The last entry in the backup. It is committed. */
   readonly lastLogId: LogId;
-  /** `null` when it holds all entries from the first one on. */
+  /** `null` if the backup contains the complete log instead. */
   readonly snapshot: StoredSnapshot | null;
-  /** Entries behind the snapshot, up to the last one. */
+  /** The number of entries after the snapshot. */
   readonly entryCount: number;
 }
 
@@ -59,17 +59,17 @@ export interface BackupEnd {
 export type BackupFrame =
   | { readonly type: 'header'; readonly header: BackupHeader }
   | { readonly type: 'entries'; readonly firstIndex: LogIndex; readonly count: number; readonly bytes: Uint8Array }
-  | { readonly type: 'piece'; readonly offset: number; readonly bytes: Uint8Array }
+  | { readonly type: 'chunk'; readonly offset: number; readonly bytes: Uint8Array }
   | { readonly type: 'end'; readonly end: BackupEnd };
 
-const NUMBERS: ReadonlyMap<number, BackupFrame['type']> = new Map([
+const FRAME_TYPES: ReadonlyMap<number, BackupFrame['type']> = new Map([
   [20, 'header'],
   [21, 'entries'],
-  [22, 'piece'],
+  [22, 'chunk'],
   [23, 'end'],
 ]);
 
-/** In parts, so that what is large is not copied. */
+/** Returns the frame as several buffers, so that large payloads are not copied. */
 export function encodeFrame(frame: BackupFrame): readonly Uint8Array[] {
   switch (frame.type) {
     case 'header':
@@ -80,7 +80,7 @@ export function encodeFrame(frame: BackupFrame): readonly Uint8Array[] {
       writer.u32(frame.count);
       return [finishChecksummed(writer, [frame.bytes]), frame.bytes];
     }
-    case 'piece': {
+    case 'chunk': {
       const writer = beginChecksummed('backup piece');
       writer.counter(frame.offset);
       return [finishChecksummed(writer, [frame.bytes]), frame.bytes];
@@ -95,10 +95,13 @@ export function encodeFrame(frame: BackupFrame): readonly Uint8Array[] {
   }
 }
 
-/** Bytes in the result are views. Throws what `makeError` makes for anything but a whole, undamaged frame. */
+/**
+ * Byte arrays in the result are views of `bytes`. Throws the result of `makeError` if the frame is incomplete or
+ * corrupt.
+ */
 export function decodeFrame(bytes: Uint8Array, makeError: MakeError): BackupFrame {
-  // Where the kind is in everything sealed.
-  const type = NUMBERS.get(bytes[4] ?? 0);
+  // The kind follows the 4-byte checksum.
+  const type = FRAME_TYPES.get(bytes[4] ?? 0);
   switch (type) {
     case 'header':
       return { type, header: decodeHeader(bytes, makeError) };
@@ -107,7 +110,7 @@ export function decodeFrame(bytes: Uint8Array, makeError: MakeError): BackupFram
       const [firstIndex, count] = [reader.counter(), reader.u32()];
       return { type, firstIndex, count, bytes: reader.raw(reader.remaining) };
     }
-    case 'piece': {
+    case 'chunk': {
       const reader = openChecksummed('backup piece', bytes, makeError);
       return { type, offset: reader.counter(), bytes: reader.raw(reader.remaining) };
     }
@@ -118,7 +121,7 @@ export function decodeFrame(bytes: Uint8Array, makeError: MakeError): BackupFram
       return { type, end };
     }
     case undefined:
-      throw makeError(`a part of the unknown kind ${bytes[4]}`);
+      throw makeError(`unknown frame kind ${bytes[4]}`);
   }
 }
 

@@ -1,24 +1,28 @@
-/** Reads a backup from its beginning to its end, and trusts nothing in it. */
+/** Reads a backup file sequentially, and validates everything in it. */
 
+import { resolve } from 'node:path';
 import { CorruptionError, StorageError } from '../base/errors.ts';
+import { checkOptionNames } from '../base/option-names.ts';
 import type { MakeError } from '../codec/bytes.ts';
 import { hex } from '../codec/checksummed-bytes.ts';
 import { crcOf } from '../codec/crc.ts';
 import { decodeEntries } from '../codec/record.ts';
 import type { Entry } from '../core/entry.ts';
 import { type LogId, NO_LOG_ID } from '../core/ids.ts';
+import { NO_MEMBERSHIP, type StoredMembership } from '../core/membership/membership.ts';
 import type { FileSystem, OpenFile } from '../ports/file-system.ts';
 import { storageFailure } from '../storage/file-io.ts';
+import { systemFileSystem } from '../system/system-file-system.ts';
 import { BACKUP_MAGIC, type BackupFrame, type BackupHeader, decodeFrame, FRAME_BYTES_MAX } from './backup-format.ts';
-import type { Work } from './work.ts';
+import { OFFLINE_OPTIONS, type OfflineOptions, ProgressTracker } from './progress.ts';
 
 export type BackupPart =
   | { readonly type: 'entries'; readonly entries: readonly Entry[] }
-  | { readonly type: 'piece'; readonly bytes: Uint8Array };
+  | { readonly type: 'chunk'; readonly bytes: Uint8Array };
 
 const LENGTH_BYTES = 4;
 
-/** One backup, open. Read it once. */
+/** An open backup file. Its contents can be read once. */
 export class BackupReader {
   readonly header: BackupHeader;
   readonly sizeBytes: number;
@@ -27,7 +31,7 @@ export class BackupReader {
   #position: number;
   #checksum: number;
 
-  private constructor(path: string, file: OpenFile, found: Pick<BackupReader, 'header' | 'sizeBytes'> & Progress) {
+  private constructor(path: string, file: OpenFile, found: Pick<BackupReader, 'header' | 'sizeBytes'> & Cursor) {
     this.#path = path;
     this.#file = file;
     this.header = found.header;
@@ -37,8 +41,8 @@ export class BackupReader {
   }
 
   /**
-   * @throws StorageError when it can't be read, or is no backup at all
-   * @throws CorruptionError when it is damaged
+   * @throws StorageError if the file cannot be read, or is not a backup
+   * @throws CorruptionError if its header is corrupt
    */
   static async open(fileSystem: FileSystem, path: string): Promise<BackupReader> {
     let file: OpenFile | null = null;
@@ -54,49 +58,46 @@ export class BackupReader {
   static async #begin(path: string, file: OpenFile, sizeBytes: number): Promise<BackupReader> {
     const magic = await file.read(0, BACKUP_MAGIC.byteLength);
     if (Buffer.compare(magic, BACKUP_MAGIC) !== 0) {
-      throw new StorageError(`${path} is no backup of this package`);
+      throw new StorageError(`${path} is not a zlayer-consensus backup`);
     }
     const found = { sizeBytes, position: magic.byteLength, checksum: crcOf([magic]) };
-    const { frame, bytes } = await readFrame(file, found, damageIn(path, found.position));
+    const { frame, bytes } = await readFrame(file, found, corruptionAt(path, found.position));
     if (frame.type !== 'header') {
-      throw damageIn(path, found.position)(`it begins with '${frame.type}'`);
+      throw corruptionAt(path, found.position)(`the first frame is '${frame.type}', not the header`);
     }
     const position = found.position + LENGTH_BYTES + bytes.byteLength;
     return new BackupReader(path, file, {
       header: frame.header,
       sizeBytes,
       position,
-      checksum: checksumOf(found, bytes),
+      checksum: extendChecksum(found, bytes),
     });
   }
 
   /**
-   * Everything behind the header, in order: entries, then the pieces of the snapshot. Ends only if all is there.
-   * @throws CorruptionError when anything is damaged or missing
+   * Yields the entries and then the chunks of the snapshot. The generator completes only if the backup is complete.
+   * @throws CorruptionError if anything is corrupt or missing
    */
-  async *parts(work: Work): AsyncGenerator<BackupPart, void> {
-    work.begin('backup', this.sizeBytes, 'bytes');
-    const check = new PartCheck(this.header);
+  async *parts(progress: ProgressTracker): AsyncGenerator<BackupPart, void> {
+    progress.begin('backup', this.sizeBytes, 'bytes');
+    const validator = new PartValidator(this.header);
     for (;;) {
       const position = this.#position;
-      const damage = damageIn(this.#path, position);
-      const { frame, bytes } = await readFrame(this.#file, { position, sizeBytes: this.sizeBytes }, damage);
+      const corrupt = corruptionAt(this.#path, position);
+      const { frame, bytes } = await readFrame(this.#file, { position, sizeBytes: this.sizeBytes }, corrupt);
       if (frame.type === 'end') {
-        check.end(frame.end, this.#checksum, damage);
+        validator.end(frame.end, this.#checksum, corrupt);
         const left = this.sizeBytes - position - LENGTH_BYTES - bytes.byteLength;
         if (left !== 0) {
-          throw damage(`${left} bytes too many`);
+          throw corrupt(`${left} unexpected bytes after the end frame`);
         }
-        work.end();
+        progress.end();
         return;
       }
-      yield check.take(frame, damage);
-      this.#checksum = checksumOf({ checksum: this.#checksum }, bytes);
+      yield validator.validate(frame, corrupt);
+      this.#checksum = extendChecksum({ checksum: this.#checksum }, bytes);
       this.#position += LENGTH_BYTES + bytes.byteLength;
-      const turn = work.advance(bytes.byteLength, bytes.byteLength);
-      if (turn !== null) {
-        await turn;
-      }
+      await progress.advance(bytes.byteLength, bytes.byteLength);
     }
   }
 
@@ -105,13 +106,13 @@ export class BackupReader {
   }
 }
 
-interface Progress {
+interface Cursor {
   readonly position: number;
   readonly checksum: number;
 }
 
-/** Are the parts those that the header announces, each in its place? */
-class PartCheck {
+/** Checks that the frames are in order and match the header. */
+class PartValidator {
   readonly #header: BackupHeader;
   #last: LogId;
   #entryCount = 0;
@@ -123,55 +124,55 @@ class PartCheck {
     this.#last = header.snapshot?.meta.lastLogId ?? NO_LOG_ID;
   }
 
-  take(frame: BackupFrame, damage: MakeError): BackupPart {
+  validate(frame: BackupFrame, corrupt: MakeError): BackupPart {
     if (frame.type === 'entries') {
-      return { type: 'entries', entries: this.#takeEntries(frame, damage) };
+      return { type: 'entries', entries: this.#validateEntries(frame, corrupt) };
     }
-    if (frame.type !== 'piece') {
-      throw damage(`a second '${frame.type}'`);
+    if (frame.type !== 'chunk') {
+      throw corrupt(`unexpected '${frame.type}' frame`);
     }
     if (frame.offset !== this.#snapshotBytes) {
-      throw damage(`bytes of the snapshot from ${frame.offset} on are out of place`);
+      throw corrupt(`snapshot chunk at offset ${frame.offset}, expected offset ${this.#snapshotBytes}`);
     }
     this.#snapshotBytes += frame.bytes.byteLength;
     this.#snapshotCrc = crcOf([frame.bytes], this.#snapshotCrc);
-    return { type: 'piece', bytes: frame.bytes };
+    return { type: 'chunk', bytes: frame.bytes };
   }
 
-  end(end: Extract<BackupFrame, { type: 'end' }>['end'], checksum: number, damage: MakeError): void {
+  end(end: Extract<BackupFrame, { type: 'end' }>['end'], checksum: number, corrupt: MakeError): void {
     if (end.checksum !== checksum) {
-      throw damage(`the checksum of the file is ${hex(checksum)} instead of ${hex(end.checksum)}`);
+      throw corrupt(`the checksum of the file is ${hex(checksum)} instead of ${hex(end.checksum)}`);
     }
     const { entryCount, snapshot, lastLogId } = this.#header;
-    const isWhole =
+    const isComplete =
       this.#entryCount === entryCount &&
       end.entryCount === entryCount &&
       end.snapshotBytes === this.#snapshotBytes &&
       this.#snapshotBytes === (snapshot?.sizeBytes ?? 0) &&
       this.#snapshotCrc === (snapshot?.checksum ?? 0);
-    if (!isWhole) {
-      throw damage('it does not hold what its beginning announces');
+    if (!isComplete) {
+      throw corrupt('the contents do not match the header');
     }
     const { term, index } = this.#last;
     if (term !== lastLogId.term || index !== lastLogId.index) {
-      throw damage(`it ends with ${term}:${index} instead of ${lastLogId.term}:${lastLogId.index}`);
+      throw corrupt(`it ends with ${term}:${index} instead of ${lastLogId.term}:${lastLogId.index}`);
     }
   }
 
-  #takeEntries(
+  #validateEntries(
     { firstIndex, count, bytes }: Extract<BackupFrame, { type: 'entries' }>,
-    damage: MakeError,
+    corrupt: MakeError,
   ): readonly Entry[] {
     if (this.#snapshotBytes > 0) {
-      throw damage('entries behind the snapshot');
+      throw corrupt('entries follow a snapshot chunk');
     }
-    const entries = decodeEntries(bytes, count, damage);
+    const entries = decodeEntries(bytes, count, corrupt);
     if (firstIndex !== this.#last.index + 1) {
-      throw damage(`entry ${firstIndex} after entry ${this.#last.index}`);
+      throw corrupt(`entry ${firstIndex} after entry ${this.#last.index}`);
     }
     for (const { logId } of entries) {
       if (logId.index !== this.#last.index + 1 || logId.term < this.#last.term) {
-        throw damage(`entry ${logId.term}:${logId.index} after ${this.#last.term}:${this.#last.index}`);
+        throw corrupt(`entry ${logId.term}:${logId.index} after ${this.#last.term}:${this.#last.index}`);
       }
       this.#last = logId;
     }
@@ -183,30 +184,72 @@ class PartCheck {
 async function readFrame(
   file: OpenFile,
   { position, sizeBytes }: { readonly position: number; readonly sizeBytes: number },
-  damage: MakeError,
+  corrupt: MakeError,
 ): Promise<{ readonly frame: BackupFrame; readonly bytes: Uint8Array }> {
   const left = sizeBytes - position - LENGTH_BYTES;
   if (left < 0) {
-    throw damage('the file ends too early');
+    throw corrupt('the file is truncated');
   }
   const length = Buffer.from(await file.read(position, LENGTH_BYTES)).readUInt32LE();
   if (length > left || length > FRAME_BYTES_MAX) {
-    throw damage(`a part of ${length} bytes, but only ${left} are left`);
+    throw corrupt(`invalid frame length ${length}, with ${left} bytes left in the file`);
   }
   const bytes = await file.read(position + LENGTH_BYTES, length);
   if (bytes.byteLength < length) {
-    throw damage('the file ends too early');
+    throw corrupt('the file is truncated');
   }
-  return { frame: decodeFrame(bytes, damage), bytes };
+  return { frame: decodeFrame(bytes, corrupt), bytes };
 }
 
-function checksumOf({ checksum }: Pick<Progress, 'checksum'>, bytes: Uint8Array): number {
+function extendChecksum({ checksum }: Pick<Cursor, 'checksum'>, bytes: Uint8Array): number {
   const length = Buffer.alloc(LENGTH_BYTES);
   length.writeUInt32LE(bytes.byteLength);
   return crcOf([length, bytes], checksum);
 }
 
-function damageIn(path: string, position: number): MakeError {
+function corruptionAt(path: string, position: number): MakeError {
   return (problem, cause) =>
-    new CorruptionError(`${path} is damaged at byte ${position}: ${problem}; use another backup`, cause);
+    new CorruptionError(`${path} is corrupt at byte ${position}: ${problem}; use another backup`, cause);
+}
+
+/** The options of `inspectBackup`. */
+export interface InspectBackupOptions extends OfflineOptions {
+  readonly file: string;
+}
+
+/** The result of `inspectBackup`. */
+export interface BackupContent {
+  readonly file: string;
+  readonly sizeBytes: number;
+  readonly header: BackupHeader;
+  /** The membership as of the last entry. */
+  readonly membership: StoredMembership;
+}
+
+/**
+ * Reads and checks every byte of a backup, and returns its description.
+ * @throws CorruptionError if the backup is corrupt
+ * @throws StorageError if the file cannot be read, or is not a backup
+ */
+export async function inspectBackup(options: InspectBackupOptions): Promise<BackupContent> {
+  checkOptionNames('inspectBackup', options, { ...OFFLINE_OPTIONS, file: 'text' });
+  const file = resolve(options.file);
+  const reader = await BackupReader.open(systemFileSystem, file);
+  try {
+    const { header, sizeBytes } = reader;
+    let membership = header.snapshot?.meta.membership ?? NO_MEMBERSHIP;
+    for await (const part of reader.parts(new ProgressTracker(options))) {
+      if (part.type !== 'entries') {
+        continue;
+      }
+      for (const entry of part.entries) {
+        if (entry.membership !== null) {
+          membership = { logId: entry.logId, membership: entry.membership };
+        }
+      }
+    }
+    return { file, sizeBytes, header, membership };
+  } finally {
+    await reader.close();
+  }
 }

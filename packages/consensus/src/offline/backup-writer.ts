@@ -1,4 +1,4 @@
-/** Writes a backup under another name, and gives it its own when all of it is on the disk. */
+/** Writes a backup under a temporary name, and renames it once it is complete and synced. */
 
 import { dirname } from 'node:path';
 import { StorageError } from '../base/errors.ts';
@@ -9,7 +9,7 @@ import { storageFailure } from '../storage/file-io.ts';
 import { systemRandom } from '../system/system-ports.ts';
 import { BACKUP_MAGIC, type BackupFrame, type BackupHeader, encodeFrame } from './backup-format.ts';
 
-/** Entries are collected until they have this size. */
+/** Records are batched into frames of up to this size. A larger record gets a frame of its own. */
 const ENTRIES_BYTES = 256 * 1024;
 
 export class BackupWriter {
@@ -36,7 +36,7 @@ export class BackupWriter {
     this.#file = partial.file;
   }
 
-  /** @throws StorageError when it can't be written */
+  /** @throws StorageError if the file cannot be created */
   static async create(fileSystem: FileSystem, path: string): Promise<BackupWriter> {
     const partial = `${path}.${systemRandom.uniqueId()}.partial`;
     try {
@@ -47,18 +47,18 @@ export class BackupWriter {
     }
   }
 
-  /** Bytes so far. */
+  /** The number of bytes written so far. */
   get sizeBytes(): number {
     return this.#position;
   }
 
-  async header(header: BackupHeader): Promise<void> {
+  async writeHeader(header: BackupHeader): Promise<void> {
     await this.#write([BACKUP_MAGIC]);
-    await this.#frame({ type: 'header', header });
+    await this.#writeFrame({ type: 'header', header });
   }
 
-  /** In order, without a hole. The bytes must not change before the next call has resolved. */
-  async record(index: LogIndex, bytes: Uint8Array): Promise<void> {
+  /** Indexes must be consecutive. `bytes` is buffered without a copy, and must not be modified afterwards. */
+  async writeRecord(index: LogIndex, bytes: Uint8Array): Promise<void> {
     if (this.#recordsBytes > 0 && this.#recordsBytes + bytes.byteLength > ENTRIES_BYTES) {
       await this.#flush();
     }
@@ -69,17 +69,17 @@ export class BackupWriter {
     this.#recordsBytes += bytes.byteLength;
   }
 
-  async piece(bytes: Uint8Array): Promise<void> {
+  async writeChunk(bytes: Uint8Array): Promise<void> {
     await this.#flush();
-    await this.#frame({ type: 'piece', offset: this.#snapshotBytes, bytes });
+    await this.#writeFrame({ type: 'chunk', offset: this.#snapshotBytes, bytes });
     this.#snapshotBytes += bytes.byteLength;
   }
 
-  /** The backup is complete, durable and has its name when it resolves. */
+  /** Writes the end frame, syncs the file and gives it its final name. */
   async publish(): Promise<void> {
     await this.#flush();
     const end = { entryCount: this.#entryCount, snapshotBytes: this.#snapshotBytes, checksum: this.#checksum };
-    await this.#frame({ type: 'end', end });
+    await this.#writeFrame({ type: 'end', end });
     try {
       await this.#file.sync();
       await this.#file.close();
@@ -90,7 +90,7 @@ export class BackupWriter {
     }
   }
 
-  /** Removes what was written; no-op after `publish`. */
+  /** Removes the temporary file. Does nothing after `publish`. */
   async discard(): Promise<void> {
     await this.#file.close().catch(() => undefined);
     await this.#fileSystem.remove(this.#partialPath).catch(() => undefined);
@@ -105,10 +105,10 @@ export class BackupWriter {
     this.#recordsBytes = 0;
     this.#entryCount += records.length;
     const bytes = Buffer.concat(records);
-    await this.#frame({ type: 'entries', firstIndex: this.#firstIndex, count: records.length, bytes });
+    await this.#writeFrame({ type: 'entries', firstIndex: this.#firstIndex, count: records.length, bytes });
   }
 
-  async #frame(frame: BackupFrame): Promise<void> {
+  async #writeFrame(frame: BackupFrame): Promise<void> {
     const parts = encodeFrame(frame);
     const length = Buffer.alloc(4);
     length.writeUInt32LE(parts.reduce((sum, part) => sum + part.byteLength, 0));
@@ -128,18 +128,15 @@ export class BackupWriter {
   }
 }
 
-/** @throws StorageError when there is something of that name */
-export async function checkFree(fileSystem: FileSystem, path: string): Promise<void> {
-  let isThere = true;
+/** @throws StorageError if the path exists */
+export async function checkDoesNotExist(fileSystem: FileSystem, path: string): Promise<void> {
   try {
     await (await fileSystem.openForReading(path)).close();
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') {
-      throw storageFailure('look at the backup', path, error);
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') {
+      return;
     }
-    isThere = false;
+    throw storageFailure('check for an existing backup', path, error);
   }
-  if (isThere) {
-    throw new StorageError(`${path} exists already: remove it, or name another file`);
-  }
+  throw new StorageError(`${path} already exists: remove it, or choose another file name`);
 }

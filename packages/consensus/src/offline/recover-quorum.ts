@@ -1,9 +1,9 @@
-/** Makes a survivor go on alone, after a majority of the voters is lost for good. */
-
-import { CorruptionError, IdentityError, MembershipError } from '../base/errors.ts';
+/** Recovery from the permanent loss of a majority: choosing a survivor, and making it the only voter of a new cluster. */
+import { CorruptionError, describeValue, IdentityError, MembershipError } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { blankEntry, type Entry } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
-import { COUNTER_MAX, type LogId, type LogIndex, type NodeId } from '../core/ids.ts';
+import { COUNTER_MAX, compareLogIds, type LogId, type LogIndex, type NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
 import { amendLog } from '../storage/wal/file-log-store.ts';
@@ -11,36 +11,123 @@ import { LogView } from '../storage/wal/log-view.ts';
 import type { LogWrite } from '../storage/wal/log-writer.ts';
 import { isDirectoryInUse, lockDirectory } from '../system/directory-lock.ts';
 import { systemClock } from '../system/system-ports.ts';
-import { findingText, type StorageIssue } from './finding.ts';
-import { type BumpOptions, checkNode, membershipOf, newClusterId, recoveredEnd, recoveryEntries } from './new-owner.ts';
-import { writeRecoveryNote } from './recovery-note.ts';
-import { planSkip, type SkippedEntry } from './skipped-entry.ts';
-import { isSnapshotSound, type SnapshotStatus } from './snapshot-survey.ts';
-import { findStorage, type StoragePaths } from './storage-paths.ts';
-import { conclude, readStorage, type StorageSurvey } from './survey.ts';
-import { type OfflineOptions, WORK_OPTIONS, Work } from './work.ts';
+import {
+  type BumpOptions,
+  checkNode,
+  newClusterId,
+  recoveredEnd,
+  recoveryEntries,
+  singleVoterMembership,
+  writeRecoveryNote,
+} from './new-cluster.ts';
+import { OFFLINE_OPTIONS, type OfflineOptions, ProgressTracker } from './progress.ts';
+import {
+  findStorage,
+  listIssues,
+  listLogCorruption,
+  mayHaveLostEntries,
+  type StoragePaths,
+  type StorageScan,
+  scanStorage,
+} from './scan.ts';
+import { formatIssue, isCorruption, type OnIssue, type SnapshotStatus, verifySnapshot, walkLog } from './scan-files.ts';
 
-/** Which survivor goes on alone. */
-export interface RecoverQuorumOptions extends OfflineOptions, BumpOptions {
-  /** The survivor's, as for `openDurableStorage`. No node may run on it. */
+/** The options of `compareStorages`. */
+export interface CompareOptions extends OfflineOptions {
+  /** The data directories of nodes of one cluster, or copies of them. */
+  readonly directories: readonly string[];
+}
+
+/** One data directory in a comparison. */
+export interface ComparedStorage {
   readonly directory: string;
-  /** Whose directory it is: for safety, the id has to be said. */
+  /** True if a node is running on the directory, so that it may have more entries by now. */
+  readonly isInUse: boolean;
+  readonly identity: StoreIdentity;
+  /** The last entry that a start or a recovery keeps. A received snapshot may extend beyond the log. */
+  readonly end: LogId;
+  /** The last entry of the log. */
+  readonly lastLogId: LogId;
+  /** The last entry that is known to be committed. */
+  readonly committed: LogId;
+  /** True if the node may have acknowledged entries after `end` and lost them. */
+  readonly mayHaveLostEntries: boolean;
+  /** The reason why the node cannot be recovered; `null` if it can. */
+  readonly problem: string | null;
+}
+
+/** The result of `compareStorages`. */
+export interface ComparisonReport {
+  /** In the order of `directories`. */
+  readonly storages: readonly ComparedStorage[];
+  /** The node to recover; `null` if none can be recovered. */
+  readonly best: ComparedStorage | null;
+}
+
+/** The options of `recoverQuorum`. */
+export interface RecoverQuorumOptions extends OfflineOptions, BumpOptions {
+  /** The survivor's data directory. The node must be stopped. */
+  readonly directory: string;
+  /** The survivor's ID. It is required as a check against passing the wrong directory. */
   readonly nodeId: NodeId;
-  /** `host:port` under which others will reach it. Default: where they reached it so far. */
+  /** The `host:port` at which other nodes will reach the survivor. Default: its address in the membership. */
   readonly address?: string | undefined;
   /**
-   * Leave out the request at this index, because no node can apply it: each would stop there for good. Then the only
-   * voter of a cluster can be recovered, too.
+   * Discards the request at this index. Use it for an entry that no node can apply, and at which every node therefore stops.
+   * With this option, a node that is already the only voter can be recovered too.
    */
   readonly skipEntry?: LogIndex | undefined;
-  /** Decides, with the plan at hand; the directory is locked meanwhile. Default: go on. */
+  /** Called with the plan while the directory is locked. Nothing is changed if it returns false. Default: proceed. */
   readonly confirm?: ((plan: RecoverQuorumPlan) => boolean | Promise<boolean>) | undefined;
-  /** Make the plan, and change nothing. Default `false`. */
+  /** Returns the plan without changing anything. Default: `false`. */
   readonly dryRun?: boolean | undefined;
 }
 
+/** The changes that `recoverQuorum` makes, and their consequences. */
+export interface RecoverQuorumPlan {
+  readonly directory: string;
+  readonly nodeId: NodeId;
+  readonly before: RecoveryState;
+  readonly after: RecoveryState;
+  /** The index after which the log continues once the node has started; 0 if it continues after `after.lastLogId`. */
+  readonly bumpIndex: LogIndex;
+  /** The entries `[fromIndex, toIndex)` that were not known to be committed and become so; `null` if there are none. */
+  readonly resurrected: { readonly fromIndex: LogIndex; readonly toIndex: LogIndex } | null;
+  /** The other members of the old cluster. They are excluded, and entries that only they have are lost. */
+  readonly lostMembers: readonly NodeId[];
+  /** True if the log is discarded, because it ends before or contradicts a snapshot that was about to replace it. */
+  readonly isLogDiscarded: boolean;
+  /** The request that `skipEntry` discards. */
+  readonly skipped: SkippedEntry | null;
+}
+
+/** The survivor's Raft state before or after `recoverQuorum`. */
+export interface RecoveryState {
+  readonly identity: StoreIdentity;
+  readonly hardState: HardState;
+  readonly lastLogId: LogId;
+  readonly committed: LogId;
+  readonly membership: Membership;
+}
+
+/** The entry that `skipEntry` discards. */
+export interface SkippedEntry {
+  readonly logId: LogId;
+  /** The leader's timestamp, in milliseconds since 1970. */
+  readonly timeMs: number;
+  /** The encoded request. */
+  readonly payload: Uint8Array;
+}
+
+/** The result of `recoverQuorum`. */
+export interface RecoverQuorumReport {
+  readonly plan: RecoverQuorumPlan;
+  /** False after a dry run, or if `confirm` returned false. */
+  readonly isDone: boolean;
+}
+
 const RECOVER_OPTIONS: OptionNames<RecoverQuorumOptions> = {
-  ...WORK_OPTIONS,
+  ...OFFLINE_OPTIONS,
   directory: 'text',
   nodeId: 'id',
   address: 'text?',
@@ -50,53 +137,66 @@ const RECOVER_OPTIONS: OptionNames<RecoverQuorumOptions> = {
   dryRun: 'flag?',
 };
 
-/** What a recovery changes, and what that means. */
-export interface RecoverQuorumPlan {
-  readonly directory: string;
-  readonly nodeId: NodeId;
-  readonly before: RecoveryState;
-  readonly after: RecoveryState;
-  /** The index after which the log continues once the node has started; 0 if it continues after `after.lastLogId`. */
-  readonly bumpIndex: LogIndex;
-  /** Entries of unknown fate that become committed, `[fromIndex, toIndex)`; `null` when there are none. */
-  readonly resurrected: { readonly fromIndex: LogIndex; readonly toIndex: LogIndex } | null;
-  /** Members of the cluster as it was: what they hold beyond this node's log is lost, and they are shut out. */
-  readonly lostMembers: readonly NodeId[];
-  /** The log is removed, because it ends before, or contradicts, a snapshot that was about to replace it. */
-  readonly isLogDiscarded: boolean;
-  /** The request that is left out, and is lost with that; `null` for none. */
-  readonly skipped: SkippedEntry | null;
+/**
+ * Finds the survivor to pass to `recoverQuorum`: the one that is most up to date by the rule of §5.4.1, which compares the
+ * last entries by term and then by index. It reads each node's newest snapshot and the log after it, and changes nothing.
+ * @throws IdentityError if the directories belong to different clusters
+ * @throws StorageError if a directory is not a data directory, or cannot be read
+ */
+export async function compareStorages(options: CompareOptions): Promise<ComparisonReport> {
+  checkOptionNames('compareStorages', options, { ...OFFLINE_OPTIONS, directories: true });
+  const { directories } = options;
+  if (!Array.isArray(directories) || directories.some((directory) => typeof directory !== 'string')) {
+    throw new TypeError(`compareStorages: directories must be an array of paths, not ${describeValue(directories)}`);
+  }
+  const storages: ComparedStorage[] = [];
+  for (const directory of directories) {
+    storages.push(await describeSurvivor(await findStorage(directory), options));
+  }
+  checkSameCluster(storages);
+  const [best = null] = storages.filter(({ problem }) => problem === null).sort((a, b) => compareLogIds(b.end, a.end));
+  return { storages, best };
 }
 
-/** Where the survivor stands. */
-export interface RecoveryState {
-  readonly identity: StoreIdentity;
-  readonly hardState: HardState;
-  readonly lastLogId: LogId;
-  readonly committed: LogId;
-  readonly membership: Membership;
+async function describeSurvivor(paths: StoragePaths, options: OfflineOptions): Promise<ComparedStorage> {
+  const isInUse = await isDirectoryInUse(paths.directory);
+  const scan = await LogView.use(paths.log, isInUse, (view) => scanSurvivor(paths, view, options));
+  return {
+    directory: paths.directory,
+    isInUse,
+    identity: scan.identity,
+    end: scan.end,
+    lastLogId: scan.log.lastLogId,
+    committed: scan.committed,
+    mayHaveLostEntries: mayHaveLostEntries(scan),
+    problem: describeCorruption(scan),
+  };
 }
 
-/** What was done, or would be. */
-export interface RecoverQuorumReport {
-  readonly plan: RecoverQuorumPlan;
-  /** `false` after a dry run, or when it was not confirmed. */
-  readonly isDone: boolean;
+function checkSameCluster(storages: readonly ComparedStorage[]): void {
+  const [first] = storages;
+  const other = storages.find(({ identity }) => identity.clusterId !== first?.identity.clusterId);
+  if (first === undefined || other === undefined) {
+    return;
+  }
+  const describe = ({ directory, identity }: ComparedStorage): string =>
+    `${directory} belongs to cluster ${identity.clusterId ?? 'none'}`;
+  throw new IdentityError(`${describe(first)}, but ${describe(other)}: compare nodes of one cluster`);
 }
 
 /**
- * Appends an entry that makes the node the only voter, in a new term, and gives the store a new cluster id. Members of
- * the old cluster and this node refuse each other from then on. All of it happens in one commit. Nothing that was in
- * the log is changed, except for the entry that is to be left out; everything in it counts as committed. At its first
- * start the node moves its log to `bumpIndex`, so that no position or fencing token of the old cluster is used again.
+ * Makes a stopped node the only voter of a new cluster, like etcd's `--force-new-cluster`. In one atomic write, it appends a
+ * membership entry in a new term and assigns a new cluster ID, so that this node and the members of the old cluster reject
+ * each other. Every entry in the log becomes committed, and none is changed except `skipEntry`. At its first start the node
+ * moves its log to `bumpIndex`, so that no log index or fencing token of the old cluster is used again.
  *
- * Of several survivors, take the one that `compareStorages` names: it has every write that was acknowledged by a majority
- * which included one of them, unless that survivor has lost entries (`mayHaveLostEntries`).
- * @throws StorageError when the directory is in use, or can't be read or written
- * @throws CorruptionError when the node could not start from what is there
- * @throws IdentityError when it is another node's
- * @throws MembershipError when there is nothing to recover from
- * @throws RangeError when the entry that is to be left out is none that could be, or `bumpIndex` is out of range
+ * If several nodes survive, recover the one that `compareStorages` names. It has every write that was acknowledged by a
+ * majority that included a survivor, unless that survivor has lost entries (`mayHaveLostEntries`).
+ * @throws StorageError if the directory is in use, or cannot be read or written
+ * @throws CorruptionError if the node could not start from the directory
+ * @throws IdentityError if the directory belongs to another node
+ * @throws MembershipError if the node has no cluster, or is already the only voter
+ * @throws RangeError if `skipEntry` is not an unapplied request, or `bumpIndex` is out of range
  */
 export async function recoverQuorum(options: RecoverQuorumOptions): Promise<RecoverQuorumReport> {
   checkOptionNames('recoverQuorum', options, RECOVER_OPTIONS);
@@ -107,124 +207,129 @@ export async function recoverQuorum(options: RecoverQuorumOptions): Promise<Reco
   }
   const lock = await lockDirectory(paths.directory);
   try {
-    const prepared = await prepare(paths, false, options);
-    const isConfirmed = (await options.confirm?.(prepared.plan)) ?? true;
+    const { plan, writes } = await prepare(paths, false, options);
+    const isConfirmed = (await options.confirm?.(plan)) ?? true;
     if (isConfirmed) {
-      await commit(paths, prepared);
+      const { identity, hardState, committed, lastLogId } = plan.before;
+      const ids = { clusterId: identity.clusterId, newClusterId: plan.after.identity.clusterId };
+      await writeRecoveryNote(paths.directory, {
+        timeMs: systemClock.wallMs(),
+        ...ids,
+        hardState,
+        committed,
+        lastLogId,
+      });
+      await amendLog(paths.log, identity, writes);
     }
-    return { plan: prepared.plan, isDone: isConfirmed };
+    return { plan, isDone: isConfirmed };
   } finally {
     await lock.release();
   }
 }
 
-interface Prepared {
-  readonly plan: RecoverQuorumPlan;
-  readonly writes: readonly LogWrite[];
-}
-
-async function prepare(paths: StoragePaths, isInUse: boolean, options: RecoverQuorumOptions): Promise<Prepared> {
-  const work = new Work(options);
+async function prepare(
+  paths: StoragePaths,
+  isInUse: boolean,
+  options: RecoverQuorumOptions,
+): Promise<{ readonly plan: RecoverQuorumPlan; readonly writes: readonly LogWrite[] }> {
   return await LogView.use(paths.log, isInUse, async (view) => {
-    const survey = conclude(await readStorage({ paths, view, work, choose: chooseNewest(work) }));
+    const scan = await scanSurvivor(paths, view, options);
+    checkRecoverable(scan, options);
+    const planned = createPlan(scan, options);
     const { skipEntry } = options;
-    const planned = planOf(survey, options);
-    const skip = skipEntry === undefined ? null : await planSkip({ view, work }, survey, skipEntry);
+    const skip = skipEntry === undefined ? null : await planSkip(view, scan, { ...options, skipEntry });
     const plan = { ...planned, skipped: skip?.entry ?? null };
-    return { plan, writes: [...(skip?.writes ?? []), ...writesOf(plan, survey)] };
+    return { plan, writes: [...(skip?.writes ?? []), ...planWrites(plan, scan)] };
   });
 }
 
-const NO_TERM = `the log has entries of terms up to ${COUNTER_MAX}, after which there is none: back it up and restore that, which numbers them anew`;
-
-/** The newest one is read as a whole, as the node will rely on it. @internal */
-export function chooseNewest(work: Work) {
-  return async (
-    found: readonly SnapshotStatus[],
-    onFinding: (finding: StorageIssue) => void,
+/** Also reads the whole of the newest snapshot, because the recovered node will depend on it. */
+async function scanSurvivor(paths: StoragePaths, view: LogView, options: OfflineOptions): Promise<StorageScan> {
+  const progress = new ProgressTracker(options);
+  const selectSnapshots = async (
+    all: readonly SnapshotStatus[],
+    onIssue: OnIssue,
   ): Promise<readonly SnapshotStatus[]> => {
-    for (const [i, { path }] of found.entries()) {
-      if (await isSnapshotSound(path, work, onFinding)) {
-        return found.slice(i);
+    for (const [i, { path }] of all.entries()) {
+      if (await verifySnapshot(path, progress, onIssue)) {
+        return all.slice(i);
       }
     }
     return [];
   };
+  return await scanStorage({ paths, view, selectSnapshots }, options);
 }
 
-function planOf(survey: StorageSurvey, options: RecoverQuorumOptions): Omit<RecoverQuorumPlan, 'skipped'> {
+/** Describes the corruption that prevents a start, and therefore a recovery; `null` if there is none. */
+function describeCorruption(scan: StorageScan): string | null {
+  // A corrupt snapshot or state matters only if it leaves a gap, and is then listed as the cause.
+  const hasGap = scan.plan.problems.some(({ type }) => type === 'gap');
+  const issues = hasGap ? listIssues(scan).filter(isCorruption) : listLogCorruption(scan);
+  return issues.length === 0
+    ? null
+    : `${scan.paths.directory} is corrupt (${issues.map(formatIssue).join('; ')}): recover another survivor, or restore a backup`;
+}
+
+function checkRecoverable(scan: StorageScan, { nodeId, skipEntry }: RecoverQuorumOptions): void {
+  const { paths, identity, hardState, membership } = scan;
+  if (identity.nodeId !== nodeId) {
+    throw new IdentityError(`${paths.directory} belongs to node ${identity.nodeId}, not to node ${nodeId}`);
+  }
+  // This comes first, because the membership may be in the corrupt part.
+  const corruption = describeCorruption(scan);
+  if (corruption !== null) {
+    throw new CorruptionError(corruption);
+  }
+  const { configs } = membership.effective.membership;
+  if (configs.length === 0) {
+    throw new MembershipError(`node ${nodeId} belongs to no cluster, so there is nothing to recover: bootstrap it`);
+  }
+  const canRun = hardState.term < COUNTER_MAX && hardState.lostUpTo?.isConfirmed !== true && skipEntry === undefined;
+  if (canRun && configs.flat().every((id) => id === nodeId)) {
+    throw new MembershipError(`node ${nodeId} is already the only voter of its cluster: start it without a recovery`);
+  }
+}
+
+function createPlan(scan: StorageScan, options: RecoverQuorumOptions): Omit<RecoverQuorumPlan, 'skipped'> {
   const { nodeId } = options;
-  const { paths, records, end, committed, isLogSuperseded } = survey;
-  const identity = checkOwner(survey, options);
-  const { membership } = survey.membership.effective;
-  const known = membership.nodes.get(nodeId);
-  const address = options.address ?? known?.addr;
+  const { paths, identity, hardState, end, committed } = scan;
+  const { membership } = scan.membership.effective;
+  const member = membership.nodes.get(nodeId);
+  const address = options.address ?? member?.addr;
   if (address === undefined) {
-    throw new MembershipError(`node ${nodeId} is no member of the last membership that it knows: say its address`);
+    throw new MembershipError(`node ${nodeId} is not in its own latest membership: pass its address`);
   }
   checkNode(nodeId, address);
-  const { lastLogId, bumpIndex } = recoveredEnd(end, records.hardState.term, options);
+  const { lastLogId, bumpIndex } = recoveredEnd(end, hardState.term, options);
   if (lastLogId.term >= COUNTER_MAX) {
-    throw new CorruptionError(NO_TERM);
+    throw new CorruptionError(
+      `the log has entries of term ${COUNTER_MAX}, the last possible one: back it up and restore the backup, which lowers the terms`,
+    );
   }
   const { instanceId } = identity;
   return {
     directory: paths.directory,
     nodeId,
-    before: { identity, hardState: records.hardState, lastLogId: end, committed, membership },
+    before: { identity, hardState, lastLogId: end, committed, membership },
     after: {
       identity: { ...identity, clusterId: newClusterId(instanceId, identity) },
       hardState: { term: lastLogId.term, votedFor: nodeId, promiseMs: 0, lostUpTo: null },
       lastLogId,
       committed: lastLogId,
-      membership: membershipOf({ nodeId, address, instanceId, metadata: known?.metadata ?? null }),
+      membership: singleVoterMembership(nodeId, { addr: address, instanceId, metadata: member?.metadata ?? null }),
     },
     bumpIndex,
     resurrected: end.index > committed.index ? { fromIndex: committed.index + 1, toIndex: end.index + 1 } : null,
     lostMembers: [...membership.nodes.keys()].filter((id) => id !== nodeId),
-    isLogDiscarded: isLogSuperseded,
+    isLogDiscarded: scan.plan.discardLog,
   };
 }
 
-function checkOwner(survey: StorageSurvey, { nodeId, skipEntry }: RecoverQuorumOptions): StoreIdentity {
-  const { paths, records, membership } = survey;
-  const { identity } = records;
-  if (identity.nodeId !== nodeId) {
-    throw new IdentityError(`${paths.directory} belongs to node ${identity.nodeId}, not to node ${nodeId}`);
-  }
-  // The membership may be among what is missing.
-  checkStartable(survey);
-  const { configs } = membership.effective.membership;
-  if (configs.length === 0) {
-    throw new MembershipError(`node ${nodeId} belongs to no cluster: there is nothing to recover; bootstrap it`);
-  }
-  const { term, lostUpTo } = records.hardState;
-  const isStartable = term < COUNTER_MAX && lostUpTo?.isConfirmed !== true && skipEntry === undefined;
-  if (isStartable && configs.flat().every((id) => id === nodeId)) {
-    throw new MembershipError(`node ${nodeId} is the only voter of its cluster already: start it, it needs no other`);
-  }
-  return identity;
-}
-
-/** Damage that keeps the node from starting keeps it from being recovered. @internal */
-export function checkStartable({ paths, issues, records, covered }: StorageSurvey): void {
-  const isHole = records.lastPurged.index > covered.index;
-  const damage = issues.filter(({ severity, file }) => severity === 'corruption' && (isHole || file === paths.log));
-  if (damage.length === 0) {
-    return;
-  }
-  throw new CorruptionError(
-    `${paths.directory} is damaged (${damage.map(findingText).join('; ')}): recover another survivor, or restore a backup`,
-  );
-}
-
-function writesOf(
-  { before, after, bumpIndex, isLogDiscarded }: RecoverQuorumPlan,
-  { records, lastTimeMs }: StorageSurvey,
-): readonly LogWrite[] {
+function planWrites(plan: RecoverQuorumPlan, { lastPurged, lastTimeMs }: StorageScan): readonly LogWrite[] {
+  const { before, after, bumpIndex, isLogDiscarded } = plan;
   const entries = recoveryEntries({ lastLogId: after.lastLogId, bumpIndex }, after.membership, lastTimeMs);
   const discard: readonly LogWrite[] = [
-    { type: 'truncate', fromIndex: records.lastPurged.index + 1 },
+    { type: 'truncate', fromIndex: lastPurged.index + 1 },
     { type: 'purge', upTo: before.lastLogId },
   ];
   return [
@@ -236,10 +341,44 @@ function writesOf(
   ];
 }
 
-async function commit({ directory, log }: StoragePaths, { plan, writes }: Prepared): Promise<void> {
-  const { identity, hardState, committed, lastLogId } = plan.before;
-  const [{ clusterId }, { clusterId: newClusterId }] = [identity, plan.after.identity];
-  const timeMs = systemClock.wallMs();
-  await writeRecoveryNote(directory, { timeMs, clusterId, hardState, committed, lastLogId, newClusterId });
-  await amendLog(log, identity, writes);
+/**
+ * Replaces an entry by a blank one, so that all others keep their indexes. The log is append-only, so it is truncated at that
+ * entry and the rest is appended again.
+ */
+async function planSkip(
+  view: LogView,
+  { plan, end }: StorageScan,
+  options: OfflineOptions & { readonly skipEntry: LogIndex },
+): Promise<{ readonly entry: SkippedEntry; readonly writes: readonly LogWrite[] }> {
+  const index = options.skipEntry;
+  if (index <= plan.applied.index) {
+    throw new RangeError(
+      `cannot skip entry ${index}: the snapshot or state already includes it, up to ${plan.applied.index}`,
+    );
+  }
+  const entries: Entry[] = [];
+  await walkLog({
+    view,
+    fromIndex: index,
+    progress: new ProgressTracker({ signal: options.signal }),
+    onEntry: (entry) => entries.push(entry),
+    onIssue: (issue) => {
+      throw new CorruptionError(formatIssue(issue));
+    },
+  });
+  const [entry, ...rest] = entries;
+  if (entry === undefined || plan.discardLog) {
+    throw new RangeError(`cannot skip entry ${index}: the log ends at ${end.index}`);
+  }
+  const { logId, kind, timeMs, payload } = entry;
+  if (kind !== 'normal') {
+    throw new RangeError(`cannot skip entry ${index}: it is a ${kind} entry, not a request`);
+  }
+  return {
+    entry: { logId, timeMs, payload },
+    writes: [
+      { type: 'truncate', fromIndex: index },
+      { type: 'append', entries: [blankEntry(logId, timeMs), ...rest] },
+    ],
+  };
 }

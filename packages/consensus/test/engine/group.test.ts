@@ -24,7 +24,7 @@ async function makeKit(found: Partial<InitialState> = {}) {
   const logState = await logStore.open({ nodeId: 1, clusterName: 'test', newInstanceId: 'i' });
   const parts = { logStore, logState, snapshotStore: new FakeSnapshotStore(), snapshot: null, stateMachine };
   const ports = { ...START_PORTS, clock: time, timers: time };
-  const initial = await loadInitialState({ ...parts, ...ports, applied: stateMachine.applied() });
+  const initial = await loadInitialState({ ...parts, ...ports });
   const kit = { batches: [] as string[][], effects: [] as ExternalEffect[], turns: 0, failures: [] as unknown[] };
   const control = { answer: (): Effect[] => [], onEffect: (): void => undefined };
   const group: Group = new Group(

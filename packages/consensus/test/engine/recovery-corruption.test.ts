@@ -62,6 +62,7 @@ async function start(
   if (purgedIndex > 0) {
     await log.purge(logId(1, purgedIndex));
   }
+  await log.saveHardState({ term: 1, votedFor: null, promiseMs: 0, lostUpTo: null });
   await log.append(entries(1, purgedIndex + 1, LAST + 1));
   await log.saveCommitted(logId(1, LAST));
   await log.close();
@@ -72,11 +73,11 @@ async function start(
     snapshotStore,
     snapshot: await snapshotStore.open(LOG_IDENTITY),
   };
+  await stateMachine.open();
   const initial = await loadInitialState({
     ...parts,
     ...START_PORTS,
     stateMachine,
-    applied: await stateMachine.open(),
   });
   await snapshotStore.close();
   return { initial, stateMachine };
@@ -115,8 +116,8 @@ for (const [where, bit] of places) {
     for (const problem of ['is damaged at byte \\d+: ', 'set aside by an earlier run']) {
       await assert.rejects(start(fileSystem, OLDER + 1), (error: unknown) => {
         assert.ok(error instanceof CorruptionError);
-        assert.match(error.message, /^the log starts at index 22, .* holds entries only up to 0, /);
-        assert.match(error.message, new RegExp(`; snapshots that are damaged: ${newestPath}.damaged \\(.*${problem}`));
+        assert.match(error.message, /^entries 1 to 21 were purged from the log, /);
+        assert.match(error.message, new RegExp(`; corrupt snapshots: ${newestPath}.damaged \\(.*${problem}`));
         assert.match(error.message, /: put the missing data back, or remove this node .* only if the whole cluster/);
         return true;
       });

@@ -89,7 +89,6 @@ async function load(stored: Stored): Promise<Loaded> {
     snapshotStore,
     snapshot: await snapshotStore.open(),
     stateMachine,
-    applied: stateMachine.applied(),
     ...START_PORTS,
   });
   const { state } = new OpenCore(coreOptions(), initial, at(0));

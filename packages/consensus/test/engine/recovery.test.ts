@@ -30,7 +30,8 @@ async function load({ log = new FakeLogStore(), logStore = log, snapshots = new 
   const logState = await log.open(OPEN);
   const snapshot = await snapshots.open();
   const parts = { logStore, logState, snapshotStore: snapshots, snapshot, stateMachine, ...START_PORTS };
-  const initial = await loadInitialState({ ...parts, applied: await stateMachine.open() });
+  await stateMachine.open();
+  const initial = await loadInitialState(parts);
   return { initial, stateMachine, log };
 }
 
@@ -38,6 +39,7 @@ async function load({ log = new FakeLogStore(), logStore = log, snapshots = new 
 async function logOf(terms: readonly number[], purged: LogId = logId(0, 0)): Promise<FakeLogStore> {
   const log = new FakeLogStore();
   await log.open(OPEN);
+  await log.saveHardState({ term: 9, votedFor: null, promiseMs: 0, lostUpTo: null });
   if (purged.index > 0) {
     await log.purge(purged);
   }
@@ -84,7 +86,7 @@ test('a state behind the start of the log leaves a hole that nothing can fill', 
   const log = await logOf([2, 2], logId(2, 5));
   await assert.rejects(load({ log, applied: logId(1, 3) }), (error) => {
     assert.ok(error instanceof CorruptionError);
-    assert.match(error.message, /starts at index 6.*up to 3/);
+    assert.match(error.message, /entries 4 to 5 were purged/);
     return true;
   });
 });
@@ -117,8 +119,7 @@ test('a snapshot that vanished after the start found it is corruption', async ()
   };
   const empty = new FakeSnapshotStore();
   await empty.open();
-  const applied = stateMachine.applied();
-  await assert.rejects(loadInitialState({ ...parts, snapshotStore: empty, applied }), CorruptionError);
+  await assert.rejects(loadInitialState({ ...parts, snapshotStore: empty }), CorruptionError);
 });
 
 test('a snapshot whose installation was interrupted takes the place of the log that disagrees with it', async () => {
@@ -147,7 +148,7 @@ for (const [what, log, applied] of [
   test(`a state that disagrees with what is ${what} is of another node`, async () => {
     await assert.rejects(load({ log: await log, applied }), (error) => {
       assert.ok(error instanceof CorruptionError);
-      assert.match(error.message, /not of the same node/);
+      assert.match(error.message, /do not belong to the same node/);
       return true;
     });
   });
@@ -236,6 +237,6 @@ test('a state machine that answers too few results at start is not trusted', asy
     stateMachine,
     ...START_PORTS,
   };
-  const rest = { snapshot: await snapshots.open(), applied: await stateMachine.open() };
-  await assert.rejects(loadInitialState({ ...parts, ...rest }), /0 results for 1 entries/);
+  await stateMachine.open();
+  await assert.rejects(loadInitialState({ ...parts, snapshot: await snapshots.open() }), /0 results for 1 entries/);
 });

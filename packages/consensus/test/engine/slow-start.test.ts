@@ -27,6 +27,7 @@ class SlowNode {
 
   async fill(): Promise<this> {
     await this.log.open(OPEN);
+    await this.log.saveHardState({ term: 1, votedFor: null, promiseMs: 0, lostUpTo: null });
     await this.log.append(entries(1, 1, LAST + 1));
     await this.log.saveCommitted(logId(1, LAST));
     return this;
@@ -44,7 +45,8 @@ class SlowNode {
     const found = { logState: await this.log.open(OPEN), snapshot: await this.snapshots.open() };
     const stores = { logStore: this.log, snapshotStore: this.snapshots, stateMachine };
     const own = { clock: time, timers: time, logger, onStartProgress: (told: StartProgress) => progress.push(told) };
-    const parts = { ...START_PORTS, ...own, ...found, ...stores, applied: await stateMachine.open() };
+    await stateMachine.open();
+    const parts = { ...START_PORTS, ...own, ...found, ...stores };
     const starting = watch(loadInitialState(parts));
     while (starting.result === null && time.nowMs() < patienceMs) {
       await time.runTurn();

@@ -10,7 +10,7 @@ import { logId } from '../../src/core/ids.ts';
 import { type BackupFrame, type BackupHeader, decodeFrame, encodeFrame } from '../../src/offline/backup-format.ts';
 import { BackupReader } from '../../src/offline/backup-reader.ts';
 import { BackupWriter } from '../../src/offline/backup-writer.ts';
-import { Work } from '../../src/offline/work.ts';
+import { ProgressTracker } from '../../src/offline/progress.ts';
 import type { FileSystem } from '../../src/ports/file-system.ts';
 import { systemFileSystem } from '../../src/system/system-file-system.ts';
 
@@ -33,7 +33,7 @@ const GOLDEN: readonly (readonly [BackupFrame, string])[] = [
     { type: 'entries', firstIndex: 7, count: 1, bytes: encodeEntries([blankEntry(logId(2, 7), 9)]) },
     '80e88dfa1501070000000000000001000000254675c00103000000000000020000000000000007000000000000000900000000000000',
   ],
-  [{ type: 'piece', offset: 258, bytes: new Uint8Array([1, 2, 3]) }, '1af8609d16010201000000000000010203'],
+  [{ type: 'chunk', offset: 258, bytes: new Uint8Array([1, 2, 3]) }, '1af8609d16010201000000000000010203'],
   [
     { type: 'end', end: { entryCount: 1, snapshotBytes: 3, checksum: 0xdeadbeef } },
     'ca103ad2170101000000000000000300000000000000efbeadde',
@@ -71,14 +71,14 @@ describe('the writer of a backup', () => {
   test('writes what the reader reads', async (t) => {
     const path = join(await makePlace(t), 'backup');
     const writer = await BackupWriter.create(systemFileSystem, path);
-    await writer.header({ ...HEADER, lastLogId: logId(2, 2), entryCount: 2 });
+    await writer.writeHeader({ ...HEADER, lastLogId: logId(2, 2), entryCount: 2 });
     for (const index of [1, 2]) {
-      await writer.record(index, encodeEntries([blankEntry(logId(2, index), 0)]));
+      await writer.writeRecord(index, encodeEntries([blankEntry(logId(2, index), 0)]));
     }
     await writer.publish();
     const reader = await BackupReader.open(systemFileSystem, path);
     const indexes: number[] = [];
-    for await (const part of reader.parts(new Work({}))) {
+    for await (const part of reader.parts(new ProgressTracker({}))) {
       if (part.type === 'entries') {
         indexes.push(...part.entries.map((entry) => entry.logId.index));
       }
@@ -95,13 +95,13 @@ describe('the writer of a backup', () => {
     ] as const) {
       const path = join(directory, name);
       const writer = await BackupWriter.create(systemFileSystem, path);
-      await writer.header({ ...HEADER, lastLogId: logId(2, 2), entryCount: 2 });
+      await writer.writeHeader({ ...HEADER, lastLogId: logId(2, 2), entryCount: 2 });
       for (const index of indexes) {
-        await writer.record(index, encodeEntries([blankEntry(logId(2, index), 0)]));
+        await writer.writeRecord(index, encodeEntries([blankEntry(logId(2, index), 0)]));
       }
       await writer.publish();
       const reader = await BackupReader.open(systemFileSystem, path);
-      const parts = reader.parts(new Work({}));
+      const parts = reader.parts(new ProgressTracker({}));
       await assert.rejects(async () => {
         while ((await parts.next()).done !== true) {}
       }, CorruptionError);
@@ -116,7 +116,7 @@ describe('the writer of a backup', () => {
       await assert.rejects(
         async () => {
           try {
-            await writer.header(HEADER);
+            await writer.writeHeader(HEADER);
             await writer.publish();
           } finally {
             await writer.discard();

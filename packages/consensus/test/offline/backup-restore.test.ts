@@ -2,11 +2,10 @@ import assert from 'node:assert/strict';
 import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { describe, test } from 'node:test';
 import { CorruptionError, IdentityError, PeerRefusedError, StorageError } from '../../src/base/errors.ts';
-import { backupStorage } from '../../src/offline/backup-storage.ts';
-import { inspectBackup } from '../../src/offline/inspect-backup.ts';
-import { inspectStorage } from '../../src/offline/inspect-storage.ts';
-import { restoreBackup } from '../../src/offline/restore-backup.ts';
-import { verifyStorage } from '../../src/offline/verify-storage.ts';
+import { backupStorage } from '../../src/offline/backup.ts';
+import { inspectBackup } from '../../src/offline/backup-reader.ts';
+import { inspectStorage, verifyStorage } from '../../src/offline/inspect.ts';
+import { restoreBackup } from '../../src/offline/restore.ts';
 import { addressOf, compact, contentOf, Workspace, write } from './durable-cluster.ts';
 
 /** For a new cluster on the workspace of the old one. */
@@ -177,7 +176,7 @@ describe('backupStorage and restoreBackup', () => {
     const directory = workspace.directory(1);
     await flipByteOfNewestSnapshot(directory);
     await assert.rejects(backupStorage({ directory, file: workspace.at('backup') }), (error) => {
-      return error instanceof CorruptionError && /no sound snapshot .* covers entries 1 to 22/.test(error.message);
+      return error instanceof CorruptionError && /no intact snapshot .* covers entries 1 to 22/.test(error.message);
     });
     assert.deepEqual(await readdir(workspace.path), ['node-1']);
   });
@@ -232,7 +231,7 @@ describe('backupStorage and restoreBackup', () => {
     const [directory, file] = [workspace.directory(1), workspace.at('backup')];
     await backupStorage({ directory, file });
     await assert.rejects(backupStorage({ directory, file }), (error) => {
-      return error instanceof StorageError && /exists already/.test(error.message);
+      return error instanceof StorageError && /already exists/.test(error.message);
     });
     await assert.rejects(backupStorage({ directory, file: workspace.at('no/such/place') }), StorageError);
     await assert.rejects(restoreBackup({ file, directory, ...NEW }), (error) => {

@@ -7,10 +7,17 @@ import { type TestContext, test } from 'node:test';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { runCommand } from '../../../cli/test/fake-terminal.ts';
 import { startNode } from '../../src/index.ts';
-import { type BackupIntoReport, backupInto } from '../../src/offline/backup-into.ts';
-import { inspectBackup } from '../../src/offline/inspect-backup.ts';
-import { backupName, newestMs, outdated } from '../../src/offline/kept-backups.ts';
-import { type BackedUpNode, type StartBackupsOptions, startBackups } from '../../src/offline/start-backups.ts';
+import { inspectBackup } from '../../src/offline/backup-reader.ts';
+import {
+  type BackedUpNode,
+  type BackupIntoReport,
+  backupInto,
+  backupName,
+  newestMs,
+  type StartBackupsOptions,
+  selectExpired,
+  startBackups,
+} from '../../src/offline/scheduled-backups.ts';
 import { SILENT } from '../support/cluster.ts';
 import { addressOf, type KvNode, Workspace, write } from './durable-cluster.ts';
 
@@ -22,14 +29,14 @@ test('backups stay by number or by age, and files of other names are left alone'
   assert.equal(names[0], 'backup-20260228T033000Z');
   assert.equal(newestMs(names, NOW_MS), NOW_MS - DAY_MS);
   assert.equal(newestMs(['notes'], NOW_MS), null);
-  assert.deepEqual(outdated(names, {}, NOW_MS), []);
-  assert.deepEqual(outdated(names, { keepCount: 2 }, NOW_MS), [names[3], names[2]]);
-  assert.deepEqual(outdated(names, { keepCount: 1, keepMs: 3 * DAY_MS + 1 }, NOW_MS), [names[3]]);
+  assert.deepEqual(selectExpired(names, {}, NOW_MS), []);
+  assert.deepEqual(selectExpired(names, { keepCount: 2 }, NOW_MS), [names[3], names[2]]);
+  assert.deepEqual(selectExpired(names, { keepCount: 1, keepMs: 3 * DAY_MS + 1 }, NOW_MS), [names[3]]);
 });
 
 test('files that are dated ahead of the clock neither push out a new backup nor put off the next', () => {
   const names = [-1, 0, 400, 401].map((days) => backupName(NOW_MS + days * DAY_MS));
-  assert.deepEqual(outdated(names, { keepCount: 1 }, NOW_MS), [names[0]]);
+  assert.deepEqual(selectExpired(names, { keepCount: 1 }, NOW_MS), [names[0]]);
   assert.equal(newestMs(names, NOW_MS), NOW_MS);
 });
 
@@ -189,7 +196,7 @@ test('a partitioned node reports an error and deletes no backup', async (t) => {
   const workspace = await Workspace.prepare(t);
   const [, , { node }] = await workspace.three();
   workspace.hub.isolate(addressOf(3));
-  assert.match(await failedBackup(workspace, node, workspace.directory(3)), /^no backup of node 3: /);
+  assert.match(await failedBackup(workspace, node, workspace.directory(3)), /^backup of node 3 failed: /);
 });
 
 test('a removed node reports an error and deletes no backup', async (t) => {
@@ -197,7 +204,7 @@ test('a removed node reports an error and deletes no backup', async (t) => {
   const [leader, , { node }] = await workspace.three();
   await leader.node.removeMember(3);
   await node.wait().voterIds([1, 2]);
-  assert.match(await failedBackup(workspace, node, workspace.directory(3)), /^no backup of node 3: /);
+  assert.match(await failedBackup(workspace, node, workspace.directory(3)), /^backup of node 3 failed: /);
 });
 
 test('a node that is current but not ready reports an error and deletes no backup', async (t) => {

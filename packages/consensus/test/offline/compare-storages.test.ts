@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { cp } from 'node:fs/promises';
 import { test } from 'node:test';
 import { runCommand } from '../../../cli/test/fake-terminal.ts';
-import { compareStorages } from '../../src/offline/compare-storages.ts';
-import { inspectStorage } from '../../src/offline/inspect-storage.ts';
+import { inspectStorage } from '../../src/offline/inspect.ts';
+import { compareStorages } from '../../src/offline/recover-quorum.ts';
 import { compact, contentOf, receiveSnapshot, Workspace, write } from './durable-cluster.ts';
 
 /** What survivors of one cluster may hold: copies of one node, made as it went on. */
@@ -37,7 +37,7 @@ test('the survivor to recover is the one that reaches furthest, by its log or by
   const [ofLong, ofShort, ofDamaged] = storages;
   assert.ok(ofLong !== undefined && ofShort !== undefined);
   assert.ok(ofShort.lastLogId.index < ofLong.lastLogId.index && ofLong.end.index < ofShort.end.index);
-  assert.match(ofDamaged?.problem ?? '', /is damaged .*purged, but in no sound snapshot/);
+  assert.match(ofDamaged?.problem ?? '', /is corrupt .*purged from the log, but no intact snapshot/);
   assert.deepEqual(await contentOf(short), before);
   const { log } = await inspectStorage({ directory: short });
   assert.deepEqual([log.lastLogId, log.end], [ofShort.lastLogId, ofShort.end]);

@@ -9,7 +9,7 @@ import type { NodeId } from '../../src/core/ids.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
-import { inspectStorage } from '../../src/offline/inspect-storage.ts';
+import { inspectStorage } from '../../src/offline/inspect.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { MemStateMachine } from '../../src/storage/memory/index.ts';
 import { FileSnapshotStore } from '../../src/storage/snapshots/index.ts';

@@ -4,9 +4,9 @@ import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { openStateReader } from '../../../lmdb/src/index.ts';
-import { backupStorage } from '../../src/offline/backup-storage.ts';
-import { restoreBackup } from '../../src/offline/restore-backup.ts';
-import { verifyStorage } from '../../src/offline/verify-storage.ts';
+import { backupStorage } from '../../src/offline/backup.ts';
+import { verifyStorage } from '../../src/offline/inspect.ts';
+import { restoreBackup } from '../../src/offline/restore.ts';
 import { addressOf, compact, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 describe('a node whose log has lost all its files', () => {

@@ -5,9 +5,8 @@ import { describe, test } from 'node:test';
 import { StorageError } from '../../src/base/errors.ts';
 import { blankEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
-import { inspectStorage } from '../../src/offline/inspect-storage.ts';
+import { inspectStorage, type VerifyReport, verifyStorage } from '../../src/offline/inspect.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
-import { type VerifyReport, verifyStorage } from '../../src/offline/verify-storage.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { segmentName } from '../../src/storage/wal/log-format.ts';
 import { framesOf } from '../storage/wal/segment-file.ts';
@@ -92,8 +91,8 @@ describe('inspectStorage', () => {
         (error) => error instanceof StorageError && message.test(error.message),
       );
     await refuses(workspace.at('nowhere'), /does not exist/);
-    await refuses(workspace.path, /has no log in it/);
-    await refuses(join(workspace.directory(1), 'log'), /name the data directory it is in/);
+    await refuses(workspace.path, /does not contain a log/);
+    await refuses(join(workspace.directory(1), 'log'), /pass the data directory that contains it/);
   });
 });
 
@@ -179,7 +178,7 @@ describe('verifyStorage', () => {
     await logStore.append([blankEntry(logId(9, 33), 0)]);
     await close();
     assert.deepEqual(damageOf(await verifyStorage({ directory })), [
-      [33, 'the entry is of term 9, but the hard state of term 1'],
+      [33, 'the last entry has term 9, but the hard state has term 1'],
     ]);
   });
 
@@ -196,7 +195,7 @@ describe('verifyStorage', () => {
     const [[, snapshot = ''] = [], [index, hole = ''] = []] = report.issues.map((f) => [f.index, f.problem] as const);
     assert.deepEqual([damageOf(report).length, index, report.snapshotCount], [2, 1, 0]);
     const text = `${snapshot} ${hole}`;
-    assert.match(text, /missing: entries 1 to 12: purged, but in no sound snapshot/);
+    assert.match(text, /entries 1 to 12 were purged from the log, but no intact snapshot/);
     assert.match(text, /checksum of the block/);
   });
 
@@ -205,8 +204,8 @@ describe('verifyStorage', () => {
     const directory = await prepareStopped(workspace);
     await workspace.removeSnapshots(directory);
     const report = await verifyStorage({ directory });
-    const problem = 'purged, but in no sound snapshot or state (link a state that is kept elsewhere as state/)';
-    assert.deepEqual(damageOf(report), [[1, `missing: entries 1 to 12: ${problem}`]]);
+    const problem = 'no intact snapshot or state covers them (if the state is stored elsewhere, link it as state/)';
+    assert.deepEqual(damageOf(report), [[1, `entries 1 to 12 were purged from the log, but ${problem}`]]);
   });
 
   test('finds a log that is damaged where it ends, cut, or no log', async (t) => {

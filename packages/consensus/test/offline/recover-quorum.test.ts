@@ -2,9 +2,8 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { IdentityError, MembershipError, PeerRefusedError, StorageError } from '../../src/base/errors.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
-import { inspectStorage } from '../../src/offline/inspect-storage.ts';
+import { inspectStorage, verifyStorage } from '../../src/offline/inspect.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
-import { verifyStorage } from '../../src/offline/verify-storage.ts';
 import { addressOf, compact, contentOf, type KvNode, Workspace, write } from './durable-cluster.ts';
 
 /** The first time that the node refuses somebody. */
@@ -196,7 +195,7 @@ describe('recoverQuorum', () => {
 
     const directory = workspace.directory(1);
     for (const [wrong, reason] of [
-      [1, /it is no request, but a membership entry/],
+      [1, /it is a membership entry, not a request/],
       [index + 100, /the log ends at/],
     ] as const) {
       await assert.rejects(recoverQuorum({ directory, nodeId: 1, skipEntry: wrong }), {
@@ -221,7 +220,7 @@ describe('recoverQuorum', () => {
     await workspace.stop({ node, state });
     await assert.rejects(
       recoverQuorum({ directory, nodeId: 1, skipEntry: index }),
-      /snapshot or state hold what it did/,
+      /snapshot or state already includes it/,
     );
   });
 

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { runCommand } from '../../../cli/test/fake-terminal.ts';
 import { CorruptionError, MembershipError, StorageError } from '../../src/base/errors.ts';
-import { setAddress } from '../../src/offline/set-address.ts';
+import { setAddress } from '../../src/offline/repair.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { addressOf, contentOf, Workspace, write } from './durable-cluster.ts';
 
@@ -54,7 +54,7 @@ describe('setAddress', () => {
       return error instanceof MembershipError && /start it with its new address/.test(error.message);
     });
     await assert.rejects(setAddress({ directory, member: 2, address: 'a:1' }), (error) => {
-      return error instanceof MembershipError && /node 2 is no member; the members are 1/.test(error.message);
+      return error instanceof MembershipError && /node 2 is not a member; the members are 1/.test(error.message);
     });
     await writeFile(join(directory, 'moved.json'), '{ "two": 2 }');
     await assert.rejects(openDurableStorage({ directory }), (error) => {

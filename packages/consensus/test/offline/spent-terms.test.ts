@@ -3,9 +3,9 @@ import { test } from 'node:test';
 import { CorruptionError } from '../../src/base/errors.ts';
 import { blankEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
-import { backupStorage } from '../../src/offline/backup-storage.ts';
+import { backupStorage } from '../../src/offline/backup.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
-import { restoreBackup } from '../../src/offline/restore-backup.ts';
+import { restoreBackup } from '../../src/offline/restore.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { addressOf, type Running, Workspace } from './durable-cluster.ts';
 
@@ -36,7 +36,10 @@ test('a node whose terms have come to an end says what to do, and that mends it'
   const workspace = await Workspace.prepare(t);
   await spendTerms(workspace, false);
   await assert.rejects(workspace.start(1), (error) => {
-    return error instanceof CorruptionError && /term 9007199254740991, after which.*recover-quorum/.test(error.message);
+    return (
+      error instanceof CorruptionError &&
+      /term 9007199254740991, the last possible one.*recover-quorum/.test(error.message)
+    );
   });
   const { plan } = await recoverQuorum({ directory: workspace.directory(1), nodeId: 1 });
   assert.equal(plan.after.hardState.term, plan.bumpIndex / 1000 + 1);
@@ -46,7 +49,10 @@ test('a node whose terms have come to an end says what to do, and that mends it'
 test('a log whose terms have come to an end is mended by a backup that is restored', async (t) => {
   const workspace = await Workspace.prepare(t);
   await spendTerms(workspace, true);
-  await assert.rejects(recoverQuorum({ directory: workspace.directory(1), nodeId: 1 }), /back it up and restore that/);
+  await assert.rejects(
+    recoverQuorum({ directory: workspace.directory(1), nodeId: 1 }),
+    /back it up and restore the backup/,
+  );
   await backupStorage({ directory: workspace.directory(1), file: workspace.at('backup') });
   const directory = workspace.at('restored');
   await restoreBackup({ file: workspace.at('backup'), directory, nodeId: 1, address: addressOf(1) });

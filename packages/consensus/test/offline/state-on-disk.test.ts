@@ -1,11 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { openStateReader } from '../../../lmdb/src/index.ts';
-import { backupStorage } from '../../src/offline/backup-storage.ts';
-import { inspectStorage } from '../../src/offline/inspect-storage.ts';
+import { backupStorage } from '../../src/offline/backup.ts';
+import { inspectStorage, verifyStorage } from '../../src/offline/inspect.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
-import { restoreBackup } from '../../src/offline/restore-backup.ts';
-import { verifyStorage } from '../../src/offline/verify-storage.ts';
+import { restoreBackup } from '../../src/offline/restore.ts';
 import { addressOf, compact, contentOf, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 describe('a state that is kept on the disk', () => {
@@ -58,6 +57,6 @@ describe('a state that is kept on the disk', () => {
     await node.shutdown();
     await workspace.removeSnapshots(directory);
     assert.deepEqual((await verifyStorage({ directory, openStateReader })).issues, []);
-    await assert.rejects(backupStorage({ directory, file: workspace.at('backup') }), /no sound snapshot .*trigger/);
+    await assert.rejects(backupStorage({ directory, file: workspace.at('backup') }), /no intact snapshot .*trigger/);
   });
 });

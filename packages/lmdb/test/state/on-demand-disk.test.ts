@@ -132,7 +132,7 @@ test('a state that is lost, or older than the log, is refused with the cure, and
     cpSync(state, cluster.at(copy), { recursive: true });
   }
   const message =
-    /no snapshot covers those in between: put the missing data back, or remove this node .* add it as new/;
+    /no intact snapshot or state covers them: put the missing data back, or remove this node .* add it as new/;
   for (const replace of [() => undefined, () => cpSync(cluster.at('older'), state, { recursive: true })]) {
     rmSync(state, { recursive: true });
     replace();
@@ -150,7 +150,7 @@ test('a backup is refused until a snapshot was asked for, and then has what was 
   const [directory, file] = [member.storage.directory, cluster.at('backup')];
   const total = await countUntilCut(member);
   await member.node.shutdown();
-  await assert.rejects(backupStorage({ directory, file }), { message: /have the node build a snapshot/ });
+  await assert.rejects(backupStorage({ directory, file }), { message: /build a snapshot/ });
 
   const again = await cluster.single({ config: { snapshotLogBytesSinceLast: 2 ** 26 } });
   await again.node.raft.trigger().snapshot();
@@ -172,7 +172,7 @@ test('a backup never falls back on a snapshot that the log does not reach', asyn
   await countUntilCut(member);
   await member.node.shutdown();
   const backup = backupStorage({ directory: member.storage.directory, file: cluster.at('backup') });
-  await assert.rejects(backup, { message: /have the node build a snapshot/ });
+  await assert.rejects(backup, { message: /build a snapshot/ });
   // As when the one that was just built turns out to be damaged.
   const enoughIndex = member.node.metrics().lastApplied.index;
   const scheduled = backupInto({
@@ -180,7 +180,7 @@ test('a backup never falls back on a snapshot that the log does not reach', asyn
     folder: cluster.at('backups'),
     minIndex: enoughIndex,
   });
-  await assert.rejects(scheduled, { message: /have the node build a snapshot/ });
+  await assert.rejects(scheduled, { message: /build a snapshot/ });
 });
 
 async function backUp(...args: readonly string[]): Promise<{ readonly code: number; readonly errors: string }> {
@@ -287,7 +287,7 @@ test('a survivor is recovered from its state; one that is kept elsewhere has to 
   await Promise.all([survivor, lost].map(({ node }) => node.raft.shutdown()));
 
   await assert.rejects(recoverQuorum({ directory, nodeId: 1, openStateReader }), {
-    message: /link a state that is kept elsewhere/,
+    message: /if the state is stored elsewhere, link it/,
   });
   symlinkSync(stateDirectory, cluster.at('node-1/state'));
   await recoverQuorum({ directory, nodeId: 1, openStateReader });

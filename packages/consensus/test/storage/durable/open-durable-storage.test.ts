@@ -5,7 +5,7 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
-import { LmdbStateMachine } from '../../../../lmdb/src/index.ts';
+import { LmdbStateMachine, openStateReader } from '../../../../lmdb/src/index.ts';
 import { msgpackCodec } from '../../../src/codec/msgpack-codec.ts';
 import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../../src/core/entry.ts';
 import { logId } from '../../../src/core/ids.ts';
@@ -196,7 +196,7 @@ describe('a node starts from what it finds', () => {
     const directory = temporary(t);
     await prepare(directory, (log) => log.append([membershipEntry(logId(1, 1), 0, of([1])), ...adds(1, 2, 4)]));
     await prepareState(directory, [membershipEntry(logId(1, 1), 0, of([1])), ...adds(1, 2, 10)]);
-    const [problem] = (await inspectStorage({ directory })).issues.map((finding) => finding.problem);
+    const [problem] = (await inspectStorage({ directory, openStateReader })).issues.map((finding) => finding.problem);
     assert.equal(problem, 'the log ends at 1:3, but the state is at 1:9: the log is an older copy');
     await assert.rejects(startNode(t, directory, onDisk(directory)), { code: 'CORRUPTION', message: /an older copy/ });
   });

@@ -1,13 +1,13 @@
-/** What a tool owes its caller: news of how far it is, and an end when that is asked for. */
+/** The options that all offline functions share, and the tracker that reports progress and checks for an abort. */
 import type { OptionNames } from '../base/option-names.ts';
 import type { AppliedState } from '../ports/state-machine.ts';
 import { systemTimers } from '../system/system-ports.ts';
 
-/** What all these calls take. */
+/** The options that all functions of `zlayer-consensus/offline` accept. */
 export interface OfflineOptions {
-  /** Aborting ends the call with the signal's reason. Nothing half-made stays behind. */
+  /** Aborts the call, which then rejects with the signal's reason and leaves no partial output behind. */
   readonly signal?: AbortSignal | undefined;
-  /** Told now and then how far the call is. */
+  /** Called after about every MiB that is read, and at the end of each step. */
   readonly onProgress?: ((progress: OfflineProgress) => void) | undefined;
   /**
    * Reads the state of an `LmdbStateMachine`: pass `openStateReader` from `zlayer-consensus-lmdb`. If the data directory
@@ -15,6 +15,16 @@ export interface OfflineOptions {
    * `STORAGE` without it. Backups do not need it.
    */
   readonly openStateReader?: OpenStateReader | undefined;
+}
+
+/** The progress of one step of a call. A call can have several steps, including several with the same name. */
+export interface OfflineProgress {
+  /** What is being read. */
+  readonly step: 'log' | 'snapshot' | 'backup';
+  readonly done: number;
+  readonly total: number;
+  /** The unit of `done` and `total`. */
+  readonly unit: 'entries' | 'bytes';
 }
 
 /**
@@ -34,32 +44,22 @@ export interface StateReader {
   close(): Promise<void>;
 }
 
-export const WORK_OPTIONS: OptionNames<OfflineOptions> = Object.freeze({
+export const OFFLINE_OPTIONS: OptionNames<OfflineOptions> = Object.freeze({
   signal: 'signal?',
   onProgress: 'function?',
   openStateReader: 'function?',
 });
 
-/** How far one step of a call is. A call may have several, also several of the same name. */
-export interface OfflineProgress {
-  readonly step: 'log' | 'snapshot' | 'backup';
-  readonly done: number;
-  readonly total: number;
-  readonly unit: 'entries' | 'bytes';
-}
+/** The tracker yields to the event loop after this many bytes, so that signal handlers and timers can run. */
+const YIELD_BYTES = 1024 * 1024;
 
-/** After so many bytes others get a turn: signals, above all. */
-const TURN_BYTES = 1024 * 1024;
-
-export class Work {
-  readonly openStateReader: OpenStateReader | undefined;
+export class ProgressTracker {
   readonly #signal: AbortSignal | undefined;
   readonly #onProgress: ((progress: OfflineProgress) => void) | undefined;
   #step: OfflineProgress = { step: 'log', done: 0, total: 0, unit: 'bytes' };
-  #bytesSinceTurn = 0;
+  #bytesSinceYield = 0;
 
-  constructor({ signal, onProgress, openStateReader }: OfflineOptions) {
-    this.openStateReader = openStateReader;
+  constructor({ signal, onProgress }: OfflineOptions) {
     this.#signal = signal;
     this.#onProgress = onProgress;
   }
@@ -68,26 +68,23 @@ export class Work {
     this.#step = { step, done: 0, total, unit };
   }
 
-  /** So much more is done, which took the reading or writing of so many bytes. Throws when the call is to end. */
-  advance(amount: number, bytes: number): Promise<void> | null {
-    this.#signal?.throwIfAborted();
+  /**
+   * Records `amount` units of progress, for which `bytes` were read.
+   * @throws the signal's reason if the call was aborted
+   */
+  async advance(amount: number, bytes: number): Promise<void> {
     this.#step = { ...this.#step, done: this.#step.done + amount };
-    this.#bytesSinceTurn += bytes;
-    if (this.#bytesSinceTurn < TURN_BYTES) {
-      return null;
+    this.#bytesSinceYield += bytes;
+    if (this.#bytesSinceYield >= YIELD_BYTES) {
+      this.#bytesSinceYield = 0;
+      this.#onProgress?.(this.#step);
+      await new Promise<void>((resolve) => systemTimers.scheduleImmediate(resolve));
     }
-    this.#bytesSinceTurn = 0;
-    return this.#takeTurn();
+    this.#signal?.throwIfAborted();
   }
 
-  /** Nothing of this step is left. */
+  /** Reports the current step as complete. */
   end(): void {
     this.#onProgress?.({ ...this.#step, done: this.#step.total });
-  }
-
-  async #takeTurn(): Promise<void> {
-    this.#onProgress?.(this.#step);
-    await new Promise<void>((resolve) => systemTimers.scheduleImmediate(resolve));
-    this.#signal?.throwIfAborted();
   }
 }
