@@ -1,25 +1,27 @@
-/** Changes of rows that lie over what is stored. */
+/** An in-memory overlay of row changes on top of the stored rows, with caches that keep range scans over it fast. */
 import { mergedRows, type Row, type RowChange, SortedChanges } from './sorted-changes.ts';
 import type { RowKey, RowRange } from './state-key.ts';
 
-/** What a key and an entry of a map take, roughly. */
+/** The approximate memory overhead of one change: its key and its map entry. */
 const CHANGE_BYTES = 100;
 
 interface UndoRecord {
   readonly key: RowKey;
   readonly before: Uint8Array | null | undefined;
-  /** Of all changes, before this one. */
+  /** The size of the layer before this change. */
   readonly sizeBytes: number;
 }
 
-/** By key: the new value, or `null` for a row that was removed. Values are never changed, only replaced. */
+/** Maps each changed key to its new value, or to `null` for a removed row. Values are replaced but never modified. */
 export class ChangeLayer {
   readonly #changes = new Map<RowKey, Uint8Array | null>();
   #sorted = SortedChanges.NONE;
-  /** What `#sorted` lacks: everything until somebody asks for an order, which nobody does in most workloads. */
+  /**
+   * The changes that are not in `#sorted` yet. Sorting is deferred to the first range scan; most workloads have none.
+   */
   #unsorted: Map<RowKey, Uint8Array | null> = this.#changes;
   #sizeBytes = 0;
-  /** What was there before each change that may be taken back. */
+  /** The undo log of the running `atomically` call. */
   #undo: UndoRecord[] | null = null;
   #removed: RemovedRuns | null = null;
   #heads: QueueHeads | null = null;
@@ -28,12 +30,12 @@ export class ChangeLayer {
     return this.#changes.size;
   }
 
-  /** What the changes take in memory, roughly. */
+  /** The approximate memory used by the changes. */
   get sizeBytes(): number {
     return this.#sizeBytes;
   }
 
-  /** `undefined` when this layer says nothing about the row. */
+  /** Returns `undefined` if this layer has no change for the row. */
   get(key: RowKey): Uint8Array | null | undefined {
     return this.#changes.get(key);
   }
@@ -55,7 +57,7 @@ export class ChangeLayer {
     this.#sizeBytes += (value?.byteLength ?? 0) - (before?.byteLength ?? 0);
   }
 
-  /** Runs a function that changes rows. When it throws, nothing of that remains. */
+  /** Runs a function that changes rows, and rolls its changes back if it throws. */
   atomically<T>(change: () => T): T {
     this.#undo = [];
     try {
@@ -68,31 +70,34 @@ export class ChangeLayer {
     }
   }
 
-  /** In the order in which the keys came. */
+  /** The changes in insertion order. */
   entries(): Iterable<RowChange> {
     return this.#changes;
   }
 
-  /** Takes over newer changes. */
+  /** Applies the changes of a newer layer to this one. */
   absorb(newer: ChangeLayer): void {
     for (const [key, value] of newer.#changes) {
       this.set(key, value);
     }
   }
 
-  /** The changes of a range as they are now, as sources for `mergedRows`, the uppermost first. */
+  /** A snapshot of the changes in a range, as sources for `mergedRows`, newest first. */
   sources(range: RowRange): readonly Iterator<RowChange, unknown>[] {
     if (this.#unsorted.size > 0) {
       const sorted = this.#sorted.with(this.#unsorted);
       const unsorted = new Map<RowKey, Uint8Array | null>();
-      // Nothing is replaced before all is there: whoever looks at an order may fail, but can't change what others see.
+      // Assign only after both are built, so that a failure (such as a stack overflow) leaves the layer consistent.
       this.#sorted = sorted;
       this.#unsorted = unsorted;
     }
     return this.#sorted.sources(range);
   }
 
-  /** The rows of a range as they are now, at least `limit` if there are as many. `below` has the same rows in all calls. */
+  /**
+   * A snapshot of the merged rows in a range, with at least `limit` rows if there are that many. The results are
+   * cached, so `below` must have the same rows in every call.
+   */
   rowsOver(below: Pick<ChangeLayer, 'sources'>, range: RowRange, limit: number): IterableIterator<Row> {
     if (limit === 1) {
       this.#heads ??= new QueueHeads();
@@ -121,24 +126,25 @@ export class ChangeLayer {
   }
 }
 
-/**
- * Stretches of keys whose rows were all removed. Until that is written, each of them stands in the way of a range, and a
- * queue would pass all that it has given out whenever it looks for its head.
- */
-/** No row has a key from `from` to before `to`. */
+/** A key range `[from, to)` that is known to contain no rows. */
 interface RemovedRun {
   readonly from: RowKey;
   readonly to: RowKey;
 }
 
-/** Every change is compared with each. The one that was used longest ago goes. */
+/** The number of runs to remember. Every put is compared with each run. The least recently used is evicted. */
 const RUNS_MAX = 16;
 
+/**
+ * Remembers key ranges whose rows have all been removed. Until the removals are written to disk, a range scan has to
+ * skip each of them. Without this cache, a table that is used as a queue would rescan all dequeued rows every time it
+ * looks for its head.
+ */
 export class RemovedRuns {
   #runs: readonly RemovedRun[] = [];
   #putCount = 0;
 
-  /** As `mergedRows` of the sources of a range, without looking again at the removed rows that it began with before. */
+  /** Like `mergedRows`, but skips the leading removed rows that an earlier scan of the range has already passed. */
   rows(range: RowRange, sources: (range: RowRange) => readonly Iterator<RowChange, unknown>[]): Generator<Row, void> {
     const { from, to, isReverse, isAfterFrom = false } = range;
     const known = this.#runs.find((run) =>
@@ -148,7 +154,7 @@ export class RemovedRuns {
       known === undefined ? range : isReverse ? { ...range, to: known.from } : { from: known.to, to, isReverse };
     const putCount = this.#putCount;
     return mergedRows(sources(rest), isReverse, (key) => {
-      // The sources don't show what was put after they were made.
+      // The sources do not include later puts, so record the run only if there were none.
       if (!isAfterFrom && key !== from && putCount === this.#putCount) {
         const run = isReverse ? { from: key, to } : { from, to: key };
         this.#runs = [run, ...this.#runs.filter((other) => other !== known)].slice(0, RUNS_MAX);
@@ -156,7 +162,7 @@ export class RemovedRuns {
     });
   }
 
-  /** To be told every row that is put into the sources, before the next range is read. */
+  /** Must be called for every row that is put into the sources, before the next range is read. */
   onPut(key: RowKey): void {
     this.#putCount += 1;
     const isBroken = ({ from, to }: RemovedRun): boolean => from <= key && key < to;
@@ -168,20 +174,21 @@ export class RemovedRuns {
 
 interface Head {
   readonly range: RowRange;
-  /** What the range begins with now; more may follow. */
+  /** The current first rows of the range. More rows may follow. */
   rows: Row[];
-  /** How many are read next: more only if all of these were taken. */
+  /** The number of rows to read next time. It grows only if all rows of the last read were consumed. */
   count: number;
 }
 
-/** Every change is compared with each. */
+/** The number of ranges to cache. Every change is compared with each of them. */
 const HEADS_MAX = 8;
 const READ_AHEAD = Object.freeze({ growth: 4, rowsMax: 64, bytesMax: 64 * 1024 });
 
+/** Reads ahead in ranges that are used as queues, because seeking to a row costs far more than reading the next one. */
 class QueueHeads {
   #heads: readonly Head[] = [];
 
-  /** The first of the rows of a range, if it has any. */
+  /** Returns the first row of a range as a one-element array, or an empty array if there is none. */
   first(range: RowRange, read: () => Iterable<Row>): Row[] {
     const known = this.#heads.find(
       ({ range: { from, to, isReverse } }) => from === range.from && to === range.to && isReverse === range.isReverse,
@@ -203,7 +210,7 @@ class QueueHeads {
     return rows.slice(0, 1);
   }
 
-  /** To be told every change. */
+  /** Must be called for every change. */
   onChange(key: RowKey, isRemoval: boolean): void {
     for (const head of this.#heads) {
       const { from, to, isReverse } = head.range;

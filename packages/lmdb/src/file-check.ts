@@ -1,4 +1,4 @@
-/** Looks at a database file before LMDB maps it: LMDB trusts its file, and a process that maps a corrupt one may die. */
+/** Validates a database file with ordinary reads before LMDB maps it. LMDB assumes that its file is intact. */
 import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CorruptionError } from 'zlayer-consensus';
@@ -7,8 +7,10 @@ import { CORRUPTION_HINT } from 'zlayer-consensus/internal';
 const DATA_FILE = 'data.mdb';
 
 /**
+ * The layout of the two meta pages:
+ *
  * ```text
- *   each of the first two pages:    18  kind of page : u16    24  magic : u32    28  format : u32
+ *   each of the first two pages:    18  page type : u16       24  magic : u32    28  format : u32
  *         40  map size : u64        48  page size : u32       52  flags : u16
  *         88  root of the free list : u64   136  root : u64  144  last page : u64   152  transaction : u64
  * ```
@@ -22,19 +24,19 @@ const MAP_BYTES_MAX = 2n ** 48n;
 const PAGE_SIZES = [4096, 8192, 16_384, 32_768, 65_536];
 
 interface DataFileCheckOptions {
-  /** Which pages to follow: all, however many there are, or the first ones, which is the default. */
+  /** Whether to check all tree pages, or only the first `PAGES_MAX`. Default `'first'`. */
   readonly pages?: 'all' | 'first';
 }
 
 /**
- * So many pages are looked at whenever a file is opened: all that a log of usual length has, and few enough for a slow
- * disk. A corrupt one that LMDB meets may end the process.
+ * The number of tree pages that are checked on every open. It covers a small state completely, and keeps startup fast
+ * on a slow disk.
  */
 const PAGES_MAX = 1024;
 
 /**
- * Resolves with `false` when there is no database yet.
- * @throws CorruptionError when the file is not a whole LMDB database
+ * Checks the data file in `directory`. Resolves with false if there is no database yet.
+ * @throws CorruptionError if the file is not a complete LMDB database
  */
 export async function checkDataFile(
   directory: string,
@@ -47,15 +49,15 @@ export async function checkDataFile(
   }
   try {
     const { size } = await file.stat();
-    // A crash may have come between the making of the file and its first write: nothing was promised then.
+    // The process may have crashed between creating the file and its first write. Nothing was acknowledged by then.
     if (size === 0) {
       return false;
     }
     const newest = await readNewestMeta(file);
     if (newest === null) {
-      throw corrupt(path, 'the pages that tell its newest state are not those of an LMDB database');
+      throw corrupt(path, 'its meta pages are invalid');
     }
-    // Pages at the end that are free need not be there: so all that are in use must be looked at, which is rare.
+    // A short file is rare, and valid if the missing pages are free. Only a check of all pages can confirm that.
     const hasAllPages = size >= (newest.lastPage + 1) * newest.pageSize;
     const problem = await findPageProblem(file, newest, hasAllPages && pages === 'first' ? PAGES_MAX : undefined);
     if (problem !== null) {
@@ -79,8 +81,9 @@ async function openIfExists(path: string): Promise<FileHandle | null> {
 }
 
 /**
- * Transactions write the two meta pages in turn: numbers that do not follow each other are corrupt, and which of the two
- * is the newer one is then unknown. LMDB itself would take the greater one, and lose what was acknowledged.
+ * Returns the newer of the two meta pages, or `null` if they are invalid. Transactions write them alternately, so their
+ * transaction IDs must be consecutive. Otherwise one is corrupt and the newer page is unknown; choosing the higher ID,
+ * as LMDB does, could lose acknowledged data.
  */
 async function readNewestMeta(file: FileHandle): Promise<Meta | null> {
   const even = await readMeta(file, 0);
@@ -96,7 +99,7 @@ async function readNewestMeta(file: FileHandle): Promise<Meta | null> {
   if (!isNew && !areConsecutive) {
     return null;
   }
-  // A corrupt number may follow the other one all the same.
+  // A corrupt ID can still happen to be consecutive, so compare each with its root page.
   if (!(await isRootOf(file, even)) || !(await isRootOf(file, odd))) {
     return null;
   }
@@ -137,22 +140,24 @@ function corrupt(path: string, problem: string): CorruptionError {
   return new CorruptionError(`${path} is corrupt: ${problem}; ${CORRUPTION_HINT}`);
 }
 
-/** The newest state of a file, as its meta page describes it. */
+/** The state of a file as described by a meta page. */
 interface PageRoots {
   readonly pageSize: number;
-  /** The last page that was ever in use. The file may be shorter when the last ones are free. */
+  /** The last page that was ever used. The file may be shorter if its last pages are free. */
   readonly lastPage: number;
   readonly txn: bigint;
-  /** Of the free list, then of the main database; `null` when that is empty. */
+  /** The root pages of the free list and of the main database; `null` for an empty tree. */
   readonly roots: readonly (bigint | null)[];
 }
 
 /**
+ * The layout of tree pages:
+ *
  * ```text
  *   page:  0  page number : u64 | transaction : u64 | (unused) : u16   18  flags : u16   20  lower : u16 | upper : u16
- *         24  offsets of nodes, behind the header : u16 ...
+ *         24  node offsets, relative to the end of the header : u16 ...
  *   node:  0  lo : u16 | hi : u16 | flags : u16 | key bytes : u16 | key | data
- *   long value:  0  first page : u64 | transaction : u64 | pages : u64
+ *   overflow:    0  first page : u64 | transaction : u64 | pages : u64
  *   database:   40  root page : u64
  * ```
  *
@@ -169,20 +174,20 @@ const LEAF = 0x02;
 const IS_OVERFLOW_VALUE = 0x01;
 const IS_DATABASE = 0x02;
 
-/** What stands for the root of an empty database. */
+/** The root page number of an empty database. */
 const NO_PAGE = 0xffff_ffff_ffff_ffffn;
 
-/** A run of pages that something points to. */
+/** A reference to `count` consecutive pages. */
 interface Reference {
   readonly page: bigint;
   readonly count: bigint;
-  /** A page of a tree, to be followed; `null` for a long value. */
+  /** The key bounds of a tree page, or `null` for the overflow pages of a large value. */
   readonly keys: KeyBounds | null;
 }
 
-/** What the keys of a page must be: ascending, from `low` on and below `high`. */
+/** The keys of a page must be ascending and within `[low, high)`. */
 interface KeyBounds {
-  /** The free list has numbers as keys, in the order of bytes of the machine. */
+  /** True for the free list, whose keys are integers in native byte order. */
   readonly areNumbers: boolean;
   readonly low: Buffer | null;
   readonly high: Buffer | null;
@@ -192,9 +197,9 @@ const ANY_NUMBER: KeyBounds = Object.freeze({ areNumbers: true, low: null, high:
 const ANY_BYTES: KeyBounds = Object.freeze({ areNumbers: false, low: null, high: null });
 
 /**
- * Looks at every page of every tree, or at the first `pagesMax` of them, level by level: a key that is wrong high up
- * would hide whatever lies below it, and nobody would miss it. Not at values, which have checksums of their own, so all
- * pages but those of long values are read. Resolves with what is wrong; `null` when nothing is.
+ * Checks the pages of every tree breadth-first, up to `pagesMax` pages. The upper levels come first because a wrong key
+ * there would silently hide an entire subtree. Overflow pages are not read, since values have their own checksums.
+ * Resolves with a description of the first problem, or `null` if there is none.
  */
 async function findPageProblem(
   file: FileHandle,
@@ -207,14 +212,14 @@ async function findPageProblem(
     page === null ? [] : [{ page, count: 1n, keys: root === 0 ? ANY_NUMBER : ANY_BYTES }],
   );
   let pagesRead = 0;
-  // It grows meanwhile.
+  // The loop also visits the references that are appended to the queue.
   for (const { page, count, keys } of queue) {
     if (page + count > BigInt(lastPage) + 1n) {
-      return `it refers to page ${page}, but has ${lastPage + 1}`;
+      return `it refers to page ${page}, but has only ${lastPage + 1} pages`;
     }
     const end = Number(page + count) * pageSize;
     if (end > size) {
-      return `it has ${size} bytes, but should have ${end} at previous: its end is missing`;
+      return `it is truncated: it has ${size} bytes, but should have at least ${end}`;
     }
     if (keys === null) {
       continue;
@@ -223,13 +228,13 @@ async function findPageProblem(
       return null;
     }
     if (pagesRead > lastPage) {
-      return 'its pages refer to each other in a circle';
+      return 'its page references form a cycle';
     }
     pagesRead += 1;
     await file.read(pageBytes, 0, pageSize, Number(page) * pageSize);
     const references = referencesOf(pageBytes, { page, txn, keys });
     if (references === null) {
-      return `page ${page} makes no sense`;
+      return `page ${page} is invalid`;
     }
     for (const reference of references) {
       queue.push(reference);
@@ -239,8 +244,8 @@ async function findPageProblem(
 }
 
 /**
- * Does the root of the main database stem from this transaction? Whatever a transaction changes, it changes that page,
- * too, and the page stays as it is until the transaction after the next one is complete.
+ * True if the root page of the main database was written by transaction `txn`. Every transaction writes a new root
+ * page, which is not reused until two further transactions have committed.
  */
 async function isRootOf(file: FileHandle, { pageSize, lastPage, txn, roots }: PageRoots): Promise<boolean> {
   const root = roots.at(-1) ?? null;
@@ -252,7 +257,7 @@ async function isRootOf(file: FileHandle, { pageSize, lastPage, txn, roots }: Pa
   }
   const bytes = Buffer.alloc(HEADER_BYTES);
   const { bytesRead } = await file.read(bytes, 0, HEADER_BYTES, Number(root) * pageSize);
-  // Behind the end of the file: what follows the pages will say so.
+  // The page is beyond the end of the file, which `findPageProblem` reports.
   if (bytesRead < HEADER_BYTES) {
     return true;
   }
@@ -265,7 +270,7 @@ interface TreePage {
   readonly keys: KeyBounds;
 }
 
-/** What a page of a tree refers to; `null` when it is none, or when its keys are not in order. */
+/** Returns the pages that a tree page refers to, or `null` if the page is invalid or its keys are out of order. */
 function referencesOf(bytes: Buffer, { page, txn, keys }: TreePage): Reference[] | null {
   const flags = bytes.readUInt16LE(18);
   if (bytes.readBigUInt64LE(0) !== page || bytes.readBigUInt64LE(8) > txn) {
@@ -291,7 +296,7 @@ function referencesOf(bytes: Buffer, { page, txn, keys }: TreePage): Reference[]
   return references;
 }
 
-/** Where its nodes begin; `null` when one would not lie in the page. */
+/** Returns the offsets of a page's nodes, or `null` if a node extends beyond the page. */
 function nodesOf(bytes: Buffer): number[] | null {
   const lower = bytes.readUInt16LE(20);
   const upper = bytes.readUInt16LE(22);
@@ -312,7 +317,7 @@ function nodesOf(bytes: Buffer): number[] | null {
   return nodes;
 }
 
-/** The keys of a page, `null` for the first of a branch, which has none. `null` in all when they are not in order. */
+/** Returns the keys of a page (the first node of a branch has none), or `null` if they are out of order. */
 function orderedKeys(
   bytes: Buffer,
   nodes: readonly number[],
@@ -326,7 +331,7 @@ function orderedKeys(
       keys.push(null);
       continue;
     }
-    // A copy: the page is overwritten by the next one.
+    // Copy the key, because the buffer is reused for the next page.
     const key = Buffer.from(bytes.subarray(node + NODE_BYTES, node + NODE_BYTES + bytes.readUInt16LE(node + 6)));
     if (areNumbers && key.byteLength !== NUMBER_BYTES) {
       return null;
@@ -354,7 +359,7 @@ function childOf(bytes: Buffer, node: number): bigint {
   return BigInt(bytes.readUInt32LE(node)) | (BigInt(bytes.readUInt16LE(node + 4)) << 32n);
 }
 
-/** Adds what a node of a leaf refers to, if anything. `false`: it does not lie within its page. */
+/** Adds the pages that a leaf node refers to, if any. Returns false if the node is malformed. */
 function addReference(references: Reference[], bytes: Buffer, node: number): boolean {
   const flags = bytes.readUInt16LE(node + 4);
   const data = node + NODE_BYTES + bytes.readUInt16LE(node + 6);

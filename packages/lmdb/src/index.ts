@@ -1,5 +1,5 @@
 /**
- * A state that is kept on a local disk, and may be larger than memory.
+ * A state machine that stores its state in LMDB on a local disk. The state may be larger than memory.
  *
  * @module zlayer-consensus-lmdb
  */

@@ -1,38 +1,38 @@
-/** What LMDB and the system below it say, as errors that name the cause and the hint. */
+/** Translates LMDB and system errors into errors that name the cause and a remedy, and detects a full disk. */
 import { ConsensusError, CorruptionError, StorageError } from 'zlayer-consensus';
 import { CORRUPTION_HINT, systemFileSystem } from 'zlayer-consensus/internal';
 
-/** LMDB's own codes; those of the system are positive. */
+/** LMDB's own error codes are negative; system error numbers are positive. */
 const LMDB_CORRUPTED = new Map<unknown, string>([
   [-30797, 'a page is missing (MDB_PAGE_NOTFOUND)'],
   [-30796, 'a page is corrupt (MDB_CORRUPTED)'],
-  [-30793, 'the file is no LMDB database (MDB_INVALID)'],
-  [-30794, 'the file is of another LMDB format (MDB_VERSION_MISMATCH)'],
+  [-30793, 'the file is not an LMDB database (MDB_INVALID)'],
+  [-30794, 'the file has an unsupported LMDB format (MDB_VERSION_MISMATCH)'],
 ]);
 
-/** By the number that LMDB passes on, and by the name that Node.js uses. */
+/** Keyed by the error number that LMDB reports, and by the code that Node.js uses. */
 const HINTS = new Map<unknown, string>([
-  [1, 'give the process the right to write there (EPERM)'],
-  [5, 'the disk failed, or a limit cut a write short (EIO): replace the disk, or raise the limit on the size of files'],
+  [1, 'permission denied (EPERM): grant the process write access'],
+  [5, 'the disk failed, or a write was incomplete (EIO): replace the disk, or raise the file size limit'],
   [12, 'there is not enough memory or address space (ENOMEM)'],
-  [13, 'give the process the right to write there (EACCES)'],
+  [13, 'permission denied (EACCES): grant the process write access'],
   [24, 'the process has too many files open (EMFILE): raise its limit'],
-  [27, 'the file may not grow any more (EFBIG): raise the limit on the size of files'],
-  [28, 'the disk is full (ENOSPC): make room, then try again'],
-  [30, 'the file system is read-only (EROFS): mount it for writing'],
-  [122, 'the quota is used up (EDQUOT): raise it, then try again'],
-  [-30792, 'the database can not grow any more (MDB_MAP_FULL): allow the process more address space'],
+  [27, 'the file is too large (EFBIG): raise the file size limit'],
+  [28, 'the disk is full (ENOSPC): free up disk space, then try again'],
+  [30, 'the file system is read-only (EROFS): mount it read-write'],
+  [122, 'the disk quota is exceeded (EDQUOT): raise it, then try again'],
+  [-30792, 'the database cannot grow (MDB_MAP_FULL): allow the process more address space'],
   [-30790, 'too many processes read the database (MDB_READERS_FULL)'],
-  ['EPERM', 'give the process the right to write there (EPERM)'],
-  ['EACCES', 'give the process the right to write there (EACCES)'],
-  ['ENOSPC', 'the disk is full (ENOSPC): make room, then try again'],
-  ['EROFS', 'the file system is read-only (EROFS): mount it for writing'],
-  ['EDQUOT', 'the quota is used up (EDQUOT): raise it, then try again'],
+  ['EPERM', 'permission denied (EPERM): grant the process write access'],
+  ['EACCES', 'permission denied (EACCES): grant the process write access'],
+  ['ENOSPC', 'the disk is full (ENOSPC): free up disk space, then try again'],
+  ['EROFS', 'the file system is read-only (EROFS): mount it read-write'],
+  ['EDQUOT', 'the disk quota is exceeded (EDQUOT): raise it, then try again'],
   ['EMFILE', 'the process has too many files open (EMFILE): raise its limit'],
-  ['ENOTDIR', 'there is a file where the directory should be (ENOTDIR)'],
+  ['ENOTDIR', 'a component of the path is not a directory (ENOTDIR)'],
 ]);
 
-/** An error of LMDB or of the system, at `path`, while the store was about to do `action`. */
+/** Wraps an LMDB or system error that occurred during `action` on `path`. A `ConsensusError` is returned unchanged. */
 export function lmdbError(action: string, path: string, error: unknown): ConsensusError {
   if (ConsensusError.is(error)) {
     return error;
@@ -43,10 +43,10 @@ export function lmdbError(action: string, path: string, error: unknown): Consens
     return new CorruptionError(`${path}: ${corruption}; ${CORRUPTION_HINT}`, error);
   }
   const hint = HINTS.get(code);
-  return new StorageError(`${path}: can't ${action}${hint === undefined ? '' : `: ${hint}`}`, error);
+  return new StorageError(`${path}: cannot ${action}${hint === undefined ? '' : `: ${hint}`}`, error);
 }
 
-/** A commit that failed tells why in a promise of its own. */
+/** Returns the cause of a failed commit, which the `lmdb` package delivers through a separate promise. */
 export async function causeOfFailedCommit(error: unknown): Promise<unknown> {
   const { commitError } = error as { readonly commitError?: Promise<unknown> };
   if (commitError === undefined) {
@@ -58,14 +58,14 @@ export async function causeOfFailedCommit(error: unknown): Promise<unknown> {
   );
 }
 
-/** Less than this is a full disk. */
+/** A disk with less free space than this counts as full. */
 const FREE_BYTES_MIN = 1024 * 1024;
 
 const EIO = 5;
 
 /**
- * To be called before LMDB opens anything: a process dies by a signal when there is no room for the first pages of the
- * lock file, which is mapped with holes (SIGBUS), or of the database, whose clean-up then goes wrong (SIGSEGV).
+ * Must be called before LMDB opens an environment. LMDB needs space for the first pages of its lock file and its
+ * database, and cannot report a full disk as an error at that point.
  * @throws an error with code `ENOSPC`
  */
 export async function checkFreeSpace(directory: string): Promise<void> {
@@ -74,13 +74,13 @@ export async function checkFreeSpace(directory: string): Promise<void> {
   }
 }
 
-/** What really went wrong with a write: LMDB says that the disk failed (EIO) when it took only a part of the bytes. */
+/** Corrects the cause of a failed write: LMDB reports a partial write as `EIO`, even when the disk is full. */
 export async function causeOfFailedWrite(directory: string, error: unknown): Promise<unknown> {
   const { code } = error as { readonly code?: unknown };
   if (code !== EIO || !(await isFull(directory))) {
     return error;
   }
-  return Object.assign(new Error('ENOSPC: a part of the bytes was written', { cause: error }), { code: 'ENOSPC' });
+  return Object.assign(new Error('ENOSPC: the write was incomplete', { cause: error }), { code: 'ENOSPC' });
 }
 
 async function isFull(directory: string): Promise<boolean> {

@@ -1,4 +1,4 @@
-/** A state machine whose state is on disk, and may be larger than memory. */
+/** A state machine whose state is on disk and may be larger than memory. */
 import {
   type AppliedState,
   type ApplyResult,
@@ -48,7 +48,7 @@ import {
   type StateTransaction,
 } from './state-transaction.ts';
 
-/** A call of `apply`; there is a response for each entry that is applied already. */
+/** A call to `apply` in progress. `responses` has one element for each entry that has been applied so far. */
 interface ApplyCall<Response> {
   readonly entries: readonly Entry[];
   readonly keep: KeepResponse;
@@ -56,7 +56,7 @@ interface ApplyCall<Response> {
   readonly responses: ApplyResult<Response>[];
 }
 
-/** One that has to wait, because too much is not written yet. */
+/** A call to `apply` that is paused because too many changes are waiting to be written. */
 interface WaitingApply<Response> extends ApplyCall<Response> {
   readonly resolve: (responses: readonly ApplyResult<Response>[]) => void;
   readonly reject: (error: unknown) => void;
@@ -71,9 +71,9 @@ const NOTHING_APPLIED: AppliedState = Object.freeze({
 /**
  * Applies requests to tables of rows in an LMDB database.
  *
- * Reads take what was applied from memory or from the memory map, and never wait. Changes reach the disk in groups,
- * with the position in the log: see `StateStore`. After a crash the state is that after some entry, and the log has the
- * rest.
+ * Reads are served from memory or from the memory map, and never wait. Changes are written to disk in batches, together
+ * with the applied index. After a crash the state is that of some earlier entry, and the node replays the rest from its
+ * log.
  *
  * @example
  * ```ts
@@ -90,28 +90,32 @@ const NOTHING_APPLIED: AppliedState = Object.freeze({
  * ```
  */
 export class LmdbStateMachine<Request, Response> implements StateMachine<Request, Response, StateReadTransaction> {
-  /** Survives a restart: so nothing is applied before this node's log has it on the disk. */
+  /** The state survives a restart, so an entry is applied only after it is durable in this node's log. */
   readonly isDurable = true;
   readonly readsByCodec = true;
   readonly validate?: (request: Request) => unknown;
-  /** Only with `snapshotOnDemand`. */
+  /** Writes the applied state to disk and resolves with its size in bytes. Defined only with `snapshotOnDemand`. */
   readonly syncInPlace?: () => Promise<number>;
   readonly versions: RequestVersions;
   readonly #options: LmdbStateMachineOptions<Request, Response>;
   #codec: Codec<Request, Response> | null = null;
   #opened: OpenState | null = null;
   #applied: AppliedState = NOTHING_APPLIED;
-  /** Set when an apply failed: this node can't go on where others do. */
+  /** Set when an apply failed in a way that other nodes may not share. Nothing can be applied afterwards. */
   #failure: ConsensusError | null = null;
   #isApplying = false;
   #version = 1;
-  /** A restored state is being put in path: nothing that is applied now would stay. */
+  /** True while a restored state replaces the current one. Applies are paused, because their changes would be lost. */
   #isReplacing = false;
   #waiting: WaitingApply<Response>[] = [];
   #opening: Promise<AppliedState> | null = null;
   #restoring: Promise<void> | null = null;
   #closing: Promise<void> | null = null;
 
+  /**
+   * Does no I/O. The node opens the state machine when it starts.
+   * @throws TypeError if an option is unknown or invalid
+   */
   constructor(options: LmdbStateMachineOptions<Request, Response>) {
     checkOptionNames('LmdbStateMachine', options, LMDB_STATE_MACHINE_OPTIONS);
     this.#options = options;
@@ -125,14 +129,16 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   }
 
   /**
-   * Without `identity` the state may be anybody's: for tools.
-   * @throws IdentityError when the state was kept beside another log
-   * @throws StorageError when another process has the directory, or it can't be written
-   * @throws CorruptionError when what is in it is corrupt
+   * Locks the directory and opens the state, or creates an empty state.
+   * @param identity The identity of the node's log store. Tools may omit it to skip the ownership check.
+   * @returns The position up to which entries have been applied.
+   * @throws IdentityError (`IDENTITY`) if the state belongs to another log
+   * @throws StorageError (`STORAGE`) if the directory is in use or cannot be written
+   * @throws CorruptionError (`CORRUPTION`) if the database is corrupt
    */
   open(codec: Codec<Request, Response>, identity?: StoreIdentity, options?: StoreOptions): Promise<AppliedState> {
     if (this.#codec !== null || this.#closing !== null) {
-      return Promise.reject(new StorageError('this LmdbStateMachine is open already: each node needs its own'));
+      return Promise.reject(new StorageError('this LmdbStateMachine is already open: each node needs its own'));
     }
     this.#codec = codec;
     this.#opening = this.#open(identity, options).finally(() => {
@@ -155,28 +161,34 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   }
 
   /**
-   * Reads the state as it is now: all that was applied, nothing else. The transaction is over when `read` returns.
-   * @throws TypeError when the function returns a promise, or when called inside an apply
+   * Runs a synchronous query on the local state, which reflects exactly the entries applied so far.
+   * @param read The query. Its transaction is valid only until it returns.
+   * @returns The result of the query.
+   * @throws TypeError if the query returns a promise, or `read` is called inside `apply`
+   * @throws CorruptionError (`CORRUPTION`) if the query reads a corrupt row
    */
   read<T>(read: (transaction: StateReadTransaction) => T): T {
     const { store } = this.#checkOpen('read');
-    // What a read shows in there depends on how entries were grouped, which differs from node to node.
+    // Inside an apply, the result would depend on how entries were batched, which differs between nodes.
     if (this.#isApplying) {
-      throw new TypeError('read inside an apply: use the transaction of the apply');
+      throw new TypeError('cannot read inside an apply: use the transaction that apply receives');
     }
     const result = runRead(store, read);
     if (result instanceof Promise) {
       // The promise rejects if the query uses the transaction later. That must not end the process.
       result.catch(() => undefined);
-      throw new TypeError('the function of a read returned a promise: it must be synchronous');
+      throw new TypeError('the read function returned a promise: it must be synchronous');
     }
     return result;
   }
 
   /**
-   * Synchronous, unless too much waits to be written. After an exception nothing can be applied any more.
-   * @throws StorageError when the state could not be written; or with the entry, and as `cause` why: it can't be decoded,
-   *   or the application threw what others may not have met, or anything with `fatalApplyErrors`
+   * Applies committed entries in order. It is synchronous unless too many changes are waiting to be written. After an
+   * exception, all later calls fail.
+   * @returns One result per entry.
+   * @throws StorageError (`STORAGE`) if the state could not be written, or naming an entry with the reason as its
+   * `cause`: the request cannot be decoded, or the application threw an error that may be specific to this node (any
+   * error, with `fatalApplyErrors`)
    */
   apply(
     entries: readonly Entry[],
@@ -196,7 +208,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     return this.#checkOpen('records').store.records();
   }
 
-  /** Waits until what is applied now is on the disk. */
+  /** Waits until the applied state is on disk, and returns a consistent view of it. */
   async snapshot(): Promise<StateSnapshot> {
     return await this.#checkUsable('snapshot').store.view();
   }
@@ -205,7 +217,11 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     return [LMDB_STATE_CODEC_ID];
   }
 
-  /** @throws SnapshotError when the bytes are of another format, corrupt or incomplete; the state is as before then */
+  /**
+   * Replaces the state with that of a snapshot, atomically and durably.
+   * @throws SnapshotError (`SNAPSHOT`) if the data is corrupt, incomplete or in another format. The state is then
+   * unchanged.
+   */
   async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const opened = this.#checkOpen('restore');
     checkFormat(codecId);
@@ -227,7 +243,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     return checksumOfRows(chunks);
   }
 
-  /** Writes what is applied, then releases files and lock. Views that are open can't be read any more. */
+  /** Writes the applied state, then closes the files and releases the lock. Open snapshots become unreadable. */
   close(): Promise<void> {
     this.#closing ??= this.#close().finally(() => {
       this.#closing = null;
@@ -275,7 +291,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     return opened === null || (opened.store.hasCapacity && !this.#isReplacing);
   }
 
-  /** What waited for room, in the order of the calls, before anything else can be applied. */
+  /** Resumes the paused applies in call order, before any new call can overtake them. */
   #applyWaiting(): void {
     for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
       try {
@@ -290,7 +306,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     }
   }
 
-  /** Applies as much as there is room for. Returns whether that was all. */
+  /** Applies entries while the store has capacity. Returns true if all entries of the call are applied. */
   #applyUntilFull(call: ApplyCall<Response>): boolean {
     while (this.#hasCapacity()) {
       this.#applySome(call);
@@ -301,7 +317,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     return false;
   }
 
-  /** Applies the next entries, all or none: at least one, and no more than are worth a write. */
+  /** Applies the next entries as one atomic group: at least one, and no more than fill one disk write. */
   #applySome({ entries, keep, takeRecords, responses }: ApplyCall<Response>): void {
     const { store, codec } = this.#checkUsable('apply');
     store.check();
@@ -316,7 +332,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
         }
         checkFollows(entry, lastApplied);
         const response = applyEntry({ store, changes, codec, version: this.#version, apply, fatalApplyErrors }, entry);
-        // A caller that keeps a response gets back what it kept.
+        // `keep` may substitute the response. Its caller knows the type of the substitute.
         responses.push(keep(entry.logId, response) as ApplyResult<Response>);
         lastApplied = entry.logId;
         lastTimeMs = entry.timeMs;
@@ -354,11 +370,11 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
       await built.publish();
       this.#replaceStore(directory, await this.#openStore(directory));
     } catch (error) {
-      this.#failure = new StorageError('a restored state could not be put in path', error);
+      this.#failure = new StorageError('the restored state could not be installed', error);
       throw error;
     } finally {
       this.#isReplacing = false;
-      this.#dropWaiting('the state was replaced by that of a snapshot');
+      this.#dropWaiting('the state was replaced by a snapshot');
     }
   }
 
@@ -369,12 +385,12 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
       return;
     }
     const old = opened.store;
-    // Open views go on reading the old state, which nothing changes any more.
+    // Open snapshots keep reading the old state, which is no longer modified.
     const retired = old
-      .retire(new StorageError('the state was replaced by that of a snapshot'))
+      .retire(new StorageError('the state was replaced by a snapshot'))
       .then(() => directory.removeState(old.environment));
     opened.retired.set(old, retired);
-    // A failure is reported by `close`; until then the old state is only in the way.
+    // `close` reports a failure. Until then, the old state only wastes disk space.
     retired.then(
       () => opened.retired.delete(old),
       () => undefined,
@@ -428,11 +444,13 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   }
 }
 
-/** What there is while the machine is open. */
+/** The resources of an open state machine. */
 interface OpenState {
   readonly directory: StateDirectory;
   readonly store: StateStore;
-  /** Stores that a restore has replaced, and their end, which is when the last view of them is closed. */
+  /**
+   * Stores that a restore has replaced. Each promise resolves when the last view is closed and the files are removed.
+   */
   readonly retired: Map<StateStore, Promise<void>>;
 }
 
@@ -445,40 +463,42 @@ function checkFollows(entry: Entry, last: LogId): void {
     return;
   }
   const what = `entry ${entry.logId.term}:${entry.logId.index}`;
-  throw new StorageError(`${what} does not follow the last applied one, ${last.term}:${last.index}`);
+  throw new StorageError(`${what} does not follow the last applied entry ${last.term}:${last.index}`);
 }
 
-/** Where the state is, and what a request does to it. */
+/** Options for `LmdbStateMachine`. */
 export interface LmdbStateMachineOptions<Request, Response> extends LockOptions {
-  /** Of this state machine alone; made if need be. On a local disk. */
+  /** A directory on a local disk, used by this state machine only. It is created if it does not exist. */
   readonly directory: string;
   /**
-   * Applies a request to the state. Synchronous and deterministic: it may use nothing but its arguments, or the nodes
-   * drift apart. The transaction is over when it returns. When it throws, nothing of it is applied, and the caller gets
-   * an `ApplyFailedError`. A failure of the disk stops the node, also one that it catches. Any number of rows can be
-   * changed, as long as the changes fit into memory.
+   * Applies a request to the state. It must be synchronous and deterministic: if it uses anything but its arguments,
+   * the replicas diverge. The transaction is valid only until it returns. It may change any number of rows, as long as
+   * the changes fit in memory.
+   *
+   * If it throws, its changes are rolled back and the caller gets an `ApplyFailedError`. A disk failure stops the node,
+   * even if `apply` catches the error.
    */
   apply(transaction: StateTransaction, request: Request, context: ApplyContext): Synchronous<Response>;
   /**
-   * Rejects a request that is invalid whatever the state, by throwing or by returning a failure such as `false`: see
-   * `StateMachine.validate`. It runs on the leader before the request is appended, and the caller gets an
-   * `InvalidRequestError`. Synchronous. `apply` must still cope with such requests: an older release may have accepted them.
+   * Rejects a request that is invalid in any state, by throwing or by returning a failure such as `false` (see
+   * `StateMachine.validate`). It runs synchronously on the leader before the request is appended, and the caller gets
+   * an `InvalidRequestError`. `apply` must still handle such requests, because an older release may have accepted them.
    */
   readonly validate?: (request: Request) => unknown;
   /**
-   * The versions of the requests that this `apply` knows, `{ min, max }`. Which one holds is in its `context`: the cluster
-   * goes on to a newer one as soon as all members have it. Default: only 1.
+   * The range of request versions that `apply` supports, `{ min, max }`. The active version is `context.version`. The
+   * cluster switches to a newer version as soon as all members support it. Default: version 1 only.
    */
   readonly versions?: RequestVersions | undefined;
   /**
-   * Stop the node when `apply` throws, instead of failing the request? As all others do the same, that ends the
-   * cluster. Default `false`; the same on all nodes.
+   * If true, an exception from `apply` stops the node instead of failing the request. Every node applies the same
+   * request, so this stops the entire cluster. It must be the same on all nodes. Default `false`.
    */
   readonly fatalApplyErrors?: boolean;
   /**
-   * Purge the log as soon as the state is on the disk, and copy the state into a snapshot only for a peer that needs
-   * one, or on request? Then the nodes don't compare their states, a lost `directory` is not rebuilt, and a backup needs
-   * a snapshot first: see the README of this package. Default `false`; the same on all nodes.
+   * If true, the log is purged as soon as the state is on disk, and a snapshot is built only on request or for a peer
+   * that needs one. The nodes then do not compare their states, a lost `directory` cannot be rebuilt, and a backup
+   * needs a snapshot first: see this package's README. It should be the same on all nodes. Default `false`.
    */
   readonly snapshotOnDemand?: boolean;
 }
@@ -495,16 +515,16 @@ const LMDB_STATE_MACHINE_OPTIONS: OptionNames<LmdbStateMachineOptions<unknown, u
 
 interface ApplyDeps<Request, Response> {
   readonly store: StateRows;
-  /** Of the entries before it that are not committed to the store yet; takes those of this one. */
+  /** The changes of earlier entries that are not committed to the store yet. This entry's changes are added to it. */
   readonly changes: ChangeLayer;
   readonly codec: Codec<Request, Response>;
   readonly apply: (transaction: StateTransaction, request: Request, context: ApplyContext) => Synchronous<Response>;
   readonly fatalApplyErrors?: boolean;
-  /** Of the requests. */
+  /** The active request version. */
   readonly version: number;
 }
 
-/** @throws what this node can't go on after */
+/** Applies one entry atomically. An error of the application becomes the result; any error thrown stops the node. */
 function applyEntry<Request, Response>(
   { store, changes, codec, apply, fatalApplyErrors = false, version }: ApplyDeps<Request, Response>,
   { logId, kind, timeMs, payload }: Entry,
@@ -517,8 +537,8 @@ function applyEntry<Request, Response>(
   try {
     return changes.atomically(() => {
       const response = runWrite(store, changes, (transaction) => apply(transaction, request, context));
-      assertSynchronous(response, 'nothing of the request was applied, and its transaction is over');
-      // What is no promise is a Response.
+      assertSynchronous(response, 'the request was not applied, and its transaction is closed');
+      // Safe: promises were excluded above.
       return response as Response;
     });
   } catch (error) {
@@ -531,7 +551,7 @@ function applyEntry<Request, Response>(
   }
 }
 
-/** A row like others, so that it is in each snapshot and counts when states are compared. */
+/** Records the failure in an ordinary row, so that snapshots and state comparisons include it. */
 function recordFailedEntry(store: StateRows, changes: ChangeLayer, index: LogIndex): void {
   const stored = changes.get(FAILED_ENTRIES_KEY) ?? store.get(FAILED_ENTRIES_KEY);
   const before = stored === null ? NO_FAILED_ENTRIES : Buffer.from(stored).readUInt32LE();
@@ -547,6 +567,6 @@ function decodeRequest<Request>(codec: Codec<Request, unknown>, payload: Uint8Ar
     if (ConsensusError.is(error)) {
       throw error;
     }
-    throw new SerializationError("the request can't be decoded", error);
+    throw new SerializationError('the request cannot be decoded', error);
   }
 }

@@ -1,16 +1,16 @@
 /**
- * The bytes of a state on disk as a snapshot. The same state has the same bytes on every node.
+ * The snapshot format of `LmdbStateMachine`. Equal states produce identical bytes on every node.
  *
  * ```text
- *   snapshot = frame*              the header, rows, the end
- *   frame    = content bytes : u32 | CRC-32 of the content : u32 | content
- *   content  = 1 : u8 | index : u64 | time, ms : u64                   of the last entry in it
- *            | 2 : u8 | row*                                           in ascending order of their keys
- *            | 3 : u8 | rows in all : u64                              nothing follows
- *   row      = key bytes : u32 | key | value bytes : u32 | value
+ *   snapshot = frame*              one header frame, row frames, one end frame
+ *   frame    = content length : u32 | CRC-32 of the content : u32 | content
+ *   content  = 1 : u8 | index : u64 | time in ms : u64                 header: the last applied entry
+ *            | 2 : u8 | row*                                           rows, in ascending key order
+ *            | 3 : u8 | total row count : u64                          end
+ *   row      = key length : u32 | key | value length : u32 | value
  * ```
  *
- * Numbers are little-endian. Keys are those of `state-key`, values MessagePack as of `msgpackCodec`.
+ * Integers are little-endian. Keys are encoded as in `state-key.ts`, and values as by `msgpackCodec`.
  */
 
 import { type LogIndex, SnapshotError } from 'zlayer-consensus';
@@ -19,10 +19,10 @@ import type { Row } from './sorted-changes.ts';
 import { ROW_KEY_BYTES_MAX } from './state-key.ts';
 import { VALUE_BYTES_MAX } from './state-transaction.ts';
 
-/** Names format and version. */
+/** Identifies the snapshot format and its version. */
 export const LMDB_STATE_CODEC_ID = 'zlayer-lmdb-state/1';
 
-/** Rows are collected in a frame until they have this size. */
+/** A frame is complete once its rows reach this size. */
 export const FRAME_BYTES: number = 64 * 1024;
 
 const HEADER = 1;
@@ -31,7 +31,7 @@ const END = 3;
 
 const FRAME_HEADER_BYTES = 8;
 const ROW_HEADER_BYTES = 8;
-/** A frame that is nearly full, and the longest row. */
+/** The largest valid frame: one that is nearly full, plus the largest possible row. */
 const CONTENT_BYTES_MAX = FRAME_BYTES + ROW_HEADER_BYTES + ROW_KEY_BYTES_MAX + VALUE_BYTES_MAX;
 
 export type SnapshotFrame =
@@ -42,19 +42,19 @@ export type SnapshotFrame =
 export const corruptSnapshot: MakeError = (problem, cause) =>
   new SnapshotError(`the snapshot is corrupt: ${problem}`, cause);
 
-/** @throws SnapshotError */
+/** @throws SnapshotError if `codecId` is not this format */
 export function checkFormat(codecId: string): void {
   if (codecId !== LMDB_STATE_CODEC_ID) {
     throw new SnapshotError(`the snapshot is in format '${codecId}', this node reads '${LMDB_STATE_CODEC_ID}'`);
   }
 }
 
-/** What a row takes in a frame. */
+/** The encoded size of a row. */
 export function frameBytesOf([key, value]: Row): number {
   return ROW_HEADER_BYTES + key.length + value.byteLength;
 }
 
-/** The bytes belong to the caller. */
+/** Encodes a frame. The caller owns the returned bytes. */
 export function encodeFrame(frame: SnapshotFrame): Uint8Array {
   const writer = new ByteWriter(FRAME_BYTES + 4096);
   writer.u32(0);
@@ -84,14 +84,14 @@ export function encodeFrame(frame: SnapshotFrame): Uint8Array {
   return bytes;
 }
 
-/** The rows in an encoded frame of them, without what depends on how rows are grouped. */
+/** The row data of an encoded frame, without the framing, which depends on how the rows are grouped. */
 export function rowBytesOf(frame: Uint8Array): Uint8Array {
   return frame.subarray(FRAME_HEADER_BYTES + 1);
 }
 
 /**
- * The frames, whatever pieces they come in.
- * @throws SnapshotError when the bytes are corrupt or cut short
+ * Decodes frames from chunks of any size.
+ * @throws SnapshotError if the data is corrupt or truncated
  */
 export async function* decodeFrames(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<SnapshotFrame, void> {
   const bytes = new ByteQueue();
@@ -113,7 +113,7 @@ export async function* decodeFrames(chunks: AsyncIterable<Uint8Array>): AsyncGen
     }
   }
   if (header !== null || bytes.length > 0) {
-    throw corruptSnapshot('it is cut short');
+    throw corruptSnapshot('it is truncated');
   }
 }
 
@@ -126,7 +126,7 @@ function decodeFrameHeader(bytes: Uint8Array): FrameHeader {
   const reader = new ByteReader(bytes, corruptSnapshot);
   const contentBytes = reader.u32();
   if (contentBytes > CONTENT_BYTES_MAX) {
-    throw corruptSnapshot(`a frame of ${contentBytes} bytes`);
+    throw corruptSnapshot(`invalid frame length ${contentBytes}`);
   }
   return { contentBytes, crc: reader.u32() };
 }
@@ -134,7 +134,7 @@ function decodeFrameHeader(bytes: Uint8Array): FrameHeader {
 function decodeContent({ crc }: FrameHeader, bytes: Uint8Array): SnapshotFrame {
   const found = crcOf([bytes]);
   if (found !== crc) {
-    throw corruptSnapshot(`the checksum of a frame is ${hex(found)} instead of ${hex(crc)}`);
+    throw corruptSnapshot(`frame checksum is ${hex(found)} instead of ${hex(crc)}`);
   }
   const reader = new ByteReader(bytes, corruptSnapshot);
   const frame = readFrame(reader);
@@ -152,7 +152,7 @@ function readFrame(reader: ByteReader): SnapshotFrame {
     case END:
       return { type: 'end', rowCount: reader.counter() };
   }
-  throw corruptSnapshot(`a frame of the unknown type ${type}`);
+  throw corruptSnapshot(`unknown frame type ${type}`);
 }
 
 function readRows(reader: ByteReader): readonly Row[] {
@@ -160,14 +160,14 @@ function readRows(reader: ByteReader): readonly Row[] {
   while (reader.remaining > 0) {
     const key = reader.bytes();
     if (key.byteLength > ROW_KEY_BYTES_MAX) {
-      throw corruptSnapshot(`a key of ${key.byteLength} bytes`);
+      throw corruptSnapshot(`invalid key length ${key.byteLength}`);
     }
     rows.push([Buffer.from(key.buffer, key.byteOffset, key.byteLength).toString('latin1'), reader.bytes()]);
   }
   return rows;
 }
 
-/** Bytes that come in pieces and are taken in others. */
+/** A FIFO queue of bytes. */
 class ByteQueue {
   readonly #chunks: Uint8Array[] = [];
   #length = 0;
@@ -181,7 +181,7 @@ class ByteQueue {
     this.#length += chunk.byteLength;
   }
 
-  /** The first bytes, of which there must be so many. A copy only where they are in several pieces. */
+  /** Removes and returns the first `length` bytes, which must be queued. Copies only if they span several chunks. */
   take(length: number): Uint8Array {
     this.#length -= length;
     const taken: Uint8Array[] = [];

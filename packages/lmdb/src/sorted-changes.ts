@@ -1,21 +1,21 @@
-/** Changes of rows in the order of their keys. */
+/** Row changes in key order, and the merging of several sorted layers into one sequence of rows. */
 import type { RowKey, RowRange } from './state-key.ts';
 
-/** A row and its new value; `null` when it was removed. */
+/** A key and its new value, or `null` if the row was removed. */
 export type RowChange = readonly [key: RowKey, value: Uint8Array | null];
 
-/** In order, each key once. */
+/** Changes sorted by key, with at most one per key. */
 type Run = readonly RowChange[];
 
-/** Each run is more than so many times as long as the one before it. */
+/** Each run is more than this many times as long as the next newer run. */
 const RUN_GROWTH = 8;
 
 /**
- * Never changes: whoever reads it is not disturbed by what comes later, and what fails while the next one is made leaves
- * this one as it was. It consists of a few sorted runs, so that a few new changes don't cost a look at all others:
+ * An immutable, sorted set of changes. Readers are not affected by later changes, and a failure in `with` leaves the
+ * set intact. Like an LSM tree, it consists of a few sorted runs, so adding a few changes does not re-sort the rest:
  *
  * ```text
- *   newest   [ c f ]                            hides what the runs below it say about the same keys
+ *   newest   [ c f ]                            overrides the same keys in the runs below
  *            [ a b c d e f g h i j k l ... ]
  *   oldest   [ a ................................................................ z ]
  * ```
@@ -28,7 +28,7 @@ export class SortedChanges {
     this.#runs = runs;
   }
 
-  /** With changes that are newer, in any order, but each key only once. */
+  /** Returns a new set that includes `newer`, which may be unsorted but must not repeat a key. */
   with(newer: Iterable<RowChange>): SortedChanges {
     let newest: Run = [...newer].sort(([a], [b]) => (a < b ? -1 : 1));
     let merged = 0;
@@ -42,7 +42,7 @@ export class SortedChanges {
     return new SortedChanges([newest, ...this.#runs.slice(merged)]);
   }
 
-  /** The changes of a range in its order, as sources for `mergedRows`, the newest first. */
+  /** The changes in a range, in the range's direction, as sources for `mergedRows`, newest first. */
   sources(range: RowRange): Iterator<RowChange, void>[] {
     return this.#runs.map((run) => changesIn(run, range));
   }
@@ -59,7 +59,7 @@ function* changesIn(run: Run, { from, to, isReverse }: RowRange): Generator<RowC
   }
 }
 
-/** Of two changes of a key, the newer one stays. */
+/** Merges two runs. If both have a key, the newer change wins. */
 function mergeRuns(newer: Run, older: Run): Run {
   const merged: RowChange[] = [];
   let at = 0;
@@ -93,7 +93,7 @@ function firstNotBelow(run: Run, key: RowKey): number {
   return low;
 }
 
-/** A row that is there. */
+/** An existing row. */
 export type Row = readonly [key: RowKey, value: Uint8Array];
 
 interface Source {
@@ -102,8 +102,8 @@ interface Source {
 }
 
 /**
- * Rows in order, from sources in that order, the uppermost first. Each is read no further than needed, and closed at the
- * end or by `return`. If they begin with removed rows, `onSkipped` is told the last of those.
+ * Merges sorted sources, newest first, into a sorted sequence of rows. Each source is read lazily, and is closed when
+ * the iteration ends or returns. If the sequence starts with removed rows, `onSkipped` receives the last of their keys.
  */
 export function* mergedRows(
   sources: readonly Iterator<RowChange, unknown>[],
@@ -122,7 +122,7 @@ export function* mergedRows(
     }
     for (; change !== null; change = firstAfter(change[0], open, isReverse)) {
       if (change[1] !== null) {
-        // A cast: it has a value.
+        // Safe: the value is not null.
         yield change as Row;
       }
     }
@@ -133,7 +133,7 @@ export function* mergedRows(
   }
 }
 
-/** All sources go on behind `key`, which is the first that they have. */
+/** Advances the sources past `key`, their current first key, and returns the next change. */
 function firstAfter(key: RowKey, sources: readonly Source[], isReverse: boolean): RowChange | null {
   for (const source of sources) {
     if (source.head?.[0] === key) {
@@ -148,7 +148,7 @@ function headOf(changes: Iterator<RowChange, unknown>): RowChange | null {
   return done === true ? null : value;
 }
 
-/** Of equal keys, that of the uppermost. */
+/** The first change in iteration order. If keys are equal, the newest source wins. */
 function firstOf(sources: readonly Source[], isReverse: boolean): RowChange | null {
   let first: RowChange | null = null;
   for (const { head } of sources) {

@@ -1,15 +1,15 @@
 /**
- * Where a state is on the disk, and how it is replaced as a whole:
+ * The directory layout of an on-disk state, and its atomic replacement:
  *
  * ```text
- *   <directory>/lock.<id>     keeps other processes out
- *   <directory>/state-7/      the state: the one with the greatest number
- *   <directory>/state-7/log   names the log store that it is kept for
- *   <directory>/building-8/   the next one, not whole yet
+ *   <directory>/lock.<id>     the directory lock
+ *   <directory>/state-7/      the current state: the one with the highest number
+ *   <directory>/state-7/log   the owner: the name of the log store that the state belongs to
+ *   <directory>/building-8/   the next state, still incomplete
  * ```
  *
- * A state is built and synced under another name, then gets its own by one rename. So the greatest number is always a
- * whole state: after a crash at any instant it is the old one or the new one. What is left over goes at the next start.
+ * A state is built and synced under a temporary name, then renamed. The highest number is therefore always a complete
+ * state: after a crash it is either the old or the new one. Leftovers are removed at the next start.
  */
 import { join } from 'node:path';
 import type { LockOptions, StoreIdentity, StoreOptions } from 'zlayer-consensus';
@@ -29,11 +29,11 @@ const STATE_NAME = /^state-(\d{1,15})$/;
 const BUILDING_NAME = /^building-\d+$/;
 const OWNER_FILE = 'log';
 
-/** The directory of one state machine, locked. */
+/** The locked directory of one state machine. */
 export class StateDirectory {
   readonly path: string;
   readonly #lock: DirectoryLock;
-  /** Names the log store beside it. */
+  /** The name of the log store that new states belong to. */
   readonly #owner: string;
   readonly #retry: Retry;
   #number: number;
@@ -51,10 +51,10 @@ export class StateDirectory {
   }
 
   /**
-   * Makes the directory if need be, locks it and removes what a crash left behind. Without `identity` the state may be
-   * anybody's.
-   * @throws IdentityError when the state was kept beside another log
-   * @throws StorageError when somebody else has it, or it can't be written
+   * Creates the directory if necessary, locks it, and removes what a crash left behind. Without `identity`, the
+   * ownership check is skipped.
+   * @throws IdentityError if the state belongs to another log
+   * @throws StorageError if the directory is in use or cannot be written
    */
   static async open(
     path: string,
@@ -71,7 +71,7 @@ export class StateDirectory {
       if (identity !== undefined && newest > 0) {
         checkStoreOwner(await readOwner(join(path, `state-${newest}`), retry), identity, path);
       }
-      // A run that was killed may have named the newest state without syncing that: soon it is the only one.
+      // A killed process may have renamed the newest state without syncing. Sync before the older states are removed.
       await syncDirectory(path);
       const left = names.filter(
         (name, i) => BUILDING_NAME.test(name) || (STATE_NAME.test(name) && numbers[i] !== newest),
@@ -86,11 +86,11 @@ export class StateDirectory {
       });
     } catch (error) {
       await lock.release();
-      throw lmdbError('open the directory of the state', path, error);
+      throw lmdbError('open the state directory', path, error);
     }
   }
 
-  /** Has there ever been a state? */
+  /** True if no state has been created yet. */
   get isEmpty(): boolean {
     return this.#number === 0;
   }
@@ -100,8 +100,8 @@ export class StateDirectory {
   }
 
   /**
-   * Builds the next state: `fill` puts everything into it. When this rejects, nothing has changed.
-   * `publish` puts it in the path of the present one.
+   * Builds the next state by calling `fill`. If this rejects, the current state is unchanged. The result's `publish`
+   * makes the new state current.
    */
   async build(fill: (environment: StateEnvironment) => Promise<void>): Promise<BuiltState> {
     const { makeDirectory, remove, rename, syncDirectory } = systemFileSystemWith(this.#retry);
@@ -125,7 +125,7 @@ export class StateDirectory {
     }
     return {
       publish: async () => {
-        await this.#attempt('put a new state in path', async () => {
+        await this.#attempt('install a new state', async () => {
           await rename(building, this.#stateAt(number));
           this.#number = number;
           await syncDirectory(this.path);
@@ -135,7 +135,7 @@ export class StateDirectory {
     };
   }
 
-  /** Removes a state that is not the present one any more. */
+  /** Removes a state that has been replaced. */
   async removeState(environment: StateEnvironment): Promise<void> {
     await this.#attempt('remove an old state', () => systemFileSystemWith(this.#retry).remove(environment.path));
   }
@@ -161,7 +161,7 @@ export class StateDirectory {
   }
 }
 
-/** Empty when nobody said whose the state is. */
+/** Returns the name of the log store that a state belongs to, or an empty string if none was recorded. */
 export async function readOwner(state: string, retry: Retry = retryTransient): Promise<string> {
   const { openForReading } = systemFileSystemWith(retry);
   const file = await openForReading(join(state, OWNER_FILE)).catch((error: unknown) => {
@@ -190,7 +190,7 @@ async function writeOwner(state: string, name: string, retry: Retry): Promise<vo
   }
 }
 
-/** A whole state that is on the disk, but is not the present one yet. */
+/** A complete, durable state that is not current yet. */
 export interface BuiltState {
   publish(): Promise<void>;
   discard(): Promise<void>;

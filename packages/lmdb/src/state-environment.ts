@@ -1,4 +1,4 @@
-/** The rows of one state in LMDB, with how far it is. */
+/** Stores the checksummed rows of one state in LMDB, together with its applied position. */
 import { closeSync, openSync } from 'node:fs';
 import { devNull } from 'node:os';
 import { join } from 'node:path';
@@ -20,16 +20,16 @@ import { causeOfFailedCommit, causeOfFailedWrite, checkFreeSpace, lmdbError } fr
 import type { Row, RowChange } from './sorted-changes.ts';
 import { putKey, ROW_KEY_BYTES_MAX, type RowKey, type RowRange } from './state-key.ts';
 
-/** Before all rows. */
+/** The key of the applied position. It sorts before all rows. */
 const APPLIED_KEY: RowKey = '\x01';
 
-/** Keys are strings of bytes on this side. */
+/** Converts between LMDB's binary keys and `RowKey` strings. */
 const keyEncoder = {
   writeKey: putKey,
   readKey: (source: Buffer, start: number, end: number): RowKey => source.toString('latin1', start, end),
 };
 
-/** Small copies come from a pool: the package would allocate for each, which takes as long as finding the row. */
+/** Copies values into pooled buffers. The `lmdb` package would allocate for each, which takes as long as the lookup. */
 const encoder = {
   encode: (bytes: Uint8Array): Uint8Array => bytes,
   decode: (shared: Uint8Array): Buffer => Buffer.from(shared.subarray(0, shared.length)),
@@ -37,14 +37,14 @@ const encoder = {
 
 const APPEND = { append: true };
 
-/** LMDB opens three files. The rest is for other threads that open files at the same moment. */
+/** LMDB opens three files. The rest is a margin for other threads that open files at the same time. */
 const FREE_DESCRIPTORS_MIN = 8;
 
 type Root = Omit<RootDatabase<Buffer, RowKey>, keyof Untyped> & Untyped;
 
-/** Parts of the package that its types lack. */
+/** Methods of the `lmdb` package that its type declarations omit. */
 interface Untyped {
-  /** In memory that the next call uses again, and that may go on behind `length`. */
+  /** Returns a buffer that the next call reuses. Only its first `length` bytes are valid. */
   getBinaryFast(key: RowKey, options?: { readonly transaction: Transaction }): Buffer | undefined;
   put(key: RowKey, value: Uint8Array): Promise<boolean>;
   putSync(key: RowKey, value: Uint8Array, options: { readonly append: boolean }): boolean;
@@ -53,11 +53,11 @@ interface Untyped {
 }
 
 /**
- * One LMDB environment, all rows in its main database. It is opened by whoever holds the lock of the directory above.
+ * One LMDB environment, with all rows in its main database. Writing requires the lock on the parent directory.
  *
- * `overlappingSync` is off: a commit writes and syncs the data pages, and only then the page that makes them valid, so
- * that the file is whole after a power failure at any instant, and what was committed is there. The file grows as it
- * needs to, and never shrinks: space that is given up is used again.
+ * `overlappingSync` is off: a commit syncs the data pages before it writes the meta page that refers to them. After a
+ * power failure, the file is therefore consistent and contains every completed commit. The file grows as needed and
+ * never shrinks, but freed pages are reused.
  */
 export class StateEnvironment {
   readonly path: string;
@@ -69,7 +69,7 @@ export class StateEnvironment {
     this.#root = root;
   }
 
-  /** @throws CorruptionError when there is no whole database in the directory */
+  /** @throws CorruptionError if the database is missing or corrupt */
   static async open(directory: string, retry: Retry = retryTransient): Promise<StateEnvironment> {
     const path = join(directory, 'data.mdb');
     let exists: boolean;
@@ -79,12 +79,12 @@ export class StateEnvironment {
       throw lmdbError('read the state', directory, error);
     }
     if (!exists) {
-      throw new CorruptionError(`${path} is missing or empty: the state is gone; remove ${directory} too`);
+      throw new CorruptionError(`${path} is missing or empty: the state is lost; remove ${directory} too`);
     }
     return await StateEnvironment.#open(directory, false, retry);
   }
 
-  /** Makes one that nobody else reads: nothing of it is durable before `sync`. */
+  /** Creates an environment for building a new state. Its writes are not durable until `sync`. */
   static create(directory: string, retry: Retry = retryTransient): Promise<StateEnvironment> {
     return StateEnvironment.#open(directory, true, retry);
   }
@@ -99,27 +99,27 @@ export class StateEnvironment {
         keyEncoder,
         overlappingSync: false,
         noSync,
-        // Else each batch lies in one of the package's own, whose promise nobody holds: when the commit fails, its
-        // rejection is not handled, and ends the process.
+        // With this option on, the package wraps each batch in one of its own, whose promise is not exposed. A failed
+        // commit could then not be handled.
         eventTurnBatching: false,
-        // Not documented: a batch starts when it is complete. Else the worker starts after 1,000 changes, and takes
-        // turns with the thread that adds the others, which takes that one several times as long.
+        // Undocumented option: start a batch only once it is complete. By default the writer thread starts after 1,000
+        // changes and contends with the main thread, which then takes several times as long to queue the rest.
         batchStartThreshold: Number.MAX_SAFE_INTEGER,
       } as const;
       const root = await retry(async () => {
         checkDescriptors();
         return open<Buffer, RowKey>(options);
       });
-      // A cast, because that is how it is.
+      // The cast adds the methods in `Untyped`, which exist at run time.
       return new StateEnvironment(directory, root as unknown as Root);
     } catch (error) {
       throw lmdbError('open the state', directory, error);
     }
   }
 
-  /** @throws CorruptionError when the record is missing or corrupt */
+  /** @throws CorruptionError if the record of the applied position is missing or corrupt */
   applied(view: Transaction | null = null): AppliedState {
-    const corrupt = corruptionErrorIn(`record of what was applied, in ${this.path}`);
+    const corrupt = corruptionErrorIn(`record of the applied position in ${this.path}`);
     const bytes = this.#getBytes(APPLIED_KEY, view);
     if (bytes === undefined) {
       throw corrupt('it is missing');
@@ -127,15 +127,15 @@ export class StateEnvironment {
     return decodeAppliedState(bytes, corrupt);
   }
 
-  /** @throws CorruptionError when the row is corrupt */
+  /** @throws CorruptionError if the row is corrupt */
   get(key: RowKey): Uint8Array | null {
     const stored = this.#getBytes(key, null);
     return stored === undefined ? null : decodeRow(key, stored, this.path);
   }
 
   /**
-   * The rows of a range, out of a view, or as they are at the first one.
-   * @throws CorruptionError when a row is corrupt
+   * Yields the rows of a range from `view` or, without a view, as they are when the iteration starts.
+   * @throws CorruptionError if a row is corrupt
    */
   *rows(range: RowRange, view: Transaction | null = null): Generator<Row, void> {
     const { from, to, isReverse, isAfterFrom = false } = range;
@@ -152,25 +152,25 @@ export class StateEnvironment {
     }
   }
 
-  /** Of the pages that hold rows: more than a snapshot of these takes, and without the file's free space. */
+  /** The size of the pages that hold rows, excluding free pages. It is an upper bound for the size of a snapshot. */
   usedBytes(): number {
     const { pageSize, treeLeafPageCount, overflowPages } = this.#root.getStats();
     return pageSize * (treeLeafPageCount + overflowPages);
   }
 
-  /** A view that stays as it is. While it is pinned, space that is given up is not used again. */
+  /** Opens a read transaction. While it is open, LMDB does not reuse freed pages. */
   pin(): Transaction {
     return this.#root.useReadTransaction();
   }
 
-  /** All or nothing; durable when it resolves. At most one at a time, and none after one that failed. */
+  /** Writes atomically, and resolves when durable. Calls must not overlap, and none may follow a failed call. */
   async write(changes: Iterable<RowChange>, applied: AppliedState): Promise<void> {
     const root = this.#root;
     const rows = this.#rowEncoder.encode([...changes]);
     const record = encodeAppliedState(applied);
     await this.#commit(() =>
       root.batch(() => {
-        // Nothing in here can throw: what was queued before would be committed all the same.
+        // This callback must not throw: the operations queued so far would still be committed.
         for (const [key, stored] of rows) {
           if (stored === null) {
             void root.remove(key);
@@ -184,7 +184,9 @@ export class StateEnvironment {
     this.#checkVisible(applied);
   }
 
-  /** Rows behind all that are there, in order. One call at a time. Fills pages whole, which insertions don't. */
+  /**
+   * Appends sorted rows after all existing rows. Unlike inserts, this fills pages completely. Calls must not overlap.
+   */
   async append(rows: readonly Row[]): Promise<void> {
     const root = this.#root;
     const encoded = this.#rowEncoder.encode(rows);
@@ -199,11 +201,11 @@ export class StateEnvironment {
       }),
     );
     if (!isInOrder) {
-      throw new StorageError(`${this.path}: a row was not behind all others`);
+      throw new StorageError(`${this.path}: cannot append a row whose key is not greater than all existing keys`);
     }
   }
 
-  /** What was written is on the disk when it resolves. */
+  /** Resolves when all earlier writes are durable. */
   async sync(): Promise<void> {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.#root.sync((error) => (error ? reject(error) : resolve()));
@@ -226,7 +228,7 @@ export class StateEnvironment {
     }
   }
 
-  /** Those who read now must find what was written: what covered it is about to be dropped. */
+  /** Checks that reads see the commit, because the in-memory copy of its changes is about to be dropped. */
   #checkVisible({ lastApplied }: AppliedState): void {
     this.#root.resetReadTxn();
     const { index } = this.applied().lastApplied;
@@ -266,29 +268,30 @@ function checkDescriptors(): void {
   }
 }
 
-/**
- * A row as LMDB keeps it. LMDB has no checksums of its own: what the disk changed would come back as a value.
- *
- * ```text
- *   value | CRC-32 of key and value : u32
- * ```
- */
-/** What is stored under a key, or `null` for nothing. */
+/** A key and its value with the checksum appended, or `null` for a removal. */
 type StoredRow = readonly [key: RowKey, stored: Uint8Array | null];
 
 const CRC_BYTES = 4;
 
-/** Larger writes get memory of their own. */
+/** Writes up to this size are encoded in a reused buffer. Larger writes get their own allocation. */
 const REUSED_BYTES_MAX = 4 * 1024 * 1024;
 
 const scratch = Buffer.alloc(ROW_KEY_BYTES_MAX);
 
-/** The rows of a write lie in one chunk of memory, because LMDB's binding asks for the address of each chunk. */
+/**
+ * Appends a checksum to each row. LMDB has no checksums, so it would otherwise return corrupt bytes as a value.
+ *
+ * ```text
+ *   value | CRC-32 of key and value : u32
+ * ```
+ *
+ * All rows of a write share one buffer, because the LMDB binding looks up the address of each distinct buffer.
+ */
 class RowEncoder {
-  /** Fresh memory would cost a page fault for every few rows. */
+  /** Reused between writes, because fresh memory would cost a page fault every few rows. */
   #buffer: Buffer = Buffer.allocUnsafeSlow(0);
 
-  /** Valid until the next call. */
+  /** The returned rows are valid until the next call. */
   encode(changes: readonly RowChange[]): readonly StoredRow[] {
     let sizeBytes = 0;
     for (const [key, value] of changes) {
@@ -305,7 +308,7 @@ class RowEncoder {
         stored.push([key, null]);
         continue;
       }
-      // The key only lies there to be covered by the checksum.
+      // The key is copied in front of the value only so that one checksum covers both.
       const start = putKey(key, slab, at);
       slab.set(value, start);
       const end = start + value.byteLength;
@@ -328,13 +331,13 @@ class RowEncoder {
 }
 
 /**
- * The value, which may be a view.
- * @throws CorruptionError
+ * Verifies the checksum of a stored row and returns its value, which may be a view of `stored`.
+ * @throws CorruptionError if the checksum does not match
  */
 function decodeRow(key: RowKey, stored: Buffer, path: string): Uint8Array {
   const valueBytes = stored.byteLength - CRC_BYTES;
   if (valueBytes < 0) {
-    throw corrupt(path, key, `it has ${stored.byteLength} bytes`);
+    throw corrupt(path, key, `it has only ${stored.byteLength} bytes`);
   }
   const value = firstBytes(stored, valueBytes);
   const expected = stored.readUInt32LE(valueBytes);
@@ -345,7 +348,7 @@ function decodeRow(key: RowKey, stored: Buffer, path: string): Uint8Array {
   return value;
 }
 
-/** V8 keeps up to 64 bytes in its heap, and would move them out for a view: a copy is ten times as fast. */
+/** V8 stores arrays of up to 64 bytes on its heap, and must move them to create a view. A copy is ten times as fast. */
 function firstBytes(stored: Buffer, count: number): Uint8Array {
   if (stored.byteLength > 64) {
     return new Uint8Array(stored.buffer, stored.byteOffset, count);

@@ -1,50 +1,50 @@
 /**
- * Keys as bytes, in an order that is the same on every node and of every release:
+ * An order-preserving encoding of keys. The order is the same on every node and in every release:
  *
  * ```text
- *   row key = 0x02 | text of the table name | key
+ *   row key = 0x02 | table name : string | key
  *   key     = 0x03 | number                       64 bits, big-endian, see numberBytes
- *           | 0x04 | text
+ *           | 0x04 | string
  *           | 0x05 | key*                         the parts of a list
- *   text    = UTF-8, each byte 0x00 as 0x00 0xff | 0x00
+ *   string  = UTF-8, with 0x00 escaped as 0x00 0xff | 0x00
  * ```
  *
- * Numbers come first, then texts, then lists. Byte order is number order, code point order, and for lists the order of
- * the first part that differs; a list comes before those that continue it. No key ends where another goes on with 0xff,
- * so that everything below a prefix lies in `[prefix, prefix + 0xff)`.
+ * Numbers sort first, then strings, then lists. Numbers sort by value, strings by code point, and lists by the first
+ * part that differs; a list sorts before its extensions. No key continues a prefix with 0xff, so all keys with a given
+ * prefix are in `[prefix, prefix + 0xff)`.
  *
- * A byte is kept as a character of 0 to 255: strings can be compared, and are the keys of a `Map`, without a buffer.
+ * Encoded keys are held as Latin-1 strings, one character per byte, so they can be compared and used as `Map` keys.
  */
 
-/** What a row can be found by. Lists are compared part by part. */
+/** The key of a row: a string, a finite number, or a list of these. Lists are compared part by part. */
 export type StateKey = string | number | readonly (string | number)[];
 
-/** Bytes of a row, one a character. */
+/** An encoded key including its table, with one character per byte. */
 export type RowKey = string;
 
 /** Rows in `[from, to)`. */
 export interface RowRange {
   readonly from: RowKey;
   readonly to: RowKey;
-  /** From the last one to the first. */
+  /** True to iterate in descending order. */
   readonly isReverse: boolean;
-  /** Leaves out `from`; not in reverse. Default `false`. */
+  /** True to exclude `from`. Not supported in reverse. Default `false`. */
   readonly isAfterFrom?: boolean;
 }
 
-/** Which rows of a table; all of them when nothing is said. */
+/** Selects rows of a table by key. An empty object selects all rows. */
 export interface KeyRange<Key extends StateKey> {
-  /** The first key, inclusive. */
+  /** The lower bound, inclusive. */
   readonly from?: Key;
-  /** The end, exclusive. */
+  /** The upper bound, exclusive. */
   readonly to?: Key;
-  /** Instead of the two: texts that begin with a text, or lists that begin with these parts. */
+  /** Selects strings that start with this string, or lists that start with these parts. Excludes `from` and `to`. */
   readonly prefix?: string | readonly (string | number)[];
-  /** From the last row to the first. Default `false`. */
+  /** True to iterate in descending order. Default `false`. */
   readonly reverse?: boolean;
 }
 
-/** The longest key that LMDB takes on every platform, with the name of its table. */
+/** The longest encoded key, including the table name, that LMDB accepts on every platform. */
 export const ROW_KEY_BYTES_MAX = 1978;
 
 const ROW = '\x02';
@@ -58,20 +58,20 @@ const BEYOND = '\xff';
 /** All rows of all tables. */
 export const ALL_ROWS: RowRange = Object.freeze({ from: ROW, to: NUMBER, isReverse: false });
 
-/** Of the state machine itself: in a table without a name, which no application has. See `withFailedEntry`. */
+/** The row for `withFailedEntry`. It is in the table with the empty name, which applications cannot use. */
 export const FAILED_ENTRIES_KEY: RowKey = `${ROW}${END}${STRING}failed entries${END}`;
 
-/** What the library keeps in the state, in another such table: by names, or all of it. */
+/** The key prefix of the library's named records, such as client sessions. They are also in the unnamed table. */
 export const RECORDS: RowKey = `${ROW}${END}${LIST}${STRING}records${END}`;
 export const RECORDS_RANGE: RowRange = Object.freeze({ from: RECORDS, to: `${RECORDS}${BEYOND}`, isReverse: false });
 
 const NUMBER_BYTES = 8;
 const scratch = new DataView(new ArrayBuffer(NUMBER_BYTES));
 
-/** A shorter key is written byte by byte: that is faster than a call out of JavaScript. */
+/** Shorter keys are written byte by byte, which is faster than a call into native code. */
 const LONG_KEY_BYTES = 48;
 
-/** Writes the bytes of a key, and returns where they end. */
+/** Writes the bytes of a key at `start`, and returns the offset after them. */
 export function putKey(key: RowKey, target: Buffer, start: number): number {
   if (key.length >= LONG_KEY_BYTES || start + key.length > target.length) {
     return start + target.write(key, start, 'latin1');
@@ -82,10 +82,10 @@ export function putKey(key: RowKey, target: Buffer, start: number): number {
   return start + key.length;
 }
 
-/** What all keys of a table begin with. */
+/** The common prefix of all keys of a table. */
 export function tablePrefix(table: string): RowKey {
   if (table === '') {
-    throw new TypeError('a table needs a name');
+    throw new TypeError('a table name must not be empty');
   }
   return `${ROW}${stringBytes(table)}${END}`;
 }
@@ -93,12 +93,12 @@ export function tablePrefix(table: string): RowKey {
 export function rowKey(prefix: RowKey, key: StateKey): RowKey {
   const bytes = prefix + keyBytes(key);
   if (bytes.length > ROW_KEY_BYTES_MAX) {
-    throw new RangeError(`a key of ${bytes.length} bytes with its table, more than ${ROW_KEY_BYTES_MAX}`);
+    throw new RangeError(`key has ${bytes.length} bytes including its table name; the limit is ${ROW_KEY_BYTES_MAX}`);
   }
   return bytes;
 }
 
-/** @throws TypeError when `prefix` is combined with `from` or `to` */
+/** @throws TypeError if `prefix` is combined with `from` or `to` */
 export function rowRange<Key extends StateKey>(prefix: RowKey, range: KeyRange<Key>): RowRange {
   const isReverse = range.reverse === true;
   if (range.prefix !== undefined) {
@@ -113,7 +113,7 @@ export function rowRange<Key extends StateKey>(prefix: RowKey, range: KeyRange<K
   return { from, to, isReverse };
 }
 
-/** The key of a row of the table with this prefix. The bytes are those that `rowKey` made. */
+/** Decodes a key that `rowKey` encoded with the same table prefix. */
 export function keyOf(prefix: RowKey, row: RowKey): StateKey {
   const reader = { bytes: row, at: prefix.length };
   if (row[reader.at] !== LIST) {
@@ -128,9 +128,11 @@ export function keyOf(prefix: RowKey, row: RowKey): StateKey {
 }
 
 function checkedLength(bytes: RowKey): RowKey {
-  // One byte less than a key may have, because the end of the range is one longer.
+  // The limit is one byte less than for a key, because the upper bound of the range is one byte longer.
   if (bytes.length >= ROW_KEY_BYTES_MAX) {
-    throw new RangeError(`a prefix of ${bytes.length} bytes with its table; keys have at most ${ROW_KEY_BYTES_MAX}`);
+    throw new RangeError(
+      `prefix has ${bytes.length} bytes including its table name; the limit is ${ROW_KEY_BYTES_MAX - 1}`,
+    );
   }
   return bytes;
 }
@@ -165,20 +167,22 @@ function partBytes(part: string | number): string {
 }
 
 function notAKey(value: unknown): TypeError {
-  return new TypeError(`${String(value)} is no key: use a string, a number, or a list of them`);
+  return new TypeError(`${String(value)} is not a valid key: use a string, a number, or a list of them`);
 }
 
-/** An IEEE double with the sign bit turned round, negative ones with all others too: then bytes compare as numbers. */
+/**
+ * Encodes an IEEE 754 double so that byte order is numeric order: flips the sign bit, or all bits if it is negative.
+ */
 function numberBytes(value: number): string {
   if (!Number.isFinite(value)) {
-    throw new RangeError(`${value} is no key: use a finite number`);
+    throw new RangeError(`${value} is not a valid key: use a finite number`);
   }
-  // The two zeros are one key.
+  // Adding 0 turns -0 into 0, so that both are the same key.
   scratch.setFloat64(0, value + 0);
   invert(value < 0);
   const high = scratch.getUint32(0);
   const low = scratch.getUint32(4);
-  // biome-ignore format: a word a line
+  // biome-ignore format: one 32-bit word per line
   return String.fromCharCode(
     high >>> 24, (high >>> 16) & 0xff, (high >>> 8) & 0xff, high & 0xff,
     low >>> 24, (low >>> 16) & 0xff, (low >>> 8) & 0xff, low & 0xff,
@@ -203,7 +207,7 @@ function stringBytes(text: string): string {
     return text;
   }
   if (!text.isWellFormed()) {
-    throw new RangeError(`${JSON.stringify(text)} holds half of a surrogate pair`);
+    throw new RangeError(`${JSON.stringify(text)} contains an unpaired surrogate`);
   }
   return Buffer.from(text).toString('latin1').replaceAll(END, ESCAPED);
 }
@@ -224,7 +228,7 @@ function readPart(reader: { readonly bytes: string; at: number }): string | numb
   return isPlain(text) ? text : Buffer.from(text.replaceAll(ESCAPED, END), 'latin1').toString();
 }
 
-/** ASCII without the end mark is its own encoding. */
+/** True for ASCII without NUL, which needs no encoding. */
 function isPlain(text: string): boolean {
   for (let i = 0; i < text.length; i++) {
     const code = text.charCodeAt(i);

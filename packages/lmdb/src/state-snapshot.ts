@@ -1,35 +1,18 @@
-/** A consistent view of a state on disk, as the bytes of a snapshot. */
-import type { Transaction } from 'lmdb';
-import {
-  type AppliedState,
-  ConsensusError,
-  type ContentChecksum,
-  type LogIndex,
-  SnapshotError,
-  type SnapshotMeta,
-  type StateSnapshot,
-} from 'zlayer-consensus';
-import { backgroundTimers, crcOf, hex } from 'zlayer-consensus/internal';
-import {
-  corruptSnapshot,
-  decodeFrames,
-  encodeFrame,
-  FRAME_BYTES,
-  frameBytesOf,
-  LMDB_STATE_CODEC_ID,
-  rowBytesOf,
-  type SnapshotFrame,
-} from './snapshot-format.ts';
-import type { Row } from './sorted-changes.ts';
-import type { StateEnvironment } from './state-environment.ts';
+/** Takes snapshots of an on-disk state, and restores them into a new environment. */
 import { ALL_ROWS, type RowKey, type RowRange } from './state-key.ts';
+import { type AppliedState, ConsensusError, type ContentChecksum, type LogIndex, SnapshotError, type SnapshotMeta, type StateSnapshot } from 'zlayer-consensus';
+import { FRAME_BYTES, LMDB_STATE_CODEC_ID, type SnapshotFrame, corruptSnapshot, decodeFrames, encodeFrame, frameBytesOf, rowBytesOf } from './snapshot-format.ts';
+import { type Row } from './sorted-changes.ts';
+import { type StateEnvironment } from './state-environment.ts';
+import { type Transaction } from 'lmdb';
+import { backgroundTimers, crcOf, hex } from 'zlayer-consensus/internal';
 
-/** Chunks are at most this long. */
+/** The maximum size of an output chunk. */
 const CHUNK_BYTES = 4 * FRAME_BYTES;
 
 /**
- * What was written when the view was made, while writing goes on. As long as it is open, LMDB uses no space again that
- * is given up, so the file grows by what is written meanwhile: read it to its end, or close it.
+ * A snapshot that streams from an LMDB read transaction while writes continue. LMDB does not reuse freed pages while
+ * the view is open, so the file grows by everything that is written meanwhile. Close the view as soon as possible.
  */
 export class StateView implements StateSnapshot {
   readonly applied: AppliedState;
@@ -38,7 +21,7 @@ export class StateView implements StateSnapshot {
   readonly #onReleased: () => void;
   #pinned: Transaction | null;
   #isStarted = false;
-  /** Of all rows that were read, as if they were in one frame. */
+  /** The CRC-32 of the rows read so far, excluding the framing. */
   #rowsCrc = 0;
 
   constructor(environment: StateEnvironment, onReleased: () => void) {
@@ -55,8 +38,8 @@ export class StateView implements StateSnapshot {
   }
 
   /**
-   * @throws CorruptionError when a row is corrupt on the disk
-   * @throws SnapshotError when the view was closed, or the state machine was
+   * @throws CorruptionError if a row on disk is corrupt
+   * @throws SnapshotError if the view or the state machine was closed
    */
   async *chunks(): AsyncGenerator<Uint8Array, void> {
     this.#checkOpen();
@@ -78,7 +61,7 @@ export class StateView implements StateSnapshot {
       const frame = encodeFrame({ type: 'rows', rows });
       this.#rowsCrc = crcOf([rowBytesOf(frame)], this.#rowsCrc);
       yield* chunksOf(frame);
-      // The reader of the chunks may never wait for anything.
+      // Yield to the event loop, because the consumer may never wait for I/O itself.
       await new Promise<void>((resolve) => backgroundTimers.scheduleImmediate(resolve));
     }
     yield encodeFrame({ type: 'end', rowCount });
@@ -92,7 +75,7 @@ export class StateView implements StateSnapshot {
     this.invalidate();
   }
 
-  /** Lets go of the view at once. Safe to call twice. */
+  /** Ends the read transaction immediately. Idempotent. */
   invalidate(): void {
     const pinned = this.#pinned;
     if (pinned === null) {
@@ -103,7 +86,7 @@ export class StateView implements StateSnapshot {
     this.#onReleased();
   }
 
-  /** As many rows as a frame takes. No cursor is left open in between. */
+  /** Reads the rows for one frame. No cursor stays open between calls. */
   #nextRows(range: RowRange): readonly Row[] {
     const rows: Row[] = [];
     let sizeBytes = 0;
@@ -125,7 +108,7 @@ export class StateView implements StateSnapshot {
   }
 }
 
-/** What `StateView.checksum` was for these bytes. */
+/** Recomputes `StateView.checksum` from the chunks of a snapshot. */
 export async function checksumOfRows(chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum> {
   let crc = 0;
   for await (const frame of decodeFrames(chunks)) {
@@ -140,12 +123,14 @@ function* chunksOf(bytes: Uint8Array): Generator<Uint8Array, void> {
   }
 }
 
-/** Rows are stored in groups of this size: not so large that the event loop waits long, nor so small that each waits. */
+/**
+ * Rows are stored in batches of this size: large enough to amortize a commit, small enough not to block the event loop.
+ */
 const BATCH_BYTES = 256 * 1024;
 
 type RestoreTarget = Pick<StateEnvironment, 'append' | 'write'>;
 
-/** For a snapshot that is only looked at. */
+/** A target that stores nothing, for verifying a snapshot. */
 export const DISCARD_TARGET: RestoreTarget = Object.freeze({
   append: async () => undefined,
   write: async () => undefined,
@@ -154,13 +139,13 @@ export const DISCARD_TARGET: RestoreTarget = Object.freeze({
 interface RestoreSource {
   readonly meta: SnapshotMeta;
   readonly chunks: AsyncIterable<Uint8Array>;
-  /** Throws when the restore is to be given up. */
+  /** Throws if the restore should be aborted. */
   readonly check: () => void;
 }
 
 /**
- * Nothing is durable yet when it resolves.
- * @throws SnapshotError when the bytes are corrupt, incomplete, or of another snapshot, or can't be read
+ * Loads a snapshot into an empty environment. The caller must sync the environment afterwards.
+ * @throws SnapshotError if the data is corrupt, incomplete or unreadable, or belongs to another snapshot
  */
 export async function restoreState(environment: RestoreTarget, source: RestoreSource): Promise<void> {
   const { meta, chunks, check } = source;
@@ -205,23 +190,23 @@ class RowLoader {
       }
       this.#stage = 'ended';
     } else {
-      throw corruptSnapshot(`a frame of type '${frame.type}' at stage '${this.#stage}'`);
+      throw corruptSnapshot(`unexpected '${frame.type}' frame at stage '${this.#stage}'`);
     }
   }
 
   async finish(): Promise<void> {
     if (this.#stage !== 'ended') {
-      throw corruptSnapshot('it is cut short');
+      throw corruptSnapshot('it is truncated');
     }
     await this.#store();
     await this.#environment.write([], this.#applied);
   }
 
-  /** A snapshot is taken for what its description says only if its own bytes say the same. */
+  /** Checks that the data belongs to the snapshot that the metadata describes. */
   #checkHeader({ index, timeMs }: { readonly index: LogIndex; readonly timeMs: number }): void {
     const { lastApplied, lastTimeMs } = this.#applied;
     if (index !== lastApplied.index || timeMs !== lastTimeMs) {
-      throw new SnapshotError(`the bytes are not those of the snapshot at ${lastApplied.term}:${lastApplied.index}`);
+      throw new SnapshotError(`the data does not belong to the snapshot at ${lastApplied.term}:${lastApplied.index}`);
     }
   }
 
@@ -244,7 +229,7 @@ class RowLoader {
   }
 }
 
-/** What goes wrong with the source of a snapshot is no fault of the state. */
+/** Reports a failure of the source as a `SnapshotError`, so that it is not mistaken for a failure of the state. */
 async function* readable(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
   try {
     yield* chunks;

@@ -1,4 +1,4 @@
-/** One state: its environment on the disk, and the changes that are not written to it yet. */
+/** A write-back cache over an LMDB environment: the state on disk, plus the changes that are not written yet. */
 
 import { type AppliedState, ConsensusError, type StateRecord, StorageError } from 'zlayer-consensus';
 import { ChangeLayer, RemovedRuns } from './change-layer.ts';
@@ -9,30 +9,30 @@ import { RECORDS, RECORDS_RANGE, type RowKey, type RowRange } from './state-key.
 import { StateView } from './state-snapshot.ts';
 import type { StateRows } from './state-transaction.ts';
 
-/** When so much was applied, it is written. */
+/** A write starts when the pending changes reach any of these thresholds. */
 const WRITE_AFTER = Object.freeze({ entries: 4096, changes: 2048, bytes: 2 * 1024 * 1024 });
 
-/** When so many changes wait for a write under way, nothing more is applied. */
+/** While a write is in flight, applies pause when the pending changes reach either of these limits. */
 const PENDING_MAX = Object.freeze({ changes: 4096, bytes: 8 * 1024 * 1024 });
 
 /**
- * Changes are kept in memory and written in large groups, each with the record of how far the state is, in one LMDB
- * transaction. So what is on the disk is always the state after some entry, though not the last one:
+ * Buffers changes in memory and writes them in large batches. Each batch is one LMDB transaction that includes the
+ * applied position, so the disk always holds the state after some entry, though not necessarily the last:
  *
  * ```text
  *   log           1 ............................ durable ...... last
  *   in memory     1 .................... applied                        what reads and applies see
- *   on the disk   1 ........ written                                    where a restarted node goes on, from its log
- *   snapshot      1 ... taken from what is written; the log is kept from here on
+ *   on disk       1 ........ written                                    where a restarted node resumes from its log
+ *   snapshot      1 ... taken from the written state; the log is retained from here on
  * ```
  *
- * That is safe because an entry is applied only when this node's log has it on the disk, and the log is cut only up to
- * a snapshot or a `sync`, which both wait for what they cover to be written: what is not written is always in the log.
+ * This is safe because unwritten changes can always be replayed from the log: an entry is applied only after it is
+ * durable in this node's log, and the log is purged only up to a snapshot or a `sync`, both of which wait for the
+ * write.
  *
- * Why not a transaction for every call of `apply`: each would cost two more device writes in the way of every answer,
- * on the disk that the log needs, and a page for every row with a random key (a group shares them). Why not LMDB
- * without syncing: its file may be corrupt after a power failure (`noSync`), or nothing is won (`noMetaSync` still
- * syncs the data of each commit).
+ * A transaction per `apply` call would add two device writes to every response, on the disk that the log needs, and
+ * would write one page per row for random keys, where a batch shares pages. Running LMDB without syncing does not help:
+ * with `noSync` a power failure can corrupt the file, and `noMetaSync` still syncs the data of every commit.
  */
 export class StateStore implements StateRows {
   readonly environment: StateEnvironment;
@@ -43,13 +43,13 @@ export class StateStore implements StateRows {
   #applied: AppliedState;
   #written: AppliedState;
   #pending = new ChangeLayer();
-  /** What the write under way writes, or the last one could not. */
+  /** The changes of the write in flight, or of the last write if it failed. */
   #writing: ChangeLayer | null = null;
   #write: Promise<void> | null = null;
   #failure: ConsensusError | null = null;
   #isRetired = false;
 
-  /** `onWriteEnd` is called when a write has ended, well or not. */
+  /** @param onWriteEnd Called after every write, whether it succeeded or failed. */
   constructor(environment: StateEnvironment, onWriteEnd: () => void) {
     this.environment = environment;
     this.#onWriteEnd = onWriteEnd;
@@ -61,7 +61,7 @@ export class StateStore implements StateRows {
     return this.#applied;
   }
 
-  /** May more be applied now? After a failure too: it fails at once then. */
+  /** True if applies may continue. Also true after a failure, so that waiting applies fail instead of hanging. */
   get hasCapacity(): boolean {
     return this.#write === null || !exceeds(this.#pending, PENDING_MAX);
   }
@@ -82,21 +82,21 @@ export class StateStore implements StateRows {
     return [...this.#pending.sources(range), ...(this.#writing?.sources(range) ?? []), this.environment.rows(range)];
   }
 
-  /** What the library keeps in the state. */
+  /** Yields the library's named records, such as client sessions. */
   *records(): Generator<StateRecord, void> {
     for (const [key, bytes] of mergedRows(this.#layers(RECORDS_RANGE), false)) {
       yield [key.slice(RECORDS.length), bytes];
     }
   }
 
-  /** @throws ConsensusError when a write has failed or the store was closed: nothing may be applied any more */
+  /** @throws ConsensusError if a write has failed or the store was retired, so that nothing more can be applied */
   check(): void {
     if (this.#failure !== null) {
       throw this.#failure;
     }
   }
 
-  /** Takes over what a group of entries changed, and the layer that tells it. */
+  /** Adds the changes of a group of entries. The store takes ownership of `changes`. */
   commit(changes: ChangeLayer, applied: AppliedState): void {
     for (const [key, value] of changes.entries()) {
       if (value !== null) {
@@ -112,7 +112,7 @@ export class StateStore implements StateRows {
     this.#writeIfFull();
   }
 
-  /** Resolves when what is applied now is on the disk. */
+  /** Resolves when everything applied so far is durable. */
   async flush(): Promise<void> {
     const { index } = this.#applied.lastApplied;
     this.check();
@@ -123,14 +123,14 @@ export class StateStore implements StateRows {
     }
   }
 
-  /** As `flush`; resolves with the bytes that the rows take on the disk. */
+  /** Like `flush`, but resolves with the size of the rows on disk, in bytes. */
   async sync(): Promise<number> {
     await this.flush();
     this.check();
     return this.environment.usedBytes();
   }
 
-  /** A view of at least what is applied now, once that is on the disk. */
+  /** Flushes, then returns a view that includes at least everything applied before the call. */
   async view(): Promise<StateView> {
     await this.flush();
     this.check();
@@ -143,11 +143,11 @@ export class StateStore implements StateRows {
   }
 
   /**
-   * Nothing is applied or viewed any more: `reason` tells why. Resolves when the environment is closed, which is after
-   * the last view was.
+   * Makes all further applies and new views fail with `reason`. Resolves once the last open view and then the
+   * environment have been closed.
    */
   async retire(reason: ConsensusError): Promise<void> {
-    // From now on no write is started, and what waits for one is told.
+    // No new write starts after this, and pending flushes reject.
     this.#failure ??= reason;
     this.#isRetired = true;
     await this.#write;
@@ -156,7 +156,7 @@ export class StateStore implements StateRows {
     await this.environment.close();
   }
 
-  /** Views can't be read any more. */
+  /** Invalidates all open views. */
   closeViews(): void {
     for (const view of this.#views) {
       view.invalidate();
@@ -167,8 +167,8 @@ export class StateStore implements StateRows {
     try {
       this.#pending.absorb(changes);
     } catch (error) {
-      // A part of a group must never reach the disk.
-      this.#failure = new StorageError('changes could not be kept in memory', error);
+      // Only some of the changes were absorbed, and a partial group must never be written.
+      this.#failure = new StorageError('changes could not be buffered in memory', error);
       throw this.#failure;
     }
   }
@@ -212,7 +212,7 @@ export class StateStore implements StateRows {
   }
 }
 
-/** Are these changes worth a write by themselves? Then no more should be added before they are committed. */
+/** True if these changes alone reach the write threshold. They should then be committed before more are added. */
 export function fillsWrite(changes: ChangeLayer): boolean {
   return exceeds(changes, WRITE_AFTER);
 }

@@ -1,4 +1,4 @@
-/** What an application reads and changes its state through. */
+/** The transactions and tables through which an application reads and modifies its state. */
 
 import { ConsensusError, StorageError } from 'zlayer-consensus';
 import { ValueCodec } from 'zlayer-consensus/internal';
@@ -16,63 +16,78 @@ import {
   tablePrefix,
 } from './state-key.ts';
 
+/** Options for `StateReadTable.range`. */
 export interface RangeOptions<Key extends StateKey> extends KeyRange<Key> {
-  /** At most so many rows. */
+  /** The maximum number of rows to return. Default: no limit. */
   readonly limit?: number;
 }
 
-/** Reads rows. Values are copies: to change one is to change nothing. */
+/** Read access to a table. Values are decoded copies, so modifying one does not change the state. */
 export interface StateReadTable<Key extends StateKey, Value> {
-  /** `undefined` when there is no such row. */
+  /**
+   * Reads one row.
+   * @returns The value, or `undefined` if there is no row with this key.
+   * @throws CorruptionError (`CORRUPTION`) if the stored row is corrupt
+   */
   get(key: Key): Value | undefined;
-  /** Is there such a row? Does not decode it. */
+  /** Returns true if a row with this key exists. The value is not decoded. */
   has(key: Key): boolean;
   /**
-   * Rows in the order of their keys: numbers, then texts by code point, then lists by their deps. Shows the state at
-   * the time of the call, whatever is changed while it is read.
+   * Iterates over rows in key order: numbers first, then strings by code point, then lists part by part. The iterator
+   * shows the table as it was at the time of the call, even if rows are changed during the iteration.
+   * @param options The bounds or prefix, direction and limit. Default: all rows, in ascending order.
+   * @returns `[key, value]` pairs. The iterator is valid only during the transaction.
+   * @throws TypeError if `prefix` is combined with `from` or `to`
    */
   range(options?: RangeOptions<Key>): IterableIterator<readonly [Key, Value]>;
 }
 
+/** Read and write access to a table. */
 export interface StateTable<Key extends StateKey, Value> extends StateReadTable<Key, Value> {
-  /** @throws SerializationError when the value is no plain data: what `msgpackCodec` takes, except `undefined` */
+  /**
+   * Inserts or replaces a row.
+   * @param key At most 1978 bytes when encoded, including the table name.
+   * @param value Any value that `msgpackCodec` accepts except `undefined`; at most 256 MiB when encoded.
+   * @throws SerializationError (`SERIALIZATION`) if the value is not plain data
+   * @throws TypeError, RangeError if the key is invalid, the value is `undefined`, or either is too large
+   */
   put(key: Key, value: Value): void;
-  /** Does nothing when there is no such row. */
+  /** Removes a row. Does nothing if there is no row with this key. */
   remove(key: Key): void;
 }
 
-/** A consistent view, for the duration of one call. */
+/** A consistent, read-only view of the state. It is valid only during the call that it is passed to. */
 export interface StateReadTransaction {
-  /** Any name; a table is there when it has a row. What is in it is up to the application. */
+  /** Returns the table with this non-empty name. Tables need not be created, and their types are not checked. */
   table<Key extends StateKey, Value>(name: string): StateReadTable<Key, Value>;
 }
 
-/** The same with changes, which it sees at once. */
+/** The transaction of one `apply` call. Reads see the transaction's own writes. */
 export interface StateTransaction {
-  /** As in `StateReadTransaction`. */
+  /** Returns the table with this non-empty name. Tables need not be created, and their types are not checked. */
   table<Key extends StateKey, Value>(name: string): StateTable<Key, Value>;
 }
 
-/** What lies below the changes of a transaction. */
+/** The rows that a transaction's changes are layered over. */
 export interface StateRows {
-  /** The encoded value. */
+  /** Returns the encoded value, or `null` if there is no such row. */
   get(key: RowKey): Uint8Array | null;
-  /** Sources for `mergedRows`, the uppermost first; they stay as they are while a transaction is open. */
+  /** Sources for `mergedRows`, newest first. They do not change while a transaction is open. */
   sources(range: RowRange): readonly Iterator<RowChange, unknown>[];
 }
 
 type RowIterator = Iterator<Row, unknown>;
 
-/** The longest encoded value. */
+/** The maximum size of an encoded value. */
 export const VALUE_BYTES_MAX: number = 256 * 1024 * 1024;
 
 const values = new ValueCodec('value');
 
 /**
- * Rows below, changes above; usable until `close`.
+ * The state of one transaction: its changes layered over the stored rows. It is usable until `close`.
  *
- * What fails in here, such as a corrupt row, fails on this node alone. An application that catches it and goes on would
- * make another state than those of other nodes, so nothing works any more after that, and the call fails as a whole.
+ * A failure here, such as a corrupt row, occurs on this node only. If the application caught it and continued, this
+ * replica would diverge. After a failure, every further operation therefore throws, and so does the entire call.
  */
 class TransactionScope {
   readonly #rows: StateRows;
@@ -105,7 +120,7 @@ class TransactionScope {
     }
   }
 
-  /** The rows as they are now. */
+  /** Returns a snapshot of the rows in a range. */
   range(range: RowRange, limit: number): RowIterator {
     this.check();
     try {
@@ -145,7 +160,7 @@ class TransactionScope {
       throw this.#failure.error;
     }
     if (!this.#isOpen) {
-      throw new TypeError('the transaction is over: use it only inside the function it was passed to');
+      throw new TypeError('the transaction is closed: use it only inside the function it was passed to');
     }
   }
 
@@ -177,7 +192,7 @@ class ReadTable<Key extends StateKey, Value> implements StateReadTable<Key, Valu
 
   get(key: Key): Value | undefined {
     const bytes = this.scope.get(rowKey(this.prefix, key));
-    // A cast: the table holds what the application put into it.
+    // Unchecked cast: the application declares the type of the table's values.
     return bytes === null ? undefined : (this.scope.decode(bytes) as Value);
   }
 
@@ -188,7 +203,7 @@ class ReadTable<Key extends StateKey, Value> implements StateReadTable<Key, Valu
   range(options: RangeOptions<Key> = {}): IterableIterator<readonly [Key, Value]> {
     const limit = options.limit ?? Number.POSITIVE_INFINITY;
     if (!(limit >= 0)) {
-      throw new RangeError(`a limit of ${limit} rows`);
+      throw new RangeError(`limit must be 0 or more, not ${limit}`);
     }
     const rows = this.scope.range(rowRange(this.prefix, options), limit);
     return new TableRows<Key, Value>({ scope: this.scope, prefix: this.prefix, rows, limit });
@@ -198,11 +213,11 @@ class ReadTable<Key extends StateKey, Value> implements StateReadTable<Key, Valu
 class WriteTable<Key extends StateKey, Value> extends ReadTable<Key, Value> implements StateTable<Key, Value> {
   put(key: Key, value: Value): void {
     if (value === undefined) {
-      throw new TypeError("'undefined' can't be put: remove the row instead");
+      throw new TypeError("cannot store 'undefined': remove the row instead");
     }
     const bytes = values.encode(value);
     if (bytes.byteLength > VALUE_BYTES_MAX) {
-      throw new RangeError(`a value of ${bytes.byteLength} bytes, more than ${VALUE_BYTES_MAX}: split it`);
+      throw new RangeError(`value has ${bytes.byteLength} bytes; the limit is ${VALUE_BYTES_MAX}: split it`);
     }
     this.scope.set(rowKey(this.prefix, key), bytes);
   }
@@ -241,7 +256,7 @@ class TableRows<Key extends StateKey, Value> implements IterableIterator<readonl
     }
     this.#left -= 1;
     const [row, bytes] = next.value;
-    // Casts: key and value are what the application put into the table.
+    // Unchecked casts: the application declares the types of the table's keys and values.
     return { done: false, value: [keyOf(prefix, row) as Key, scope.decode(bytes) as Value] };
   }
 
@@ -252,14 +267,14 @@ class TableRows<Key extends StateKey, Value> implements IterableIterator<readonl
   }
 }
 
-/** Runs a function over the rows. Nothing it got can be used any more when this returns. */
+/** Runs `read` in a read-only transaction, which is closed when it returns. */
 export function runRead<T>(rows: StateRows, read: (transaction: StateReadTransaction) => T): T {
   const scope = new TransactionScope(rows, null);
   const table = <Key extends StateKey, Value>(name: string) => new ReadTable<Key, Value>(scope, name);
   return runIn(scope, read, { table });
 }
 
-/** The same with changes, which go into a layer: also when it throws. */
+/** Runs `write` in a transaction whose changes go into `changes`. They are not rolled back if it throws. */
 export function runWrite<T>(rows: StateRows, changes: ChangeLayer, write: (transaction: StateTransaction) => T): T {
   const scope = new TransactionScope(rows, changes);
   const table = <Key extends StateKey, Value>(name: string) => new WriteTable<Key, Value>(scope, name);
@@ -272,7 +287,7 @@ function runIn<Transaction, T>(scope: TransactionScope, run: (transaction: Trans
     scope.check();
     return result;
   } catch (error) {
-    // What failed may have been caught in there, and something else thrown instead.
+    // The function may have caught a storage failure and thrown something else. The storage failure takes precedence.
     scope.check();
     throw error;
   } finally {

@@ -1,4 +1,4 @@
-/** Everything a node keeps on the disk, in one directory. */
+/** A node's data directory: its layout, its lock, and the small files stored next to the log and the snapshots. */
 import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { CorruptionError, StorageError } from '../base/errors.ts';
@@ -14,45 +14,51 @@ import { storeName } from './store-identity.ts';
 import { FileLogStore } from './wal/file-log-store.ts';
 import { segmentNumbers } from './wal/log-format.ts';
 
-/** Where the data is, and how much of the past is kept. */
+/** Options for `openDurableStorage`. */
 export interface DurableStorageOptions extends LockOptions {
-  /** A directory on a local disk, for this node only; created if missing. */
+  /** A directory on a local disk, used by this node only. It is created if it does not exist. */
   readonly directory: string;
-  /** Snapshots kept besides the newest one, to fall back on when that is damaged. Default 1. */
+  /** The number of snapshots to retain besides the newest, as a fallback if the newest is corrupt. Default 1. */
   readonly olderSnapshots?: number;
   /** Aborts the wait for the lock; the call rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** The storage of one node. Pass it to the node whole; the node closes it. */
+/** The stores of one node in a locked data directory. The node that is built with them closes them on shutdown. */
 export interface DurableStorage extends NodeStorage, AsyncDisposable {
+  /** The data directory, as passed to `openDurableStorage`. */
   readonly directory: string;
   /** The directory for an on-disk state (`LmdbStateMachine`). */
   readonly stateDirectory: string;
-  /** Only needed when no node took the stores over. Safe to call twice. */
+  /** Closes the stores and releases the lock. Needed only if no node was built with this storage. Idempotent. */
   close(): Promise<void>;
 }
 
 /**
- * Opens, or creates, the storage of one node, and keeps every other process out of it until it is closed.
+ * Opens or creates a node's data directory, and locks it against other processes until the storage is closed.
  *
  * ```text
- *   directory/lock.<id>     a socket, while it is open
- *   directory/log/          log, hard state, identity, in files that are only added to
- *   directory/snapshots/    snapshots, one file each
- *   directory/state/        the state, if it is kept on the disk
- *   directory/begun.json    tells a log that is lost from one that is new
- *   directory/moved.json    where members are that moved, if an operator said so
+ *   directory/lock.<id>     the lock: a socket that exists while the directory is open
+ *   directory/log/          append-only segments with the log, the hard state and the identity
+ *   directory/snapshots/    one file per snapshot
+ *   directory/state/        the state, if the state machine stores it on disk
+ *   directory/begun.json    distinguishes a lost log from a new one
+ *   directory/moved.json    new addresses of members, if an operator has set any
  * ```
  *
+ * Ownership is checked later, when a node is built with the storage: data of another node or cluster is rejected.
+ *
+ * @example
  * ```ts
  * const storage = await openDurableStorage({ directory: '/var/lib/app' });
  * const node = await new ConsensusNodeBuilder<Request, Response>(1, '10.0.0.1:9000')
  *   .buildWith(storage, stateMachine, new HttpNetwork());
  * ```
- *
- * Ownership is checked when a node is built with it: another node's or cluster's data is refused.
- * @throws StorageError when the directory can't be written or locked, is in use, or is on a network file system
+ * @param options The directory, and how to lock it.
+ * @returns The log store and the snapshot store, for `ConsensusNodeBuilder.buildWith`.
+ * @throws StorageError (`STORAGE`) if the directory cannot be written or locked, is in use, is on a network file
+ * system, or contains an unfinished restore
+ * @throws CorruptionError (`CORRUPTION`) if `moved.json` is malformed
  */
 export async function openDurableStorage(options: DurableStorageOptions): Promise<DurableStorage> {
   const names = { ...LOCK_OPTIONS, directory: 'text', olderSnapshots: 'count?', signal: 'signal?' };
@@ -92,15 +98,15 @@ export async function openDurableStorage(options: DurableStorageOptions): Promis
 }
 
 /**
- * The log of a data directory, with a mark beside it that it was begun. Without that a log of which all files were
- * removed, by a job that cleans up `*.log` for instance, would pass for a new one.
+ * The log store of a data directory. It writes a marker file next to the log when the log is first opened. Without the
+ * marker, a log whose files were all deleted (for example by a job that cleans up `*.log`) would look like a new log.
  */
 const LOG_MARKER_FILE = 'begun.json';
 
 class MarkedLogStore extends FileLogStore {
   readonly #directory: string;
 
-  /** `directory`: the data directory. */
+  /** @param directory The data directory. The log is in its `log` subdirectory. */
   constructor(directory: string, lock: DirectoryLock) {
     super({ directory: join(directory, 'log'), lock });
     this.#directory = directory;
@@ -122,14 +128,14 @@ class MarkedLogStore extends FileLogStore {
 }
 
 /**
- * Resolves with whether a log was begun in the data directory.
- * @throws CorruptionError when it was, and is gone
+ * Resolves with true if the data directory has the marker, which means that a log was created in it.
+ * @throws CorruptionError if the marker exists but the log has no segments
  */
 export async function checkLogMarker(directory: string): Promise<boolean> {
   const log = join(directory, 'log');
   const isMarked = (await namesIn(directory)).includes(LOG_MARKER_FILE);
   if (isMarked && segmentNumbers(await namesIn(log)).length === 0) {
-    const problem = `all files in ${log} are missing, though ${LOG_MARKER_FILE} says that there were some`;
+    const problem = `all files in ${log} are missing, but ${LOG_MARKER_FILE} shows that a log existed`;
     throw new CorruptionError(`${problem}: put them back, or empty ${directory}, ${CORRUPTION_HINT}`);
   }
   return isMarked;
@@ -147,12 +153,12 @@ async function namesIn(directory: string): Promise<readonly string[]> {
 }
 
 /**
- * The addresses of moved members, set by an operator: `{ "2": "10.0.0.22:9000" }`. They are kept outside the log, since
- * one node can't change a committed entry. A node must prove its membership, so a wrong address is harmless.
+ * New addresses of members, set by an operator: `{ "2": "10.0.0.22:9000" }`. They are stored outside the log because a
+ * single node cannot change a committed entry. A wrong address is harmless, since every peer must prove its membership.
  */
 const MOVED_MEMBERS_FILE = 'moved.json';
 
-/** @throws CorruptionError when the file is of another form */
+/** @throws CorruptionError if the file is not a JSON object that maps node IDs to addresses */
 export async function readMovedMembers(directory: string): Promise<ReadonlyMap<NodeId, string>> {
   const content = await readJsonFile(directory, MOVED_MEMBERS_FILE);
   const moved = Object.entries(content ?? {}).map(([id, address]) => [Number(id), address] as const);
@@ -161,7 +167,7 @@ export async function readMovedMembers(directory: string): Promise<ReadonlyMap<N
   );
   if (content === undefined || !isValid) {
     throw new CorruptionError(
-      `${join(directory, MOVED_MEMBERS_FILE)} must hold the addresses of members by id: correct it, or remove it`,
+      `${join(directory, MOVED_MEMBERS_FILE)} must map node IDs to addresses: correct it, or remove it`,
     );
   }
   return new Map(moved);
@@ -171,15 +177,15 @@ export async function writeMovedMembers(directory: string, moved: ReadonlyMap<No
   await writeJsonFile(directory, MOVED_MEMBERS_FILE, Object.fromEntries(moved));
 }
 
-/** Where in a data directory a restore builds. */
+/** The subdirectory in which a restore assembles its files before it moves them into the data directory. */
 export const UNFINISHED_RESTORE = 'unfinished-restore';
 
-/** By the names in a data directory. */
+/** True if a restore was interrupted before it moved the log into place. `names` lists the data directory. */
 export function hasUnfinishedRestore(names: readonly string[]): boolean {
   return names.includes(UNFINISHED_RESTORE) && !names.includes('log');
 }
 
-/** `null` when the file is missing, `undefined` when it is not JSON. */
+/** Returns the parsed content, `null` if the file is missing, or `undefined` if it is not valid JSON. */
 export async function readJsonFile(directory: string, name: string): Promise<unknown> {
   try {
     return JSON.parse(await retryTransient(() => readFile(join(directory, name), 'utf8')));

@@ -1,44 +1,47 @@
-/** Turns system errors below a store into errors that name the cause and the cure. */
+/** File access for the stores. System errors become `StorageError`s that name the path, the cause and a remedy. */
 import { ConsensusError, StorageError } from '../base/errors.ts';
 import type { FileSystem, OpenFile } from '../ports/file-system.ts';
 
-/** A backup that is restored beside a cluster that lives makes a second one. */
+/**
+ * The remedy in every corruption error. It warns against restoring a backup, because a backup that is restored while
+ * the cluster is still running creates a second cluster.
+ */
 export const CORRUPTION_HINT: string =
   'remove this node from the cluster and add it as new; restore a backup only if the whole cluster is lost; ' +
   'keep these files until the other nodes have a leader, as they may hold the only copy of some writes';
 
 const HINTS = new Map<unknown, string>([
-  ['EPERM', 'give the process the right to write there (EPERM)'],
-  ['EACCES', 'give the process the right to write there (EACCES)'],
+  ['EPERM', 'permission denied (EPERM): grant the process write access'],
+  ['EACCES', 'permission denied (EACCES): grant the process write access'],
   ['EIO', 'the disk failed (EIO): replace it'],
-  ['EFBIG', 'the file may not grow any more (EFBIG): raise the limit on the size of files'],
-  ['ENOSPC', 'the disk is full (ENOSPC): make room, then try again'],
-  ['EROFS', 'the file system is read-only (EROFS): mount it for writing'],
-  ['EDQUOT', 'the quota is used up (EDQUOT): raise it, then try again'],
+  ['EFBIG', 'the file is too large (EFBIG): raise the file size limit'],
+  ['ENOSPC', 'the disk is full (ENOSPC): free up disk space, then try again'],
+  ['EROFS', 'the file system is read-only (EROFS): mount it read-write'],
+  ['EDQUOT', 'the disk quota is exceeded (EDQUOT): raise it, then try again'],
   ['EMFILE', 'the process has too many files open (EMFILE): raise its limit'],
-  ['ENFILE', 'the machine has too many files open (ENFILE): raise fs.file-max'],
-  ['ENOTDIR', 'there is a file where the directory should be (ENOTDIR)'],
+  ['ENFILE', 'the system has too many files open (ENFILE): raise fs.file-max'],
+  ['ENOTDIR', 'a component of the path is not a directory (ENOTDIR)'],
 ]);
 
-/** Is it about a file or directory that is not there? */
+/** True if the error or one of its causes is `ENOENT`. */
 export function isMissing(error: unknown): boolean {
   const { code, cause } = error as { readonly code?: unknown; readonly cause?: unknown };
   return code === 'ENOENT' || (cause !== undefined && cause !== null && isMissing(cause));
 }
 
-/** `action` is what failed at `place`. Errors of this library pass through. */
-export function storageFailure(action: string, place: string, error: unknown): ConsensusError {
+/** Wraps an error that occurred during `action` on `path`. A `ConsensusError` is returned unchanged. */
+export function storageFailure(action: string, path: string, error: unknown): ConsensusError {
   if (ConsensusError.is(error)) {
     return error;
   }
   const { code, message = String(error) } = error as { readonly code?: unknown; readonly message?: string };
-  return new StorageError(`${place}: can't ${action}: ${HINTS.get(code) ?? message}`, error);
+  return new StorageError(`${path}: cannot ${action}: ${HINTS.get(code) ?? message}`, error);
 }
 
-/** Wraps every failure in a StorageError, with the platform's error as its cause. */
+/** Wraps a file system so that every failure is a `StorageError`, with the system error as its cause. */
 export function checkedFileSystem(inner: FileSystem): FileSystem {
   return {
-    makeDirectory: (path) => attempt('make the directory', path, () => inner.makeDirectory(path)),
+    makeDirectory: (path) => attempt('create the directory', path, () => inner.makeDirectory(path)),
     list: (path) => attempt('list it', path, () => inner.list(path)),
     exists: (path) => attempt('check it', path, async () => (await inner.exists?.(path)) ?? true),
     openForReading: async (path) => checked(path, await attempt('open it', path, () => inner.openForReading(path))),
@@ -47,14 +50,14 @@ export function checkedFileSystem(inner: FileSystem): FileSystem {
       checked(path, await attempt('open it', path, () => inner.openForDurableWriting(path))),
     rename: (from, to) => attempt('rename it', from, () => inner.rename(from, to)),
     remove: (path) => attempt('remove it', path, () => inner.remove(path)),
-    freeBytes: (path) => attempt('look for room', path, () => inner.freeBytes(path)),
+    freeBytes: (path) => attempt('get the free space', path, () => inner.freeBytes(path)),
     syncDirectory: (path) => attempt('sync the directory', path, () => inner.syncDirectory(path)),
   };
 }
 
 function checked(path: string, inner: OpenFile): OpenFile {
   return {
-    sizeBytes: () => attempt('look at it', path, () => inner.sizeBytes()),
+    sizeBytes: () => attempt('get its size', path, () => inner.sizeBytes()),
     read: (position, length) => attempt('read it', path, () => inner.read(position, length)),
     write: (position, bytes) => attempt('write it', path, () => inner.write(position, bytes)),
     truncate: (sizeBytes) => attempt('truncate it', path, () => inner.truncate(sizeBytes)),
@@ -64,15 +67,15 @@ function checked(path: string, inner: OpenFile): OpenFile {
   };
 }
 
-async function attempt<T>(what: string, path: string, call: () => Promise<T>): Promise<T> {
+async function attempt<T>(action: string, path: string, call: () => Promise<T>): Promise<T> {
   try {
     return await call();
   } catch (error) {
-    throw storageFailure(what, path, error);
+    throw storageFailure(action, path, error);
   }
 }
 
-/** The total size of a directory's files, ignoring any that vanish meanwhile. */
+/** The total size of the files in a directory. Files that are removed during the scan are ignored. */
 export async function directoryBytes(fileSystem: FileSystem, directory: string): Promise<number> {
   let bytes = 0;
   for (const name of await fileSystem.list(directory)) {

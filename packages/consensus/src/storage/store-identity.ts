@@ -1,26 +1,30 @@
-/** The rules of ownership, shared by all log stores. */
+/** Ownership checks shared by all stores: a log belongs to one node, and snapshots and states belong to one log. */
 
 import { IdentityError } from '../base/errors.ts';
 import type { LogIndex } from '../core/ids.ts';
 import type { LogStoreOpenOptions, StoreIdentity } from '../ports/log-store.ts';
 
-/** @throws IdentityError when the store is that of another node or of a cluster of another name */
-export function checkOwner(identity: StoreIdentity, { nodeId, clusterName }: LogStoreOpenOptions, place: string): void {
+/** @throws IdentityError if the store at `location` belongs to another node, or to a cluster with another name */
+export function checkOwner(
+  identity: StoreIdentity,
+  { nodeId, clusterName }: LogStoreOpenOptions,
+  location: string,
+): void {
   if (identity.nodeId !== nodeId) {
     throw new IdentityError(
-      `${place} belongs to node ${identity.nodeId}, not to node ${nodeId}: give every node a place of its own`,
+      `${location} belongs to node ${identity.nodeId}, not to node ${nodeId}: give every node its own storage`,
     );
   }
   if (identity.clusterName !== clusterName) {
     throw new IdentityError(
-      `${place} is that of node ${nodeId} in cluster '${identity.clusterName}', not in '${clusterName}': correct 'clusterName' or the place`,
+      `${location} belongs to node ${nodeId} in cluster '${identity.clusterName}', not in '${clusterName}': correct 'clusterName' or use other storage`,
       'cluster-name',
     );
   }
 }
 
 /**
- * A store changes its identity once: it adopts the id of its cluster.
+ * Checks a change of a store's identity. The only change allowed is setting the cluster ID for the first time.
  * @throws IdentityError for any other change
  */
 export function checkAdoption(current: StoreIdentity, next: StoreIdentity): void {
@@ -31,44 +35,44 @@ export function checkAdoption(current: StoreIdentity, next: StoreIdentity): void
     (current.clusterId === null || next.clusterId === current.clusterId);
   if (!isSame) {
     throw new IdentityError(
-      `the store of node ${current.nodeId} (instance ${current.instanceId}, cluster ${current.clusterId}) can't become that of node ${next.nodeId} (instance ${next.instanceId}, cluster ${next.clusterId})`,
+      `the store of node ${current.nodeId} (instance ${current.instanceId}, cluster ${current.clusterId}) cannot be reassigned to node ${next.nodeId} (instance ${next.instanceId}, cluster ${next.clusterId})`,
     );
   }
 }
 
 /**
- * A log store's permanent name. Snapshots and on-disk states carry it, because another log has different entries at the
- * same positions.
+ * The permanent name of a log store. Snapshots and on-disk states record it as their owner, because another log may
+ * have different entries at the same indexes. The string is stored on disk, so its format must not change.
  */
 export function storeName({ nodeId, clusterName, instanceId }: StoreIdentity): string {
   return `node ${nodeId} of cluster '${clusterName}', store ${instanceId}`;
 }
 
 /**
- * `owner` is the name that was found at `place`.
- * @throws IdentityError when that is another store than the node's log
+ * Checks the owner that is recorded in the snapshot or state at `location`.
+ * @throws IdentityError if the owner is not this node's log store
  */
-export function checkStoreOwner(owner: string, identity: StoreIdentity, place: string): void {
+export function checkStoreOwner(owner: string, identity: StoreIdentity, location: string): void {
   const own = storeName(identity);
   if (owner === own) {
     return;
   }
   throw new IdentityError(
-    `${place} was kept for ${owner === '' ? 'no node' : owner}, but the log is that of ${own}: if the log was restored or ` +
-      `belongs here, remove ${place}; if the log was lost, remove all that this node has and add it as a new one`,
+    `${location} belongs to ${owner === '' ? 'no node' : owner}, but the log belongs to ${own}: if the log is correct or was ` +
+      `restored, remove ${location}; if the log was lost, delete this node's data and add it as a new node`,
   );
 }
 
 /**
- * A log that joined no cluster yet is that of a new node, so that nothing can have been applied.
- * @throws IdentityError when a state or a snapshot says otherwise
+ * Checks that a node whose log has not joined a cluster has applied nothing.
+ * @throws IdentityError if a state or a snapshot contains applied entries, which means that the log was lost
  */
 export function checkNewStore({ clusterId, nodeId }: StoreIdentity, appliedIndex: LogIndex): void {
   if (clusterId !== null || appliedIndex === 0) {
     return;
   }
   throw new IdentityError(
-    `the log of node ${nodeId} is empty and of no cluster, but beside it lies a state or a snapshot up to entry ${appliedIndex}: ` +
-      'put the log back, or remove all that this node has and add it as a new one',
+    `the log of node ${nodeId} is empty and belongs to no cluster, but a state or snapshot up to entry ${appliedIndex} exists: ` +
+      "put the log back, or delete this node's data and add it as a new node",
   );
 }

@@ -1,5 +1,5 @@
 /**
- * Stores and a state machine that live as long as their objects.
+ * An in-memory log store, snapshot store and state machine.
  *
  * @module zlayer-consensus/storage/memory
  */

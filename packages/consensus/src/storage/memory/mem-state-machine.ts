@@ -1,4 +1,4 @@
-/** A state machine whose state is a value in memory; snapshots and the log make it durable. */
+/** A state machine whose state is a value in memory. After a restart it is rebuilt from the snapshot and the log. */
 import { NO_FAILED_ENTRIES, withFailedEntry } from '../../apply/failed-entries.ts';
 import { ConsensusError, describeValue, SerializationError, SnapshotError, StorageError } from '../../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../../base/option-names.ts';
@@ -41,93 +41,99 @@ import {
   verifyState,
 } from './state-snapshot.ts';
 
-/** What the state is, and what a request does to it. Only `initialState` and `apply` are needed. */
+/** Options for `MemStateMachine`. Only `initialState` and `apply` are required. */
 export interface MemStateMachineOptions<State, Request, Response> {
-  /** Makes the state before the first entry: a new object with every call. */
+  /** Creates the state before the first entry. It must return a new object on every call. */
   readonly initialState: () => State;
   /**
-   * Applies a request to the state, in place. Synchronous and deterministic: it may use nothing but its arguments, or
-   * the nodes drift apart; docs/guide/determinism.md lists what differs between versions of Node.js. It may return a part of the
-   * state: callers get a copy. When it throws, the caller gets an `ApplyFailedError`, and what it changed before that
-   * stays: throw first, change later.
+   * Applies a request by modifying the state in place. It must be synchronous and deterministic: if it uses anything
+   * but its arguments, the replicas diverge. docs/guide/determinism.md lists what differs between versions of Node.js.
+   *
+   * It may return a part of the state, because callers receive a copy. If it throws, the caller gets an
+   * `ApplyFailedError`, but earlier modifications are not rolled back, so check the request before changing the state.
    */
   apply(state: State, request: Request, context: ApplyContext): Synchronous<Response>;
   /**
-   * Rejects a request that is invalid whatever the state, by throwing or by returning a failure such as `false`: see
-   * `StateMachine.validate`. It runs on the leader before the request is appended, and the caller gets an
-   * `InvalidRequestError`. Synchronous. `apply` must still cope with such requests: an older release may have accepted them.
+   * Rejects a request that is invalid in any state, by throwing or by returning a failure such as `false` (see
+   * `StateMachine.validate`). It runs synchronously on the leader before the request is appended, and the caller gets
+   * an `InvalidRequestError`. `apply` must still handle such requests, because an older release may have accepted them.
    */
   readonly validate?: (request: Request) => unknown;
   /**
-   * The versions of the requests that this `apply` knows, `{ min, max }`. Which one holds is in its `context`: the cluster
-   * goes on to a newer one as soon as all members have it. Default: only 1.
+   * The range of request versions that `apply` supports, `{ min, max }`. The active version is `context.version`. The
+   * cluster switches to a newer version as soon as all members support it. Default: version 1 only.
    */
   readonly versions?: RequestVersions | undefined;
   /**
-   * Stop the node when `apply` throws, instead of failing the request? As all others do the same, that ends the
-   * cluster: for applications that prefer that to a state which is half changed. Default `false`; the same on all
-   * nodes.
+   * If true, an exception from `apply` stops the node instead of failing the request. Every node applies the same
+   * request, so this stops the entire cluster. Use it if that is preferable to a partially modified state. It must be
+   * the same on all nodes. Default `false`.
    */
   readonly fatalApplyErrors?: boolean;
   /**
-   * Whether a query that changes the state fails, with a `TypeError` that names the path. The check slows down each access
-   * of a query to the state; docs/guide/determinism.md says what it covers. Default: `true` unless `NODE_ENV` is `production`.
+   * If true, a query that modifies the state fails with a `TypeError` that names the path. The check slows down every
+   * access of a query to the state; docs/guide/determinism.md describes what it covers. Default: `true` unless
+   * `NODE_ENV` is `production`.
    */
   readonly guardsQueries?: boolean | undefined;
   /**
-   * How many levels of `Map`s, `Set`s, plain objects and arrays `apply` changes in place, counted from the state; at
-   * least 1. Whatever lies deeper, and dates and binary data anywhere, it replaces and never changes, not even after
-   * moving it up: it moves a copy. Then requests are applied while a snapshot is built.
+   * The number of levels of `Map`s, `Set`s, plain objects and arrays that `apply` modifies in place, counted from the
+   * root of the state; at least 1. A snapshot then copies only those levels, so requests are applied while it is built.
+   * `apply` must treat deeper values, and dates and binary data at any level, as immutable: it may replace them but not
+   * modify them. To move such a value to a mutable level, move a copy.
    *
-   * - 1: the state itself. `state.set(id, { ...account, balance })` keeps the promise, `account.balance = 0` breaks it.
-   * - 2: also what it holds, as in `state.accounts.set(id, { ...account, balance })`.
+   * - 1: the state itself. `state.set(id, { ...account, balance })` is allowed, `account.balance = 0` is not.
+   * - 2: also its direct members, as in `state.accounts.set(id, { ...account, balance })`.
    *
-   * If `apply` breaks the promise, the nodes drift apart; `stateMachineSuite` finds that, args requests that do it.
-   * Default: any number of levels. Not together with `snapshot`.
+   * If `apply` breaks this rule, the replicas diverge. `stateMachineSuite` detects that if its requests trigger it.
+   * Cannot be combined with `snapshot`. Default: all levels are mutable.
    */
   readonly mutableLevels?: number;
   /**
-   * Yields the parts of a snapshot, from which `restore` makes an equal state. Needed for states other than a `Map`,
-   * `Set`, plain object, array or primitive. Applies wait until the last part is encoded, unless `isSnapshotDetached`.
+   * Yields the parts of a snapshot, from which `restore` rebuilds an equal state. Required for states other than a
+   * `Map`, `Set`, plain object, array or primitive. Applies wait until the last part is encoded, unless
+   * `isSnapshotDetached` is set.
    */
   readonly snapshot?: (state: State) => Iterable<unknown> | AsyncIterable<unknown>;
   /**
-   * Has `snapshot` taken all that it needs of the state when it returns, because it made a copy or the state is a
-   * persistent data structure? Then applies do not wait. It can't be a generator function, which runs only as its parts
-   * are read; it may return what one returns. Default `false`.
+   * Set this if the result of `snapshot` does not depend on later changes to the state, because `snapshot` makes a copy
+   * or the state is a persistent data structure. Applies then do not wait for the encoding. `snapshot` must not be a
+   * generator function, which would run only as its parts are read, but it may return a generator. Default `false`.
    */
   readonly isSnapshotDetached?: boolean;
-  /** Makes a state from the parts; must read all of them. Goes with `snapshot`. */
+  /** Rebuilds a state from the parts that `snapshot` yielded. It must read all parts. Required with `snapshot`. */
   readonly restore?: (parts: AsyncIterable<unknown>) => State | Promise<State>;
   /**
-   * Between two frames of a snapshot the event loop has its turn. Default: the real ones. Simulators bring their own.
+   * With `timers`, used to yield to the event loop while a snapshot is built or restored. Default: the system clock.
    */
   readonly clock?: Clock;
+  /** Default: the system timers. Simulators pass virtual timers and a virtual clock. */
   readonly timers?: Timers;
 }
 
 /**
- * Applies requests to a value. `open` starts from `initialState`, as a new process would.
+ * A state machine that applies requests to a value in memory. `open` starts from `initialState`, as a new process
+ * would.
  *
- * A snapshot holds the state as it is: plain data (see `msgpackCodec`) of any depth, what is frozen in it, and an
- * object that can be reached in many ways as one. What would come back changed makes it fail, with its place:
- * functions, instances of classes, getters, hidden fields, and binary data that shares its memory with other data. The
- * parts that `snapshot` yields are written one by one, each before the next is asked for: an object in two of them
- * comes back as two.
+ * A snapshot preserves plain data (see `msgpackCodec`) of any depth, including frozen objects and shared references. It
+ * fails, with the path of the value, if the state contains something that would not be restored unchanged: functions,
+ * class instances, getters, non-enumerable properties, or binary data that shares memory with other data. Each part
+ * that the `snapshot` option yields is encoded separately, before the next is requested, so an object that is shared
+ * between two parts is restored as two objects.
  *
- * Building and restoring a snapshot give the event loop its turn every few milliseconds, however large the state is.
- * How long do applies wait while one is built?
+ * Building or restoring a snapshot yields to the event loop every few milliseconds, whatever the size of the state.
+ * While a snapshot is built, applies are paused:
  *
- * - With `mutableLevels`, or if the state consists of primitive values in at most 1000 `Map`s, `Set`s, plain objects and
- *   arrays: while references to the values are copied. That takes 10 to 20 ms for 2 ** 20 entries, or some 50 ms for
- *   each 10^6 of a container with more, and 16 bytes of memory for each. The values are encoded later.
+ * - With `mutableLevels`, or if the state consists of primitive values in at most 1000 `Map`s, `Set`s, plain objects
+ *   and arrays: while references to the values are copied. That takes 10 to 20 ms for 2 ** 20 entries, about 50 ms per
+ *   10^6 entries in larger containers, and 16 bytes of memory per entry. The values are encoded later.
  * - With `isSnapshotDetached`: while `snapshot` runs.
- * - Otherwise, until the state is encoded, which takes 1 to 4 s for 10^6 small objects.
+ * - Otherwise: until the state is encoded, which takes 1 to 4 s for 10^6 small objects.
  *
- * Not everything can be done in frames. A single text or binary value is encoded at once, and a large array is compared
- * with a copy: 10 ms for 10^6 items. A `Map` or `Set` moves all its entries when it grows, also in an apply: that takes
- * 50 ms at 2 ** 19 of them, and twice as long with each doubling.
- * And a plain object with 10^5 and more fields is slow in all that is done with it: use a `Map`.
+ * Some work cannot be split and blocks the event loop. A single string or binary value is encoded in one step, and a
+ * large array is compared with a copy (10 ms for 10^6 items). A `Map` or `Set` rehashes all entries when it grows,
+ * including during an apply (50 ms at 2 ** 19 entries, doubling with the size). Every operation on a plain object with
+ * 10^5 or more properties is slow, so use a `Map` instead.
  */
 export class MemStateMachine<State, Request, Response> implements StateMachine<Request, Response, State> {
   /** After a restart the state is rebuilt from snapshot and log. */
@@ -148,12 +154,12 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
   #membership: StoredMembership = NO_MEMBERSHIP;
   #failedEntries = NO_FAILED_ENTRIES;
   #version = 1;
-  /** Set when this node can't go on where others do. */
+  /** Set when an apply failed in a way that other nodes may not share. Nothing can be applied afterwards. */
   #failure: ConsensusError | null = null;
-  /** Snapshots that still read the state hold them back. */
+  /** Pauses applies while a snapshot is reading the live state. */
   readonly #applies = new ApplyGate();
 
-  /** @throws TypeError, RangeError when options contradict each other or lack something */
+  /** @throws TypeError, RangeError if options are missing, invalid or contradictory */
   constructor(options: MemStateMachineOptions<State, Request, Response>) {
     checkOptions(options);
     const { initialState, validate, snapshot, restore, mutableLevels = null, isSnapshotDetached = false } = options;
@@ -177,19 +183,23 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     }
   }
 
-  /** The state, for reads. Never change it, and don't keep it: a restored snapshot puts another in its place. */
+  /** The current state. Do not modify it, and do not keep the reference: restoring a snapshot replaces the object. */
   get state(): State {
     return this.#state;
   }
 
-  /** @throws TypeError if the query tries to change the state: see `guardsQueries` */
+  /**
+   * Runs a synchronous query on the local state, without any consistency check.
+   * @returns The result of `query`.
+   * @throws TypeError if the query tries to modify the state (see `guardsQueries`)
+   */
   read<T>(query: (state: State) => T): T {
     return this.#guardsQueries ? runGuarded(this.#state, query) : query(this.#state);
   }
 
   async open(codec: Codec<Request, Response>): Promise<AppliedState> {
     if (this.#codec !== null) {
-      throw new StorageError('this MemStateMachine is open already: each node needs its own');
+      throw new StorageError('this MemStateMachine is already open: each node needs its own');
     }
     this.#codec = codec;
     this.#replaceState(this.#options.initialState(), {
@@ -209,10 +219,11 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
   }
 
   /**
-   * Synchronous, unless a snapshot needs the state as it is. After an exception the entries before that one stay
-   * applied, and nothing can be applied any more.
-   * @throws StorageError with the entry, and as `cause` why: it can't be decoded, or the application threw what others
-   *   may not have met, or anything with `fatalApplyErrors`
+   * Applies committed entries in order. It is synchronous unless a snapshot has paused applies. After an exception, the
+   * earlier entries stay applied and all later calls fail.
+   * @returns One result per entry.
+   * @throws StorageError (`STORAGE`) that names the entry, with the reason as its `cause`: the request cannot be
+   * decoded, or the application threw an error that may be specific to this node (any error, with `fatalApplyErrors`)
    */
   apply(
     entries: readonly Entry[],
@@ -224,7 +235,7 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     return this.#applyAll(entries, keep);
   }
 
-  /** Applies wait until it resolves, and longer if the state could not be copied. */
+  /** Captures the current state. Applies are paused until it resolves or, if the state cannot be copied, is encoded. */
   async snapshot(): Promise<StateSnapshot> {
     this.#checkUsable('snapshot');
     const applied = this.applied();
@@ -248,13 +259,17 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     return [MEM_STATE_CODEC_ID];
   }
 
-  /** @throws SnapshotError when the bytes are of another format, damaged or incomplete; the state is as before then */
+  /**
+   * Replaces the state with that of a snapshot.
+   * @throws SnapshotError (`SNAPSHOT`) if the data is corrupt, incomplete or in another format. The state is then
+   * unchanged.
+   */
   async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     this.#checkOpen('restore');
     checkFormat(codecId);
     const { state, failedEntries } = await restoreState(this.#builder, meta, decodeSnapshot(chunks, this.#slices()));
     this.#checkOpen('restore');
-    // A cast, because the kind of the state was checked, not its type.
+    // Unchecked cast: only the kind of the state can be verified at run time, not its type.
     this.#replaceState(state as State, {
       lastApplied: meta.lastLogId,
       lastTimeMs: meta.lastTimeMs,
@@ -263,7 +278,7 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     this.#failedEntries = failedEntries;
   }
 
-  /** Decodes the snapshot frame by frame and keeps nothing; `restore` of the options is not called. */
+  /** Checks that a snapshot can be decoded, without retaining its values. The `restore` option is not called. */
   async verify(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     checkFormat(codecId);
     await verifyState(this.#builder.kind, meta, decodeSnapshot(chunks, this.#slices(), { discardValues: true }));
@@ -284,7 +299,7 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     const responses: ApplyResult<Response>[] = [];
     for (const entry of entries) {
       try {
-        // A caller that keeps a response gets back what it kept.
+        // `keep` may substitute the response. Its caller knows the type of the substitute.
         responses.push(keep(entry.logId, this.#applyOne(entry, codec)) as ApplyResult<Response>);
       } catch (error) {
         this.#failure = entryFailure(entry.logId, error);
@@ -304,7 +319,7 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     if (!followsApplied(entry, this.#lastApplied)) {
       const { term, index } = this.#lastApplied;
       throw new StorageError(
-        `entry ${logId.term}:${logId.index} does not follow the last applied one, ${term}:${index}`,
+        `entry ${logId.term}:${logId.index} does not follow the last applied entry ${term}:${index}`,
       );
     }
     if (kind !== 'normal') {
@@ -323,9 +338,12 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
       this.#failedEntries = withFailedEntry(this.#failedEntries, logId.index);
       return failed;
     }
-    // It has the state, and may go on changing it: no node may apply anything after it.
-    assertSynchronous(response, 'the node stops, as it may go on changing the state; correct it and start all nodes');
-    // What is no promise is a Response.
+    // An async apply could keep modifying the state after it returns, so no node may apply later entries.
+    assertSynchronous(
+      response,
+      'the node stops, because the state could still be modified; fix apply and restart all nodes',
+    );
+    // Safe: promises were excluded above.
     return response as Response;
   }
 
@@ -336,8 +354,8 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     this.#membership = applied.membership;
     this.#failedEntries = NO_FAILED_ENTRIES;
     this.#failure = null;
-    // Open views go on reading the old state, which nothing changes any more.
-    this.#applies.end('the state was replaced by that of a snapshot');
+    // Open snapshots keep reading the old state, which is no longer modified.
+    this.#applies.end('the state was replaced by a snapshot');
   }
 
   #slices(): Slices {
@@ -383,17 +401,17 @@ function checkOptions<State, Request, Response>(options: MemStateMachineOptions<
     throw new TypeError("pass both 'snapshot' and 'restore', or neither");
   }
   if (mutableLevels !== undefined && (!Number.isSafeInteger(mutableLevels) || mutableLevels < 1)) {
-    throw new RangeError(`'mutableLevels' is ${describeValue(mutableLevels)}, it must be a whole number from 1 on`);
+    throw new RangeError(`'mutableLevels' must be a positive integer, not ${describeValue(mutableLevels)}`);
   }
   if (mutableLevels !== undefined && snapshot !== undefined) {
-    throw new TypeError("'mutableLevels' is for states without 'snapshot'; with it, there is 'isSnapshotDetached'");
+    throw new TypeError("'mutableLevels' cannot be combined with 'snapshot'; use 'isSnapshotDetached' instead");
   }
   if (isSnapshotDetached === true && (snapshot === undefined || isGenerator(snapshot))) {
-    throw new TypeError("'isSnapshotDetached' needs a 'snapshot' that takes what it needs before it returns");
+    throw new TypeError("'isSnapshotDetached' requires a 'snapshot' function that is not a generator");
   }
 }
 
-/** Such a function does nothing before its first value is asked for. */
+/** True for generator functions, whose body does not run until the first value is requested. */
 function isGenerator(candidate: (...args: never) => unknown): boolean {
   return /Generator/.test(Object.prototype.toString.call(candidate));
 }
@@ -411,7 +429,7 @@ function decodeRequest<Request>(codec: Codec<Request, unknown>, payload: Uint8Ar
     if (ConsensusError.is(error)) {
       throw error;
     }
-    throw new SerializationError("the request can't be decoded", error);
+    throw new SerializationError('the request cannot be decoded', error);
   }
 }
 
@@ -420,6 +438,7 @@ interface Waiting {
   readonly reject: (error: unknown) => void;
 }
 
+/** Queues applies while a snapshot needs the state to stay unchanged. */
 class ApplyGate {
   readonly #holds = new Set<() => void>();
   #waiting: Waiting[] = [];
@@ -428,7 +447,7 @@ class ApplyGate {
     return this.#holds.size > 0;
   }
 
-  /** Holds applies back until the function that it returns was called, once or more. */
+  /** Pauses applies until the returned function is called. That function is idempotent. */
   hold(): () => void {
     const release = (): void => {
       if (this.#holds.delete(release) && this.#holds.size === 0) {
@@ -439,7 +458,7 @@ class ApplyGate {
     return release;
   }
 
-  /** Runs an apply when nothing holds it back any more, in the order of the calls. */
+  /** Queues an apply. Queued applies run in call order once all holds are released. */
   wait<Result>(apply: () => Result): Promise<Result> {
     return new Promise((resolve, reject) => {
       const run = (): void => {
@@ -453,20 +472,20 @@ class ApplyGate {
     });
   }
 
-  /** Rejects what waits. */
+  /** Rejects the queued applies. */
   drop(reason: string): void {
     for (const { reject } of this.#takeAll()) {
       reject(new StorageError(`nothing was applied: ${reason}`));
     }
   }
 
-  /** Rejects what waits, and holds nothing back from now on. */
+  /** Rejects the queued applies and releases all holds. */
   end(reason: string): void {
     this.#holds.clear();
     this.drop(reason);
   }
 
-  /** At once, so that nothing can be applied before them. */
+  /** Runs the queue synchronously, so that no later apply can overtake it. */
   #runAll(): void {
     for (const { run } of this.#takeAll()) {
       run();

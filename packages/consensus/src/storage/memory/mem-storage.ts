@@ -1,4 +1,4 @@
-/** Everything a node keeps, in memory. */
+/** In-memory log and snapshot stores, for tests, benchmarks and clusters that need no durability. */
 import { crc32 } from 'node:zlib';
 import { SnapshotError, StorageError } from '../../base/errors.ts';
 import { type Entry, entryBytes } from '../../core/entry.ts';
@@ -11,23 +11,23 @@ import type { SnapshotReader, SnapshotStore, SnapshotWriter, StoredSnapshot } fr
 import { checkAdoption, checkOwner } from '../store-identity.ts';
 
 /**
- * Log and snapshots of one node, which live as long as this object: a node that was shut down can be built with it
- * again. When the process ends all is lost, and the node is to be replaced by a new one, not restarted.
+ * The log and snapshots of one node, in memory. After a shutdown, the node can be built again with the same object.
+ * When the process exits the data is lost, so the node must be replaced by a new member and not restarted.
  */
 export class MemStorage implements NodeStorage {
   readonly logStore: MemLogStore = new MemLogStore();
   readonly snapshotStore: MemSnapshotStore = new MemSnapshotStore();
 }
 
-/** What every write in memory returns: it is as durable as it will ever be. */
+/** Writes to memory complete immediately, so they all return this promise. */
 const DONE: Promise<void> = Promise.resolve();
 
 /**
- * Keeps the log in memory. Writes take effect at once and resolve at once.
+ * Stores the log in memory. Writes take effect and resolve immediately.
  *
- * The data stays with the object: after `close`, a second `open` finds it again, so that a test can restart a node from
- * its store. A new object is an empty store. **A node that loses its memory loses its vote**: never start one again
- * under the same id with a new `MemLogStore`; remove it from the cluster and add it anew.
+ * The data lives as long as the object: `open` after `close` finds it again, so a test can restart a node. **A node
+ * that loses its store loses its vote**, and could vote twice in one term. Never restart a node under the same ID with
+ * a new `MemLogStore`; remove it from the cluster and add it as a new node.
  */
 export class MemLogStore implements LogStore {
   readonly isDurable = false;
@@ -40,12 +40,12 @@ export class MemLogStore implements LogStore {
   #failure: unknown = null;
 
   /**
-   * @throws IdentityError when the object was opened for another node or cluster name before
-   * @throws StorageError when it is open
+   * @throws IdentityError (`IDENTITY`) if the store was previously opened for another node or cluster name
+   * @throws StorageError (`STORAGE`) if the store is already open
    */
   async open(options: LogStoreOpenOptions): Promise<LogStoreState> {
     if (this.#isOpen) {
-      throw new StorageError('this MemLogStore is open already: each node needs its own');
+      throw new StorageError('this MemLogStore is already open: each node needs its own');
     }
     const identity = this.#identity ?? {
       nodeId: options.nodeId,
@@ -66,7 +66,7 @@ export class MemLogStore implements LogStore {
     };
   }
 
-  /** @throws IdentityError when anything but a missing cluster id would change */
+  /** @throws IdentityError (`IDENTITY`) for any change other than setting the cluster ID for the first time */
   saveIdentity(identity: StoreIdentity): Promise<void> {
     const current = this.#identity;
     if (!this.#isWritable() || current === null) {
@@ -97,7 +97,7 @@ export class MemLogStore implements LogStore {
     return DONE;
   }
 
-  /** @throws StorageError when an index is not the next one or a term decreases; nothing is appended then */
+  /** @throws StorageError (`STORAGE`) if the indexes are not consecutive or a term decreases. Nothing is appended. */
   append(entries: readonly Entry[]): Promise<void> {
     if (!this.#isWritable()) {
       return this.#rejectWrite('append');
@@ -106,7 +106,7 @@ export class MemLogStore implements LogStore {
     for (const { logId: id } of entries) {
       if (id.index !== index + 1 || id.term < term) {
         return this.#fail(
-          new StorageError(`can't append ${id.term}:${id.index} to a log that ends with ${term}:${index}`),
+          new StorageError(`cannot append ${id.term}:${id.index} to a log that ends with ${term}:${index}`),
         );
       }
       ({ term, index } = id);
@@ -123,7 +123,7 @@ export class MemLogStore implements LogStore {
     return DONE;
   }
 
-  /** Takes time in proportion to the entries removed divided by the size of a chunk. */
+  /** Removes the entries up to and including `upTo`, a chunk at a time. */
   purge(upTo: LogId): Promise<void> {
     if (!this.#isWritable()) {
       return this.#rejectWrite('purge');
@@ -160,18 +160,19 @@ export class MemLogStore implements LogStore {
     return Promise.reject(new StorageError(`${action}: ${reason}`, this.#failure ?? undefined));
   }
 
-  /** A caller that lost track must not write on: the writes after a refused one build on it. */
+  /** Makes all later writes fail too, because they would depend on the rejected write. */
   #fail(error: unknown): Promise<never> {
     this.#failure = error;
     return Promise.reject(error);
   }
 }
 
-/** A purge clears at most one chunk entry by entry and drops the others whole. */
+/** Entries per chunk. A purge clears at most one chunk slot by slot, and drops the earlier chunks entirely. */
 const CHUNK_ENTRIES = 1024;
 
 /**
- * The entries `[firstIndex, nextIndex)`. What is removed is no longer referenced, so that its memory is free.
+ * The entries `[firstIndex, nextIndex)`, stored in chunks so that appending, removing at either end and random access
+ * are cheap. Removed entries are no longer referenced and can be garbage-collected.
  *
  * ```text
  *   base                firstIndex                                   nextIndex
@@ -186,12 +187,12 @@ class EntryChunks {
   #firstIndex: LogIndex = 1;
   #nextIndex: LogIndex = 1;
 
-  /** The last entry, `null` when there is none. */
+  /** The last entry, or `null` if there are no entries. */
   get last(): Entry | null {
     return this.#nextIndex === this.#firstIndex ? null : this.#at(this.#nextIndex - 1);
   }
 
-  /** Adds the entries, which the caller has checked to follow the last one. */
+  /** Appends entries. The caller must have checked that they follow the last entry. */
   push(entries: readonly Entry[]): void {
     let chunk = this.#chunks.at(-1);
     for (const entry of entries) {
@@ -222,7 +223,7 @@ class EntryChunks {
     this.#nextIndex = fromIndex;
   }
 
-  /** Removes the entries before `firstIndex`; past the end this leaves none, and the next one will be `firstIndex`. */
+  /** Removes the entries before `firstIndex`. If that is past the end, the next entry will have index `firstIndex`. */
   removeBefore(firstIndex: LogIndex): void {
     if (firstIndex <= this.#firstIndex) {
       return;
@@ -239,7 +240,7 @@ class EntryChunks {
     this.#firstIndex = firstIndex;
   }
 
-  /** A prefix of the entries in `[fromIndex, toIndex)` of up to `maxBytes`, at least one if there is any. */
+  /** Returns a prefix of `[fromIndex, toIndex)` that fits in `maxBytes`, but at least one entry if any exists. */
   read(fromIndex: LogIndex, toIndex: LogIndex, maxBytes: number): readonly Entry[] {
     const end = Math.min(toIndex, this.#nextIndex);
     const entries: Entry[] = [];
@@ -272,7 +273,7 @@ class EntryChunks {
   }
 }
 
-/** What is being written. Taken over by the next writer with the same meta id. */
+/** A snapshot that is being written. The next writer with the same snapshot ID and codec resumes it. */
 interface Unfinished {
   readonly meta: SnapshotMeta;
   readonly codecId: string;
@@ -285,9 +286,10 @@ interface Complete {
 }
 
 /**
- * Keeps the newest snapshot, and at most one unfinished, in memory. A replaced one is free as soon as no reader is left.
+ * Stores the newest snapshot, and at most one unfinished snapshot, in memory. A replaced snapshot is freed once it has
+ * no readers.
  *
- * The data stays with the object: after `close`, a second `open` finds it again.
+ * The data lives as long as the object: `open` after `close` finds it again.
  */
 export class MemSnapshotStore implements SnapshotStore {
   readonly isDurable = false;
@@ -297,10 +299,10 @@ export class MemSnapshotStore implements SnapshotStore {
   /** The only writer that may still write. */
   #writer: MemSnapshotWriter | null = null;
 
-  /** @throws StorageError when it is open */
+  /** @throws StorageError (`STORAGE`) if the store is already open */
   async open(): Promise<StoredSnapshot | null> {
     if (this.#isOpen) {
-      throw new StorageError('this MemSnapshotStore is open already: each node needs its own');
+      throw new StorageError('this MemSnapshotStore is already open: each node needs its own');
     }
     this.#isOpen = true;
     return this.#latest?.snapshot ?? null;
@@ -343,7 +345,7 @@ export class MemSnapshotStore implements SnapshotStore {
   }
 }
 
-/** What a writer may do to its store. */
+/** The part of the store that a writer needs. */
 interface WriterStore {
   isCurrent(): boolean;
   publish(complete: Complete): void;
@@ -403,7 +405,7 @@ class MemSnapshotWriter implements SnapshotWriter {
     }
   }
 
-  /** A writer that was replaced must not touch the bytes of the one that resumed them. */
+  /** Rejects a writer that was replaced, because its successor may have resumed the same snapshot. */
   #checkCurrent(action: string): void {
     if (this.#isDone || !this.#store.isCurrent()) {
       throw new SnapshotError(`${action}: snapshot ${this.#unfinished.meta.id} is no longer being written here`);
@@ -424,7 +426,7 @@ class MemSnapshotReader implements SnapshotReader {
   async *chunks(fromOffset: number): AsyncGenerator<Uint8Array, void> {
     for (const chunk of this.#bytes.from(fromOffset)) {
       if (this.#isClosed) {
-        throw new SnapshotError(`snapshot ${this.snapshot.meta.id} was closed while it was read`);
+        throw new SnapshotError(`snapshot ${this.snapshot.meta.id} was closed while it was being read`);
       }
       yield chunk;
     }
@@ -435,7 +437,7 @@ class MemSnapshotReader implements SnapshotReader {
   }
 }
 
-/** Chunks as they were written, with their size and checksum kept up to date. */
+/** The chunks of one snapshot, with their total size and running checksum. */
 class SnapshotBytes {
   readonly #chunks: Uint8Array[] = [];
   #sizeBytes = 0;
@@ -450,7 +452,7 @@ class SnapshotBytes {
     return this.#checksum;
   }
 
-  /** Adds a copy: the chunk may be a view that pins a much larger buffer. */
+  /** Appends a copy of the chunk, because the chunk may be a view that pins a much larger buffer. */
   push(chunk: Uint8Array): void {
     if (chunk.byteLength === 0) {
       return;
@@ -460,7 +462,7 @@ class SnapshotBytes {
     this.#checksum = crc32(chunk, this.#checksum);
   }
 
-  /** The bytes from an offset on; also those that are added meanwhile. */
+  /** Yields the bytes from an offset on, including chunks that are appended during the iteration. */
   *from(offsetBytes: number): Generator<Uint8Array, void> {
     let skip = offsetBytes;
     for (const chunk of this.#chunks) {

@@ -61,7 +61,7 @@ class QueryGuard {
       this.#views.set(value, view);
       this.#originals.set(view, value);
     }
-    // A cast: the view behaves like the value.
+    // Safe: the view behaves like the value.
     return view as T;
   }
 
@@ -84,7 +84,7 @@ class QueryGuard {
     for (const container of created) {
       replaceMembers(container, visit);
     }
-    // A cast: the original behaves like its view.
+    // Safe: the original behaves like its view.
     return result as T;
   }
 
@@ -240,7 +240,7 @@ function isLargeBinary(value: object): boolean {
   return (ArrayBuffer.isView(value) || types.isAnyArrayBuffer(value)) && value.byteLength > COPIED_BYTES_MAX;
 }
 
-/** Null for a value that gets a proxy. */
+/** Copies a date or binary data. Returns `null` for any other value, which gets a proxy instead. */
 function copyOfValue(value: object): object | null {
   if (types.isTypedArray(value)) {
     // `Buffer`'s own `slice` does not copy.

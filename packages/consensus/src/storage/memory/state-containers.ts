@@ -1,21 +1,21 @@
-/** The containers that plain data is made of: taken apart into members, and put together from them. */
-import { type ContainerType, hasHoles, type Integrity, itemsAndHoles } from '../../codec/value-format.ts';
+/** Inspects the containers that make up plain data: their members, their integrity level, and shared memory. */
+import { type ContainerType, type Integrity, hasHoles, itemsAndHoles } from '../../codec/value-format.ts';
 
-/** Whether the members are `[key, value]` pairs. */
+/** True if the members are `[key, value]` pairs. */
 export function isKeyed(type: ContainerType): boolean {
   return type === 'map' || type === 'object' || type === 'dictionary';
 }
 
-/** The keys of a container, in order; `null` for a `Set` and an array. It must not change while they are read. */
+/** The keys in order, or `null` for a `Set` or an array. The container must not change during the iteration. */
 export function keysOf(container: object, type: ContainerType): Iterable<unknown> | null {
-  // Casts here and below: the type says what the container is.
+  // The casts here and below are safe: `type` identifies the container.
   if (type === 'map') {
     return (container as ReadonlyMap<unknown, unknown>).keys();
   }
   return isKeyed(type) ? Object.keys(container) : null;
 }
 
-/** The values of a container, in order; of an array also its `Holes`. It must not change while they are read. */
+/** The values in order, including an array's `Holes`. The container must not change during the iteration. */
 export function valuesOf(container: object, type: ContainerType): Iterable<unknown> {
   switch (type) {
     case 'array': {
@@ -44,7 +44,7 @@ export function sizeOf(container: object, type: ContainerType): number {
   }
 }
 
-/** `[key, value]` of a keyed container, else the values. The container must not change while they are read. */
+/** Pairs for a keyed container, otherwise the values. The container must not change during the iteration. */
 export function membersOf(container: object, type: ContainerType): Iterable<unknown> {
   if (type === 'map') {
     return container as ReadonlyMap<unknown, unknown>;
@@ -58,7 +58,7 @@ function* fieldsOf(container: Readonly<Record<string, unknown>>): Generator<read
   }
 }
 
-/** What can't be done with the object any more. */
+/** Returns 0 for an extensible object, 1 for a non-extensible, 2 for a sealed and 3 for a frozen one. */
 export function integrityOf(value: object): Integrity {
   if (Object.isExtensible(value)) {
     return 0;
@@ -79,7 +79,7 @@ export function setIntegrity(value: object, integrity: Integrity): void {
   }
 }
 
-/** Why a field of the object would not come back as it is; `null` if all would. */
+/** Describes a property that a snapshot would not restore unchanged, or returns `null` if there is none. */
 export function fieldFaultOf(value: object, type: ContainerType, integrity: Integrity): string | null {
   if (type !== 'object' && type !== 'dictionary') {
     return null;
@@ -93,21 +93,21 @@ export function fieldFaultOf(value: object, type: ContainerType, integrity: Inte
       return `a getter or setter '${name}'`;
     }
     if (!field.enumerable) {
-      return `a hidden field '${name}'`;
+      return `a non-enumerable property '${name}'`;
     }
     if (field.writable !== integrity < 3 || field.configurable !== integrity < 2) {
-      return `a protected field '${name}'`;
+      return `a read-only or non-configurable property '${name}'`;
     }
   }
   return null;
 }
 
-/** Finds binary data that lies in the same memory: changed through one, it changes in the other. */
+/** Detects binary values that overlap in memory. A snapshot would restore them as independent copies. */
 export class MemoryRanges {
-  /** Where each frame of data begins and ends, in order. */
+  /** The byte ranges seen so far in each buffer, in ascending order. */
   readonly #ranges = new Map<ArrayBufferLike, [startByte: number, endByte: number][]>();
 
-  /** `false` when some of this memory belongs to what was added before. */
+  /** Records the value's byte range. Returns false if it overlaps a range that was added earlier. */
   tryAdd(memory: ArrayBuffer | ArrayBufferView): boolean {
     const isView = ArrayBuffer.isView(memory);
     const buffer = isView ? memory.buffer : memory;
@@ -134,7 +134,7 @@ export class MemoryRanges {
   }
 }
 
-/** The position of the first range that ends behind `start`. */
+/** The position of the first range that ends after `start`. */
 function firstEndingAfter(ranges: readonly (readonly [number, number])[], start: number): number {
   let [low, high] = [0, ranges.length];
   while (low < high) {

@@ -1,34 +1,37 @@
 /**
- * Copies as much of a state as applies may change in place, in frames. What lies below is taken by reference: it stays
- * as it is. So little is copied that applies can wait for it: 16 bytes for each entry of a `Map`.
+ * Copies the mutable levels of a state, so that applies can resume while a snapshot is encoded. Deeper values are
+ * immutable and are shared by reference. The copy is small (16 bytes per `Map` entry), so applies pause only briefly.
  */
 import { type ContainerType, containerTypeOf, extraFieldOf, type Integrity } from '../../codec/value-format.ts';
 import { ObjectMap } from '../../codec/value-writer.ts';
 import type { Timers } from '../../ports/clock.ts';
 import { fieldFaultOf, integrityOf, keysOf, sizeOf, valuesOf } from './state-containers.ts';
 
-/** References that are copied in one frame. In a loop that takes about a millisecond. */
+/** The number of references to copy before yielding to the event loop. That takes about a millisecond. */
 const STEP_VALUES = 16_384;
 const COLUMN_PART_VALUES = 4096;
 
-/** A spread is ten times as fast as a loop, but can't be interrupted: so many references take it some 7 ms. */
+/**
+ * The largest container that is copied with spread syntax. A spread is ten times as fast as a loop but cannot be
+ * interrupted; this many references take about 7 ms.
+ */
 const SPREAD_VALUES_MAX = 2 ** 20;
 const SPREAD_SPEED = 10;
 
-/** A state of more containers than these is not worth copying as a whole. */
+/** Without `mutableLevels`, a state with more containers than this is encoded directly instead of being copied. */
 const CONTAINERS_MAX = 1000;
 
-/** By what they are copies of. */
+/** The copies, keyed by the original containers. */
 export type StateCopies = ObjectMap<CopiedContainer>;
 
 /**
- * Returns `null` when applies have to wait instead: there is more to copy than primitive values and a few containers, or
- * something that no snapshot can hold.
- * @param mutableLevels How many levels of containers applies may change in place. `null`: all of them.
+ * Copies the mutable containers of a state. Returns `null` if applies must pause during the encoding instead: either
+ * the state has more than primitive values in a few containers, or it has a value that a snapshot cannot hold.
+ * @param mutableLevels The number of container levels that applies may modify in place, or `null` for all levels.
  */
 export function* copyState(state: unknown, mutableLevels: number | null): Steps<StateCopies | null> {
   const copier = new StateCopier(mutableLevels);
-  // Level by level: what can be reached in two ways is copied if one of them is short enough.
+  // Breadth-first, so that a container with several paths is copied if its shortest path is within the limit.
   let level = objectsIn([state]);
   for (let depth = 1; level.length > 0 && depth <= (mutableLevels ?? Number.POSITIVE_INFINITY); depth += 1) {
     const next: object[] = [];
@@ -53,13 +56,13 @@ class StateCopier {
     this.#containersLeft = this.#isDeepCopy ? CONTAINERS_MAX : Number.POSITIVE_INFINITY;
   }
 
-  /** Adds the objects in it to `children`. */
+  /** Copies one container and adds the objects in it to `children`. Returns false if the state cannot be copied. */
   *tryCopy(value: object, children: object[] | null): Steps<boolean> {
     if (this.copies.get(value) !== undefined) {
       return true;
     }
     const type = containerTypeOf(value);
-    // A date or binary data: not changed in place by an apply that promised to replace what is in containers.
+    // A date or binary data. With `mutableLevels` it is immutable and can be shared; without, it may change.
     if (type === null) {
       return !this.#isDeepCopy;
     }
@@ -109,7 +112,7 @@ class StateCopier {
     return column;
   }
 
-  /** Counts what was copied, and yields when it was enough for one frame. */
+  /** Counts copied references, and yields after every `STEP_VALUES`. */
   *#count(values: number): Steps<void> {
     this.#valuesLeft -= 1 + values;
     if (this.#valuesLeft <= 0) {
@@ -119,7 +122,10 @@ class StateCopier {
   }
 }
 
-/** Tells early what copying would find out: a million references to objects stop the event loop for 100 ms. */
+/**
+ * True if the first values already exceed `CONTAINERS_MAX`. This check avoids a copy that would be abandoned anyway:
+ * copying a million object references blocks the event loop for 100 ms.
+ */
 function beginsWithTooMany(values: Iterable<unknown>): boolean {
   const first: unknown[] = [];
   for (const value of values) {
@@ -134,20 +140,20 @@ function objectsIn(values: readonly unknown[]): object[] {
   return values.filter((value) => typeof value === 'object' && value !== null) as object[];
 }
 
-/** The members of a container, by reference, in lists of bounded length: a long one would be moved as it grows. */
+/** References to the keys or values of a container, split into lists so that no large array has to be regrown. */
 export type Column = readonly (readonly unknown[])[];
 
-/** Read in the place of the container, which may have changed since. */
+/** The contents of a container at the time of the copy. The encoder reads it instead of the live container. */
 export interface CopiedContainer {
   readonly type: ContainerType;
   readonly integrity: Integrity;
-  /** Divided as the values are; `null` for a `Set` and an array. */
+  /** Split in the same way as `values`. `null` for a `Set` or an array. */
   readonly keys: Column | null;
-  /** Of an array also its `Holes`. */
+  /** For an array, this includes its `Holes`. */
   readonly values: Column;
 }
 
-/** `[key, value]` of a keyed container, else the values. */
+/** Yields `[key, value]` pairs for a keyed container, otherwise the values. */
 export function* membersOfCopy({ keys, values }: CopiedContainer): Generator<unknown, void> {
   for (const [part, list] of values.entries()) {
     const names = keys?.[part];
@@ -157,15 +163,15 @@ export function* membersOfCopy({ keys, values }: CopiedContainer): Generator<unk
   }
 }
 
-/** Work that yields wherever the event loop may have its turn. */
+/** A long computation that yields wherever the event loop may run. */
 export type Steps<Result> = Generator<void, Result, void>;
 
-/** Resolves when the I/O that waits has been read. */
+/** Resolves in the next event-loop tick, after pending I/O has been processed. */
 function nextTurn(timers: Timers): Promise<void> {
   return new Promise((resolve) => timers.scheduleImmediate(resolve));
 }
 
-/** Runs the first frame at once, and one in each turn after that. */
+/** Runs the first step immediately, and one further step per event-loop tick. */
 export async function runInSteps<Result>(work: Steps<Result>, timers: Timers): Promise<Result> {
   for (;;) {
     const step = work.next();

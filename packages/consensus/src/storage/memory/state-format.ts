@@ -1,52 +1,39 @@
 /**
- * The bytes of a snapshot: frames, each behind its length (4 bytes, little-endian); a length of 0 ends them, so that one
- * which was cut short is recognised wherever the cut is.
+ * The snapshot format of `MemStateMachine`, with its encoder and decoder. A snapshot is a sequence of frames, each
+ * prefixed with its length (4 bytes, little-endian). A length of 0 ends the sequence, so truncation is detected at any
+ * offset.
  *
  * ```text
  *   [length][frame] [length][frame] ... [0]
  * ```
  *
- * A frame is a list of these, with values as in `value-format.ts`. The first value is the header, the second one the
- * state; for a state that the application takes apart, all others are its parts. Each value counts its objects anew.
+ * A frame is a list of the items below, with values encoded as in `value-format.ts`. The first value is the header and
+ * the second is the state. With a custom `snapshot` function, all values after the header are its parts. Object numbers
+ * restart with each value.
  *
  * ```text
  *   value   | a value
- *   members | number of a container : u32 | count : u32 | members ... | more, or end + integrity
+ *   members | container number : u32 | count : u32 | members ... | more, or end + integrity
  * ```
  */
-
-import { SnapshotError } from '../../base/errors.ts';
-import type { Slices } from '../../base/slices.ts';
-import { crcOf } from '../../codec/crc.ts';
-import {
-  CONTAINER_TYPES,
-  type ContainerType,
-  containerTypeOf,
-  EXT,
-  type Integrity,
-  VALUE_RULES,
-} from '../../codec/value-format.ts';
-import { ValueReader } from '../../codec/value-reader.ts';
-import { describePath, type ObjectMap, ValueFault, ValueWriter } from '../../codec/value-writer.ts';
-import {
-  fieldFaultOf,
-  integrityOf,
-  isKeyed,
-  MemoryRanges,
-  membersOf,
-  setIntegrity,
-  sizeOf,
-} from './state-containers.ts';
+import { CONTAINER_TYPES, type ContainerType, EXT, type Integrity, VALUE_RULES, containerTypeOf } from '../../codec/value-format.ts';
 import { type CopiedContainer, membersOfCopy } from './state-copy.ts';
+import { MemoryRanges, fieldFaultOf, integrityOf, isKeyed, membersOf, setIntegrity, sizeOf } from './state-containers.ts';
+import { type ObjectMap, ValueFault, ValueWriter, describePath } from '../../codec/value-writer.ts';
+import { type Slices } from '../../base/slices.ts';
+import { SnapshotError } from '../../base/errors.ts';
+import { ValueReader } from '../../codec/value-reader.ts';
+import { crcOf } from '../../codec/crc.ts';
 
-/** Names format and version of the bytes that a `MemStateMachine` writes. */
+
+/** Identifies the format and version of the snapshots that a `MemStateMachine` writes. */
 export const MEM_STATE_CODEC_ID = 'zlayer-mem-state/1';
 
 const TAG = { value: 1, members: 2, more: 3, end: 4 } as const;
 
 export type PlainStateKind = 'map' | 'set' | 'value';
 
-/** `custom`: the application takes the state apart. */
+/** `custom` means that the application serializes the state with its own `snapshot` function. */
 export type StateKind = PlainStateKind | 'custom';
 
 /** The first value of a snapshot. */
@@ -54,11 +41,11 @@ export interface StateHeader {
   readonly kind: StateKind;
   readonly lastTerm: number;
   readonly lastIndex: number;
-  /** See `withFailedEntry`; absent when none failed. */
+  /** See `withFailedEntry`. Absent if no entry has failed. */
   readonly failedEntries?: number;
 }
 
-/** @throws TypeError when a state like this one would not survive a snapshot */
+/** @throws TypeError if the state is a class instance, which a snapshot cannot restore */
 export function kindOfState(state: unknown): PlainStateKind {
   if (typeof state !== 'object' || state === null) {
     return 'value';
@@ -66,55 +53,54 @@ export function kindOfState(state: unknown): PlainStateKind {
   const type = containerTypeOf(state);
   if (type === null) {
     throw new TypeError(
-      `a state of class ${state.constructor.name} would come back from a snapshot as a plain object: pass 'snapshot' and 'restore'`,
+      `a snapshot cannot restore a state of class ${state.constructor.name}: pass 'snapshot' and 'restore'`,
     );
   }
   return type === 'map' || type === 'set' ? type : 'value';
 }
 
-/**
- * Writes states and parts of them in frames. A container that is large or lies deep is empty where it occurs; its members
- * follow in later frames. So neither size nor depth has a limit, and an object that can be reached in many ways stays
- * one.
- */
-/** A frame ends behind the value with which it gets so long. That takes about 0.1 ms. */
+/** A frame ends after the value that brings it to this size. Encoding a frame takes about 0.1 ms. */
 const FRAME_BYTES = 16 * 1024;
 
-/** What has more members, or lies deeper within a frame, is written later. */
+/** A container with more members, or nested deeper within a frame, is deferred to later frames. */
 const INLINE_MEMBERS_MAX = 64;
 const INLINE_DEPTH_MAX = 64;
 
-/** A container whose members were not all written yet. */
+/** A deferred container whose members have not all been written yet. */
 interface OpenContainer {
   readonly id: number;
   readonly type: ContainerType;
   readonly integrity: Integrity;
   readonly members: Iterator<unknown>;
-  /** How many members were written. */
+  /** The number of members written so far. */
   count: number;
   isDone: boolean;
-  /** The one in which it was met, and the way from there. */
+  /** The deferred container in which this one was found, and the path from there. Used for error messages. */
   readonly parent: OpenContainer | null;
   readonly path: readonly (string | number)[];
 }
 
+/**
+ * Encodes values into frames. A large or deeply nested container is written as an empty placeholder, and its members
+ * follow in later frames. Size and depth are therefore unlimited, and shared references are preserved.
+ */
 export class StateWriter extends ValueWriter {
   readonly #copies: ObjectMap<CopiedContainer> | null;
   readonly #memory = new MemoryRanges();
   readonly #open: OpenContainer[] = [];
-  /** The one whose members are being written; `null` at the beginning of a value. */
+  /** The deferred container whose members are being written, or `null` at the start of a value. */
   #current: OpenContainer | null = null;
 
-  /** @param copies Read in the place of what they are copies of. */
+  /** @param copies Copies to encode instead of the live containers. */
   constructor(copies: ObjectMap<CopiedContainer> | null) {
     super(VALUE_RULES);
     this.#copies = copies;
   }
 
   /**
-   * Writes a value by itself; it may change afterwards. Yields the frames that get full; what is left belongs to the next
-   * ones.
-   * @throws ValueFault when it would not come back as it is
+   * Encodes one value, independently of earlier values; the value may be modified afterwards. Yields each frame that
+   * becomes full. The remaining bytes stay buffered for the next frame.
+   * @throws ValueFault if the value would not be restored unchanged
    */
   *add(value: unknown): Generator<Uint8Array, void> {
     this.ids.clear();
@@ -137,7 +123,7 @@ export class StateWriter extends ValueWriter {
     }
   }
 
-  /** What was written since the last frame. */
+  /** Returns the bytes written since the previous frame. */
   takeFrame(): Uint8Array {
     const frame = new Uint8Array(this.bytes.subarray(0, this.at));
     this.at = 0;
@@ -146,7 +132,7 @@ export class StateWriter extends ValueWriter {
 
   protected override fault(reason: string, depth: number): ValueFault {
     const path = this.path.slice(0, depth);
-    // What is parent the innermost containers is cut off anyway when the path is shown.
+    // Prepend the paths of the enclosing deferred containers. `describePath` shortens a path that is too long.
     for (let open = this.#current; open !== null; open = open.parent) {
       path.unshift(...open.path);
     }
@@ -231,7 +217,7 @@ export class StateWriter extends ValueWriter {
 
   #writeMember(member: unknown, type: ContainerType, position: number): void {
     if (isKeyed(type)) {
-      // A cast: the members of a keyed container are pairs.
+      // Safe: the members of a keyed container are pairs.
       const [key, value] = member as readonly [unknown, unknown];
       this.path[0] = type === 'map' ? -2 * position - 1 : String(key);
       this.write(key, 1);
@@ -252,16 +238,17 @@ interface PartialContainer {
 }
 
 interface StateReaderOptions {
-  /** Reads all, but keeps no more of a value than is in one frame. Default `false`. */
+  /** If true, decodes everything but retains at most one frame's worth of values. Default `false`. */
   readonly discardValues?: boolean;
 }
 
-/** Takes the place of every object that a trial has read. */
+/** With `discardValues`, the placeholder for every object that has been read. */
 const DISCARDED = Object.freeze({});
 
+/** Decodes the frames that `StateWriter` produces. */
 export class StateReader extends ValueReader {
   readonly #discardValues: boolean;
-  /** By their numbers, those whose members follow. */
+  /** The deferred containers whose members are still to come, by object number. */
   readonly #open = new Map<number, PartialContainer>();
   #value: unknown = null;
 
@@ -270,13 +257,13 @@ export class StateReader extends ValueReader {
     this.#discardValues = discardValues;
   }
 
-  /** Is there a container whose members did not all come? */
+  /** True if a deferred container is still incomplete. */
   get hasOpen(): boolean {
     return this.#open.size > 0;
   }
 
   /**
-   * The values that are complete with this frame.
+   * Decodes a frame, and yields the values that it completes.
    * @throws SerializationError, RangeError
    */
   *readFrame(frame: Uint8Array): Generator<unknown, void> {
@@ -289,7 +276,7 @@ export class StateReader extends ValueReader {
       } else if (kind === TAG.members) {
         this.#readMembers(this.u32(), this.u32());
       } else {
-        throw this.corrupt(`a part of kind ${kind}`);
+        throw this.corrupt(`unexpected tag ${kind}`);
       }
       if (!this.hasOpen) {
         yield this.#value;
@@ -301,7 +288,7 @@ export class StateReader extends ValueReader {
     if (type === EXT.later) {
       const container = CONTAINER_TYPES[this.byte()];
       if (container === undefined) {
-        throw this.corrupt('a container of an unknown type');
+        throw this.corrupt('unknown container type');
       }
       return this.#readDeferred(container);
     }
@@ -311,10 +298,10 @@ export class StateReader extends ValueReader {
     const integrity = this.byte();
     const value = this.read(depth);
     if (typeof value !== 'object' || value === null || !isIntegrity(integrity)) {
-      throw this.corrupt('no frozen object');
+      throw this.corrupt('invalid frozen or sealed object');
     }
     if (this.at !== end) {
-      throw this.corrupt(`a frozen object that ends at ${end}`);
+      throw this.corrupt(`frozen or sealed object does not end at byte ${end}`);
     }
     setIntegrity(value, integrity);
     return value;
@@ -334,7 +321,7 @@ export class StateReader extends ValueReader {
   #readMembers(id: number, count: number): void {
     const open = this.#open.get(id);
     if (open === undefined) {
-      throw this.corrupt(`members of container ${id}, which has all`);
+      throw this.corrupt(`members for container ${id}, which is not open`);
     }
     const target = this.#discardValues ? { ...open, container: emptyOf(open.type) } : open;
     for (let i = 0; i < count; i += 1) {
@@ -346,14 +333,14 @@ export class StateReader extends ValueReader {
     }
     const integrity = end - TAG.end;
     if (!isIntegrity(integrity)) {
-      throw this.corrupt(`members that end with ${end}`);
+      throw this.corrupt(`invalid end tag ${end} after members`);
     }
     setIntegrity(open.container, integrity);
     this.#open.delete(id);
   }
 
   #readMember({ container, type }: PartialContainer): void {
-    // Casts: the container was made for its type.
+    // The casts are safe: the container was created for this type.
     if (type === 'array') {
       this.readItem(container as unknown[], 1);
     } else if (type === 'set') {
@@ -387,21 +374,21 @@ function emptyOf(type: ContainerType): object {
   }
 }
 
-/** Chunks are this long, except for the last one. */
+/** The size of every output chunk except the last. */
 const CHUNK_BYTES = 64 * 1024;
 
-/** So many bytes are decoded in one turn of the event loop, or fewer if the application takes its time with them. */
+/** Decoding yields to the event loop after this many bytes, or earlier if the time slice has run out. */
 const YIELD_EVERY_BYTES = 64 * 1024;
 
 const LENGTH_BYTES = 4;
 const FRAME_BYTES_MAX = 2 ** 32 - 1;
 
-/** Collects frames in chunks, without regard to where a frame ends. */
+/** Adds a length prefix to each frame, and splits the result into chunks regardless of frame boundaries. */
 export class FrameEncoder {
   readonly #bytes = new ByteQueue();
   #crc = 0;
 
-  /** Of all frames, as if they were one. */
+  /** The CRC-32 of the concatenated frames, without their length prefixes. */
   get crc(): number {
     return this.#crc;
   }
@@ -410,7 +397,7 @@ export class FrameEncoder {
     return this.#bytes.lengthBytes >= CHUNK_BYTES;
   }
 
-  /** One without bytes ends the snapshot. */
+  /** Appends a frame. An empty frame ends the snapshot. */
   push(frame: Uint8Array): void {
     if (frame.byteLength > FRAME_BYTES_MAX) {
       throw new RangeError(`a part of the state takes ${frame.byteLength} bytes, more than ${FRAME_BYTES_MAX}`);
@@ -434,8 +421,8 @@ export class FrameEncoder {
 }
 
 /**
- * The values of a snapshot: the header first. Yields to the event loop in between.
- * @throws SnapshotError when the bytes are damaged, cut short or too many
+ * Yields the values of a snapshot, starting with the header. It lets the event loop run at regular intervals.
+ * @throws SnapshotError if the data is corrupt, truncated, or has trailing bytes
  */
 export async function* decodeSnapshot(
   chunks: AsyncIterable<Uint8Array>,
@@ -462,11 +449,11 @@ export async function* decodeSnapshot(
   }
   frames.checkEnded();
   if (reader.hasOpen) {
-    throw new SnapshotError('the snapshot is damaged: a container in it has no end');
+    throw new SnapshotError('the snapshot is corrupt: a container is incomplete');
   }
 }
 
-/** What `FrameEncoder.crc` was for these bytes. */
+/** Recomputes `FrameEncoder.crc` from the chunks of a snapshot. */
 export async function crcOfFrames(chunks: AsyncIterable<Uint8Array>): Promise<number> {
   const frames = new FrameDecoder();
   let crc = 0;
@@ -486,7 +473,7 @@ function* decodeFrame(reader: StateReader, frame: Uint8Array): Generator<unknown
     try {
       next = values.next();
     } catch (error) {
-      throw new SnapshotError('the snapshot is damaged: a part of it can not be decoded', error);
+      throw new SnapshotError('the snapshot is corrupt: a frame cannot be decoded', error);
     }
     if (next.done === true) {
       return;
@@ -497,12 +484,12 @@ function* decodeFrame(reader: StateReader, frame: Uint8Array): Generator<unknown
 
 class FrameDecoder {
   readonly #bytes = new ByteQueue();
-  /** Of the frame that is being received; `null` between frames. */
+  /** The length of the frame that is being received, or `null` between frames. */
   #frameBytes: number | null = null;
   #isEnded = false;
   #takenBytes = 0;
 
-  /** Of all frames that were taken. */
+  /** The total size of the frames returned so far. */
   get takenBytes(): number {
     return this.#takenBytes;
   }
@@ -511,7 +498,7 @@ class FrameDecoder {
     this.#bytes.push(chunk);
   }
 
-  /** `null` when the next frame is not complete, or when there is none. */
+  /** Returns the next frame, or `null` if it is incomplete or the snapshot has ended. */
   take(): Uint8Array | null {
     if (this.#frameBytes === null && !this.#isEnded && this.#bytes.lengthBytes >= LENGTH_BYTES) {
       const length = this.#bytes.take(LENGTH_BYTES);
@@ -529,7 +516,7 @@ class FrameDecoder {
 
   checkEnded(): void {
     if (!this.#isEnded) {
-      throw new SnapshotError('the snapshot is cut short');
+      throw new SnapshotError('the snapshot is truncated');
     }
     if (this.#bytes.lengthBytes > 0) {
       throw new SnapshotError('the snapshot has bytes after its end');
@@ -537,10 +524,10 @@ class FrameDecoder {
   }
 }
 
-/** First in, first out. Takes the frames as they are, without a copy; they must not change. */
+/** A FIFO queue of bytes. It keeps the pushed buffers without copying them, so they must not be modified. */
 export class ByteQueue {
   #buffers: Uint8Array[] = [];
-  /** How much of the first buffer is taken already. */
+  /** The number of bytes already taken from the first buffer. */
   #offset = 0;
   #lengthBytes = 0;
 
@@ -555,10 +542,10 @@ export class ByteQueue {
     }
   }
 
-  /** The first `length` bytes, which must be there: a view when the first buffer has more, a copy otherwise. */
+  /** Removes and returns the first `length` bytes: a view if the first buffer has more than that, otherwise a copy. */
   take(length: number): Uint8Array {
     if (length > this.#lengthBytes) {
-      throw new RangeError(`only ${this.#lengthBytes} of ${length} bytes are there`);
+      throw new RangeError(`cannot take ${length} bytes: only ${this.#lengthBytes} are queued`);
     }
     const [first] = this.#buffers;
     this.#lengthBytes -= length;

@@ -1,32 +1,27 @@
-/** A consistent view of a state in memory, as bytes. */
-import { NO_FAILED_ENTRIES } from '../../apply/failed-entries.ts';
+/**
+ * Takes and restores snapshots of a `MemStateMachine`. A snapshot reads either a copy of the state, or the live state
+ * while applies are paused.
+ */
+import { type AppliedState, type ContentChecksum, type StateSnapshot } from '../../ports/state-machine.ts';
 import { ConsensusError, SnapshotError } from '../../base/errors.ts';
-import type { Slices } from '../../base/slices.ts';
-import { hex } from '../../codec/checksummed-bytes.ts';
+import { FrameEncoder, MEM_STATE_CODEC_ID, type PlainStateKind, type StateHeader, type StateKind, StateWriter, kindOfState } from './state-format.ts';
+import { NO_FAILED_ENTRIES } from '../../apply/failed-entries.ts';
+import { type Slices } from '../../base/slices.ts';
+import { type SnapshotMeta } from '../../core/message.ts';
+import { type StateCopies, copyState, runInSteps } from './state-copy.ts';
+import { type Timers } from '../../ports/clock.ts';
 import { ValueFault } from '../../codec/value-writer.ts';
+import { hex } from '../../codec/checksummed-bytes.ts';
 import { isSameLogId, logId } from '../../core/ids.ts';
-import type { SnapshotMeta } from '../../core/message.ts';
-import type { Timers } from '../../ports/clock.ts';
-import type { AppliedState, ContentChecksum, StateSnapshot } from '../../ports/state-machine.ts';
-import { copyState, runInSteps, type StateCopies } from './state-copy.ts';
-import {
-  FrameEncoder,
-  kindOfState,
-  MEM_STATE_CODEC_ID,
-  type PlainStateKind,
-  type StateHeader,
-  type StateKind,
-  StateWriter,
-} from './state-format.ts';
 
-/** What a view reads. */
+/** The data that a snapshot encodes. */
 interface MemStateView {
   readonly kind: StateKind;
-  /** Read in the place of what is in the state; `null` for none. */
+  /** Copies to encode instead of the live containers, or `null` if nothing was copied. */
   readonly copies: StateCopies | null;
-  /** The state, or the parts that the application makes of it; called once, when the bytes are wanted. */
+  /** Returns the state, or the parts from the application's `snapshot`. Called once, when encoding starts. */
   parts(): Iterable<unknown> | AsyncIterable<unknown>;
-  /** Nothing is read any more. Harmless when called again. */
+  /** Signals that the view is no longer read, so applies may resume. Idempotent. */
   release(): void;
 }
 
@@ -36,16 +31,16 @@ interface MemStateSnapshotOptions {
   readonly failedEntries: number;
 }
 
-/** How a state is written depends on what is copied of it: only machines with the same `mutableLevels` are compared. */
+/** The encoding depends on which levels are copied, so checksums are comparable only for equal `mutableLevels`. */
 export function contentChecksum(crc: number, mutableLevels: number | null): ContentChecksum {
   return { method: `${MEM_STATE_CODEC_ID} levels ${mutableLevels ?? 'all'}`, value: hex(crc) };
 }
 
-/** Encodes a view while it is read; what it reads must not change before `release` was called. */
+/** Encodes a view lazily, as its chunks are read. The view's data must not change until it is released. */
 export class MemStateSnapshot implements StateSnapshot {
   readonly applied: AppliedState;
   readonly codecId: string = MEM_STATE_CODEC_ID;
-  /** `null` when it was read, or will not be: then it keeps nothing alive. */
+  /** `null` once the view is released, so that its data can be garbage-collected. */
   #view: MemStateView | null;
   readonly #options: MemStateSnapshotOptions;
   #isStarted = false;
@@ -58,7 +53,7 @@ export class MemStateSnapshot implements StateSnapshot {
     this.#view = view;
   }
 
-  /** @throws SnapshotError when the state holds something that is no data, or the view was closed */
+  /** @throws SnapshotError if the state contains a value that is not plain data, or the snapshot was closed */
   async *chunks(): AsyncGenerator<Uint8Array, void> {
     this.#checkOpen();
     if (this.#isStarted || this.#view === null) {
@@ -76,13 +71,13 @@ export class MemStateSnapshot implements StateSnapshot {
         throw error;
       }
       const fault = error instanceof ValueFault ? `, at 'state${error.path}': ${error.message}` : '';
-      throw new SnapshotError(`the state can't be encoded${fault}`, error);
+      throw new SnapshotError(`the state cannot be encoded${fault}`, error);
     } finally {
       this.#release();
     }
   }
 
-  /** `null` for what an application's own `snapshot` yields, which may tell the same state in another way. */
+  /** `null` with a custom `snapshot` function, which may encode equal states differently. */
   checksum(): ContentChecksum | null {
     return this.#contentCrc === null ? null : contentChecksum(this.#contentCrc, this.#options.mutableLevels);
   }
@@ -106,7 +101,7 @@ export class MemStateSnapshot implements StateSnapshot {
     const frames = new FrameEncoder();
     yield* this.#write(writer, [header], frames);
     const parts = view.parts();
-    // Two loops, because `for await` over a plain iterable costs several turns of the microtask queue for each part.
+    // Two loops, because `for await` over a synchronous iterable costs several microtasks per part.
     if (Symbol.asyncIterator in parts) {
       for await (const part of parts) {
         yield* this.#write(writer, [part], frames);
@@ -120,13 +115,13 @@ export class MemStateSnapshot implements StateSnapshot {
     }
     frames.push(new Uint8Array(0));
     this.#contentCrc = view.kind === 'custom' ? null : frames.crc;
-    // From now on everything may change, also while the last chunks are read.
+    // Everything is encoded, so applies may resume while the last chunks are read.
     this.#release();
     yield* frames.takeFullChunks();
     yield frames.takeRest();
   }
 
-  /** Each part is written before the next one is asked for: whoever makes them may use an array again. */
+  /** Encodes each part before requesting the next, because the producer may reuse its objects. */
   async *#write(writer: StateWriter, parts: Iterable<unknown>, frames: FrameEncoder): AsyncGenerator<Uint8Array, void> {
     for (const part of parts) {
       for (const frame of writer.add(part)) {
@@ -142,7 +137,7 @@ export class MemStateSnapshot implements StateSnapshot {
     }
   }
 
-  /** Once closed, the state may have changed: no byte of it belongs to this view any more. */
+  /** After `close` the state may have changed, so no further chunk may be returned. */
   #checkOpen(): void {
     if (this.#isClosed) {
       throw new SnapshotError('the state snapshot is closed');
@@ -155,13 +150,13 @@ export class MemStateSnapshot implements StateSnapshot {
   }
 }
 
-/** Makes views of the states of one machine. */
+/** Creates the views for one state machine's snapshots. */
 export interface StateViews<State> {
-  /** Calls `release` as soon as the view does not need the state as it is: now, or when it was read. */
+  /** Calls `release` as soon as applies may resume: immediately after a copy, otherwise once the view is encoded. */
   view(state: State, release: () => void): Promise<MemStateView>;
 }
 
-/** For a state that is taken apart here. */
+/** Views of a state that consists of plain data. */
 export function plainStateViews(
   kind: PlainStateKind,
   mutableLevels: number | null,
@@ -178,7 +173,7 @@ export function plainStateViews(
   };
 }
 
-/** For a state that the application takes apart; `isDetached` if the parts do not depend on what is applied later. */
+/** Views from a custom `snapshot` function. With `isDetached`, its parts are independent of later applies. */
 export function customStateViews<State>(
   partsOf: (state: State) => Iterable<unknown> | AsyncIterable<unknown>,
   isDetached: boolean,
@@ -196,15 +191,18 @@ export function customStateViews<State>(
 }
 
 function noop(): void {
-  // The state was released before.
+  // Applies were already released.
 }
 
-/** How the values become a state: there is one, which is the state, or the application makes it of them. */
+/** Describes how to rebuild a state: the snapshot's only value is the state, or `restore` builds it from the parts. */
 export type StateBuilder =
   | { readonly kind: PlainStateKind }
   | { readonly kind: 'custom'; readonly restore: (parts: AsyncIterable<unknown>) => unknown };
 
-/** @throws SnapshotError when the values are damaged, incomplete, of another kind of state or of another snapshot */
+/**
+ * Builds a new state from the values of a snapshot. The current state is not modified.
+ * @throws SnapshotError if the values are corrupt or incomplete, or belong to another kind of state or another snapshot
+ */
 export async function restoreState(
   builder: StateBuilder,
   meta: SnapshotMeta,
@@ -215,7 +213,7 @@ export async function restoreState(
     const state = await (builder.kind === 'custom' ? builder.restore(reader.parts()) : onlyOne(reader.parts()));
     reader.checkComplete();
     if (builder.kind !== 'custom' && kindOfState(state) !== builder.kind) {
-      throw new SnapshotError(`the snapshot is damaged: its state is not of kind '${builder.kind}'`);
+      throw new SnapshotError(`the snapshot is corrupt: its state is not of kind '${builder.kind}'`);
     }
     return { state, failedEntries: reader.failedEntries };
   } catch (error) {
@@ -223,14 +221,14 @@ export async function restoreState(
   }
 }
 
-/** @throws SnapshotError as `restoreState` does */
+/** Reads all values and checks the header, without building a state. */
 export async function verifyState(kind: StateKind, meta: SnapshotMeta, values: AsyncIterable<unknown>): Promise<void> {
   const reader = new PartReader(values, kind, meta);
   for await (const _part of reader.parts()) {
   }
 }
 
-/** Remembers whether all parts were read, also when who reads them does not care. */
+/** Checks the header, and tracks whether all parts were read, since a custom `restore` might stop early. */
 class PartReader {
   readonly #values: AsyncIterable<unknown>;
   readonly #kind: StateKind;
@@ -260,7 +258,7 @@ class PartReader {
       }
     }
     if (isHeader) {
-      throw new SnapshotError('the snapshot is damaged: there is nothing in it');
+      throw new SnapshotError('the snapshot is corrupt: it is empty');
     }
     this.#isComplete = true;
   }
@@ -278,14 +276,14 @@ async function onlyOne(parts: AsyncIterable<unknown>): Promise<unknown> {
     values.push(part);
   }
   if (values.length !== 1) {
-    throw new SnapshotError('the snapshot is damaged: it does not hold one state');
+    throw new SnapshotError('the snapshot is corrupt: it does not contain exactly one state');
   }
   return values[0];
 }
 
 function checkedHeader(header: unknown, kind: string, { lastLogId }: SnapshotMeta): StateHeader {
   if (!isHeader(header)) {
-    throw new SnapshotError('the snapshot is damaged: it does not start with a header');
+    throw new SnapshotError('the snapshot is corrupt: it does not start with a header');
   }
   if (header.kind !== kind) {
     throw new SnapshotError(`the snapshot holds a state of kind '${header.kind}', this node has one of kind '${kind}'`);
@@ -293,7 +291,7 @@ function checkedHeader(header: unknown, kind: string, { lastLogId }: SnapshotMet
   const { lastTerm, lastIndex } = header;
   if (!isSameLogId(logId(lastTerm, lastIndex), lastLogId)) {
     const { term, index } = lastLogId;
-    throw new SnapshotError(`the bytes are those of a snapshot at ${lastTerm}:${lastIndex}, not at ${term}:${index}`);
+    throw new SnapshotError(`the data belongs to a snapshot at ${lastTerm}:${lastIndex}, not at ${term}:${index}`);
   }
   return header;
 }

@@ -1,4 +1,4 @@
-/** A snapshot store that keeps its snapshots in files. */
+/** The `SnapshotStore` that stores each snapshot in a file. */
 
 import { join } from 'node:path';
 import { CorruptionError, describeValue, StorageError } from '../../base/errors.ts';
@@ -28,18 +28,18 @@ import {
 } from './snapshot-directory.ts';
 import { BLOCK_BYTES_MAX, BLOCK_BYTES_MIN, encodeHeader, type FileHeader } from './snapshot-file.ts';
 
-/** Where the snapshots are, and how many. */
+/** Options for `FileSnapshotStore`. */
 export interface FileSnapshotStoreOptions {
-  /** Created if missing. The caller must keep a second store out, e.g. with the log's lock. */
+  /** Created if it does not exist. The store takes no lock, so the caller must ensure exclusive access. */
   readonly directory: string;
-  /** How many complete snapshots stay beside the newest one. Default 1. */
+  /** The number of complete snapshots to retain besides the newest. Default 1. */
   readonly keepOlder?: number;
   /**
    * The size of a checksummed block, 512 B to 16 MiB. Snapshots are buffered and read a block at a time. Default 256
    * KiB.
    */
   readonly blockBytes?: number;
-  /** Default: the real one. */
+  /** Default: the real file system. */
   readonly fileSystem?: FileSystem;
 }
 
@@ -50,11 +50,11 @@ export const FILE_SNAPSHOT_STORE_DEFAULTS: Readonly<{ keepOlder: number; blockBy
 });
 
 /**
- * Each snapshot is a file of checksummed blocks. It gets its final name only when all of it is on the disk, so that a
- * crash at any moment leaves it complete or unfinished; older ones are removed only after the new one is durable.
+ * Stores each snapshot as a file of checksummed blocks. A file gets its final name only once it is durable, so a crash
+ * leaves it either complete or marked as unfinished. Older snapshots are removed only after the new one is durable.
  *
- * `open` checks each file's header, trailer and size. Blocks are checked when they are read, as a snapshot may be much
- * larger than memory. A damaged file is renamed to `*.damaged` and left for somebody to look at.
+ * `open` checks each file's header, trailer and size. Blocks are checked when they are read, because a snapshot may be
+ * much larger than memory. A corrupt file is quarantined: it is renamed to `*.damaged` and left for the operator.
  */
 export class FileSnapshotStore implements SnapshotStore {
   readonly isDurable = true;
@@ -64,18 +64,18 @@ export class FileSnapshotStore implements SnapshotStore {
   readonly #retained: RetainedSnapshots;
   #isOpen = false;
   #storageTimeoutMs: number | undefined;
-  /** Serialises the calls that change something. */
+  /** Serializes the calls that modify the store. */
   #queue: Promise<unknown> = Promise.resolve();
   #lastSequence = 0;
-  /** Names the log store beside it. */
+  /** The name of the log store that new snapshots belong to. */
   #owner = '';
-  /** What may be resumed: of this run, or of an earlier one. */
+  /** The snapshot that can be resumed: `#unfinished` from this process, or `#resumable` from an earlier one. */
   #unfinished: UnfinishedSnapshot | null = null;
   #resumable: UnfinishedFileInfo | null = null;
   /** The only writer that may still write. */
   #writer: SnapshotWriter | null = null;
 
-  /** @throws RangeError for an option that can't be used */
+  /** @throws TypeError, RangeError if an option is unknown or out of range */
   constructor(options: FileSnapshotStoreOptions) {
     const names = { ...FILE_SNAPSHOT_STORE_DEFAULTS, directory: 'text', fileSystem: true };
     checkOptionNames('FileSnapshotStore', options, names);
@@ -95,14 +95,17 @@ export class FileSnapshotStore implements SnapshotStore {
   }
 
   /**
-   * Tools may omit `identity` to skip the ownership check.
-   * @throws IdentityError when one was retained beside another log
-   * @throws StorageError when it is open, when the directory can't be used, or for files of a newer release
+   * Scans the directory, quarantines corrupt files and removes obsolete ones.
+   * @param identity The identity of the node's log store. Tools may omit it to skip the ownership check.
+   * @returns The newest snapshot, or `null` if there is none.
+   * @throws IdentityError (`IDENTITY`) if a snapshot belongs to another log
+   * @throws StorageError (`STORAGE`) if the store is already open, the directory cannot be used, or a file has an
+   * unsupported format version
    */
   open(identity?: StoreIdentity, options?: StoreOptions): Promise<StoredSnapshot | null> {
     return this.#exclusive(async () => {
       if (this.#isOpen) {
-        throw new StorageError('this FileSnapshotStore is open already: each node needs its own');
+        throw new StorageError('this FileSnapshotStore is already open: each node needs its own');
       }
       this.#storageTimeoutMs = options?.storageTimeoutMs;
       await this.#fileSystem.makeDirectory(this.#directory);
@@ -112,7 +115,7 @@ export class FileSnapshotStore implements SnapshotStore {
           checkStoreOwner(file.header.owner, identity, this.#directory);
         }
       }
-      // A visible name may not be durable, if the last run ended before syncing it.
+      // A visible name may not be durable, if the previous process exited before syncing the directory.
       await this.#fileSystem.syncDirectory(this.#directory);
       await this.#retained.load(state);
       for (const path of state.obsolete) {
@@ -144,7 +147,7 @@ export class FileSnapshotStore implements SnapshotStore {
     });
   }
 
-  /** `null` also when the newest one was found damaged or removed: see `discardLatest`. */
+  /** Opens the newest snapshot. Returns `null` if there is none, or it is corrupt or deleted: see `discardLatest`. */
   latest(): Promise<SnapshotReader | null> {
     return this.#exclusive(async () => {
       this.#checkOpen('latest');
@@ -165,7 +168,7 @@ export class FileSnapshotStore implements SnapshotStore {
         return null;
       }
       newest.corruption ??= new CorruptionError(
-        `snapshot file '${newest.path}' can't be used: ${String(reason)}`,
+        `snapshot file '${newest.path}' cannot be used: ${String(reason)}`,
         reason,
       );
       await this.#retained.quarantine(newest);
@@ -174,14 +177,15 @@ export class FileSnapshotStore implements SnapshotStore {
     });
   }
 
-  /** The complete snapshots, newest first. */
+  /** Returns the complete snapshots, newest first. */
   list(): readonly SnapshotFileInfo[] {
     return this.#retained.list.map(({ path, snapshot }) => ({ path, snapshot })).toReversed();
   }
 
   /**
-   * Reads every byte of every complete snapshot, newest first. Snapshots may come and go meanwhile.
-   * @throws StorageError when a file can't be read, which is not the same as being damaged
+   * Reads and checks every byte of every complete snapshot. The store remains usable meanwhile.
+   * @returns One result per snapshot, newest first. Corruption is reported in the result and is not thrown.
+   * @throws StorageError (`STORAGE`) if the store is closed or a file cannot be read
    */
   async verify(): Promise<readonly VerifiedFile[]> {
     const opened: { readonly path: string; readonly reader: SnapshotReader }[] = [];
@@ -224,7 +228,7 @@ export class FileSnapshotStore implements SnapshotStore {
     return directoryBytes(this.#fileSystem, this.#directory);
   }
 
-  /** Waits for a write under way. Readers that are open can't read on. */
+  /** Waits for the write in progress, then closes all files. Open readers fail on their next read. */
   close(): Promise<void> {
     return this.#exclusive(async () => {
       this.#isOpen = false;
@@ -236,7 +240,7 @@ export class FileSnapshotStore implements SnapshotStore {
     });
   }
 
-  /** The unfinished snapshot, if it is this one. */
+  /** Returns the unfinished snapshot if it has the same header, otherwise `null`. */
   async #resume(header: FileHeader): Promise<UnfinishedSnapshot | null> {
     if (isSame(this.#unfinished?.info.header, header)) {
       return this.#unfinished;
@@ -266,7 +270,7 @@ export class FileSnapshotStore implements SnapshotStore {
     this.#resumable = null;
   }
 
-  /** First the content, then the name: what has its final name is complete. */
+  /** Syncs the content before renaming the file, so that a file with a final name is always complete. */
   async #publish(unfinished: UnfinishedSnapshot): Promise<SnapshotReader> {
     const { sequence, header } = unfinished.info;
     const snapshot = await unfinished.finish();
@@ -299,7 +303,7 @@ export class FileSnapshotStore implements SnapshotStore {
   }
 }
 
-/** Somebody may have removed the file, to make room: then another one has to be built. */
+/** Returns false if the file was deleted, for example to free up disk space. A new snapshot must then be built. */
 async function tryPin(retained: RetainedSnapshot): Promise<boolean> {
   try {
     await retained.pin();
@@ -308,12 +312,12 @@ async function tryPin(retained: RetainedSnapshot): Promise<boolean> {
     if (!isMissing(error)) {
       throw error;
     }
-    retained.corruption = new CorruptionError(`snapshot file '${retained.path}' is gone`, error);
+    retained.corruption = new CorruptionError(`snapshot file '${retained.path}' is missing`, error);
     return false;
   }
 }
 
-/** Of the same snapshot, in the same format. */
+/** True if both headers describe the same snapshot in the same format. */
 function isSame(header: FileHeader | undefined, other: FileHeader): boolean {
   return header !== undefined && Buffer.compare(header.bytes, other.bytes) === 0;
 }

@@ -1,4 +1,4 @@
-/** Writes a snapshot to its file. */
+/** Writes a snapshot file block by block, and resumes one that was interrupted. */
 import { SnapshotError } from '../../base/errors.ts';
 import { crcOf } from '../../codec/crc.ts';
 import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
@@ -19,19 +19,19 @@ import {
 
 /** The part of the store that a writer needs. */
 export interface WriterStore {
-  /** Runs when everything before it has ended. */
+  /** Runs `run` after all earlier operations of the store have finished. */
   exclusive<T>(run: () => Promise<T>): Promise<T>;
   isCurrent(): boolean;
   /** Removes the unfinished file. */
   discard(): Promise<void>;
-  /** Makes it the newest snapshot, and opens it. */
+  /** Makes the file the newest snapshot, and returns a reader for it. */
   publish(): Promise<SnapshotReader>;
 }
 
 export class FileSnapshotWriter implements SnapshotWriter {
   readonly #unfinished: UnfinishedSnapshot;
   readonly #store: WriterStore;
-  /** Set when it is published: a pin on what it wrote. */
+  /** Set on publication. It pins the file, so that `chunks` can still read it. */
   #reader: SnapshotReader | null = null;
   #isDone = false;
   #failure: { readonly error: unknown } | null = null;
@@ -49,7 +49,7 @@ export class FileSnapshotWriter implements SnapshotWriter {
     return this.#unfinished.checksum;
   }
 
-  /** @throws StorageError when it can't be written; then the file is removed, and every later call fails too */
+  /** @throws StorageError if the write fails. The file is then removed, and all later calls fail. */
   write(chunk: Uint8Array): Promise<void> {
     return this.#whileCurrent('write', () => this.#unfinished.append(chunk));
   }
@@ -66,7 +66,7 @@ export class FileSnapshotWriter implements SnapshotWriter {
     }
   }
 
-  /** @throws StorageError when any step fails; nothing is published then, and the file is removed */
+  /** @throws StorageError if any step fails. Nothing is published then, and the file is removed. */
   async publish(): Promise<StoredSnapshot> {
     const reader = await this.#whileCurrent('publish', () => this.#store.publish());
     this.#reader = reader;
@@ -83,7 +83,7 @@ export class FileSnapshotWriter implements SnapshotWriter {
     });
   }
 
-  /** A snapshot that can't be retained is discarded; nobody relies on resuming it. */
+  /** Flushes the file for a later resume if `keep` is set. Discarding it on failure is safe: resuming is optional. */
   async #flushOrDiscard(keep: boolean): Promise<void> {
     if (!keep) {
       await this.#store.discard();
@@ -109,7 +109,7 @@ export class FileSnapshotWriter implements SnapshotWriter {
     });
   }
 
-  /** A writer that was replaced must not touch the bytes of the one that resumed them. */
+  /** Rejects a writer that was replaced, because its successor may have resumed the same file. */
   #checkCurrent(action: string): void {
     if (this.#failure !== null) {
       throw this.#failure.error;
@@ -130,12 +130,15 @@ export interface UnfinishedFileInfo {
   readonly header: FileHeader;
 }
 
-/** Collects bytes to blocks, and writes each when it is full. One call at a time; obsolete after one that failed. */
+/**
+ * A snapshot file that is being written. Buffers one block and writes it when it is full. Calls must not overlap, and
+ * the object must be discarded after a call has failed.
+ */
 export class UnfinishedSnapshot {
   readonly info: UnfinishedFileInfo;
   readonly file: OpenFile;
   readonly #fileSystem: FileSystem;
-  /** Head and payload of the block that is being filled. */
+  /** The header and payload of the block that is being filled. */
   readonly #block: Uint8Array;
   #offsetBytes = 0;
   #checksum = 0;
@@ -160,7 +163,7 @@ export class UnfinishedSnapshot {
     }
   }
 
-  /** Resumes a file of an earlier run, keeping everything before the first bad block. */
+  /** Resumes a file of an earlier process, keeping everything before the first invalid block. */
   static async resume(fileSystem: FileSystem, info: UnfinishedFileInfo): Promise<UnfinishedSnapshot> {
     const unfinished = new UnfinishedSnapshot(fileSystem, info, await fileSystem.openForWriting(info.path));
     try {
@@ -176,17 +179,17 @@ export class UnfinishedSnapshot {
     return this.#offsetBytes;
   }
 
-  /** CRC-32 over the bytes so far. */
+  /** The CRC-32 of the payload so far. */
   get checksum(): number {
     return this.#checksum;
   }
 
-  /** What can be read: valid after `flush`. */
+  /** A source for reading the payload so far. Call `flush` first. */
   get source(): BlockSource {
     return { path: this.info.path, file: this.file, header: this.info.header, sizeBytes: this.#offsetBytes };
   }
 
-  /** Copies the bytes. */
+  /** Copies `chunk`, so the caller may reuse it afterwards. */
   async append(chunk: Uint8Array): Promise<void> {
     let start = 0;
     while (start < chunk.byteLength) {
@@ -201,7 +204,7 @@ export class UnfinishedSnapshot {
     }
   }
 
-  /** Writes what is still collected; the block is written again when it grows. */
+  /** Writes the partial block. It is rewritten when more bytes arrive. */
   async flush(): Promise<void> {
     if (this.#fill > 0) {
       await this.#writeBlock(this.#fill);
@@ -218,13 +221,13 @@ export class UnfinishedSnapshot {
     return { meta: header.meta, codecId: header.codecId, ...end };
   }
 
-  /** Closes and removes the file as far as possible: when this fails, the next open of the store removes it. */
+  /** Closes and removes the file. Failures are ignored, because the store cleans up unfinished files later. */
   async discard(): Promise<void> {
     await this.file.close().catch(() => {});
     await this.#fileSystem.remove(this.info.path).catch(() => {});
   }
 
-  /** Payload bytes of the block that is not full. */
+  /** The number of payload bytes in the partial block. */
   get #fill(): number {
     return this.#offsetBytes % this.info.header.blockBytes;
   }

@@ -1,5 +1,5 @@
 /**
- * Snapshots in checksummed files.
+ * A snapshot store that writes snapshots to checksummed files, and functions to inspect those files.
  *
  * @module zlayer-consensus/storage/snapshot-files
  */

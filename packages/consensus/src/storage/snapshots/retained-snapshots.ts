@@ -1,25 +1,25 @@
-/** The complete snapshots of a store: which there are, which may go, and which are damaged. */
-
-import { join } from 'node:path';
+/** The complete snapshots of a `FileSnapshotStore`: retention, pinning by readers, and quarantine of corrupt files. */
+import { type CorruptSnapshot, type SnapshotReader, type StoredSnapshot } from '../../ports/snapshot-store.ts';
 import { type CorruptionError, SnapshotError } from '../../base/errors.ts';
-import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
-import type { CorruptSnapshot, SnapshotReader, StoredSnapshot } from '../../ports/snapshot-store.ts';
 import { type DirectoryState, fileName } from './snapshot-directory.ts';
-import { isCorruption, readBlocks, readChecked, type SnapshotFile } from './snapshot-file.ts';
+import { type FileSystem, type OpenFile } from '../../ports/file-system.ts';
+import { type SnapshotFile, isCorruption, readBlocks, readChecked } from './snapshot-file.ts';
+import { join } from 'node:path';
+
 
 interface RetainedSnapshotsDeps {
   readonly fileSystem: FileSystem;
   readonly directory: string;
   readonly keepOlder: number;
-  /** Somebody read damaged bytes. */
+  /** Called when a reader finds a corrupt block. */
   readonly onCorruption: (retained: RetainedSnapshot) => Promise<void>;
 }
 
 export class RetainedSnapshots {
   readonly #deps: RetainedSnapshotsDeps;
-  /** Oldest first. One that was found damaged stays in its place until it is discarded or replaced. */
+  /** Oldest first. A snapshot that turns out to be corrupt stays in the list until it is discarded or superseded. */
   #list: RetainedSnapshot[] = [];
-  /** All that may still have their file open. */
+  /** The snapshots whose file may still be open. */
   readonly #open = new Set<RetainedSnapshot>();
   readonly #damaged: CorruptSnapshot[] = [];
 
@@ -27,7 +27,7 @@ export class RetainedSnapshots {
     this.#deps = deps;
   }
 
-  /** Takes over what was found; too old ones are removed, so the directory must be synced before. */
+  /** Loads the result of a directory scan. This removes old snapshots, so the directory must be synced first. */
   async load({ snapshots, damaged }: DirectoryState): Promise<void> {
     const { fileSystem } = this.#deps;
     this.#damaged.length = 0;
@@ -46,37 +46,37 @@ export class RetainedSnapshots {
     return this.#list;
   }
 
-  /** Oldest first. */
+  /** The corrupt files, oldest first. */
   get damaged(): readonly CorruptSnapshot[] {
     return [...this.#damaged];
   }
 
-  /** `null` if the newest is damaged. An older one is no substitute, as callers rely on what the newest covers. */
+  /** `null` if the newest is corrupt. An older snapshot is not a substitute: callers rely on the newest's position. */
   newest(): RetainedSnapshot | null {
     const newest = this.#list.at(-1);
     return newest === undefined || newest.corruption !== null ? null : newest;
   }
 
-  /** Adds a newer one, whose name is on the disk. */
+  /** Adds a new snapshot, whose name must be durable, and removes those that exceed the retention limit. */
   async add(retained: RetainedSnapshot): Promise<void> {
     this.#list.push(retained);
     await this.#prune();
   }
 
-  /** A reader of a snapshot that is pinned for it. */
+  /** Returns a reader. The caller must have pinned the snapshot, and the reader unpins it on close. */
   read(retained: RetainedSnapshot): SnapshotReader {
     this.#open.add(retained);
     return new FileSnapshotReader(retained, this.#deps.onCorruption);
   }
 
-  /** Renames a damaged file so that it is neither used nor removed. It stays unused even if that fails. */
+  /** Renames a corrupt file so that it is neither used nor removed. It stays unused even if the rename fails. */
   async quarantine(retained: RetainedSnapshot): Promise<void> {
     if (retained.corruption !== null) {
       await this.#quarantine(retained.sequence, retained.corruption.message, retained);
     }
   }
 
-  /** Forgets the newest one, and any before it that is damaged too. */
+  /** Drops the newest snapshot from the list, along with any corrupt snapshots directly before it. */
   discardNewest(): void {
     do {
       this.#list.pop();
@@ -125,10 +125,11 @@ export class RetainedSnapshots {
   }
 }
 
+/** One complete snapshot. Its file is not removed while a reader has it pinned. */
 export class RetainedSnapshot {
   readonly sequence: number;
   readonly snapshot: StoredSnapshot;
-  /** What was found wrong with its bytes. */
+  /** Set once the file is known to be corrupt or missing. */
   corruption: CorruptionError | null = null;
   readonly #fileSystem: FileSystem;
   readonly #header: SnapshotFile['header'];
@@ -154,7 +155,7 @@ export class RetainedSnapshot {
     return this.#pins > 0;
   }
 
-  /** Opens the file, or takes it over open, and holds it until `unpin`. */
+  /** Keeps the file open until the matching `unpin`. Opens it, or takes ownership of `file` if that is given. */
   async pin(file?: OpenFile): Promise<void> {
     this.#pins += 1;
     this.#file ??= file === undefined ? this.#fileSystem.openForReading(this.#path) : Promise.resolve(file);
@@ -179,7 +180,7 @@ export class RetainedSnapshot {
     }
   }
 
-  /** It is not among those that are retained any more: removed now, or when the last reader is gone. */
+  /** Removes the file now, or when its last reader closes. */
   async retire(): Promise<void> {
     this.#isRetired = true;
     if (this.#pins === 0) {
@@ -187,13 +188,13 @@ export class RetainedSnapshot {
     }
   }
 
-  /** Another name for the same file: its readers go on. */
+  /** Renames the file. Open readers are not affected. */
   async rename(path: string): Promise<void> {
     await this.#fileSystem.rename(this.#path, path);
     this.#path = path;
   }
 
-  /** Takes the file away from its readers. */
+  /** Closes the file even if it is pinned. Open readers fail on their next read. */
   async close(): Promise<void> {
     this.#isClosed = true;
     await this.#closeFile();
@@ -203,8 +204,9 @@ export class RetainedSnapshot {
   }
 
   /**
-   * The bytes from an offset on, while it is pinned. The whole of them is also compared with the checksum over all.
-   * @throws CorruptionError, which is retained as `corruption`
+   * Yields the payload from an offset on. The snapshot must be pinned. A read from offset 0 also verifies the checksum
+   * of the entire snapshot.
+   * @throws CorruptionError, which is also stored in `corruption`
    */
   async *chunks(fromOffset: number): AsyncGenerator<Uint8Array, void> {
     try {
@@ -268,7 +270,7 @@ class FileSnapshotReader implements SnapshotReader {
     return this.#retained.snapshot;
   }
 
-  /** @throws CorruptionError naming file and byte where it is damaged; the store has set it aside by then */
+  /** @throws CorruptionError with the file and offset of the corruption, after the file has been quarantined */
   async *chunks(fromOffset: number): AsyncGenerator<Uint8Array, void> {
     this.#checkOpen();
     try {
@@ -295,7 +297,7 @@ class FileSnapshotReader implements SnapshotReader {
 
   #checkOpen(): void {
     if (this.#isClosed) {
-      throw new SnapshotError(`snapshot ${this.snapshot.meta.id} was closed while it was read`);
+      throw new SnapshotError(`snapshot ${this.snapshot.meta.id} was closed while it was being read`);
     }
   }
 }

@@ -1,21 +1,22 @@
 /**
- * The files of a snapshot store's directory. Each snapshot has a number, the newest the greatest one:
+ * Names, lists and verifies the files in a snapshot directory. Each snapshot has a sequence number, and the newest has
+ * the highest:
  *
  * ```text
  *   0000000000000007.unfinished          being written, or to be resumed
  *   0000000000000006.snapshot            complete
- *   0000000000000005.snapshot.damaged    was complete; set aside for somebody to look at
+ *   0000000000000005.snapshot.damaged    corrupt; quarantined for the operator to inspect
  * ```
  *
- * Anything else in the directory is left alone.
+ * Other files in the directory are ignored.
  */
-import { join } from 'node:path';
-import type { FileSystem } from '../../ports/file-system.ts';
-import type { CorruptSnapshot, StoredSnapshot } from '../../ports/snapshot-store.ts';
-import { systemFileSystem } from '../../system/system-file-system.ts';
+import { type CorruptSnapshot, type StoredSnapshot } from '../../ports/snapshot-store.ts';
+import { type FileSystem } from '../../ports/file-system.ts';
+import { type SnapshotFile, isCorruption, openSnapshotFile, readChecked, readHeader } from './snapshot-file.ts';
+import { type UnfinishedFileInfo } from './file-snapshot-writer.ts';
 import { checkedFileSystem } from '../file-io.ts';
-import type { UnfinishedFileInfo } from './file-snapshot-writer.ts';
-import { isCorruption, openSnapshotFile, readChecked, readHeader, type SnapshotFile } from './snapshot-file.ts';
+import { join } from 'node:path';
+import { systemFileSystem } from '../../system/system-file-system.ts';
 
 type FileKind = 'unfinished' | 'snapshot' | 'damaged';
 
@@ -38,7 +39,7 @@ export function fileName(kind: FileKind, sequence: number): string {
   return `${String(sequence).padStart(DIGITS, '0')}${SUFFIXES[kind]}`;
 }
 
-/** The store's own files among these names, oldest first. */
+/** Returns the snapshot files in a directory listing, oldest first. */
 function findFileNames(names: readonly string[]): readonly FileName[] {
   return names.flatMap((name) => parse(name) ?? []).sort((a, b) => a.sequence - b.sequence);
 }
@@ -49,35 +50,45 @@ function parse(name: string): FileName | null {
   return kind === undefined || !Number.isSafeInteger(sequence) ? null : { name, kind, sequence };
 }
 
-/** A complete snapshot in its file. */
+/** A complete snapshot and the path of its file. */
 export interface SnapshotFileInfo {
   readonly path: string;
   readonly snapshot: StoredSnapshot;
 }
 
+/** A complete snapshot file, as returned by `listSnapshotFiles`. */
 export interface ListedSnapshotFile extends SnapshotFileInfo {
-  /** Names the log store that it is retained for. */
+  /** The name of the log store that the snapshot belongs to, or an empty string if none was recorded. */
   readonly owner: string;
 }
 
-/** A file of which every byte was read. */
+/** The result of reading and checking every byte of a snapshot file. */
 export interface VerifiedFile {
   readonly path: string;
-  /** `null` if damage makes the description unreadable. */
+  /** The snapshot's metadata, or `null` if the header or trailer is corrupt. */
   readonly snapshot: StoredSnapshot | null;
-  /** What is wrong and where; `null` when all of it is intact. */
+  /** A description of the corruption and its offset, or `null` if the file is intact. */
   readonly problem: string | null;
 }
 
 /** The files of a snapshot store, oldest first. */
 export interface SnapshotFiles {
-  /** Header, end and size are right; blocks were not read. */
+  /** The files with a valid header, trailer and size. Their blocks have not been checked. */
   readonly snapshots: readonly ListedSnapshotFile[];
+  /** The files that fail those checks, or were quarantined earlier. */
   readonly damaged: readonly { readonly path: string; readonly problem: string }[];
+  /** The paths of the files that were not completely written. */
   readonly unfinished: readonly string[];
 }
 
-/** @throws StorageError when the directory or a file can't be read, or is of a newer release */
+/**
+ * Lists the files in a snapshot directory without modifying them. Intended for tools, on a stopped node.
+ * @param directory The directory of a `FileSnapshotStore`.
+ * @param fileSystem Default: the real file system.
+ * @returns The complete, corrupt and unfinished files.
+ * @throws StorageError (`STORAGE`) if the directory or a file cannot be read, or a file has an unsupported format
+ * version
+ */
 export async function listSnapshotFiles(
   directory: string,
   fileSystem: FileSystem = systemFileSystem,
@@ -96,8 +107,11 @@ export async function listSnapshotFiles(
 }
 
 /**
- * Reads every byte of a complete snapshot file, whatever its name is.
- * @throws StorageError when it can't be read, or is of a newer release
+ * Reads and checks every byte of a complete snapshot file.
+ * @param path The file, which may have any name.
+ * @param fileSystem Default: the real file system.
+ * @returns The result. Corruption is reported in `problem` and is not thrown.
+ * @throws StorageError (`STORAGE`) if the file cannot be read, or has an unsupported format version
  */
 export async function verifySnapshotFile(
   path: string,
@@ -118,7 +132,7 @@ export async function verifySnapshotFile(
   return { path, snapshot, problem };
 }
 
-/** The message of a CorruptionError, `null` when there is none. */
+/** Runs `read`. Returns the message of the `CorruptionError` that it throws, or `null` if it succeeds. */
 export async function findProblem(read: () => Promise<void>): Promise<string | null> {
   try {
     await read();
@@ -131,7 +145,7 @@ export async function findProblem(read: () => Promise<void>): Promise<string | n
   }
 }
 
-/** Reads to the end. */
+/** Reads all chunks and discards them. */
 export async function drain(chunks: AsyncIterable<Uint8Array>): Promise<void> {
   const iterator = chunks[Symbol.asyncIterator]();
   while ((await iterator.next()).done !== true) {}
@@ -148,21 +162,21 @@ interface CorruptFile extends CorruptSnapshot {
 }
 
 export interface DirectoryState {
-  /** The greatest number that was ever used, as far as it can be seen. */
+  /** The highest sequence number in the directory. */
   readonly lastSequence: number;
-  /** Those whose header, trailer and size are right, oldest first. */
+  /** The files with a valid header, trailer and size, oldest first. */
   readonly snapshots: readonly NumberedSnapshot[];
-  /** Oldest first. */
+  /** The corrupt files, oldest first. */
   readonly damaged: readonly CorruptFile[];
-  /** The newest unfinished one, if its header is intact. */
+  /** The newest unfinished file, if its header is intact. */
   readonly unfinished: UnfinishedFileInfo | null;
-  /** Paths of other unfinished ones. */
+  /** The paths of all other unfinished files. */
   readonly obsolete: readonly string[];
 }
 
 /**
- * Looks at every file of the store, and changes nothing.
- * @throws StorageError when one can't be read, or is of another release
+ * Scans a snapshot directory without modifying it.
+ * @throws StorageError if a file cannot be read, or has an unsupported format version
  */
 export async function readDirectory(fileSystem: FileSystem, directory: string): Promise<DirectoryState> {
   const names = findFileNames(await fileSystem.list(directory));
@@ -171,7 +185,7 @@ export async function readDirectory(fileSystem: FileSystem, directory: string): 
   for (const { name, kind, sequence } of names) {
     const path = join(directory, name);
     if (kind === 'damaged') {
-      damaged.push({ sequence, location: path, problem: 'set aside by an earlier run', isQuarantined: true });
+      damaged.push({ sequence, location: path, problem: 'quarantined by an earlier run', isQuarantined: true });
     } else if (kind === 'snapshot') {
       const found = await orCorruptionMessage(() => openSnapshotFile(fileSystem, path));
       if (typeof found === 'string') {

@@ -1,30 +1,30 @@
 /**
- * One snapshot in one file:
+ * The format of a snapshot file, and functions that read and verify it:
  *
  * ```text
- *   header     0  magic: 89 5A 4C 53 4E 41 50 0A ("ZLSNAP" between a byte that is no text and a line feed)
+ *   header     0  magic: 89 5A 4C 53 4E 41 50 0A ("ZLSNAP" between a non-ASCII byte and a line feed)
  *              8  CRC-32 of the rest of the header : u32
  *             12  format version : u8 | 0 : u24
- *             16  bytes of the header, H : u32
- *             20  payload bytes of a full block, B : u32
- *             24  name of the log store it is retained for : u32 + text
- *                 description: as the codec writes it; its size and checksum are 0, because they are not known yet
- *   block      0  CRC-32 of the rest of the block, counted on from that of the header : u32
- *              4  payload bytes : u32         B; fewer in the last block
- *              8  where the payload begins in the snapshot : u64
+ *             16  header length, H : u32
+ *             20  payload length of a full block, B : u32
+ *             24  owner (the name of the log store) : u32 + string
+ *                 the encoded StoredSnapshot; its size and checksum are 0, because they are not known yet
+ *   block      0  CRC-32 of the rest of the block : u32
+ *              4  payload length : u32        B, or less in the last block
+ *              8  offset of the payload within the snapshot : u64
  *             16  payload
- *   ...           one block after the other, from H on
- *   trailer    0  CRC-32 of the rest of the trailer, counted on from that of the header : u32
- *              4  FF FF FF FF : u32           what no block has there
- *              8  bytes of the snapshot : u64
+ *   ...           blocks are contiguous, starting at H
+ *   trailer    0  CRC-32 of the rest of the trailer : u32
+ *              4  FF FF FF FF : u32           not a valid payload length
+ *              8  snapshot size : u64
  *             16  CRC-32 of the snapshot : u32
  * ```
  *
- * All integers are little-endian. Blocks have one size, so every offset can be computed. Their checksums are seeded
- * with the header's, so a block from another file counts as corrupt. An unfinished file has no trailer, and may end in a
- * short block that is written again when more bytes come.
+ * All integers are little-endian. Blocks have a fixed size, so every offset can be computed. The checksums of blocks
+ * and trailer are seeded with the header's checksum, so a block from another file is detected as corrupt. An unfinished
+ * file has no trailer, and may end in a short block that is rewritten when more bytes arrive.
  *
- * The first 20 bytes mean this in all versions, for ever, so that a file of another version is recognised as such.
+ * The first 20 bytes have this layout in every format version, so that a file of another version is recognized.
  */
 import { ConsensusError, CorruptionError, StorageError } from '../../base/errors.ts';
 import type { MakeError } from '../../codec/bytes.ts';
@@ -38,7 +38,7 @@ import type { StoredSnapshot } from '../../ports/snapshot-store.ts';
 
 const FILE_FORMAT_VERSION = 1;
 export const HEADER_FIXED_BYTES = 24;
-/** A membership of thousands of nodes takes less; a longer header is corrupt. */
+/** Even a membership of thousands of nodes needs less, so a larger header length indicates corruption. */
 const HEADER_BYTES_MAX = 16 * 1024 * 1024;
 export const BLOCK_HEADER_BYTES = 16;
 export const BLOCK_BYTES_MIN = 512;
@@ -53,11 +53,11 @@ const TRAILER_MARK = 0xffff_ffff;
 export interface FileHeader {
   readonly meta: SnapshotMeta;
   readonly codecId: string;
-  /** The name of the log store that it belongs to; empty if unknown. */
+  /** The name of the log store that the snapshot belongs to, or an empty string if unknown. */
   readonly owner: string;
   /** Payload bytes of a full block. */
   readonly blockBytes: number;
-  /** All of the header as it is in the file. */
+  /** The encoded header. */
   readonly bytes: Uint8Array;
   readonly crc: number;
 }
@@ -80,25 +80,25 @@ export function encodeHeader({ meta, codecId, owner, blockBytes }: HeaderContent
   return { meta, codecId, owner, blockBytes, bytes, crc };
 }
 
-/** How long the header is that starts with these bytes. Not verified: see `decodeHeader`. */
+/** Reads the header length from the start of a file. The checksum is verified later, by `decodeHeader`. */
 function headerLength(start: Uint8Array, path: string): number {
   const corrupt = corruptionAt(path, 0);
   if (start.byteLength < HEADER_FIXED_BYTES) {
     throw corrupt(`the file ends after ${start.byteLength} bytes`);
   }
   if (Buffer.compare(start.subarray(0, CRC_AT), MAGIC) !== 0) {
-    throw corrupt('this is not how a snapshot file starts');
+    throw corrupt('not a snapshot file (wrong magic number)');
   }
   const length = new ByteReader(start.subarray(16), corrupt).u32();
   if (length < HEADER_FIXED_BYTES || length > HEADER_BYTES_MAX) {
-    throw corrupt(`a header of ${length} bytes`);
+    throw corrupt(`invalid header length ${length}`);
   }
   return length;
 }
 
 /**
- * Checks everything about a header.
- * @throws CorruptionError, or StorageError for a intact one that this release can't read
+ * Decodes and verifies a header.
+ * @throws CorruptionError, or StorageError if the header is intact but this release does not support its format
  */
 export function decodeHeader(bytes: Uint8Array, path: string): FileHeader {
   const corrupt = corruptionAt(path, 0);
@@ -109,7 +109,7 @@ export function decodeHeader(bytes: Uint8Array, path: string): FileHeader {
   const expectedCrc = reader.u32();
   const crc = crcOf([bytes.subarray(CHECKED_FROM)]);
   if (crc !== expectedCrc) {
-    throw corrupt(`the checksum of the header is ${hex(crc)} instead of ${hex(expectedCrc)}`);
+    throw corrupt(`header checksum is ${hex(crc)} instead of ${hex(expectedCrc)}`);
   }
   const version = reader.u8();
   if (version !== FILE_FORMAT_VERSION) {
@@ -125,44 +125,44 @@ export function decodeHeader(bytes: Uint8Array, path: string): FileHeader {
     const { meta, codecId } = decodeStoredSnapshot(reader.raw(reader.remaining));
     return { meta, codecId, owner, blockBytes, bytes, crc };
   } catch (error) {
-    // The bytes are as they were written: their checksum is right.
+    // The checksum matched, so this is an unsupported format and not corruption.
     throw unreadable(path, ConsensusError.is(error) ? error.message : String(error), error);
   }
 }
 
-/** Where the block begins that holds the payload from `index * B` on. */
+/** The file offset of the block whose payload starts at snapshot offset `index * B`. */
 export function blockStart({ bytes, blockBytes }: FileHeader, index: number): number {
   return bytes.byteLength + index * (BLOCK_HEADER_BYTES + blockBytes);
 }
 
-/** Where the blocks of a snapshot of this size end. */
+/** The file offset of the trailer for a snapshot of `sizeBytes`. */
 export function blocksEnd({ bytes, blockBytes }: FileHeader, sizeBytes: number): number {
   return bytes.byteLength + Math.ceil(sizeBytes / blockBytes) * BLOCK_HEADER_BYTES + sizeBytes;
 }
 
-/** Fills in the head of the block that is all of `block`; its payload is in its place already. */
+/** Fills in the header of `block`, which must be exactly one block and already contain the payload. */
 export function writeBlockHeader(block: Uint8Array, header: FileHeader, offset: number): void {
   putU32(block, 4, block.byteLength - BLOCK_HEADER_BYTES);
   putCounter(block, 8, offset);
   putU32(block, 0, crcOf([block.subarray(4)], header.crc));
 }
 
-/** A view of the payload of the block at the start of `bytes`. */
+/** Verifies the block at the start of `bytes`, and returns a view of its payload. */
 export function decodeBlock(bytes: Uint8Array, header: FileHeader, offset: number, corrupt: MakeError): Uint8Array {
   const reader = new ByteReader(bytes, corrupt);
   const expectedCrc = reader.u32();
   const length = reader.u32();
   const foundOffset = reader.counter();
   if (length < 1 || length > header.blockBytes) {
-    throw corrupt(`a block of ${length} bytes`);
+    throw corrupt(`invalid block length ${length}`);
   }
   const payload = reader.raw(length);
   const crc = crcOf([bytes.subarray(4, BLOCK_HEADER_BYTES + length)], header.crc);
   if (crc !== expectedCrc) {
-    throw corrupt(`the checksum of the block is ${hex(crc)} instead of ${hex(expectedCrc)}`);
+    throw corrupt(`block checksum is ${hex(crc)} instead of ${hex(expectedCrc)}`);
   }
   if (foundOffset !== offset) {
-    throw corrupt(`the block is that of offset ${foundOffset}, not ${offset}`);
+    throw corrupt(`block has offset ${foundOffset} instead of ${offset}`);
   }
   return payload;
 }
@@ -188,20 +188,20 @@ function decodeTrailer(bytes: Uint8Array, header: FileHeader, corrupt: MakeError
   const expectedCrc = reader.u32();
   const crc = crcOf([bytes.subarray(4)], header.crc);
   if (crc !== expectedCrc) {
-    throw corrupt(`the checksum of the trailer is ${hex(crc)} instead of ${hex(expectedCrc)}`);
+    throw corrupt(`trailer checksum is ${hex(crc)} instead of ${hex(expectedCrc)}`);
   }
   if (reader.u32() !== TRAILER_MARK) {
-    throw corrupt('it does not end as a complete snapshot file does');
+    throw corrupt('the file does not end with a trailer');
   }
   const trailer = { sizeBytes: reader.counter(), checksum: reader.u32() };
   reader.end();
   return trailer;
 }
 
-/** What is damaged, and where: for people, and for the tools that look at files. */
+/** Returns a factory for `CorruptionError`s that name a file and an offset. */
 export function corruptionAt(path: string, offset: number): MakeError {
   return (problem, cause) =>
-    new CorruptionError(`snapshot file '${path}' is damaged at byte ${offset}: ${problem}`, cause);
+    new CorruptionError(`snapshot file '${path}' is corrupt at byte ${offset}: ${problem}`, cause);
 }
 
 export function isCorruption(error: unknown): error is CorruptionError {
@@ -209,17 +209,17 @@ export function isCorruption(error: unknown): error is CorruptionError {
 }
 
 function unreadable(path: string, why: string, cause?: unknown): StorageError {
-  return new StorageError(`snapshot file '${path}' can't be read: ${why}; use the release that wrote it`, cause);
+  return new StorageError(`snapshot file '${path}' cannot be read: ${why}; use the release that wrote it`, cause);
 }
 
-/** What a complete file says about itself. */
+/** The metadata of a complete snapshot file. */
 export interface SnapshotFile {
   readonly path: string;
   readonly header: FileHeader;
   readonly snapshot: StoredSnapshot;
 }
 
-/** A file with intact blocks up to `sizeBytes` of the snapshot. */
+/** An open file whose blocks hold the first `sizeBytes` of a snapshot. */
 export interface BlockSource {
   readonly path: string;
   readonly file: OpenFile;
@@ -228,8 +228,8 @@ export interface BlockSource {
 }
 
 /**
- * Checks header, trailer and size: all but the blocks.
- * @throws CorruptionError, or StorageError for a file that can't be read
+ * Reads and checks the header, the trailer and the file size. The blocks are not read.
+ * @throws CorruptionError, or StorageError if the file cannot be read
  */
 export async function openSnapshotFile(fileSystem: FileSystem, path: string): Promise<SnapshotFile> {
   const file = await fileSystem.openForReading(path);
@@ -249,15 +249,15 @@ export async function openSnapshotFile(fileSystem: FileSystem, path: string): Pr
   }
 }
 
-/** @throws CorruptionError, or StorageError when it can't be read */
+/** @throws CorruptionError, or StorageError if the file cannot be read */
 export async function readHeader(file: OpenFile, path: string): Promise<FileHeader> {
   const length = headerLength(await file.read(0, HEADER_FIXED_BYTES), path);
   return decodeHeader(await file.read(0, length), path);
 }
 
 /**
- * The bytes of the snapshot from an offset on, in pieces that belong to the caller.
- * @throws CorruptionError naming the file and the byte where a damaged block begins
+ * Yields the payload from an offset on, one verified block at a time. The caller owns the chunks.
+ * @throws CorruptionError with the path and the file offset of the corrupt block
  */
 export async function* readBlocks(source: BlockSource, fromOffset: number): AsyncGenerator<Uint8Array, void> {
   const { blockBytes } = source.header;
@@ -271,8 +271,8 @@ export async function* readBlocks(source: BlockSource, fromOffset: number): Asyn
 }
 
 /**
- * All bytes of a complete snapshot, with the checksum over them.
- * @throws CorruptionError as `readBlocks`
+ * Yields the entire payload of a complete snapshot, then verifies the checksum in the trailer.
+ * @throws CorruptionError if a block checksum or the snapshot checksum does not match
  */
 export async function* readChecked(
   source: BlockSource,
@@ -287,7 +287,7 @@ export async function* readChecked(
     return;
   }
   const end = blocksEnd(source.header, source.sizeBytes);
-  throw corruptionAt(source.path, end)(`the checksum of all bytes is ${hex(crc)} instead of ${hex(checksum)}`);
+  throw corruptionAt(source.path, end)(`snapshot checksum is ${hex(crc)} instead of ${hex(checksum)}`);
 }
 
 async function readBlock({ path, file, header, sizeBytes }: BlockSource, index: number): Promise<Uint8Array> {
@@ -297,7 +297,7 @@ async function readBlock({ path, file, header, sizeBytes }: BlockSource, index: 
   const corrupt = corruptionAt(path, at);
   const payload = decodeBlock(await file.read(at, BLOCK_HEADER_BYTES + length), header, offset, corrupt);
   if (payload.byteLength !== length) {
-    throw corrupt(`a block of ${payload.byteLength} instead of ${length} bytes`);
+    throw corrupt(`block has ${payload.byteLength} instead of ${length} bytes`);
   }
   return payload;
 }

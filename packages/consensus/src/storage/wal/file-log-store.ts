@@ -1,44 +1,44 @@
-/** The log of a node in files of its own. */
-
-import { StorageError } from '../../base/errors.ts';
-import { checkOptionNames } from '../../base/option-names.ts';
-import { encodeEntryChunks } from '../../codec/record.ts';
-import type { Entry } from '../../core/entry.ts';
-import type { HardState } from '../../core/hard-state.ts';
-import type { LogId, LogIndex } from '../../core/ids.ts';
-import type { TimerHandle, Timers } from '../../ports/clock.ts';
-import type { FileSystem } from '../../ports/file-system.ts';
-import type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../ports/log-store.ts';
+/** The `LogStore` that stores the log in a write-ahead log (WAL) of segment files. */
 import { type DirectoryLock, lockDirectory } from '../../system/directory-lock.ts';
-import { retryTransient, systemFileSystem, systemFileSystemWith } from '../../system/system-file-system.ts';
-import { systemTimers } from '../../system/system-ports.ts';
-import { checkedFileSystem, directoryBytes } from '../file-io.ts';
-import { checkAdoption } from '../store-identity.ts';
+import { type Entry } from '../../core/entry.ts';
+import { type FileSystem } from '../../ports/file-system.ts';
+import { type HardState } from '../../core/hard-state.ts';
 import { LogBounds } from './log-image.ts';
-import type { LogWrite } from './log-writer.ts';
+import { type LogId, type LogIndex } from '../../core/ids.ts';
+import { type LogStore, type LogStoreOpenOptions, type LogStoreState, type StoreIdentity } from '../../ports/log-store.ts';
+import { type LogWrite } from './log-writer.ts';
 import { type OpenedLog, openLog } from './open-log.ts';
 import { SEGMENT_BYTES_MIN } from './segment-writer.ts';
+import { StorageError } from '../../base/errors.ts';
+import { type TimerHandle, type Timers } from '../../ports/clock.ts';
+import { checkAdoption } from '../store-identity.ts';
+import { checkOptionNames } from '../../base/option-names.ts';
+import { checkedFileSystem, directoryBytes } from '../file-io.ts';
+import { encodeEntryChunks } from '../../codec/record.ts';
+import { retryTransient, systemFileSystem, systemFileSystemWith } from '../../system/system-file-system.ts';
+import { systemTimers } from '../../system/system-ports.ts';
+
 
 /**
- * The delay of the two lazy writes: the commit position, if no batch has piggybacked it by then, and the high-water mark.
- * It is also the window in which the log cannot notice that the disk dropped a whole write.
+ * The delay before the two lazy writes: the commit position (unless a batch has included it by then) and the high-water
+ * mark. Until the mark is written, the log cannot detect that the disk dropped an entire acknowledged write.
  */
 const LAZY_WRITE_MS = 100;
 
-/** Where a log is kept. */
+/** Options for `FileLogStore`. */
 export interface FileLogStoreOptions {
-  /** A directory on a local disk, for this log only; created if missing. */
+  /** A directory on a local disk, used by this log only. It is created if it does not exist. */
   readonly directory: string;
   /**
-   * The largest segment size in bytes; early ones are smaller. The log takes up to four times this, plus its content.
-   * Default 32 MiB.
+   * The maximum segment size in bytes, at least 4096; the first segments are smaller. The log uses up to four times
+   * this much disk space in addition to its entries. Default 32 MiB.
    */
   readonly segmentBytes?: number;
-  /** Default: the real one, with the directory locked. A custom one must keep a second store out itself. */
+  /** Default: the real file system. With a custom file system, the store does not lock the directory itself. */
   readonly fileSystem?: FileSystem;
-  /** A lock that is already held; released on close. By default the store locks `directory`. */
+  /** A lock that the caller already holds. The store releases it on close. By default the store locks `directory`. */
   readonly lock?: DirectoryLock;
-  /** Default: the system's. */
+  /** Timers for the lazy writes. Default: the system timers. */
   readonly timers?: Timers;
 }
 
@@ -48,9 +48,11 @@ export const FILE_LOG_STORE_DEFAULTS: Readonly<Pick<Required<FileLogStoreOptions
 });
 
 /**
- * Keeps a node's log, hard state, positions and identity in one append-only stream. Concurrent writes share one device
- * write. The format is in `docs/internals/log-format.md`.
+ * Stores a node's log entries, hard state, commit and purge positions, and identity in one append-only stream of
+ * segment files. Concurrent writes are batched into one device write. The format is described in
+ * `docs/internals/log-format.md`.
  *
+ * @example
  * ```ts
  * const logStore = new FileLogStore({ directory: '/var/lib/app/log' });
  * ```
@@ -64,7 +66,7 @@ export class FileLogStore implements LogStore {
   readonly #timers: Timers;
   #lock: DirectoryLock | null = null;
   #log: OpenedLog | null = null;
-  /** The log as it will be when all writes under way are done. */
+  /** The bounds that the log will have once all queued writes have completed. */
   #bounds = new LogBounds();
   #identity: StoreIdentity | null = null;
   #lazyTimer: TimerHandle | null = null;
@@ -74,7 +76,10 @@ export class FileLogStore implements LogStore {
   #failure: unknown = null;
   #closing: Promise<void> | null = null;
 
-  /** Opens nothing yet: the node does that. */
+  /**
+   * Does no I/O. The node opens the store when it starts.
+   * @throws TypeError, RangeError if an option is unknown or invalid
+   */
   constructor(options: FileLogStoreOptions) {
     const names = { directory: 'text', segmentBytes: 'count?', fileSystem: '', lock: '', timers: '' } as const;
     checkOptionNames('FileLogStore', options, names);
@@ -91,10 +96,16 @@ export class FileLogStore implements LogStore {
     this.#timers = timers ?? systemTimers;
   }
 
-  /** @throws StorageError, CorruptionError, IdentityError */
+  /**
+   * Locks the directory, then recovers the existing log or creates a new one.
+   * @returns The persisted state, with a `warning` if an incomplete or corrupt last write was discarded.
+   * @throws StorageError (`STORAGE`) if the store was opened before, or the directory cannot be locked or written
+   * @throws CorruptionError (`CORRUPTION`) if a segment is missing or corrupt
+   * @throws IdentityError (`IDENTITY`) if the log belongs to another node or cluster
+   */
   async open(options: LogStoreOpenOptions): Promise<LogStoreState> {
     if (this.#isOpened) {
-      throw new StorageError(`${this.#directory} is open already: each node needs its own`);
+      throw new StorageError(`${this.#directory} is already open: each node needs its own`);
     }
     this.#isOpened = true;
     this.#onFailure = options.onFailure;
@@ -149,13 +160,13 @@ export class FileLogStore implements LogStore {
 
   async append(entries: readonly Entry[]): Promise<void> {
     const log = this.#writable('append');
-    // Entries that can't be written throw here, before they are counted.
+    // Encode first, so that an entry that cannot be encoded throws before the bounds change.
     encodeEntryChunks(entries);
     for (const { logId } of entries) {
       const { term, index } = this.#bounds.last;
       if (!this.#bounds.tryAdd(logId)) {
         this.#failure = new StorageError(
-          `can't append ${logId.term}:${logId.index} to a log that ends with ${term}:${index}`,
+          `cannot append ${logId.term}:${logId.index} to a log that ends with ${term}:${index}`,
         );
         throw this.#failure;
       }
@@ -209,7 +220,7 @@ export class FileLogStore implements LogStore {
     return this.#closing;
   }
 
-  /** After one write fails, all later ones are refused. */
+  /** Queues a write. After a write has failed, all later writes are rejected. */
   async #write({ writer }: OpenedLog, write: LogWrite): Promise<void> {
     try {
       await writer.write(write);
@@ -264,7 +275,8 @@ export class FileLogStore implements LogStore {
 }
 
 /**
- * Applies all writes or none. The directory must be locked, and belong to `owner`.
+ * Applies `writes` atomically to the log of a stopped node. The caller must hold the directory lock, and the log must
+ * belong to `owner`.
  * @throws StorageError, CorruptionError, IdentityError
  */
 export async function amendLog(directory: string, owner: StoreIdentity, writes: readonly LogWrite[]): Promise<void> {

@@ -1,12 +1,12 @@
 /**
- * A small file beside the segments that records how many batches were written, and a second copy of the hard state.
+ * A small file next to the segments that records the number of the last batch and a second copy of the hard state.
  *
  * The log alone cannot reveal a write that the disk acknowledged and then dropped: the previous end marker is still
  * there. It also cannot restore a term and vote that were in a corrupt last batch. The batch number is written lazily,
  * so appends do not wait for it. A new hard state is written here before it is acknowledged.
  *
  * ```text
- *    0  CRC-32 of bytes 4 to 63, counted on from the CRC-32 of the store's name : u32
+ *    0  CRC-32 of bytes 4 to 63, seeded with the CRC-32 of the store name : u32
  *    4  format version : u8
  *    5  number of the last batch : u64
  *   13  hard state, then zeros

@@ -1,5 +1,5 @@
 /**
- * The log of a node in files of its own.
+ * A log store that writes the log to append-only segment files.
  *
  * @module zlayer-consensus/storage/log-files
  */

@@ -1,31 +1,34 @@
-/** How the files of a log are called. */
-import { ByteReader, ByteWriter, corruptionErrorIn, type MakeError, putCounter, putU32 } from '../../codec/bytes.ts';
-import { hex } from '../../codec/checksummed-bytes.ts';
-import { crcIn, crcOf } from '../../codec/crc.ts';
-import { MAX_RECORD_BYTES, RECORD_HEADER_BYTES } from '../../codec/record.ts';
-import { readHardState, readStoreIdentity, writeHardState, writeStoreIdentity } from '../../codec/store-bytes.ts';
-import { type LogId, logId } from '../../core/ids.ts';
-import type { StoreIdentity } from '../../ports/log-store.ts';
-import { storeName } from '../store-identity.ts';
+/**
+ * The on-disk format of the write-ahead log: file names, segment headers, batches and frames. A segment is a header
+ * followed by batches, and a batch is a header followed by frames. A frame is an entry record or a `LogChange`.
+ */
+import { ByteReader, ByteWriter, type MakeError, corruptionErrorIn, putCounter, putU32 } from '../../codec/bytes.ts';
 import { type EntryPosition, LogBounds, type LogChange } from './log-image.ts';
+import { type LogId, logId } from '../../core/ids.ts';
+import { MAX_RECORD_BYTES, RECORD_HEADER_BYTES } from '../../codec/record.ts';
+import { type StoreIdentity } from '../../ports/log-store.ts';
+import { crcIn, crcOf } from '../../codec/crc.ts';
+import { hex } from '../../codec/checksummed-bytes.ts';
+import { readHardState, readStoreIdentity, writeHardState, writeStoreIdentity } from '../../codec/store-bytes.ts';
+import { storeName } from '../store-identity.ts';
 
-/** Version of all frames of a segment but the records of entries, which have one of their own. */
+/** The format version of batches, end markers and change frames. Entry records have their own version. */
 export const FRAME_VERSION = 1;
 
 const DIGITS = 10;
 const SUFFIX = '.log';
 
-/** A file that was written ahead, or held a segment that is not needed any more. */
+/** The name of a zero-filled file that was preallocated for a future segment. */
 export const PREALLOCATED_NAME = 'spare';
 
-/** The next segment until it is whole. */
+/** The temporary name of a new segment until its first batch is durable. */
 export const NEXT_NAME = 'next';
 
 export function segmentName(number: number): string {
   return `${String(number).padStart(DIGITS, '0')}${SUFFIX}`;
 }
 
-/** The numbers of the segments among the names of a directory, ascending. */
+/** Returns the segment numbers in a directory listing, in ascending order. */
 export function segmentNumbers(names: readonly string[]): readonly number[] {
   return names
     .filter((name) => /^\d{10,}\.log$/.test(name))
@@ -34,21 +37,21 @@ export function segmentNumbers(names: readonly string[]): readonly number[] {
 }
 
 /**
- * The first 64 bytes of a segment:
+ * The segment header, which is the first 64 bytes of a segment:
  *
  * ```text
- *    0  magic: 89 5A 4C 4C 4F 47 53 0A ("ZLLOGS" between a byte that is no text and a line feed)
+ *    0  magic: 89 5A 4C 4C 4F 47 53 0A ("ZLLOGS" between a non-ASCII byte and a line feed)
  *    8  CRC-32 of bytes 12 to 35 : u32
  *   12  format version : u8 | 0 : u24
- *   16  number of the segment : u64
- *   24  CRC-32 of the name of the store : u32
- *   28  number of its first batch : u64
- *   36  0 until the log goes on in the next segment, then: CRC-32 of bytes 40 to 47 : u32
- *   40  number of the next segment : u64
+ *   16  segment number : u64
+ *   24  CRC-32 of the store name : u32
+ *   28  number of the first batch : u64
+ *   36  successor, zero until the next segment exists: CRC-32 of bytes 40 to 47 : u32
+ *   40  successor: number of the next segment : u64
  *   48  0
  * ```
  *
- * The first 13 bytes mean this in all versions, for ever.
+ * The first 13 bytes have this layout in every format version.
  */
 export const SEGMENT_HEADER_BYTES = 64;
 
@@ -57,7 +60,7 @@ const MAGIC: Uint8Array = new Uint8Array([0x89, 0x5a, 0x4c, 0x4c, 0x4f, 0x47, 0x
 const CHECKED_FROM = 12;
 const CHECKED_TO = 36;
 
-/** Where it says that there is a next segment. */
+/** The offset of the successor field. */
 export const SUCCESSOR_AT: number = CHECKED_TO;
 const SUCCESSOR_BYTES = 12;
 
@@ -69,9 +72,9 @@ interface SegmentHeader {
 }
 
 export interface ParsedSegmentHeader extends SegmentHeader {
-  /** The header's checksum. It seeds those of the batches, so that foreign bytes never pass for one. */
+  /** The header's checksum. It seeds the batch checksums, so stale batches in a recycled file never validate. */
   readonly crc: number;
-  /** The segment in which the log goes on; `null` when there is none yet. */
+  /** The number of the next segment, or `null` if this is the last segment. */
   readonly successor: number | null;
 }
 
@@ -79,7 +82,7 @@ export function storeCrcOf(identity: StoreIdentity): number {
   return crcOf([Buffer.from(storeName(identity))]);
 }
 
-/** Puts the header at the beginning of `target`, which must be zero there; returns its checksum. */
+/** Writes the header to the start of `target`, which must be zero-filled, and returns its checksum. */
 export function putSegmentHeader(target: Uint8Array, { number, storeCrc, firstBatch }: SegmentHeader): number {
   target.set(MAGIC);
   target[CHECKED_FROM] = SEGMENT_FORMAT_VERSION;
@@ -91,7 +94,7 @@ export function putSegmentHeader(target: Uint8Array, { number, storeCrc, firstBa
   return crc;
 }
 
-/** What is written at `SUCCESSOR_AT`. */
+/** Encodes the successor field, to be written at `SUCCESSOR_AT`. */
 export function encodeSuccessor(number: number): Uint8Array {
   const bytes = new Uint8Array(SUCCESSOR_BYTES);
   putCounter(bytes, 4, number);
@@ -99,11 +102,11 @@ export function encodeSuccessor(number: number): Uint8Array {
   return bytes;
 }
 
-/** @throws from `makeError`, for anything but a whole header */
+/** @throws the error from `makeError` if the header is truncated, corrupt or has another format version */
 export function readSegmentHeader(bytes: Uint8Array, makeError: MakeError): ParsedSegmentHeader {
   const reader = new ByteReader(bytes, makeError);
   if (Buffer.compare(reader.raw(MAGIC.byteLength), MAGIC) !== 0) {
-    throw makeError('it does not begin as a segment of a log does');
+    throw makeError('not a log segment (wrong magic number)');
   }
   const expectedCrc = reader.u32();
   const version = reader.u8();
@@ -112,7 +115,7 @@ export function readSegmentHeader(bytes: Uint8Array, makeError: MakeError): Pars
   }
   const crc = crcOf([bytes.subarray(CHECKED_FROM, CHECKED_TO)]);
   if (crc !== expectedCrc) {
-    throw makeError(`the checksum of its header is ${hex(crc)} instead of ${hex(expectedCrc)}`);
+    throw makeError(`header checksum is ${hex(crc)} instead of ${hex(expectedCrc)}`);
   }
   reader.raw(3);
   const [number, storeCrc, firstBatch] = [reader.counter(), reader.u32(), reader.counter()];
@@ -126,7 +129,7 @@ function readSuccessor(reader: ByteReader, number: number, makeError: MakeError)
     return null;
   }
   const next = Math.min(number + 1, Number.MAX_SAFE_INTEGER);
-  // A write that failed may have left its first bytes. It was begun when the next segment was whole.
+  // Accept a torn write of the field: that write starts only after the next segment is durable.
   if (Buffer.compare(bytes.subarray(0, writtenBytes), encodeSuccessor(next).subarray(0, writtenBytes)) === 0) {
     return next;
   }
@@ -134,28 +137,29 @@ function readSuccessor(reader: ByteReader, number: number, makeError: MakeError)
   const expectedCrc = successor.u32();
   const crc = crcOf([bytes.subarray(4)]);
   if (crc !== expectedCrc) {
-    throw makeError(`the checksum of its successor is ${hex(crc)} instead of ${hex(expectedCrc)}`);
+    throw makeError(`successor checksum is ${hex(crc)} instead of ${hex(expectedCrc)}`);
   }
   return successor.counter();
 }
 
 /**
- * One atomic write to a log: a head followed by frames.
+ * A batch is one atomic write: a header followed by frames. All checksums are seeded with the segment header's
+ * checksum, which the functions below take as `crc`.
  *
  * ```text
- *    0  CRC-32 of all that follows, counted on from that of the segment's header : u32
+ *    0  CRC-32 of the rest of the batch : u32
  *    4  format version : u8 | 16 : u8 | 5A 4C
- *    8  bytes of the frames : u32
- *   12  number of the batch : u64
- *   20  CRC-32 of bytes 4 to 19, counted on from that of the segment's header : u32
- *   24  frames: records of entries, and changes
+ *    8  total length of the frames : u32
+ *   12  batch number : u64
+ *   20  CRC-32 of bytes 4 to 19 : u32
+ *   24  frames: entry records and changes
  * ```
  *
- * An end marker follows in the same write, where the head of the next batch will be. A log that ends in anything else,
+ * The same write appends an end marker, which the next batch header overwrites. A log that ends in anything else,
  * including zeros, has lost its last write.
  *
  * ```text
- *    0  CRC-32 of the batch's number as a u64 and of bytes 4 to 23, counted on from that of the segment's header : u32
+ *    0  CRC-32 of the batch number (as a u64) and of bytes 4 to 23 : u32
  *    4  format version : u8 | 24 : u8 | 5A 4C
  *    8  the highest LogId in the log before or after the batch : u64 | u64
  * ```
@@ -163,35 +167,35 @@ function readSuccessor(reader: ByteReader, number: number, makeError: MakeError)
 export const BATCH_HEADER_BYTES = 24;
 export const BATCH_KIND = 16;
 
-/** What `findBatch` looks for: version, kind, and two bytes that seldom follow them. */
+/** The pattern that `findBatch` searches for: version, kind, and two bytes that make accidental matches rare. */
 const MARK: Uint8Array = new Uint8Array([FRAME_VERSION, BATCH_KIND, 0x5a, 0x4c]);
 const END_MARK: Uint8Array = new Uint8Array([FRAME_VERSION, 24, 0x5a, 0x4c]);
 const MARK_AT = 4;
 const HEAD_CRC_AT = 20;
 const TWO_TO_32 = 0x1_0000_0000;
 
-/** Larger batches get memory of their own. */
+/** Batches up to this size are assembled in a reused buffer. Larger batches get their own allocation. */
 const REUSED_BYTES_MAX: number = 4 * 1024 * 1024;
 
-/** Positions in a segment are u32. */
+/** Offsets within a segment must fit in a u32. */
 const BATCH_BYTES_MAX: number = 2 ** 31;
 
 export interface ParsedBatch {
   readonly number: number;
-  /** Where its frames begin. */
+  /** The offset of the first frame. */
   readonly start: number;
-  /** Where the next batch begins. */
+  /** The offset of the next batch. */
   readonly end: number;
-  /** Is all of it as it was written? */
+  /** True if the batch is complete and its checksum matches. */
   readonly isIntact: boolean;
 }
 
-/** How many bytes a batch takes, with its end marker. */
+/** The size of a batch of these frames, including its header and end marker. */
 export function batchBytes(frames: readonly Uint8Array[]): number {
   return frames.reduce((sum, { byteLength }) => sum + byteLength, 2 * BATCH_HEADER_BYTES);
 }
 
-/** Memory in which one batch after the other is put together. */
+/** A reusable buffer for assembling batches. */
 export class BatchBuffer {
   #buffer: Uint8Array = new Uint8Array(64 * 1024);
 
@@ -224,7 +228,7 @@ export class BatchBuffer {
 
   #take(size: number): Uint8Array {
     if (size > BATCH_BYTES_MAX) {
-      throw new RangeError(`${size} bytes can't be written to a log at once, only ${BATCH_BYTES_MAX}`);
+      throw new RangeError(`log batch of ${size} bytes exceeds the limit of ${BATCH_BYTES_MAX} bytes`);
     }
     if (size > REUSED_BYTES_MAX) {
       return new Uint8Array(size);
@@ -236,9 +240,9 @@ export class BatchBuffer {
   }
 }
 
-/** Writes the end marker of batch `number` at the start of `marker`. `crc`: that of the segment's header. */
+/** Writes the end marker of batch `number` to the start of `marker`. */
 export function putEndMarker(marker: Uint8Array, { number, upTo }: { number: number; upTo: LogId }, crc: number): void {
-  // The number only enters the checksum, and is overwritten.
+  // The batch number is written only to compute the checksum. The LogId then overwrites it.
   putCounter(marker, 8, number);
   const seed = crcIn(marker, 8, 16, crc);
   marker.set(END_MARK, MARK_AT);
@@ -247,7 +251,7 @@ export function putEndMarker(marker: Uint8Array, { number, upTo }: { number: num
   putU32(marker, 0, crcIn(marker, MARK_AT, BATCH_HEADER_BYTES, seed));
 }
 
-/** The LogId in the end marker of batch `number`; `null` if that marker is not at `offset`. `crc`: as for `batchAt`. */
+/** Returns the LogId in the end marker of batch `number`, or `null` if that marker is not at `offset`. */
 export function endMarkerAt(bytes: Uint8Array, offset: number, number: number, crc: number): LogId | null {
   const marker = bytes.subarray(offset, offset + BATCH_HEADER_BYTES);
   if (marker.byteLength < BATCH_HEADER_BYTES) {
@@ -260,7 +264,7 @@ export function endMarkerAt(bytes: Uint8Array, offset: number, number: number, c
   return isValid && Buffer.compare(reader.raw(END_MARK.byteLength), END_MARK) === 0 ? reader.logId() : null;
 }
 
-/** The batch whose head is at `offset`; `null` when there is no head of this segment. `crc`: that of its header. */
+/** Parses the batch at `offset`. Returns `null` if there is no valid batch header of this segment there. */
 export function batchAt(bytes: Uint8Array, offset: number, crc: number): ParsedBatch | null {
   const start = offset + BATCH_HEADER_BYTES;
   if (start > bytes.byteLength || !MARK.every((byte, at) => bytes[offset + MARK_AT + at] === byte)) {
@@ -276,7 +280,7 @@ export function batchAt(bytes: Uint8Array, offset: number, crc: number): ParsedB
   return { number: head.getUint32(16, true) * TWO_TO_32 + head.getUint32(12, true), start, end, isIntact };
 }
 
-/** The whole batches from `offset` on that follow each other, the first of them with this number. `crc`: as above. */
+/** Yields the intact, consecutively numbered batches from `offset` on. The first must have number `batchNumber`. */
 export function* batchesFrom(
   bytes: Uint8Array,
   { offset, batchNumber }: { readonly offset: number; readonly batchNumber: number },
@@ -292,8 +296,8 @@ export function* batchesFrom(
 }
 
 /**
- * Where the first batch from `offset` on is that is whole, or was begun after the one with this number, whatever lies
- * before it; `null` when there is none.
+ * Searches from `offset`, skipping unreadable bytes, for a batch that is intact or has a number greater than `number`.
+ * Returns its offset, or `null` if there is none.
  */
 export function findBatch(bytes: Buffer, offset: number, crc: number, number: number): number | null {
   let markAt = bytes.indexOf(MARK, offset + MARK_AT);
@@ -309,17 +313,17 @@ export function findBatch(bytes: Buffer, offset: number, crc: number, number: nu
 }
 
 /**
- * The frames of a log that are not entries. Each begins like an entry's record, so that readers can skip it:
+ * Change frames are the frames that are not entries. They start like an entry record, so that readers can skip them:
  *
  * ```text
- *    0  CRC-32 of all that follows : u32
+ *    0  CRC-32 of the rest of the frame : u32
  *    4  format version : u8 | kind : u8 | 0 : u16
- *    8  bytes of the content : u32
+ *    8  content length : u32
  *   12  content
  * ```
  */
 
-/** A number is never reused, and none is that of a kind of entry. */
+/** These numbers must never be reused, and must not overlap with the entry kinds. */
 const KIND_NUMBERS: Readonly<Record<LogChange['type'], number>> = {
   identity: 17,
   'hard-state': 18,
@@ -350,7 +354,7 @@ export function encodeChange(change: LogChange): Uint8Array {
   return bytes;
 }
 
-/** `frame` is one whole frame, whose batch has been checked. */
+/** Decodes one complete frame. The caller must have verified the checksum of its batch. */
 export function decodeChange(frame: Uint8Array, makeError: MakeError): LogChange {
   const reader = new ByteReader(frame, makeError);
   reader.u32();
@@ -360,7 +364,7 @@ export function decodeChange(frame: Uint8Array, makeError: MakeError): LogChange
   }
   const [reserved, contentBytes] = [reader.u16(), reader.u32()];
   if (reserved !== 0 || contentBytes !== frame.byteLength - FRAME_HEADER_BYTES) {
-    throw makeError(`a frame of ${frame.byteLength} bytes with ${contentBytes} of content`);
+    throw makeError(`frame of ${frame.byteLength} bytes has an invalid header (content length ${contentBytes})`);
   }
   const change = readContent(kind, reader);
   reader.end();
@@ -410,7 +414,7 @@ function readContent(kind: number, reader: ByteReader): LogChange {
     case KIND_NUMBERS.closed:
       return { type: 'closed' };
     default:
-      throw reader.problem(`a frame of kind ${kind}`);
+      throw reader.problem(`unknown frame kind ${kind}`);
   }
 }
 
@@ -429,7 +433,7 @@ function readBounds(reader: ByteReader): LogBounds {
   return new LogBounds(lastPurged, last, terms);
 }
 
-/** Segment by segment: number, how many positions, and these. */
+/** Writes the positions grouped by segment: segment number, count, then index and offset of each position. */
 function writePositions(writer: ByteWriter, positions: readonly EntryPosition[]): void {
   const bySegment = Map.groupBy(positions, ({ segment }) => segment);
   writer.u32(bySegment.size);
@@ -456,8 +460,9 @@ function readPositions(reader: ByteReader): readonly EntryPosition[] {
 
 const HIGH_MAX = 0x1f_ffff;
 
+/** Iterates over the batch headers, entry records and change frames in a buffer, without verifying checksums. */
 export class FrameCursor {
-  /** Where the present frame begins; it ends at `end`. */
+  /** The offset of the current frame, which ends at `end`. */
   start: number;
   end: number;
   type: 'batch' | 'entry' | 'change' = 'batch';
@@ -465,7 +470,7 @@ export class FrameCursor {
   readonly #view: DataView;
   readonly #makeError: MakeError;
 
-  /** `offset`: where a frame begins. */
+  /** @param offset The offset of the first frame to read. */
   constructor(bytes: Uint8Array, offset: number, makeError: MakeError) {
     this.start = offset;
     this.end = offset;
@@ -475,8 +480,9 @@ export class FrameCursor {
   }
 
   /**
-   * Goes to the next frame. `false` when that is not all there: `end - start` says how many bytes it needs at least.
-   * @throws from `makeError`, for an invalid frame
+   * Advances to the next frame. Returns false if the buffer ends within that frame; `end - start` is then the minimum
+   * number of bytes needed.
+   * @throws the error from `makeError` if the frame header is invalid
    */
   next(): boolean {
     this.start = this.end;
@@ -488,7 +494,7 @@ export class FrameCursor {
     return this.end <= this.#bytes.byteLength;
   }
 
-  /** The LogId in an entry's record. */
+  /** The LogId of the current frame, which must be an entry record. */
   logId(): LogId {
     return logId(this.#counter(this.start + 12), this.#counter(this.start + 20));
   }
@@ -501,7 +507,7 @@ export class FrameCursor {
       return BATCH_HEADER_BYTES;
     }
     if (kind === 0 || contentBytes > MAX_RECORD_BYTES) {
-      throw this.#makeError(`a frame of kind ${kind} with ${contentBytes} bytes`);
+      throw this.#makeError(`invalid frame (kind ${kind}, ${contentBytes} bytes)`);
     }
     this.type = kind < BATCH_KIND ? 'entry' : 'change';
     return contentBytes + (this.type === 'entry' ? RECORD_HEADER_BYTES : FRAME_HEADER_BYTES);
@@ -510,7 +516,7 @@ export class FrameCursor {
   #counter(at: number): number {
     const high = this.#view.getUint32(at + 4, true);
     if (high > HIGH_MAX) {
-      throw this.#makeError('an integer beyond 2^53 - 1');
+      throw this.#makeError('integer exceeds 2^53 - 1');
     }
     return high * TWO_TO_32 + this.#view.getUint32(at, true);
   }

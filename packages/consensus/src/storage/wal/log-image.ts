@@ -1,4 +1,4 @@
-/** What is in a log on the disk, as far as it is kept in memory: everything but the entries. */
+/** The in-memory metadata of a log on disk: everything except the entries themselves. */
 import { type HardState, INITIAL_HARD_STATE } from '../../core/hard-state.ts';
 import { type LogId, type LogIndex, logId, NO_LOG_ID } from '../../core/ids.ts';
 import type { StoreIdentity } from '../../ports/log-store.ts';
@@ -8,28 +8,28 @@ export type LogChange =
   | { readonly type: 'identity'; readonly identity: StoreIdentity }
   | { readonly type: 'hard-state'; readonly hardState: HardState }
   | { readonly type: 'committed'; readonly committed: LogId }
-  /** All up to and including this one is gone. */
+  /** Removes the entries up to and including `upTo`. */
   | { readonly type: 'purge'; readonly upTo: LogId }
-  /** This one and all after it are gone. */
+  /** Removes the entries from `fromIndex` on. */
   | { readonly type: 'truncate'; readonly fromIndex: LogIndex }
-  /** At the beginning of a segment: which entries there are before it, and where. */
+  /** Written at the start of each segment: the bounds and positions of the entries in earlier segments. */
   | { readonly type: 'contents'; readonly bounds: LogBounds; readonly positions: readonly EntryPosition[] }
-  /** The store was closed: all before it is whole. */
+  /** Records a clean close, which proves that all earlier writes completed. */
   | { readonly type: 'closed' };
 
-/** Writing and recovery build it by the same steps. */
+/** Mirrors the durable log. The writer and recovery update it through the same methods, so they cannot disagree. */
 export class LogImage {
   identity: StoreIdentity | null = null;
   hardState: HardState = INITIAL_HARD_STATE;
   committed: LogId = NO_LOG_ID;
   bounds: LogBounds = new LogBounds();
   positions: LogPositions = new LogPositions();
-  /** Was the store closed after the last write? */
+  /** True if the last write was the `closed` record. */
   isClosed = false;
-  /** Counts removals of entries. A read that sees it change may have read other data. */
+  /** The number of purges and truncations. If it changes during a read, the read may have seen overwritten data. */
   removalCount = 0;
 
-  /** `false` when the entry can't be the next one. */
+  /** Records an appended entry. Returns false if the entry does not follow the last one. */
   tryAdd(logId: LogId, segment: number, offset: number): boolean {
     this.isClosed = false;
     if (!this.bounds.tryAdd(logId)) {
@@ -68,7 +68,7 @@ export class LogImage {
     }
   }
 
-  /** The image as changes. Each segment begins with them, so that older ones can be dropped. */
+  /** The image as a list of changes. Each segment starts with them, so that older segments can be dropped. */
   summary(): readonly LogChange[] {
     const { identity, hardState, committed, bounds, positions } = this;
     return [
@@ -87,11 +87,11 @@ export class LogImage {
   }
 }
 
-/** It grows with the number of terms, not with that of entries. */
+/** The purge position, the last LogId and the start of each term. Its size grows with terms, not with entries. */
 export class LogBounds {
   #lastPurged: LogId;
   #last: LogId;
-  /** The first entry of each remaining term, ascending. The very first may be purged. */
+  /** The first entry of each remaining term, in ascending order. The first of these may already be purged. */
   #terms: LogId[];
 
   constructor(lastPurged: LogId = NO_LOG_ID, last: LogId = lastPurged, terms: readonly LogId[] = []) {
@@ -117,7 +117,7 @@ export class LogBounds {
     return new LogBounds(this.#lastPurged, this.#last, this.#terms);
   }
 
-  /** Adds an entry; `false` when it can't be the next one. */
+  /** Appends a LogId. Returns false if its index is not the next index or its term decreases. */
   tryAdd(next: LogId): boolean {
     const { term, index } = this.#last;
     if (next.index !== index + 1 || next.term < term) {
@@ -130,7 +130,7 @@ export class LogBounds {
     return true;
   }
 
-  /** Takes away `fromIndex` and all after it, as far as they are there. */
+  /** Removes the entries from `fromIndex` on. Indexes that are not in the log are ignored. */
   truncate(fromIndex: LogIndex): void {
     if (fromIndex > this.#last.index) {
       return;
@@ -142,7 +142,7 @@ export class LogBounds {
     this.#dropPurgedTerms();
   }
 
-  /** Takes away all up to `upTo`, which may lie beyond the end; never goes back. */
+  /** Removes the entries up to `upTo`, which may be beyond the end of the log. The purge position never decreases. */
   purge(upTo: LogId): void {
     if (upTo.index <= this.#lastPurged.index) {
       return;
@@ -164,25 +164,26 @@ export class LogBounds {
   }
 }
 
-/** Where the record of an entry begins. */
+/** The location of an entry record on disk. */
 export interface EntryPosition {
   readonly index: LogIndex;
-  /** The number of the segment. */
+  /** The segment number. */
   readonly segment: number;
-  /** In the file of the segment, bytes. */
+  /** The byte offset within the segment file. */
   readonly offset: number;
 }
 
-/** Bytes from one position to the next: 10^7 entries of 300 bytes have 23,000 positions. */
+/** The distance between indexed positions. For example, 10^7 entries of 300 bytes need 23,000 positions. */
 const SPACING_BYTES = 128 * 1024;
 
 /**
- * The entries from one position up to the index of the next one follow each other in one segment. What comes after them
- * there, up to the next position, was truncated.
+ * A sparse index from log index to file position. The entries from one position up to the index of the next position
+ * are stored consecutively in one segment, and are found by scanning. Any further records before the next position were
+ * truncated.
  */
 export class LogPositions {
   readonly #positions: EntryPosition[];
-  /** Does the next entry need a position, because it does not follow the last one in the file? */
+  /** True if the next entry must be indexed because it does not directly follow the last live entry in the file. */
   #needsPosition = true;
 
   constructor(positions: readonly EntryPosition[] = []) {
@@ -193,7 +194,7 @@ export class LogPositions {
     return this.#positions;
   }
 
-  /** Adds an entry. */
+  /** Records an appended entry, and indexes it if it starts a new run or is far enough from the last position. */
   add(index: LogIndex, segment: number, offset: number): void {
     const last = this.#positions.at(-1);
     if (this.#needsPosition || last?.segment !== segment || offset - last.offset >= SPACING_BYTES) {
@@ -207,12 +208,12 @@ export class LogPositions {
     this.#needsPosition = true;
   }
 
-  /** Forgets what only leads to entries before `firstIndex`. */
+  /** Drops the positions that cover only entries before `firstIndex`. */
   purge(firstIndex: LogIndex): void {
     this.#positions.splice(0, this.slotOf(firstIndex));
   }
 
-  /** The slot in `all` of the position from which an entry is found. */
+  /** The slot in `all` of the position at which a scan for `index` starts. */
   slotOf(index: LogIndex): number {
     return Math.max(this.#firstAfter(index) - 1, 0);
   }

@@ -1,4 +1,4 @@
-/** Reads entries out of the segments of a log. */
+/** Reads entries from the segments of an open log. */
 import { join } from 'node:path';
 import { CorruptionError } from '../../base/errors.ts';
 import { decodeEntries, decodeRecord } from '../../codec/record.ts';
@@ -9,10 +9,10 @@ import { CORRUPTION_HINT } from '../file-io.ts';
 import { FrameCursor, segmentName } from './log-format.ts';
 import type { EntryPosition, LogPositions } from './log-image.ts';
 
-/** Kept open for the next read. */
+/** The number of segment files that stay open between reads. */
 const OPEN_FILES_MAX = 8;
 
-/** Read at once when it isn't known how much there is up to the next position. */
+/** The read size when the distance to the next indexed position is unknown. */
 const CHUNK_BYTES: number = 128 * 1024;
 
 const CHUNK_BYTES_MAX: number = 8 * CHUNK_BYTES;
@@ -34,17 +34,18 @@ export class LogReader {
   }
 
   /**
-   * A prefix of the range, all of which is in the log: at least one entry, more only up to `maxBytes` of records.
-   * @throws CorruptionError when an entry is missing or damaged
+   * Reads a prefix of `range`, which must be within the log: at least one entry, and more while the records fit in
+   * `maxBytes`.
+   * @throws CorruptionError if an entry is missing or corrupt
    */
   async read(positions: LogPositions, range: Range, maxBytes: number): Promise<readonly Entry[]> {
     const found = await this.#find(positions, range, new RecordCollector(range.fromIndex, maxBytes, false));
     try {
       return decodeEntries(found.joined(), found.count);
     } catch (cause) {
-      // Once more, and this time each record is checked where it lies.
+      // Read again and verify each record separately, so that the error names the file and the offset.
       await this.#find(positions, range, new RecordCollector(range.fromIndex, maxBytes, true));
-      const problem = `entries from ${range.fromIndex} on were read wrongly, and rightly the second time`;
+      const problem = `entries from ${range.fromIndex} on were corrupt on the first read but intact on the second`;
       throw new CorruptionError(`${this.#directory}: ${problem}; ${CORRUPTION_HINT}`, cause);
     }
   }
@@ -54,7 +55,7 @@ export class LogReader {
     while (!found.isFull && found.nextIndex < range.toIndex) {
       const [position, next] = positions.all.slice(slot, slot + 2);
       if (position === undefined) {
-        throw new CorruptionError(`${this.#directory}: there is no entry ${found.nextIndex}; ${CORRUPTION_HINT}`);
+        throw new CorruptionError(`${this.#directory}: entry ${found.nextIndex} is missing; ${CORRUPTION_HINT}`);
       }
       const toIndex = Math.min(range.toIndex, next?.index ?? range.toIndex);
       const chunkBytes = next?.segment === position.segment ? next.offset - position.offset : CHUNK_BYTES;
@@ -64,7 +65,7 @@ export class LogReader {
     return found;
   }
 
-  /** The segment will be removed. */
+  /** Closes the cached file of a segment, for example before the segment is removed. */
   async forget(number: number): Promise<void> {
     const file = this.#files.get(number);
     this.#files.delete(number);
@@ -78,7 +79,7 @@ export class LogReader {
     await Promise.all([...this.#files.keys()].map((number) => this.forget(number)));
   }
 
-  /** The records that follow each other from `position` on, before `toIndex`. */
+  /** Collects the consecutive records from `position` up to, but excluding, `toIndex`. */
   async #readFrom(
     position: EntryPosition,
     { toIndex, chunkBytes }: { readonly toIndex: LogIndex; readonly chunkBytes: number },
@@ -91,7 +92,7 @@ export class LogReader {
       const from = offset;
       const corrupt = (problem: string): CorruptionError =>
         new CorruptionError(
-          `${path}: entry ${index}, at or after byte ${from}, is damaged: ${problem}; ${CORRUPTION_HINT}`,
+          `${path}: entry ${index}, at or after byte ${from}, is corrupt: ${problem}; ${CORRUPTION_HINT}`,
         );
       const bytes = await file.read(offset, length);
       const cursor = new FrameCursor(bytes, 0, corrupt);
@@ -101,7 +102,7 @@ export class LogReader {
         }
         const { index: foundIndex } = cursor.logId();
         if (foundIndex !== index) {
-          throw corrupt(`the record there says it is entry ${foundIndex}`);
+          throw corrupt(`found the record of entry ${foundIndex} instead`);
         }
         if (found.isChecked && index === found.nextIndex) {
           checkRecord(
@@ -113,7 +114,7 @@ export class LogReader {
         index += 1;
       }
       if (index < toIndex && !found.isFull && bytes.byteLength < length) {
-        throw corrupt('the file ends there');
+        throw corrupt('unexpected end of file');
       }
       offset += cursor.start;
       length = Math.max(CHUNK_BYTES, cursor.end - cursor.start);
@@ -138,11 +139,11 @@ function checkRecord(record: Uint8Array, where: string): void {
   try {
     decodeRecord(record, 0);
   } catch (cause) {
-    throw new CorruptionError(`${where}, is damaged; ${CORRUPTION_HINT}`, cause);
+    throw new CorruptionError(`${where}, is corrupt; ${CORRUPTION_HINT}`, cause);
   }
 }
 
-/** The records that were asked for, as far as they fit. */
+/** Collects the requested records, up to a byte limit. */
 class RecordCollector {
   nextIndex: LogIndex;
   count = 0;
@@ -158,7 +159,7 @@ class RecordCollector {
     this.#maxBytes = maxBytes;
   }
 
-  /** Takes the record if it is the next one and fits. */
+  /** Adds the record if it has the next index and fits within the limit. */
   add(index: LogIndex, bytes: Uint8Array, { start, end }: { readonly start: number; readonly end: number }): void {
     if (index !== this.nextIndex) {
       return;
@@ -183,7 +184,7 @@ class RecordCollector {
     this.nextIndex += 1;
   }
 
-  /** A small slice of a large read is copied, since it may live long and would pin the whole buffer. */
+  /** The records as one buffer. A small slice of a large read is copied, so that it does not pin the read buffer. */
   joined(): Uint8Array {
     const [first] = this.#slices;
     if (this.#slices.length === 1 && first !== undefined && 2 * first.byteLength >= first.buffer.byteLength) {

@@ -1,4 +1,4 @@
-/** A read-only view of a log at one moment, for other processes. It takes no lock. */
+/** A read-only, point-in-time view of a log, for tools in other processes. It does not take the directory lock. */
 import { join } from 'node:path';
 import { CorruptionError, StorageError } from '../../base/errors.ts';
 import type { LogIndex } from '../../core/ids.ts';
@@ -16,21 +16,21 @@ const CHUNK_BYTES: number = 1024 * 1024;
 
 const fileSystem = checkedFileSystem(systemFileSystem);
 
-/** What lies where an entry should be. */
+/** The result of scanning for one entry. */
 export type ScannedRecord =
-  /** Its record, which was not checked yet. */
+  /** The entry's record. Its checksum has not been verified. */
   | { readonly type: 'record'; readonly index: LogIndex; readonly bytes: Uint8Array; readonly position: EntryPosition }
-  /** The entries before `toIndex` can't be found. */
+  /** The entries in `[index, toIndex)` cannot be located. */
   | { readonly type: 'corrupt'; readonly index: LogIndex; readonly toIndex: LogIndex; readonly problem: string };
 
-/** The node dropped a segment while it was read. */
+/** The running node dropped or recycled a segment while the view was reading it. */
 class SegmentDroppedError extends StorageError {}
 
 export class LogView {
   readonly directory: string;
-  /** A node has it open. */
+  /** True if a running node has the log open. */
   readonly isInUse: boolean;
-  /** All but the entries. */
+  /** The recovered metadata of the log. */
   readonly log: RecoveredLog;
   readonly #files = new Map<number, { readonly file: OpenFile; readonly header: Uint8Array }>();
 
@@ -41,9 +41,9 @@ export class LogView {
   }
 
   /**
-   * Hands a view to `read`, and starts over if a running node drops what is being read.
-   * @throws StorageError when there is no log, or it can't be read
-   * @throws CorruptionError when the end of the log, or what describes it, is damaged
+   * Calls `read` with a view. If a running node drops a segment that is being read, calls it again with a new view.
+   * @throws StorageError if there is no log, or it cannot be read
+   * @throws CorruptionError if the last segment or a segment header is corrupt
    */
   static async use<T>(directory: string, isInUse: boolean, read: (view: LogView) => Promise<T>): Promise<T> {
     for (let attempt = 1; ; attempt += 1) {
@@ -60,7 +60,7 @@ export class LogView {
     }
   }
 
-  /** Yields the log from this index on, in pieces, continuing past any damage. */
+  /** Yields the records from `index` on, in batches. After corruption, it resumes at the next indexed position. */
   async *from(index: LogIndex): AsyncGenerator<readonly ScannedRecord[], void> {
     const { bounds, positions } = this.log.image;
     const runs = positions.all.slice(positions.slotOf(index));
@@ -72,7 +72,7 @@ export class LogView {
     }
   }
 
-  /** Entries that follow each other in one file. */
+  /** Scans the consecutive entries that start at one indexed position. */
   async *#run(position: EntryPosition, toIndex: LogIndex): AsyncGenerator<readonly ScannedRecord[], void> {
     let [{ offset, index }, length] = [position, CHUNK_BYTES];
     while (index < toIndex) {
@@ -89,7 +89,7 @@ export class LogView {
           }
         }
         if (index < toIndex && bytes.byteLength < length) {
-          throw new CorruptionError('the file ends there');
+          throw new CorruptionError('unexpected end of file');
         }
       } catch (error) {
         const problem = `${segmentName(position.segment)}, byte ${offset + cursor.start}: ${(error as Error).message}`;
@@ -102,7 +102,7 @@ export class LogView {
     }
   }
 
-  /** A segment that is used again begins with another header. */
+  /** Reads from a segment, then checks that its header is unchanged. A recycled file has a different header. */
   async #read(segment: number, offset: number, length: number): Promise<Uint8Array> {
     const { file, header } = this.#files.get(segment) ?? (await this.#open(segment));
     const bytes = await file.read(offset, length);
@@ -126,7 +126,7 @@ export class LogView {
 
   #segmentDropped(): SegmentDroppedError {
     return new SegmentDroppedError(
-      `${this.directory}: the node drops entries faster than they are read: try again later`,
+      `${this.directory}: the node purges entries faster than they can be read: try again later`,
     );
   }
 
@@ -144,7 +144,7 @@ async function recover(directory: string, isInUse: boolean): Promise<RecoveredLo
       if (log !== null) {
         return log;
       }
-      throw new StorageError(`${directory}: the log is empty, nothing was stored`);
+      throw new StorageError(`${directory}: the log is empty (no segment files)`);
     } catch (error) {
       const isTransient = isMissing(error) || (isInUse && error instanceof CorruptionError);
       if (!isTransient || attempt === ATTEMPTS_MAX) {
@@ -162,6 +162,6 @@ async function headerOf(file: OpenFile): Promise<Uint8Array> {
 function checkIndex(cursor: FrameCursor, index: LogIndex): void {
   const found = cursor.logId().index;
   if (found !== index) {
-    throw new CorruptionError(`the record there says it is entry ${found}`);
+    throw new CorruptionError(`found the record of entry ${found} instead`);
   }
 }

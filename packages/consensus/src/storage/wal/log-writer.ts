@@ -1,4 +1,4 @@
-/** Writes everything that is waiting as one batch, while the next writes gather. */
+/** Group commit for the log: writes all queued writes as one batch, while later writes queue up for the next. */
 
 import { u32At } from '../../codec/bytes.ts';
 import { encodeEntryChunks, RECORD_HEADER_BYTES } from '../../codec/record.ts';
@@ -9,14 +9,14 @@ import { batchBytes, encodeChange, storeCrcOf } from './log-format.ts';
 import type { LogChange, LogImage } from './log-image.ts';
 import type { SegmentWriter } from './segment-writer.ts';
 
-/** Anything beyond this waits for the next batch. */
+/** The target size of a batch. Writes that do not fit wait for the next batch; a single write may be larger. */
 const BATCH_BYTES = 1024 * 1024;
 
 /** `null` is a barrier: it writes nothing, and resolves after all earlier writes. */
 export type LogWrite =
   | LogChange
   | { readonly type: 'append'; readonly entries: readonly Entry[] }
-  /** Atomic, even across a crash. */
+  /** Several writes that become durable together or not at all. */
   | { readonly type: 'atomic'; readonly writes: readonly LogWrite[] }
   | null;
 
@@ -24,7 +24,7 @@ interface QueuedWrite {
   readonly write: LogWrite;
   /** Empty for a barrier. */
   readonly frames: readonly Uint8Array[];
-  /** Was handed in after it, and must not reach the disk before it. */
+  /** A change that was submitted after this write, and must not become durable before it. */
   piggybacked: LogChange | null;
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
@@ -38,7 +38,7 @@ export class LogWriter {
   readonly #highWater: HighWaterFile;
   #queue: QueuedWrite[] = [];
   #inFlight: readonly QueuedWrite[] = [];
-  /** Goes with the next batch, whichever that is. */
+  /** A change that was submitted while the queue was empty. It is included in the next batch. */
   #piggybacked: LogChange | null = null;
   /** The number and hard state of the last durable batch, captured together so that they always match. */
   #written: HighWaterMark;
@@ -53,14 +53,14 @@ export class LogWriter {
     this.#written = { batchNumber: segments.lastBatchNumber, hardState: image.hardState };
   }
 
-  /** Writes take effect, and promises resolve, in the order of the calls. After one failed all later ones do. */
+  /** Resolves when the write is durable. Writes complete in call order. After one has failed, all later writes fail. */
   write(write: LogWrite): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#queue.push({ write, frames: framesOf(write), piggybacked: null, resolve, reject });
       if (!this.#isRunning) {
         this.#isRunning = true;
-        // Calls of the same turn share a batch. That turn's messages leave first: peers must write too, and assembling
-        // a batch keeps this thread busy.
+        // Defer by two microtasks. Writes from the same tick then share a batch, and that tick's messages are sent
+        // first, so that peers can start their own writes while this thread assembles the batch.
         void Promise.resolve()
           .then()
           .then(() => this.#run());
@@ -68,7 +68,10 @@ export class LogWriter {
     });
   }
 
-  /** Lets a change go with the last write that waits, or else with the next one. A later one takes its position. */
+  /**
+   * Adds a change to the last queued write, or to the next batch if none is queued, without starting a write itself. A
+   * later call replaces the change.
+   */
   piggyback(change: LogChange): void {
     const last = this.#queue.at(-1);
     if (last === undefined) {
@@ -82,7 +85,7 @@ export class LogWriter {
     return this.#piggybacked !== null || this.#queue.some(({ piggybacked }) => piggybacked !== null);
   }
 
-  /** Writes an end mark after all pending writes, which proves that everything before it was complete. */
+  /** Writes the `closed` record after all queued writes, which proves to recovery that they completed. */
   async close(): Promise<void> {
     const isMarked = this.#image.isClosed && !this.#isRunning && !this.hasPiggybacked;
     await this.write(isMarked ? null : { type: 'closed' });
@@ -94,13 +97,13 @@ export class LogWriter {
     return this.#highWater.advance(this.#written);
   }
 
-  /** Is something under way that changes what an entry before `toIndex` is? */
+  /** True if a queued or in-flight write appends or truncates an entry before `toIndex`. */
   isChanging(toIndex: LogIndex): boolean {
     const isBefore = ({ write }: QueuedWrite): boolean => firstChanged(write) < toIndex;
     return this.#inFlight.some(isBefore) || this.#queue.some(isBefore);
   }
 
-  /** Begins a segment with all that is known of the log, and room for `nextBytes` more. */
+  /** Starts a new segment that begins with the log's metadata and has space for `nextBytes` more. */
   async begin(nextBytes = 0): Promise<void> {
     const { identity, bounds } = this.#image;
     const storeCrc = identity === null ? 0 : storeCrcOf(identity);
@@ -201,10 +204,10 @@ export class LogWriter {
     let start = offset;
     for (const frame of frames) {
       for (let at = 0; at < frame.byteLength; at += RECORD_HEADER_BYTES + u32At(frame, at + 8)) {
-        // A cast: there is a record for each entry.
+        // Safe: the frames contain exactly one record per entry.
         const { logId } = write.entries[count++] as Entry;
         if (!this.#image.tryAdd(logId, this.#segments.number, start + at)) {
-          throw new Error(`entry ${logId.index} was written to a log in which it is not the next one`);
+          throw new Error(`entry ${logId.index} was written but does not follow the last entry of the log`);
         }
       }
       start += frame.byteLength;
@@ -235,7 +238,7 @@ function highestLogId(before: LogId, write: LogWrite): LogId {
   return added && compareLogIds(added, before) > 0 ? added : before;
 }
 
-/** The first index that the write changes. */
+/** The first index that the write appends or truncates, or infinity if it does neither. */
 function firstChanged(write: LogWrite): LogIndex {
   switch (write?.type) {
     case 'append':

@@ -1,4 +1,4 @@
-/** Makes a log ready to be written and read: a new one, or one that is there. */
+/** Opens a log for reading and writing: creates a new log, or recovers and repairs an existing one. */
 import { join } from 'node:path';
 import type { Entry } from '../../core/entry.ts';
 import type { LogIndex } from '../../core/ids.ts';
@@ -28,11 +28,11 @@ interface OpenedLogDeps {
   readonly warning: string | undefined;
 }
 
-/** What is in the log, who writes it and who reads it. */
+/** An open log: its metadata, its writer and its reader. */
 export class OpenedLog {
-  /** What is on the disk. */
+  /** The metadata of the durable log. */
   readonly image: LogImage;
-  /** Whose log it was when it was opened. */
+  /** The identity of the log at the time it was opened. */
   readonly identity: StoreIdentity;
   readonly warning: string | undefined;
   readonly writer: LogWriter;
@@ -53,7 +53,7 @@ export class OpenedLog {
     this.#firstSegment = image.positions.all[0]?.segment ?? segments.number;
   }
 
-  /** See `LogStore.read`. It sees all earlier writes. */
+  /** Implements `LogStore.read`. The result reflects all writes that were queued before the call. */
   async read(
     { fromIndex, toIndex }: { readonly fromIndex: LogIndex; readonly toIndex: LogIndex },
     maxBytes: number,
@@ -91,7 +91,7 @@ export class OpenedLog {
     return this.#segments.isCurrentFilePresent();
   }
 
-  /** Drops empty segments. A failed removal is retried at the next start. */
+  /** Recycles the segments that contain only purged entries. A failed removal is retried at the next start. */
   dropPurged(): void {
     const firstNeeded = this.image.positions.all[0]?.segment ?? this.#segments.number;
     for (let number = this.#firstSegment; number < firstNeeded; number += 1) {
@@ -119,7 +119,8 @@ export class OpenedLog {
 }
 
 /**
- * @throws IdentityError when the log belongs to another node or cluster
+ * Opens the log in a locked directory, and creates it if there is none.
+ * @throws IdentityError if the log belongs to another node or cluster
  * @throws CorruptionError, StorageError
  */
 export async function openLog(deps: SegmentWriterDeps, options: LogStoreOpenOptions): Promise<OpenedLog> {
@@ -184,9 +185,10 @@ async function repair(files: LogFiles, deps: SegmentWriterDeps, recovered: Recov
 }
 
 /**
- * Makes the recovered data durable before it is reported. After a failed write, the system may keep showing the data
- * and report success at the next sync. So the last write is repeated: the last batch or, if that is a segment's first,
- * the segment and its name.
+ * Positions the writer at the end of the recovered log, and makes the recovered data durable before it is reported.
+ * After a failed write, the page cache may still show the data, and the next sync may succeed without writing it. The
+ * last write is therefore repeated: the last batch or, if that is the first batch of its segment, the creation of that
+ * segment.
  */
 async function resumeWriting(
   { segments, highWater }: LogFiles,

@@ -1,4 +1,4 @@
-/** Finds out what the files of a log hold, and where it goes on. */
+/** Log recovery: reads the segment files, rebuilds the log's metadata, and finds the end of the log. */
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { CorruptionError } from '../../base/errors.ts';
@@ -33,26 +33,26 @@ import type { LogEnd } from './segment-writer.ts';
 export interface RecoveredLog {
   /** The hard state includes a loss mark if entries may have been lost. */
   readonly image: LogImage;
-  /** Whose log it is. */
+  /** The node and cluster that own the log. */
   readonly identity: StoreIdentity;
   /** The segment in which the log ends. */
   readonly segment: { readonly number: number; readonly sizeBytes: number; readonly crc: number };
   readonly end: LogEnd;
-  /** The last batch; `null` when that is the first one of the segment. */
+  /** The last intact batch, or `null` if that is the first batch of the segment. */
   readonly lastBatch: { readonly offset: number; readonly bytes: Uint8Array } | null;
   /** Why writes after the end may have been lost; `null` if none were. */
   readonly loss: string | null;
   /** `null` if its file is missing or corrupt. */
   readonly highWater: HighWaterMark | null;
-  /** Is the segment before the last one still there? */
+  /** True if the segment before the last one still exists. */
   readonly hasPredecessor: boolean;
-  /** Segments with nothing that is needed. */
+  /** The numbers of the segments that precede the first live entry. */
   readonly unneeded: readonly number[];
-  /** Is there a spare segment? */
+  /** True if a preallocated segment file exists. */
   readonly hasPreallocated: boolean;
 }
 
-/** Reads the last segment, and the headers of those before it. */
+/** Replays the last segment, and checks the headers of the earlier ones. */
 export class LogRecovery {
   readonly #fileSystem: FileSystem;
   readonly #directory: string;
@@ -63,8 +63,9 @@ export class LogRecovery {
   }
 
   /**
-   * Changes nothing. `null` when there is no log yet.
-   * @throws CorruptionError when something is damaged or missing that may have been acknowledged
+   * Recovers the log without modifying any file. Resolves with `null` if there is no log.
+   * @throws CorruptionError if data that may have been acknowledged is corrupt or missing, other than at the end of the
+   * log
    */
   async recover(): Promise<RecoveredLog | null> {
     const names = await this.#fileSystem.list(this.#directory);
@@ -81,14 +82,14 @@ export class LogRecovery {
     const { image, end, lastBatch } = this.#replay(last, header, bytes);
     const { identity } = image;
     if (identity === null) {
-      throw this.#corrupt(last, 'it does not say whose log this is');
+      throw this.#corrupt(last, 'the segment has no identity record');
     }
     const firstNeeded = image.positions.all[0]?.segment ?? last;
     const unneeded = numbers.filter((number) => number < firstNeeded);
     await this.#checkUnneeded(unneeded, header, identity);
     await this.#checkOlder(numbers, header, { positions: image.positions, identity });
     if (header.successor !== null) {
-      throw this.#missing(header.successor, 'the end of the log with it');
+      throw this.#missing(header.successor, 'it contained the end of the log');
     }
     return {
       image,
@@ -140,7 +141,7 @@ export class LogRecovery {
       : torn;
   }
 
-  /** Takes the batches as they were written, up to the first that is not whole. */
+  /** Applies the batches to a new image in order, up to the first batch that is not intact. */
   #replay(
     number: number,
     header: ParsedSegmentHeader,
@@ -161,18 +162,18 @@ export class LogRecovery {
     if (sizeBytes > bytes.byteLength) {
       throw this.#corrupt(
         number,
-        `it was cut short: it has ${bytes.byteLength} bytes, and needs ${sizeBytes} at least`,
+        `the file is truncated: it has ${bytes.byteLength} bytes, and needs at least ${sizeBytes}`,
       );
     }
     if (batchNumber === header.firstBatch) {
-      throw this.#corrupt(number, `what was written at byte ${offset}, the index of the log, is damaged or missing`);
+      throw this.#corrupt(number, `the index of the log, at byte ${offset}, is corrupt or missing`);
     }
-    // One batch is written at a time: what comes before one that was begun was whole.
+    // Batches are written one at a time. A later batch proves that this one was complete, so it is not a torn write.
     if (findBatch(bytes, offset, header.crc, batchNumber) !== null) {
       const nextIndex = image.bounds.last.index + 1;
       throw this.#corrupt(
         number,
-        `what was written at byte ${offset}, behind entry ${nextIndex - 1}, is damaged or missing, and entry ${nextIndex} may be lost`,
+        `the batch at byte ${offset}, after entry ${nextIndex - 1}, is corrupt or missing, and entry ${nextIndex} may be lost`,
       );
     }
     return { image, end: { offset, batchNumber }, lastBatch };
@@ -180,21 +181,21 @@ export class LogRecovery {
 
   #replayBatch(number: number, batch: ParsedBatch, bytes: Buffer, image: LogImage): void {
     const corrupt = (problem: string): CorruptionError =>
-      this.#corrupt(number, `the batch at byte ${batch.start - BATCH_HEADER_BYTES} can't be read: ${problem}`);
+      this.#corrupt(number, `the batch at byte ${batch.start - BATCH_HEADER_BYTES} cannot be read: ${problem}`);
     const cursor = new FrameCursor(bytes.subarray(0, batch.end), batch.start, corrupt);
     while (cursor.end < batch.end) {
       if (!cursor.next()) {
-        throw corrupt('its last frame is cut short');
+        throw corrupt('its last frame is truncated');
       }
       if (cursor.type === 'change') {
         image.apply(decodeChange(bytes.subarray(cursor.start, cursor.end), corrupt));
       } else if (cursor.type !== 'entry' || !image.tryAdd(cursor.logId(), number, cursor.start)) {
-        throw corrupt(`entry ${image.bounds.last.index} is not followed by the next one`);
+        throw corrupt(`entry ${image.bounds.last.index} is not followed by the next entry`);
       }
     }
   }
 
-  /** The segments that still hold entries must be there, and of this log. */
+  /** Checks that every segment with live entries exists and belongs to this log. */
   async #checkOlder(
     numbers: readonly number[],
     newest: ParsedSegmentHeader,
@@ -204,7 +205,7 @@ export class LogRecovery {
     for (const number of new Set([...positions.all.map(({ segment }) => segment), newest.number])) {
       if (!numbers.includes(number)) {
         const { index } = positions.all.find(({ segment }) => segment === number) ?? { index: 0 };
-        throw this.#missing(number, `entry ${index} and some after it with it`);
+        throw this.#missing(number, `it contained the entries from ${index} on`);
       }
       const header =
         number === newest.number
@@ -216,7 +217,10 @@ export class LogRecovery {
     }
   }
 
-  /** They will be removed. If the newest segments are strays, these may be the node's own. Damage does not matter. */
+  /**
+   * Checks that the segments that are about to be dropped belong to this log. If the newest segments were copied in
+   * from another log, the older ones may be the node's real data. Corrupt headers are ignored.
+   */
   async #checkUnneeded(
     numbers: readonly number[],
     newest: ParsedSegmentHeader,
@@ -239,20 +243,20 @@ export class LogRecovery {
   }
 
   #foreignSegment(number: number, newest: ParsedSegmentHeader, identity: StoreIdentity): CorruptionError {
-    const other = `that of ${storeName(identity)}, which ends in ${segmentName(newest.number)}`;
+    const other = `the log of ${storeName(identity)}, which ends in ${segmentName(newest.number)}`;
     return this.#corrupt(
       number,
-      `it belongs to another log than ${other}: leave this node's own files here, and no others`,
+      `the segment does not belong to ${other}: leave only this node's own files in the directory`,
     );
   }
 
   #header(number: number, bytes: Uint8Array): ParsedSegmentHeader {
     if (bytes.byteLength < SEGMENT_HEADER_BYTES) {
-      throw this.#corrupt(number, `it was cut short: it has only ${bytes.byteLength} bytes`);
+      throw this.#corrupt(number, `the file is truncated: it has only ${bytes.byteLength} bytes`);
     }
     const header = readSegmentHeader(bytes, (problem) => this.#corrupt(number, problem));
     if (header.number !== number) {
-      throw this.#corrupt(number, `it is segment ${header.number} under the name of another: put the right file back`);
+      throw this.#corrupt(number, `the file contains segment ${header.number}: put the right file back`);
     }
     return header;
   }
@@ -269,7 +273,7 @@ export class LogRecovery {
 
   #missing(number: number, lost: string): CorruptionError {
     const path = join(this.#directory, segmentName(number));
-    return new CorruptionError(`${path} is missing, and ${lost}: put it back, or ${CORRUPTION_HINT}`);
+    return new CorruptionError(`${path} is missing (${lost}): put it back, or ${CORRUPTION_HINT}`);
   }
 
   #corrupt(number: number, problem: string): CorruptionError {

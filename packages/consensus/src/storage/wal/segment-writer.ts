@@ -1,4 +1,4 @@
-/** Appends batches, and begins a new segment when one is full. */
+/** Appends batches to the current segment, and rotates to a preallocated file when the segment is full. */
 import { join } from 'node:path';
 import type { LogId } from '../../core/ids.ts';
 import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
@@ -16,30 +16,30 @@ import {
   segmentName,
 } from './log-format.ts';
 
-/** The largest segment is this many times the size of the first. */
+/** The first segment is the maximum segment size divided by this, so that a small log uses little disk space. */
 const FIRST_SEGMENT_DIVISOR = 32;
 
-/** When the log takes so many segments, the next one is larger by this factor. */
+/** Once the log spans this many segments, each new segment is `GROWTH` times as large, up to the maximum size. */
 const OUTGROWN_COUNT = 3;
 const GROWTH = 2;
 
-/** No segment is smaller: a page of memory. */
+/** The minimum segment size: one memory page. */
 export const SEGMENT_BYTES_MIN = 4096;
 
-/** Kept free in every segment: the mark that the store was closed must always fit. */
+/** Reserved in every segment, so that the `closed` record always fits. */
 const CLOSING_BYTES = 64;
 
-/** A segment that is being written. */
+/** The segment that is being written. */
 interface CurrentSegment {
   readonly number: number;
-  /** `null` when it is gone: nothing can be written to it, but the next one can be begun. */
+  /** `null` if the file no longer exists. The only valid operation is then to begin the next segment. */
   readonly file: OpenFile | null;
   readonly sizeBytes: number;
-  /** The checksum of its header. */
+  /** The checksum of the segment header. */
   readonly crc: number;
 }
 
-/** Where the next batch goes. */
+/** The offset and number of the next batch. */
 export interface LogEnd {
   readonly offset: number;
   readonly batchNumber: number;
@@ -48,17 +48,17 @@ export interface LogEnd {
 export interface SegmentWriterDeps {
   readonly fileSystem: FileSystem;
   readonly directory: string;
-  /** The size of the largest segments. */
+  /** The maximum segment size. */
   readonly segmentBytes: number;
 }
 
-/** One call at a time. After one failed nothing may be written any more. */
+/** Writes segments. Calls must not overlap, and nothing may be written after a call has failed. */
 export class SegmentWriter {
   readonly #deps: SegmentWriterDeps;
   readonly #buffer = new BatchBuffer();
   readonly #preallocated: PreallocatedSegments;
   #current: CurrentSegment | null = null;
-  /** The oldest segment that is needed. */
+  /** The number of the oldest segment that is still needed. */
   #firstNumber = 1;
   #offset = 0;
   #batchNumber = 1;
@@ -83,7 +83,7 @@ export class SegmentWriter {
     return this.#batchNumber - 1;
   }
 
-  /** Goes on where the log ends. `firstNumber`: the oldest segment that is needed. */
+  /** Resumes writing at the end of a recovered log. `firstNumber` is the oldest segment that is still needed. */
   resume(segment: CurrentSegment, { offset, batchNumber }: LogEnd, firstNumber: number): void {
     this.#current = segment;
     this.#firstNumber = firstNumber;
@@ -105,13 +105,14 @@ export class SegmentWriter {
   }
 
   /**
-   * Writes a batch for which there is room. Durable when it resolves, with the position of the first frame.
+   * Writes a batch, which must fit in the current segment. Resolves with the offset of the first frame once the batch
+   * is durable.
    * @param upTo The LogId for the end marker.
    */
   async write(frames: readonly Uint8Array[], upTo: LogId): Promise<number> {
     const segment = this.#current;
     if (segment === null || segment.file === null) {
-      throw new Error('a segment must be begun before anything is written');
+      throw new Error('cannot write a batch: no segment is open');
     }
     const bytes = this.#buffer.assemble(frames, { number: this.#batchNumber, upTo }, segment.crc);
     await segment.file.write(this.#offset, bytes);
@@ -121,11 +122,10 @@ export class SegmentWriter {
   }
 
   /**
-   * Begins the next segment with `frames`, which say all that is known of the log. There will be room for `nextBytes`
-   * more.
+   * Starts the next segment with `frames`, which hold the log's metadata, and leaves space for `nextBytes` more.
    *
-   * It is named only when complete, and only then linked from its predecessor. A missing segment is thus noticed, but
-   * an unfinished one is not taken for damage.
+   * The file gets its final name only after its first batch is durable, and only then is it linked from its
+   * predecessor. Recovery therefore detects a missing segment, but does not mistake an unfinished one for corruption.
    */
   async begin(
     frames: readonly Uint8Array[],
@@ -156,12 +156,12 @@ export class SegmentWriter {
     this.#advance(bytes.byteLength, this.#current);
   }
 
-  /** Adopts the spare file of an earlier process, which may be incomplete. */
+  /** Adopts the preallocated file of an earlier process, which may be incomplete. */
   async adoptPreallocated(): Promise<void> {
     await this.#offer(PREALLOCATED_NAME);
   }
 
-  /** Recycles an empty segment. */
+  /** Recycles or removes a segment that has no live entries. */
   async drop(number: number): Promise<void> {
     this.#firstNumber = Math.max(this.#firstNumber, number + 1);
     await this.#offer(segmentName(number));
@@ -172,7 +172,7 @@ export class SegmentWriter {
     await this.#current?.file?.close();
   }
 
-  /** The next batch overwrites the end marker. */
+  /** Moves to the end marker, which the next batch overwrites. Preallocates a file once the segment is half full. */
   #advance(writtenBytes: number, { sizeBytes }: CurrentSegment): void {
     const isEarly = this.#offset < sizeBytes / 2;
     this.#offset += writtenBytes - BATCH_HEADER_BYTES;
@@ -199,29 +199,33 @@ export class SegmentWriter {
   }
 }
 
-/** Other writes to the same disk wait for one of these steps at most. */
+/** Preallocation syncs after this many bytes, so other writes to the same disk never wait behind more than this. */
 const SYNC_BYTES: number = 1024 * 1024;
 
 /**
- * Linux caches each write as one piece, and walks all of it on later writes: with pieces of 1 MiB, writing 300 bytes
- * took a quarter more CPU.
+ * The size of each write of zeros. Linux caches a write as one large page (folio) and walks all of it on later writes:
+ * with 1 MiB steps, writing 300 bytes took 25% more CPU.
  */
 const STEP_BYTES: number = 256 * 1024;
 
-/** Each step takes a turn of the event loop. On a busy node, the log would wait for seconds for small ones. */
+/**
+ * The step size while log writes wait for the file. Each step takes an event-loop tick, so on a busy node small steps
+ * would stall the log for seconds.
+ */
 const AWAITED_STEP_BYTES: number = 4 * 1024 * 1024;
 
 /**
- * A purge frees several segments at once, all needed before the next purge. With fewer spares, new files would
- * constantly be zeroed, and the disk would write everything twice.
+ * The maximum number of files kept for reuse. A purge frees several segments at once, and all of them are needed again
+ * before the next purge. With fewer, new files would be zero-filled constantly, and the disk would write everything
+ * twice.
  */
 export const PREALLOCATED_SEGMENTS_MAX = 3;
 
 interface PreallocatedSegmentsDeps {
   readonly fileSystem: FileSystem;
-  /** Where a new one is made. */
+  /** The path at which a new file is preallocated. */
   readonly path: string;
-  /** Larger files are not kept. */
+  /** Files larger than this are removed instead of recycled. */
   readonly recycledBytesMax: number;
 }
 
@@ -232,13 +236,16 @@ interface PreallocatedFile {
 
 interface FileRequest {
   readonly sizeBytesMin: number;
-  /** The size of one that must be made first. */
+  /** The size to preallocate if no existing file is large enough. */
   readonly sizeBytes: number;
-  /** Do writes wait for it? */
+  /** True if log writes are waiting for the file. */
   readonly isAwaited: boolean;
 }
 
-/** Operations run in call order. */
+/**
+ * A pool of zero-filled or recycled files for future segments. Overwriting allocated blocks changes no file metadata,
+ * which makes durable writes faster. Operations run in call order.
+ */
 class PreallocatedSegments {
   readonly #deps: PreallocatedSegmentsDeps;
   #files: PreallocatedFile[] = [];
@@ -253,7 +260,7 @@ class PreallocatedSegments {
     this.#deps = deps;
   }
 
-  /** Ensures in the background that a spare of at least this size exists. If that fails, `take` tries again. */
+  /** Preallocates a file of this size in the background, unless one exists. If that fails, `take` tries again. */
   prepare(sizeBytes: number): void {
     this.#inOrder(async () => {
       const outgrown = this.#files.filter((file) => file.sizeBytes < sizeBytes);
@@ -268,7 +275,7 @@ class PreallocatedSegments {
     }).catch(() => undefined);
   }
 
-  /** Renames a spare file for the caller, and resolves with its size. */
+  /** Renames a file from the pool to `newPath`, preallocating one if necessary. Resolves with its size. */
   take(newPath: string, { sizeBytesMin, sizeBytes, isAwaited }: FileRequest): Promise<number> {
     this.#isAwaited = isAwaited;
     return this.#inOrder(async () => {
@@ -278,7 +285,7 @@ class PreallocatedSegments {
           await this.#deps.fileSystem.rename(file.path, newPath);
           return file.sizeBytes;
         } catch (error) {
-          // Somebody may have deleted it to free space.
+          // An operator may have deleted the file to free up disk space.
           if (!isMissing(error)) {
             throw error;
           }
@@ -289,7 +296,7 @@ class PreallocatedSegments {
     });
   }
 
-  /** Keeps an unneeded file as a spare, or removes it if it has the wrong size or there are enough. */
+  /** Adds a file to the pool, or removes it if it has the wrong size or the pool is full. */
   offer(path: string, sizeBytesMin: number): Promise<void> {
     const { fileSystem, recycledBytesMax } = this.#deps;
     return this.#inOrder(async () => {
@@ -306,7 +313,7 @@ class PreallocatedSegments {
     });
   }
 
-  /** Resolves when nothing is under way any more. */
+  /** Resolves when all queued operations have finished. */
   async settled(): Promise<void> {
     await this.#last.catch(() => undefined);
   }
@@ -335,7 +342,7 @@ class PreallocatedSegments {
         await file.sync();
       }
     } catch (error) {
-      // On a full disk others need the room.
+      // Remove the partial file: the disk may be full, and other writers need the space.
       await fileSystem.remove(path).catch(() => undefined);
       throw error;
     } finally {
