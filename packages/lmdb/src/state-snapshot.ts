@@ -1,11 +1,29 @@
 /** Takes snapshots of an on-disk state, and restores them into a new environment. */
-import { ALL_ROWS, type RowKey, type RowRange } from './state-key.ts';
-import { type AppliedState, ConsensusError, type ContentChecksum, type LogIndex, SnapshotError, type SnapshotMeta, type StateSnapshot } from 'zlayer-consensus';
-import { FRAME_BYTES, LMDB_STATE_CODEC_ID, type SnapshotFrame, corruptSnapshot, decodeFrames, encodeFrame, frameBytesOf, rowBytesOf } from './snapshot-format.ts';
-import { type Row } from './sorted-changes.ts';
-import { type StateEnvironment } from './state-environment.ts';
-import { type Transaction } from 'lmdb';
+
+import type { Transaction } from 'lmdb';
+import {
+  type AppliedState,
+  ConsensusError,
+  type ContentChecksum,
+  type LogIndex,
+  SnapshotError,
+  type SnapshotMeta,
+  type StateSnapshot,
+} from 'zlayer-consensus';
 import { backgroundTimers, crcOf, hex } from 'zlayer-consensus/internal';
+import {
+  corruptSnapshot,
+  decodeFrames,
+  encodeFrame,
+  FRAME_BYTES,
+  frameBytesOf,
+  LMDB_STATE_CODEC_ID,
+  rowBytesOf,
+  type SnapshotFrame,
+} from './snapshot-format.ts';
+import type { Row } from './sorted-changes.ts';
+import type { StateEnvironment } from './state-environment.ts';
+import { ALL_ROWS, type RowKey, type RowRange } from './state-key.ts';
 
 /** The maximum size of an output chunk. */
 const CHUNK_BYTES = 4 * FRAME_BYTES;

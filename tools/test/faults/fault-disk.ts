@@ -4,7 +4,7 @@ import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snaps
 import { FileLogStore } from '../../../packages/consensus/src/storage/wal/file-log-store.ts';
 import { PREALLOCATED_NAME } from '../../../packages/consensus/src/storage/wal/log-format.ts';
 import { LogRecovery } from '../../../packages/consensus/src/storage/wal/recover-log.ts';
-import { damagedSegment } from '../../../packages/consensus/test/storage/wal/damaged-segment.ts';
+import { corruptSegment } from '../../../packages/consensus/test/storage/wal/segment-file.ts';
 import type { LogStoreDamage } from '../../../packages/testing/src/conformance/log-store-place.ts';
 import {
   type DiskFault,
@@ -96,7 +96,7 @@ export class FaultDisk implements DiskFaults {
     this.#heldIndex = await this.heldIndex();
     const path = this.fileSystem.filePaths().findLast((each) => each.endsWith('.log')) ?? '';
     const bytes = this.fileSystem.fileBytes(path);
-    const damaged = damagedSegment(bytes, { part, index: this.#heldIndex + index, type, seed: 1 });
+    const damaged = corruptSegment(bytes, { part, index: this.#heldIndex + index, type, seed: 1 });
     for (const [at, byte] of damaged.entries()) {
       const changed = byte ^ (bytes[at] ?? 0);
       for (let bit = 0; bit < 8; bit += 1) {

@@ -55,7 +55,7 @@ function damagedAtStart(fault: string, damage: (disk: FaultDisk) => Promise<void
     fault: `${fault}, found at the next start`,
     roles: BOTH,
     expected: 'does not start',
-    cause: /CORRUPTION .*is damaged or missing, and entry \d+ may be lost/,
+    cause: /CORRUPTION .*is corrupt or missing, and entry \d+ may be lost/,
     repair: 'replace',
     provoke: (cluster, victim) =>
       restart(cluster, victim, async (disk) => {
@@ -113,7 +113,7 @@ export const LOG_SCENARIOS: readonly FaultScenario[] = [
     roles: ['leader'],
     config: { logCacheBytes: 1 },
     expected: 'stops',
-    cause: /CORRUPTION .*\.log: entry \d+, at byte \d+, is damaged/,
+    cause: /CORRUPTION .*\.log: entry \d+, at byte \d+, is corrupt/,
     repair: 'replace',
     provoke: async (cluster, victim) => {
       const [lagging] = cluster.followersOf(victim);

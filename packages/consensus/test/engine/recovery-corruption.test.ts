@@ -113,7 +113,7 @@ for (const [where, bit] of places) {
   test(`a snapshot with damaged ${where} that nothing replaces stops the start; every time the file is named`, async () => {
     const fileSystem = await diskOfNode();
     fileSystem.flipBit(newestPath, bit);
-    for (const problem of ['is damaged at byte \\d+: ', 'set aside by an earlier run']) {
+    for (const problem of ['is corrupt at byte \\d+: ', 'quarantined by an earlier run']) {
       await assert.rejects(start(fileSystem, OLDER + 1), (error: unknown) => {
         assert.ok(error instanceof CorruptionError);
         assert.match(error.message, /^entries 1 to 21 were purged from the log, /);
@@ -171,7 +171,7 @@ test('a store that keeps no older snapshots reports the damage as it is', async 
   });
   await assert.rejects(start(fileSystem, OLDER, { wrap }), (error: unknown) => {
     assert.ok(error instanceof CorruptionError);
-    assert.match(error.message, /^snapshot file .* is damaged at byte/);
+    assert.match(error.message, /^snapshot file .* is corrupt at byte/);
     return true;
   });
 });

@@ -74,7 +74,7 @@ test('a snapshot that can not be read back is not published, and the log is kept
   const node = await startNode(t, 1, new MemHub(), store);
   await node.bootstrap();
   await node.propose('a');
-  await assert.rejects(() => node.raft.trigger().snapshot(), { code: 'SNAPSHOT', message: /damaged/ });
+  await assert.rejects(() => node.raft.trigger().snapshot(), { code: 'SNAPSHOT', message: /corrupt/ });
   assert.equal(await store.latest(), null);
   assert.equal(node.metrics().purged.index, 0);
   store.isFaulty = false;

@@ -48,9 +48,9 @@ describe('a node refuses data that was kept beside another log', () => {
     await workspace.stop(before);
     await rm(join(directory, 'log'), { recursive: true });
     await rm(join(directory, 'begun.json'));
-    await assert.rejects(workspace.start(1), { code: 'IDENTITY', message: /remove all that this node has and add it/ });
+    await assert.rejects(workspace.start(1), { code: 'IDENTITY', message: /delete this node's data and add it/ });
     const { issues } = await verifyStorage({ directory });
-    assert.match(issues[0]?.problem ?? '', /was kept for node 1 of cluster 'test', store/);
+    assert.match(issues[0]?.problem ?? '', /belongs to node 1 of cluster 'test', store/);
     // It does so again, and starts as a new node when it is told to.
     await assert.rejects(workspace.start(1), { code: 'IDENTITY' });
     await rm(directory, { recursive: true });
@@ -69,7 +69,7 @@ describe('a node refuses data that was kept beside another log', () => {
     await old.node.shutdown();
     await restoreBackup({ file, directory: restored, nodeId: 1, address: addressOf(1) });
 
-    const foreign = { code: 'IDENTITY', message: /old-state was kept for .* remove .*old-state/ };
+    const foreign = { code: 'IDENTITY', message: /old-state belongs to .* remove .*old-state/ };
     await assert.rejects(startOnDisk(workspace, 1, restored, oldState), foreign);
     await assert.rejects(startOnDisk(workspace, 2, workspace.directory(2), oldState), foreign);
     const { node, valueAt } = await startOnDisk(workspace, 1, restored);

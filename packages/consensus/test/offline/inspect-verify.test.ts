@@ -196,7 +196,7 @@ describe('verifyStorage', () => {
     assert.deepEqual([damageOf(report).length, index, report.snapshotCount], [2, 1, 0]);
     const text = `${snapshot} ${hole}`;
     assert.match(text, /entries 1 to 12 were purged from the log, but no intact snapshot/);
-    assert.match(text, /checksum of the block/);
+    assert.match(text, /block checksum/);
   });
 
   test('finds that the snapshots are gone', async (t) => {

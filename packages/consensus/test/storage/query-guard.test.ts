@@ -1,4 +1,4 @@
-/** Queries of a `MemStateMachine` read the state as it is, and can't change it. */
+/** Queries of a `MemStateMachine` see the real state, but cannot modify it. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { describe, test } from 'node:test';
@@ -118,7 +118,7 @@ const READS: readonly ((state: State) => unknown)[] = [
 ];
 
 describe('a query', () => {
-  test('that changes the state fails, names the path, and changes nothing', () => {
+  test('that modifies the state fails, names the path, and changes nothing', () => {
     const state = newState();
     const machine = machineOf(state);
     for (const [path, mutate] of MUTATIONS) {
@@ -129,7 +129,7 @@ describe('a query', () => {
     assert.deepEqual(state.vault.coins, [2, 1]);
   });
 
-  test('that only reads has the result that it has without the check', () => {
+  test('that only reads returns the same result as without the guard', () => {
     const state = newState();
     const clone = structuredClone;
     for (const read of READS) {
@@ -138,7 +138,7 @@ describe('a query', () => {
     assert.equal(structuredClone, clone);
   });
 
-  test('returns no proxy, in whatever container', () => {
+  test('returns no proxy in any kind of container', () => {
     class Page {
       readonly items: unknown;
 

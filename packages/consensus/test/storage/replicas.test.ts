@@ -1,6 +1,6 @@
 /**
- * The same requests on a replica that never stopped, one that was restarted, and one that joined by a snapshot: they must
- * hold the same, whatever the requests put into the state.
+ * Applies the same random requests to three replicas: one that never stops, one that restarts, and one that joins from
+ * a snapshot. All three must end up with the same state.
  */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -32,8 +32,8 @@ interface Request {
 
 type Machine = StateMachine<Request, unknown>;
 
-/** Where one replica lives. */
-interface Home {
+/** The storage of one replica. */
+interface ReplicaStorage {
   make(): Machine;
   state(): unknown;
   remove(): void;
@@ -43,7 +43,7 @@ type Rows = Pick<Map<string, unknown>, 'get' | 'set' | 'delete'>;
 
 const codec: Codec<Request, unknown> = msgpackCodec();
 
-/** Changes rows, which may refer to each other; answers what a caller could see. */
+/** Modifies rows, which may refer to each other, and returns something that a caller could observe. */
 function act(rows: Rows, request: Request): unknown {
   const { action, key, other, value } = request;
   const row = rows.get(key);
@@ -68,7 +68,7 @@ function act(rows: Rows, request: Request): unknown {
   return typeof row === 'object' && row !== null ? Object.keys(row).length : row;
 }
 
-/** Dates and binary data are replaced, as `mutableLevels` demands. */
+/** Modifies a container in place. Dates and binary data are left unchanged, as `mutableLevels` requires. */
 function changeInPlace(row: object): void {
   if (row instanceof Map) {
     row.set('changes', Number(row.get('changes') ?? 0) + 1);
@@ -85,7 +85,7 @@ function isLeaf(value: object): boolean {
   return value instanceof Date || value instanceof ArrayBuffer || ArrayBuffer.isView(value);
 }
 
-function memoryHome(mutableLevels?: number): Home {
+function memoryStorage(mutableLevels?: number): ReplicaStorage {
   let machine: MemStateMachine<Map<string, unknown>, Request, unknown>;
   return {
     make: () => {
@@ -101,7 +101,7 @@ function memoryHome(mutableLevels?: number): Home {
   };
 }
 
-function diskHome(): Home {
+function diskStorage(): ReplicaStorage {
   const directory = mkdtempSync(join(tmpdir(), 'zlayer-replica-'));
   let machine: LmdbStateMachine<Request, unknown>;
   return {
@@ -113,7 +113,7 @@ function diskHome(): Home {
           return act(
             {
               get: (key) => rows.get(key),
-              // A row can't be `undefined`.
+              // A row cannot be `undefined`.
               set: (key, value) => rows.put(key, value ?? null) as unknown as Map<string, unknown>,
               delete: (key) => rows.remove(key) === undefined,
             },
@@ -128,7 +128,7 @@ function diskHome(): Home {
   };
 }
 
-/** Takes a snapshot, while the replica applies more, and restores it elsewhere; returns the answers. */
+/** Snapshots `from` while it applies `meanwhile`, and restores into `to`. Returns the results of `meanwhile`. */
 async function copyState(from: Machine, to: Machine, meanwhile: readonly Entry[] = []): Promise<readonly unknown[]> {
   const view = await from.snapshot();
   const applied = from.apply(meanwhile);
@@ -142,8 +142,8 @@ async function copyState(from: Machine, to: Machine, meanwhile: readonly Entry[]
   return await applied;
 }
 
-/** What differs after the history of one seed, or `null`. */
-async function differenceAfter(seed: number, makeHome: () => Home): Promise<string | null> {
+/** Runs the history of one seed. Returns the first difference between the replicas, or `null`. */
+async function differenceAfter(seed: number, makeStorage: () => ReplicaStorage): Promise<string | null> {
   const random = new SeededRandom(seed);
   const entries = Array.from({ length: REQUESTS }, (_, at) => {
     const [key, other] = [randomName(random).toWellFormed(), randomName(random).toWellFormed()];
@@ -151,63 +151,67 @@ async function differenceAfter(seed: number, makeHome: () => Home): Promise<stri
     return normalEntry(logId(1, at + 1), at, codec.encodeRequest(request));
   });
   const [restartAt, joinAt] = [random.integer(1, REQUESTS - 5), random.integer(1, REQUESTS - 5)];
-  const homes = [makeHome(), makeHome(), makeHome()] as const;
+  const storages = [makeStorage(), makeStorage(), makeStorage()] as const;
   try {
-    const [steady, first, joined] = homes.map((home) => home.make()) as [Machine, Machine, Machine];
+    const [steady, first, joined] = storages.map((storage) => storage.make()) as [Machine, Machine, Machine];
     for (const machine of [steady, first, joined]) {
       await machine.open(codec, LOG_IDENTITY);
     }
     await first.apply(entries.slice(0, restartAt));
-    const restarted = await restart(first, homes[1]);
-    const answers = await restarted.apply(entries.slice(restartAt));
-    const steadyAnswers = [
+    const restarted = await restart(first, storages[1]);
+    const results = await restarted.apply(entries.slice(restartAt));
+    const steadyResults = [
       ...(await steady.apply(entries.slice(0, joinAt))),
       ...(await copyState(steady, joined, entries.slice(joinAt, joinAt + 5))),
       ...(await steady.apply(entries.slice(joinAt + 5))),
     ];
     await joined.apply(entries.slice(joinAt));
     const difference =
-      differenceOf(homes[1].state(), homes[0].state(), 'state after a restart') ??
-      differenceOf(homes[2].state(), homes[0].state(), 'state after joining') ??
-      differenceOf(answers, steadyAnswers.slice(restartAt), 'answers');
+      differenceOf(storages[1].state(), storages[0].state(), 'state after a restart') ??
+      differenceOf(storages[2].state(), storages[0].state(), 'state after joining') ??
+      differenceOf(results, steadyResults.slice(restartAt), 'results');
     for (const machine of [steady, restarted, joined]) {
       await machine.close();
     }
     return difference;
   } finally {
-    for (const home of homes) {
-      home.remove();
+    for (const storage of storages) {
+      storage.remove();
     }
   }
 }
 
-async function restart(machine: Machine, home: Home): Promise<Machine> {
+async function restart(machine: Machine, storage: ReplicaStorage): Promise<Machine> {
   if (machine.isDurable) {
     await machine.close();
-    const next = home.make();
+    const next = storage.make();
     await next.open(codec, LOG_IDENTITY);
     return next;
   }
-  const next = home.make();
+  const next = storage.make();
   await next.open(codec, LOG_IDENTITY);
   await copyState(machine, next);
   await machine.close();
   return next;
 }
 
-const HOMES: readonly (readonly [name: string, makeHome: () => Home, seeds: number])[] = [
-  ['MemStateMachine', () => memoryHome(), 20],
-  ['MemStateMachine with mutableLevels', () => memoryHome(2), 20],
-  ['LmdbStateMachine', diskHome, 15],
+const STORAGES: readonly (readonly [name: string, makeStorage: () => ReplicaStorage, seeds: number])[] = [
+  ['MemStateMachine', () => memoryStorage(), 20],
+  ['MemStateMachine with mutableLevels', () => memoryStorage(2), 20],
+  ['LmdbStateMachine', diskStorage, 15],
 ];
 
-describe('replicas hold the same after a restart and after joining by a snapshot', () => {
-  for (const [name, makeHome, seeds] of HOMES) {
+describe('replicas have equal states after a restart and after joining from a snapshot', () => {
+  for (const [name, makeStorage, seeds] of STORAGES) {
     test(`with ${name}`, async () => {
       const first = Number(process.env['REPLICAS_SEED'] ?? 1);
       const count = Number(process.env['REPLICAS_SEEDS'] ?? seeds);
       for (let seed = first; seed < first + count; seed += 1) {
-        assert.equal(await differenceAfter(seed, makeHome), null, `repeat with REPLICAS_SEED=${seed} REPLICAS_SEEDS=1`);
+        assert.equal(
+          await differenceAfter(seed, makeStorage),
+          null,
+          `repeat with REPLICAS_SEED=${seed} REPLICAS_SEEDS=1`,
+        );
       }
     });
   }

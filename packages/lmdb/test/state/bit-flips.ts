@@ -1,4 +1,4 @@
-/** Flips bits of a state's file, one at a time, and counts what becomes of it. */
+/** Flips bits in a state's data file, one at a time, and classifies the outcomes. */
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -6,10 +6,10 @@ import { join } from 'node:path';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { type FlipReport, type FlipResult, type FlipTask, writeSampleState } from './flip-process.ts';
 
-/** Where a bit is. */
+/** The kind of page that contains a bit. */
 export type FlipArea = 'meta page' | 'tree page' | 'value or free page';
 
-/** What became of one flip; `crashed`: the process died. */
+/** The outcome of one flip. `crashed` means that the process died. */
 export interface Flip {
   readonly bit: number;
   readonly area: FlipArea;
@@ -20,21 +20,21 @@ export interface Flip {
 const PROGRAM = new URL('flip-process.ts', import.meta.url).pathname;
 const PAGE_BYTES = 4096;
 const BRANCH_OR_LEAF = 0x03;
-const LONG_VALUE = 0x04;
+const OVERFLOW_PAGE = 0x04;
 
-/** As many flips in each of the areas. */
+/** Runs `flipsPerArea` flips in each area. */
 export async function runBitFlips(flipsPerArea: number, seed: number): Promise<readonly Flip[]> {
-  const place = mkdtempSync(join(tmpdir(), 'zlayer-flips-'));
+  const root = mkdtempSync(join(tmpdir(), 'zlayer-flips-'));
   try {
-    const original = join(place, 'original');
+    const original = join(root, 'original');
     await writeSampleState(original);
     const file = readFileSync(join(original, 'state-1', 'data.mdb'));
     const bits = pickBits(file, flipsPerArea, new SeededRandom(seed));
-    const scratch = join(place, 'scratch');
+    const scratch = join(root, 'scratch');
     mkdirSync(scratch);
     return runAll({ original, scratch, bits }).map((flip) => ({ ...flip, area: areaOf(file, flip.bit) }));
   } finally {
-    rmSync(place, { recursive: true });
+    rmSync(root, { recursive: true });
   }
 }
 
@@ -42,7 +42,7 @@ function pickBits(file: Buffer, perArea: number, random: SeededRandom): number[]
   const left: Record<FlipArea, number> = { 'meta page': perArea, 'tree page': perArea, 'value or free page': perArea };
   const bits = new Set<number>();
   while (Object.values(left).some((count) => count > 0)) {
-    // A meta page uses its first bytes only.
+    // Only the first bytes of a meta page are used.
     const wantsMeta = left['meta page'] > 0;
     const byte = wantsMeta
       ? random.pick([0, PAGE_BYTES]) + random.integer(0, 167)
@@ -58,7 +58,7 @@ function pickBits(file: Buffer, perArea: number, random: SeededRandom): number[]
   return [...bits];
 }
 
-/** By what the page says of itself; a value may look like a page. */
+/** Classifies a bit by its page header. This is approximate, because a value can inspect like a page. */
 function areaOf(file: Buffer, bit: number): FlipArea {
   const page = Math.floor(bit / 8 / PAGE_BYTES);
   if (page < 2) {
@@ -67,11 +67,11 @@ function areaOf(file: Buffer, bit: number): FlipArea {
   const start = page * PAGE_BYTES;
   const flags = file.readUInt16LE(start + 18);
   const isPage =
-    file.readBigUInt64LE(start) === BigInt(page) && (flags & LONG_VALUE) === 0 && (flags & BRANCH_OR_LEAF) !== 0;
+    file.readBigUInt64LE(start) === BigInt(page) && (flags & OVERFLOW_PAGE) === 0 && (flags & BRANCH_OR_LEAF) !== 0;
   return isPage ? 'tree page' : 'value or free page';
 }
 
-/** After a crash it goes on with the bit behind the one that it died of. */
+/** Runs all flips. If the child process dies, a new one continues with the next bit. */
 function runAll(task: FlipTask): (FlipReport | { bit: number; result: 'crashed'; message: string })[] {
   const results: ReturnType<typeof runAll> = [];
   while (results.length < task.bits.length) {
@@ -87,7 +87,7 @@ function runAll(task: FlipTask): (FlipReport | { bit: number; result: 'crashed';
       { encoding: 'utf8', maxBuffer: 2 ** 26 },
     );
     const lines = stdout.split('\n').filter((line) => line !== '');
-    // A cast: that is what the program prints.
+    // Safe: the program prints `FlipReport`s.
     results.push(...lines.map((line) => JSON.parse(line) as FlipReport));
     const bit = task.bits[results.length];
     if (bit !== undefined) {
@@ -97,7 +97,7 @@ function runAll(task: FlipTask): (FlipReport | { bit: number; result: 'crashed';
   return results;
 }
 
-/** By area and result. */
+/** Counts the flips by area and result. */
 export function countFlips(flips: readonly Flip[]): ReadonlyMap<string, number> {
   const counts = new Map<string, number>();
   for (const { area, result } of flips) {

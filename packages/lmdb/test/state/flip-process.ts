@@ -1,6 +1,6 @@
 /**
- * Opens states with a flipped bit, one after the other: `node flip-process.ts '<task as JSON>'` prints one line of JSON
- * for each. LMDB trusts its pages: the process may die of one, and its parent goes on with the next.
+ * Opens copies of a state, each with one flipped bit. `node flip-process.ts '<task as JSON>'` prints one line of JSON
+ * per bit. It runs as a child process, so that the test can report a crash and continue.
  */
 import { cpSync, readFileSync, rmSync, writeFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,19 +10,19 @@ import { messagesOf } from '../../../testing/src/conformance/expect.ts';
 import { codec, entry, machineIn, stateOf, untilOnDisk } from './state-kit.ts';
 
 export interface FlipTask {
-  /** A directory as `writeSampleState` made it. */
+  /** A directory created by `writeSampleState`. */
   readonly original: string;
-  /** For the damaged copies. */
+  /** A directory for the corrupted copies. */
   readonly scratch: string;
   /** Bits, counted from the start of the file. */
   readonly bits: readonly number[];
 }
 
 /**
- * - `detected`: an error of the library says so, when it is opened or read.
- * - `harmless`: everything is there, as it was written, and the state takes more.
- * - `wrong`: something is missing or different, and nothing says so.
- * - `foreign error`: an error that is not one of the library.
+ * - `detected`: opening or reading fails with a `ConsensusError`.
+ * - `harmless`: all rows are intact, and further writes succeed.
+ * - `wrong`: rows are missing or different, without an error.
+ * - `foreign error`: the error is not a `ConsensusError`.
  */
 export type FlipResult = 'detected' | 'harmless' | 'wrong' | 'foreign error';
 
@@ -36,7 +36,7 @@ const ROWS = 260;
 const REMOVED = 60;
 const GROUP_ROWS = 20;
 
-/** Mostly small, so that there are many leaves and branches. */
+/** Most values are small, so that the tree has many leaves and branches. */
 function textOf(row: number): string {
   return String(row).repeat(row % 20 === 0 ? 3000 : 100);
 }
@@ -45,7 +45,7 @@ function rowsFrom(first: number, end: number): Record<string, string> {
   return Object.fromEntries(Array.from({ length: end - first }, (_, at) => [`key ${first + at}`, textOf(first + at)]));
 }
 
-/** Rows of every size, some of them removed, so that the file has pages of every kind, free ones too. */
+/** Writes rows of all sizes and removes some, so that the file has every kind of page, including free pages. */
 export async function writeSampleState(directory: string): Promise<void> {
   const machine = machineIn(directory);
   await machine.open(codec);
@@ -59,7 +59,7 @@ export async function writeSampleState(directory: string): Promise<void> {
   await machine.close();
 }
 
-async function look(directory: string): Promise<FlipResult> {
+async function inspect(directory: string): Promise<FlipResult> {
   const machine = machineIn(directory);
   try {
     const { lastApplied } = await machine.open(codec);
@@ -68,7 +68,7 @@ async function look(directory: string): Promise<FlipResult> {
       return 'wrong';
     }
     const more = rowsFrom(500, 540);
-    // A damaged list of free pages would let this overwrite what is in use.
+    // With a corrupt free list, this write could overwrite pages that are in use.
     await machine.apply([entry(lastApplied.index + 1, { set: more })]);
     await machine.close();
     await machine.open(codec);
@@ -78,15 +78,15 @@ async function look(directory: string): Promise<FlipResult> {
   }
 }
 
-async function lookAtFlip({ original, scratch }: FlipTask, bit: number): Promise<FlipReport> {
+async function inspectFlip({ original, scratch }: FlipTask, bit: number): Promise<FlipReport> {
   const directory = join(scratch, String(bit));
   cpSync(original, directory, { recursive: true });
   const path = join(directory, 'state-1', 'data.mdb');
-  const damaged = readFileSync(path);
-  damaged[bit >> 3] = (damaged[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-  writeFileSync(path, damaged);
+  const corrupted = readFileSync(path);
+  corrupted[bit >> 3] = (corrupted[bit >> 3] ?? 0) ^ (1 << (bit & 7));
+  writeFileSync(path, corrupted);
   try {
-    return { bit, result: await look(directory), message: '' };
+    return { bit, result: await inspect(directory), message: '' };
   } catch (error) {
     return { bit, result: ConsensusError.is(error) ? 'detected' : 'foreign error', message: messagesOf(error) };
   } finally {
@@ -96,9 +96,9 @@ async function lookAtFlip({ original, scratch }: FlipTask, bit: number): Promise
 
 const [, program, task] = process.argv;
 if (program === import.meta.filename) {
-  // A cast: only the tests start this program.
+  // The cast is safe: only the tests start this program.
   const given = JSON.parse(task ?? '') as FlipTask;
   for (const bit of given.bits) {
-    writeSync(1, `${JSON.stringify(await lookAtFlip(given, bit))}\n`);
+    writeSync(1, `${JSON.stringify(await inspectFlip(given, bit))}\n`);
   }
 }

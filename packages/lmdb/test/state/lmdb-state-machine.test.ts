@@ -28,7 +28,7 @@ describe('LmdbStateMachine', () => {
           make: () => {
             machine = new LmdbStateMachine({
               directory,
-              // It only adds `syncInPlace`.
+              // This only adds `syncInPlace`, so that the suite covers it.
               snapshotOnDemand: true,
               apply(transaction, { key, value }) {
                 const pairs = transaction.table<string, number>('pairs');
@@ -43,7 +43,7 @@ describe('LmdbStateMachine', () => {
             return machine;
           },
           readState: () => machine.read((transaction) => [...transaction.table('pairs').range()]),
-          // As by `kill -9`: the next machine gets what the files hold now, not what this one writes when it is closed.
+          // Simulates `kill -9`: the next run gets the files as they are now, without what `close` writes.
           crash: async () => {
             const copy = mkdtempSync(join(root, 'run-'));
             for (const name of readdirSync(directory).filter((each) => each.startsWith('state-'))) {

@@ -1,10 +1,10 @@
-/** Changes that wait in memory, in any number, looked at in their order. */
+/** Ordered reads over large numbers of changes that are still buffered in memory. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import type { StateReadTransaction } from '../../src/state-transaction.ts';
 import { entry, openMachine, stateOf } from './state-kit.ts';
-import { openLab } from './state-lab.ts';
+import { openFixture } from './transaction-fixture.ts';
 
 function firstOf(transaction: StateReadTransaction): number | undefined {
   for (const [key] of transaction.table<number, number>('t').range({ limit: 1 })) {
@@ -13,34 +13,34 @@ function firstOf(transaction: StateReadTransaction): number | undefined {
   return undefined;
 }
 
-describe('changes that are not on the disk yet', () => {
-  test('300,000 of them in one request are seen by reads and by the next request', async (context) => {
-    const lab = await openLab(context);
-    await lab.apply((transaction) => {
+describe('changes that are not on disk yet', () => {
+  test('are visible to reads and to the next request, even 300,000 from one request', async (context) => {
+    const fixture = await openFixture(context);
+    await fixture.apply((transaction) => {
       const table = transaction.table<number, number>('t');
       for (let i = 299_999; i >= 0; i--) {
         table.put(i, i);
       }
     });
-    assert.equal(lab.machine.read(firstOf), 0);
-    const taken = await lab.apply((transaction) => {
+    assert.equal(fixture.machine.read(firstOf), 0);
+    const taken = await fixture.apply((transaction) => {
       const first = firstOf(transaction);
       transaction.table<number, number>('t').remove(0);
       return first;
     });
     assert.equal(taken, 0);
-    assert.equal(lab.machine.read(firstOf), 1);
+    assert.equal(fixture.machine.read(firstOf), 1);
   });
 
-  test('a large table is gone when a request has removed all its rows', async (context) => {
-    const lab = await openLab(context);
-    await lab.apply((transaction) => {
+  test('can remove all rows of a large table in one request', async (context) => {
+    const fixture = await openFixture(context);
+    await fixture.apply((transaction) => {
       for (let i = 0; i < 60_000; i++) {
         transaction.table<number, number>('t').put(i, i);
       }
     });
-    await lab.writeToDisk();
-    const removed = await lab.apply((transaction) => {
+    await fixture.writeToDisk();
+    const removed = await fixture.apply((transaction) => {
       const table = transaction.table<number, number>('t');
       let count = 0;
       for (const [key] of table.range()) {
@@ -50,41 +50,41 @@ describe('changes that are not on the disk yet', () => {
       return count;
     });
     assert.equal(removed, 60_000);
-    assert.equal(await lab.apply(firstOf), undefined);
-    assert.equal(lab.machine.read(firstOf), undefined);
+    assert.equal(await fixture.apply(firstOf), undefined);
+    assert.equal(fixture.machine.read(firstOf), undefined);
   });
 
-  test('a read that runs out of stack changes nothing for the requests after it', async (context) => {
-    const lab = await openLab(context);
-    await lab.apply((transaction) => {
+  test('are not affected by a read that overflows the stack', async (context) => {
+    const fixture = await openFixture(context);
+    await fixture.apply((transaction) => {
       for (let i = 0; i < 100; i++) {
         transaction.table<number, number>('t').put(i, i);
       }
     });
     let failed = 0;
-    // On the way back from the deepest call there is a little more room for each try.
+    // Each attempt on the way back from the deepest call has slightly more stack space.
     const dive = (): void => {
       try {
         dive();
       } catch {
-        // As deep as it gets.
+        // The stack limit was reached.
       }
       if (failed > 500) {
         return;
       }
       try {
-        lab.machine.read(firstOf);
+        fixture.machine.read(firstOf);
       } catch {
         failed += 1;
       }
     };
     dive();
     assert.ok(failed > 0);
-    assert.equal(await lab.apply(firstOf), 0);
+    assert.equal(await fixture.apply(firstOf), 0);
   });
 
-  test('ranges show them in order, however looks and changes alternate', async (context) => {
-    const lab = await openLab(context);
+  test('appear in key order however range scans and changes alternate', async (context) => {
+    const fixture = await openFixture(context);
     const steps = fc.array(fc.record({ keys: fc.array(fc.nat(300), { maxLength: 60 }), isRemoval: fc.boolean() }));
     let run = 0;
     await fc.assert(
@@ -100,7 +100,7 @@ describe('changes that are not on the disk yet', () => {
               model.set(key, i);
             }
           }
-          const found = await lab.apply((transaction) => {
+          const found = await fixture.apply((transaction) => {
             const table = transaction.table<number, number>(name);
             for (const key of keys) {
               if (isRemoval) {
@@ -120,16 +120,16 @@ describe('changes that are not on the disk yet', () => {
     );
   });
 
-  test('many large requests in one call are applied a few at a time, and answered together', async (context) => {
+  test('are bounded: large requests in one call are applied a few at a time and resolve together', async (context) => {
     const machine = await openMachine(context);
     const set = (index: number) => Object.fromEntries(Array.from({ length: 1000 }, (_, i) => [`${index} ${i}`, i]));
-    const answers = machine.apply(Array.from({ length: 50 }, (_, i) => entry(i + 1, { set: set(i + 1) })));
-    assert.ok(answers instanceof Promise);
-    // What waits in memory is bounded, whatever a node has to catch up with.
+    const results = machine.apply(Array.from({ length: 50 }, (_, i) => entry(i + 1, { set: set(i + 1) })));
+    assert.ok(results instanceof Promise);
+    // Buffered changes are bounded, however far the node has to catch up.
     const { index } = machine.applied().lastApplied;
     assert.ok(index > 0 && index < 20, `${index} applied at once`);
     assert.equal(Object.keys(stateOf(machine)).length, 1000 * index);
-    assert.deepEqual(await answers, new Array(50).fill(1000));
+    assert.deepEqual(await results, new Array(50).fill(1000));
     assert.equal(Object.keys(stateOf(machine)).length, 50_000);
   });
 });

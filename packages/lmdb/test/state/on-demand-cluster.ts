@@ -1,4 +1,4 @@
-/** Whole nodes with `snapshotOnDemand` on real directories, whose states show an entry that is lost or applied twice. */
+/** Complete nodes with `snapshotOnDemand` on real directories. Their states reveal a lost or duplicated entry. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -12,7 +12,7 @@ import { type DurableStorage, openDurableStorage } from '../../../consensus/src/
 import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 
 export interface Member {
-  /** A request adds to a total, and is answered with that. */
+  /** A request adds to a total, and its result is the new total. */
   readonly node: ConsensusNode<number, number>;
   readonly machine: LmdbStateMachine<number, number>;
   readonly storage: DurableStorage;
@@ -23,11 +23,11 @@ export interface MemberOptions {
   readonly stateDirectory?: string;
   readonly snapshotOnDemand?: boolean;
   readonly config?: Partial<ConsensusConfig>;
-  /** Sees the stores before the node does. */
+  /** Called with the stores before the node is built. */
   readonly prepare?: (storage: DurableStorage) => void;
 }
 
-/** The log is cut after 20 entries, but after a snapshot only when it is about as large as the state. */
+/** Purges the log every 20 entries, but after a snapshot only once the log is about as large as the state. */
 const CONFIG: Partial<ConsensusConfig> = Object.freeze({
   heartbeatIntervalMs: 50,
   electionTimeoutMinMs: 1000,
@@ -83,7 +83,7 @@ export class OnDemandCluster {
     return member;
   }
 
-  /** Three voters; the first leads. */
+  /** Starts three voters. The first is the leader. */
   async three(): Promise<readonly [Member, Member, Member]> {
     const members = [await this.single(), await this.start(2), await this.start(3)] as const;
     await members[0].node.addVoter(2, addressOf(2));
@@ -100,8 +100,8 @@ export async function count({ node }: Member, times: number): Promise<void> {
   await Promise.all(Array.from({ length: times }, () => node.propose(1)));
 }
 
-/** Writes until the logs of all of them have lost what the first has now. Resolves with the total. */
-export async function countUntilCut(writer: Member, ...others: readonly Member[]): Promise<number> {
+/** Writes until all given members have purged the entries that `writer` has now. Resolves with the total. */
+export async function countUntilPurged(writer: Member, ...others: readonly Member[]): Promise<number> {
   let total = await writer.node.propose(1);
   const { index } = writer.node.metrics().lastApplied;
   while ([writer, ...others].some(({ node }) => node.metrics().purged.index <= index)) {
@@ -124,7 +124,7 @@ export async function countDuring({ node }: Member, work: Promise<unknown>): Pro
   return (await Promise.all([write(), done]))[0];
 }
 
-/** Its state is that after so many requests to add 1. */
+/** Asserts that the member's state reflects exactly `total` increments. */
 export async function assertTotal({ node, machine }: Member, total: number): Promise<void> {
   const rows = await node.read(() => machine.read((transaction) => [...transaction.table('totals').range()]));
   assert.deepEqual(rows, [[0, total], ...Array.from({ length: total }, (_, i) => [i + 1, i + 1])]);

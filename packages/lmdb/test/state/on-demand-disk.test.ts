@@ -1,4 +1,4 @@
-/** With `snapshotOnDemand`: what is on the disk, and what starts and tools make of it. */
+/** `snapshotOnDemand`: the files on disk, restarts, and the offline tools. */
 
 import assert from 'node:assert/strict';
 import { cpSync, rmSync, statSync, symlinkSync, truncateSync } from 'node:fs';
@@ -21,10 +21,17 @@ import {
 import type { DurableStorage } from '../../../consensus/src/storage/data-directory.ts';
 import { openStateReader } from '../../src/index.ts';
 import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
-import { addressOf, assertTotal, count, countUntilCut, OnDemandCluster, snapshotFiles } from './on-demand-cluster.ts';
+import {
+  addressOf,
+  assertTotal,
+  count,
+  countUntilPurged,
+  OnDemandCluster,
+  snapshotFiles,
+} from './on-demand-cluster.ts';
 import { makeDirectory, namesIn, openMachine } from './state-kit.ts';
 
-test('the log is cut without a snapshot, and never beyond what the file of the state holds', async (context) => {
+test('purges the log without a snapshot, but never beyond the state on disk', async (context) => {
   const cluster = new OnDemandCluster(context);
   const copies: { readonly path: string; readonly purgedIndex: number }[] = [];
   const prepare = ({ logStore, stateDirectory }: DurableStorage): void => {
@@ -38,7 +45,7 @@ test('the log is cut without a snapshot, and never beyond what the file of the s
   };
   const member = await cluster.single({ prepare });
   for (let round = 0; round < 3; round += 1) {
-    await countUntilCut(member);
+    await countUntilPurged(member);
   }
   assert.deepEqual(snapshotFiles(member), []);
   await member.node.shutdown();
@@ -50,7 +57,7 @@ test('the log is cut without a snapshot, and never beyond what the file of the s
   }
 });
 
-test('the name of a state that a killed run put in place is synced before the old state goes', async (context) => {
+test('syncs the name of a state that a killed process installed, before removing the old state', async (context) => {
   const directory = makeDirectory(context);
   await (await openMachine(context, directory)).close();
   cpSync(`${directory}/state-1`, `${directory}/state-2`, { recursive: true });
@@ -67,7 +74,7 @@ test('the name of a state that a killed run put in place is synced before the ol
   assert.deepEqual([synced, namesIn(directory)], [[['state-1', 'state-2']], ['state-2']]);
 });
 
-test('a sync tells no less than the size of a snapshot, with small rows and with large ones', async (context) => {
+test('reports an upper bound for the snapshot size from a sync, with small and large rows', async (context) => {
   const machine = new LmdbStateMachine<number, void>({
     directory: makeDirectory(context),
     snapshotOnDemand: true,
@@ -79,31 +86,31 @@ test('a sync tells no less than the size of a snapshot, with small rows and with
     const first = machine.applied().lastApplied.index + 1;
     const payload = codec.encodeRequest(length);
     await machine.apply(Array.from({ length: 200 }, (_, i) => normalEntry(logId(1, first + i), 0, payload)));
-    const toldBytes = (await machine.syncInPlace?.()) ?? 0;
+    const reportedBytes = (await machine.syncInPlace?.()) ?? 0;
     const view = await machine.snapshot();
     const { byteLength } = await buffer(view.chunks());
     await view.close();
-    assert.ok(toldBytes >= byteLength && toldBytes < 3 * byteLength, `${toldBytes} for ${byteLength}`);
+    assert.ok(reportedBytes >= byteLength && reportedBytes < 3 * byteLength, `${reportedBytes} for ${byteLength}`);
   }
   await machine.close();
 });
 
-test('a node starts again from its state and the rest of its log', async (context) => {
+test('restarts from its state and the rest of its log', async (context) => {
   const cluster = new OnDemandCluster(context);
   const before = await cluster.single();
-  const total = await countUntilCut(before);
+  const total = await countUntilPurged(before);
   assert.equal((await verifyStorage({ directory: before.storage.directory, openStateReader })).isIntact, true);
   await before.node.shutdown();
   await assertTotal(await cluster.single(), total);
 });
 
-test('after a restart `snapshot` is not behind `purged`, and an outdated snapshot is built anew', async (context) => {
+test('keeps `snapshot` at or after `purged` across a restart, and rebuilds an outdated snapshot', async (context) => {
   const cluster = new OnDemandCluster(context);
   const [leader, first] = [await cluster.single(), await cluster.start(2)];
   await leader.node.addVoter(2, addressOf(2));
   await first.node.wait().appliedIndexAtLeast(1);
   assert.ok(await first.node.raft.trigger().snapshot());
-  // Else it would keep the log behind that snapshot for a while.
+  // Restart, because the node would otherwise retain the log after that snapshot for a while.
   await first.node.raft.shutdown();
   const before = await cluster.start(2);
   while (leader.node.metrics().lastApplied.index < 20) {
@@ -118,16 +125,16 @@ test('after a restart `snapshot` is not behind `purged`, and an outdated snapsho
   assert.deepEqual((await node.raft.trigger().snapshot())?.meta.lastLogId, purged);
 });
 
-test('a state that is lost, or older than the log, is refused with the cure, and can be put back', async (context) => {
+test('rejects a state that is lost or older than the log, and starts once it is put back', async (context) => {
   const cluster = new OnDemandCluster(context);
   const state = cluster.at('node-1/state');
   let total = 0;
   for (const copy of ['older', 'newest']) {
     const member = await cluster.single();
     await count(member, 1);
-    // No help: the log will not reach back to it.
+    // This snapshot will not help, because the log will be purged beyond it.
     await member.node.raft.trigger().snapshot();
-    total = await countUntilCut(member);
+    total = await countUntilPurged(member);
     await member.node.shutdown();
     cpSync(state, cluster.at(copy), { recursive: true });
   }
@@ -144,17 +151,17 @@ test('a state that is lost, or older than the log, is refused with the cure, and
   await assertTotal(await cluster.single(), total);
 });
 
-test('a backup is refused until a snapshot was asked for, and then has what was written since', async (context) => {
+test('rejects a backup until a snapshot was requested, then includes the later writes', async (context) => {
   const cluster = new OnDemandCluster(context);
   const member = await cluster.single({ config: { snapshotLogBytesSinceLast: 2 ** 26 } });
   const [directory, file] = [member.storage.directory, cluster.at('backup')];
-  const total = await countUntilCut(member);
+  const total = await countUntilPurged(member);
   await member.node.shutdown();
   await assert.rejects(backupStorage({ directory, file }), { message: /build a snapshot/ });
 
   const again = await cluster.single({ config: { snapshotLogBytesSinceLast: 2 ** 26 } });
   await again.node.raft.trigger().snapshot();
-  // Without the snapshot, the log would be cut five times.
+  // Without the snapshot, the log would be purged five times.
   for (let round = 0; round < 5; round += 1) {
     await count(again, 20);
   }
@@ -164,16 +171,16 @@ test('a backup is refused until a snapshot was asked for, and then has what was 
   await assertTotal(await cluster.single({ directory: cluster.at('restored') }), total + 100);
 });
 
-test('a backup never falls back on a snapshot that the log does not reach', async (context) => {
+test('never backs up from a snapshot that the log does not reach', async (context) => {
   const cluster = new OnDemandCluster(context);
   const member = await cluster.single();
   await count(member, 1);
   await member.node.raft.trigger().snapshot();
-  await countUntilCut(member);
+  await countUntilPurged(member);
   await member.node.shutdown();
   const backup = backupStorage({ directory: member.storage.directory, file: cluster.at('backup') });
   await assert.rejects(backup, { message: /build a snapshot/ });
-  // As when the one that was just built turns out to be damaged.
+  // This is what happens if the snapshot that was just built ticks out to be corrupt.
   const enoughIndex = member.node.metrics().lastApplied.index;
   const scheduled = backupInto({
     directory: member.storage.directory,
@@ -188,16 +195,16 @@ async function backUp(...args: readonly string[]): Promise<{ readonly code: numb
   return { code, errors };
 }
 
-test('the want of a recent snapshot is no damage to `backup`; a lost state or a damaged snapshot is', async (context) => {
+test('`backup` exits 1 without a recent snapshot, and 2 for a lost state or a corrupt snapshot', async (context) => {
   const cluster = new OnDemandCluster(context);
   const member = await cluster.single();
   const args = [member.storage.directory, '--to', cluster.at('backup')];
-  await countUntilCut(member);
+  await countUntilPurged(member);
   const { code, errors } = await backUp(...args);
   assert.equal(code, 1);
   assert.match(errors, /snapshotOnDemand.*zlayer-consensus snapshot/);
   await member.node.raft.trigger().snapshot();
-  await countUntilCut(member);
+  await countUntilPurged(member);
   await member.node.shutdown();
   assert.equal((await backUp(...args)).code, 1);
 
@@ -208,13 +215,13 @@ test('the want of a recent snapshot is no damage to `backup`; a lost state or a 
   assert.equal((await backUp(...args)).code, 2);
 });
 
-test('where writes have cut the log behind a snapshot, `backup` says how to take that alone', async (context) => {
+test('`backup` suggests --to-index when the log after the snapshot has been purged', async (context) => {
   const cluster = new OnDemandCluster(context);
   const member = await cluster.single();
   const [directory, file] = [member.storage.directory, cluster.at('backup')];
-  const total = await countUntilCut(member);
+  const total = await countUntilPurged(member);
   const index = (await member.node.raft.trigger().snapshot())?.meta.lastLogId.index ?? 0;
-  await countUntilCut(member);
+  await countUntilPurged(member);
   await count(member, 5);
   assert.deepEqual(await backUp(directory, '--to', file, '--to-index', `${index}`), { code: 0, errors: '' });
   const other = [directory, '--to', cluster.at('other')];
@@ -229,15 +236,15 @@ test('where writes have cut the log behind a snapshot, `backup` says how to take
   await assertTotal(await cluster.single({ directory: cluster.at('restored') }), total);
 });
 
-test('a scheduled backup is of its snapshot alone when the node is faster, and cuts the log behind it', async (context) => {
+test('a scheduled backup saves only the snapshot when the node purges the log too quickly', async (context) => {
   const cluster = new OnDemandCluster(context);
   const member = await cluster.single();
-  const total = await countUntilCut(member);
+  const total = await countUntilPurged(member);
   const { raft } = member.node;
   const snapshot = async (): ReturnType<Trigger['snapshot']> => {
     const built = await raft.trigger().snapshot();
-    await countUntilCut(member);
-    await countUntilCut(member);
+    await countUntilPurged(member);
+    await countUntilPurged(member);
     return built;
   };
   const made = Promise.withResolvers<string>();
@@ -263,7 +270,7 @@ test('a scheduled backup is of its snapshot alone when the node is faster, and c
   await assertTotal(await cluster.single({ directory: cluster.at('restored') }), total);
 });
 
-test('with the option off again, a snapshot is built on request though the log has nothing new', async (context) => {
+test('builds a snapshot on request after the option is switched off, even without new entries', async (context) => {
   const cluster = new OnDemandCluster(context);
   const [leader, before] = [await cluster.single(), await cluster.start(2)];
   await leader.node.addVoter(2, addressOf(2));
@@ -278,12 +285,12 @@ test('with the option off again, a snapshot is built on request though the log h
   await backupStorage({ directory: storage.directory, file: cluster.at('backup') });
 });
 
-test('a survivor is recovered from its state; one that is kept elsewhere has to be linked', async (context) => {
+test('recovers a survivor from its state, which must be linked if it is stored elsewhere', async (context) => {
   const cluster = new OnDemandCluster(context);
   const [directory, stateDirectory] = [cluster.at('node-1'), cluster.at('elsewhere')];
   const [survivor, lost] = [await cluster.single({ stateDirectory }), await cluster.start(2)];
   await survivor.node.addVoter(2, addressOf(2));
-  const total = await countUntilCut(survivor);
+  const total = await countUntilPurged(survivor);
   await Promise.all([survivor, lost].map(({ node }) => node.raft.shutdown()));
 
   await assert.rejects(recoverQuorum({ directory, nodeId: 1, openStateReader }), {

@@ -1,4 +1,4 @@
-/** With `snapshotOnDemand`: peers that need more than the log has. */
+/** `snapshotOnDemand`: peers that need entries that have been purged. */
 
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
@@ -10,7 +10,7 @@ import {
   assertTotal,
   count,
   countDuring,
-  countUntilCut,
+  countUntilPurged,
   type Member,
   OnDemandCluster,
   snapshotFiles,
@@ -20,12 +20,12 @@ function caughtUp({ node }: Member, leader: Member): Promise<unknown> {
   return node.wait().appliedIndexAtLeast(leader.node.metrics().lastApplied.index);
 }
 
-test('a new learner gets a snapshot that only the leader builds, while writes go on', async (context) => {
+test('builds a snapshot for a new learner on the leader only, while writes continue', async (context) => {
   const cluster = new OnDemandCluster(context);
-  // Of two voters none falls behind.
+  // With two voters, neither can fall behind.
   const [leader, follower] = [await cluster.single(), await cluster.start(2)];
   await leader.node.addVoter(2, addressOf(2));
-  await countUntilCut(leader, follower);
+  await countUntilPurged(leader, follower);
   assert.deepEqual([leader, follower].flatMap(snapshotFiles), []);
 
   const learner = await cluster.start(4);
@@ -35,15 +35,15 @@ test('a new learner gets a snapshot that only the leader builds, while writes go
   assert.deepEqual(snapshotFiles(follower), []);
 });
 
-test('a follower that is away costs no snapshot, and gets a new one each time that it is back', async (context) => {
+test('builds no snapshot while a follower is down, and a new one each time it returns', async (context) => {
   const cluster = new OnDemandCluster(context);
   let [leader, , follower] = await cluster.three();
   for (let round = 0; round < 2; round += 1) {
     await follower.node.shutdown();
     const before = snapshotFiles(leader);
-    await countUntilCut(leader);
-    await countUntilCut(leader);
-    await countUntilCut(leader);
+    await countUntilPurged(leader);
+    await countUntilPurged(leader);
+    await countUntilPurged(leader);
     assert.deepEqual(snapshotFiles(leader), before);
 
     follower = await cluster.start(3);
@@ -51,11 +51,11 @@ test('a follower that is away costs no snapshot, and gets a new one each time th
   }
 });
 
-test('when the leader is lost in the middle of a transfer, the next one builds its own snapshot', async (context) => {
+test('builds a snapshot on the next leader when the leader is lost during a transfer', async (context) => {
   const cluster = new OnDemandCluster(context);
   const [first, second, third] = await cluster.three();
   await count(first, 200);
-  const total = await countUntilCut(first, second, third);
+  const total = await countUntilPurged(first, second, third);
 
   const interrupted = Promise.withResolvers<void>();
   const prepare = ({ snapshotStore }: DurableStorage): void => {
@@ -88,7 +88,7 @@ test('when the leader is lost in the middle of a transfer, the next one builds i
   await assertTotal(learner, total + 1);
 });
 
-test('a repeated request is applied once, after a restart and on a node that got the state', async (context) => {
+test('applies a retried request once, after a restart and on a node that received the state', async (context) => {
   const send = ({ node }: Member, sessionId: number): Promise<unknown> => {
     const payload = node.raft.runtime.context.codec.encodeForSession(1);
     putSessionHeader(payload, sessionId, 1, 0);
@@ -99,7 +99,7 @@ test('a repeated request is applied once, after a restart and on a node that got
   await before.node.wait().state('leader');
   const sessionId = await before.node.raft.write(encodeRegistration(600_000), {}, ({ index }) => index);
   assert.equal(await send(before, sessionId), 1);
-  const total = await countUntilCut(before);
+  const total = await countUntilPurged(before);
   await before.node.shutdown();
 
   const first = await cluster.single();
@@ -111,13 +111,13 @@ test('a repeated request is applied once, after a restart and on a node that got
   await assertTotal(second, total);
 });
 
-test('a leader without room for a snapshot says so and goes on, and sends one when there is room', async (context) => {
+test('reports a lack of space for a snapshot, keeps serving, and sends one once there is space', async (context) => {
   const cluster = new OnDemandCluster(context);
   let freeBytes = 1000;
   const leader = await cluster.single({
     prepare: ({ snapshotStore }) => void Object.assign(snapshotStore, { freeBytes: async () => freeBytes }),
   });
-  const total = await countUntilCut(leader);
+  const total = await countUntilPurged(leader);
   const learner = await cluster.start(2);
   const events = leader.node.events();
   const added = leader.node.addLearner(2, addressOf(2));
@@ -137,12 +137,12 @@ test('a leader without room for a snapshot says so and goes on, and sends one wh
   await assertTotal(learner, total + 1);
 });
 
-test('a peer gets a snapshot after the old ones were removed to make room', async (context) => {
+test('sends a peer a new snapshot after the old files were deleted', async (context) => {
   const cluster = new OnDemandCluster(context);
   const leader = await cluster.single();
   await count(leader, 1);
   await leader.node.raft.trigger().snapshot();
-  const total = await countUntilCut(leader);
+  const total = await countUntilPurged(leader);
   rmSync(cluster.at(`node-1/snapshots/${snapshotFiles(leader)[0]}`));
   const learner = await cluster.start(2);
   const events = leader.node.events();
@@ -158,14 +158,14 @@ test('a peer gets a snapshot after the old ones were removed to make room', asyn
   await assertTotal(learner, total);
 });
 
-test('the option can be switched on and off, one node after the other', async (context) => {
+test('allows the option to be switched on and off one node at a time', async (context) => {
   const cluster = new OnDemandCluster(context);
   for (const snapshotOnDemand of [false, true]) {
     const member = await cluster.single({ snapshotOnDemand });
-    await countUntilCut(member);
+    await countUntilPurged(member);
     await member.node.shutdown();
   }
-  // Its newest snapshot ends before its log begins.
+  // The node's newest snapshot ends before its log begins.
   const leader = await cluster.single({ snapshotOnDemand: false, config: { snapshotLogsSinceLast: 0 } });
   const total = await leader.node.propose(1);
   const learner = await cluster.start(2);
@@ -173,7 +173,7 @@ test('the option can be switched on and off, one node after the other', async (c
   await assertTotal(learner, total);
 });
 
-test('a snapshot that is asked for where nodes compare their states is not compared', async (context) => {
+test('does not compare states for a snapshot requested at a comparison index', async (context) => {
   const cluster = new OnDemandCluster(context);
   const member = await cluster.single();
   const onBuilt = context.mock.method(member.node.raft.runtime.snapshots.stateCheck, 'onBuilt');

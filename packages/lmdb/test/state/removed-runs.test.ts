@@ -7,23 +7,23 @@ import type { RowRange } from '../../src/state-key.ts';
 import { runWrite, type StateRows, type StateTable } from '../../src/state-transaction.ts';
 
 function makeKit() {
-  const [layer, runs, asked] = [new ChangeLayer(), new RemovedRuns(), [] as RowRange[]];
-  const set = (key: string, isThere: boolean): void => {
-    const value = isThere ? new Uint8Array(1) : null;
-    if (isThere) {
+  const [layer, runs, requested] = [new ChangeLayer(), new RemovedRuns(), [] as RowRange[]];
+  const set = (key: string, isPresent: boolean): void => {
+    const value = isPresent ? new Uint8Array(1) : null;
+    if (isPresent) {
       runs.onPut(key);
     }
     layer.set(key, value);
   };
   const sources = (range: RowRange) => {
-    asked.push(range);
+    requested.push(range);
     return layer.sources(range);
   };
-  return { layer, asked, set, rows: (range: RowRange) => [...runs.rows(range, sources)] };
+  return { layer, requested, set, rows: (range: RowRange) => [...runs.rows(range, sources)] };
 }
 
-test('a queue does not pass again what it has given out, at either end', () => {
-  const { set, rows, asked } = makeKit();
+test('skips rows that were already dequeued, in both directions', () => {
+  const { set, rows, requested } = makeKit();
   for (const key of 'bcdefgh') {
     set(key, key === 'e');
   }
@@ -31,25 +31,25 @@ test('a queue does not pass again what it has given out, at either end', () => {
     rows({ from: 'a', to: 'z', isReverse });
   }
   assert.deepEqual(
-    asked.map(({ from, to }) => from + to),
+    requested.map(({ from, to }) => from + to),
     ['az', 'dz', 'az', 'af'],
   );
 });
 
-test('ranges show the same rows as without it, whatever is put and removed between them', () => {
+test('returns the same rows as an uncached scan after any puts and removals', () => {
   const range = fc.record({ from: fc.constantFrom(...'abc'), to: fc.constantFrom(...'deg'), isReverse: fc.boolean() });
   const steps = fc.array(fc.tuple(fc.constantFrom(...'abcdef'), fc.boolean(), range), { minLength: 60 });
   const property = fc.property(steps, (drawn) => {
     const { layer, set, rows } = makeKit();
-    for (const [key, isThere, looked] of drawn) {
-      set(key, isThere);
-      assert.deepEqual(rows(looked), [...mergedRows(layer.sources(looked), looked.isReverse)]);
+    for (const [key, isPresent, scanned] of drawn) {
+      set(key, isPresent);
+      assert.deepEqual(rows(scanned), [...mergedRows(layer.sources(scanned), scanned.isReverse)]);
     }
   });
   fc.assert(property);
 });
 
-/** Requests of one group, over stored rows with these keys. */
+/** Runs requests as one batch, over stored rows with these keys. */
 function makeGroup(keys: readonly number[]) {
   const [stored, changes, read] = [new ChangeLayer(), new ChangeLayer(), { count: 0, ranges: 0 }];
   function* counted(range: RowRange) {
@@ -72,7 +72,7 @@ function makeGroup(keys: readonly number[]) {
 
 const keysOf = (rows: Iterable<readonly [number, number]>): number[] => [...rows].map(([key]) => key);
 
-test('requests that are applied together do not pass again what those before them took from a queue', () => {
+test('does not rescan rows that earlier requests of the same batch dequeued', () => {
   for (const reverse of [false, true]) {
     const keys = Array.from({ length: 200 }, (_, key) => key);
     const { read, request } = makeGroup(keys);
@@ -86,7 +86,7 @@ test('requests that are applied together do not pass again what those before the
   }
 });
 
-test('the heads of two queues are read ahead, but nothing for a look at a first row that stays', () => {
+test('reads ahead for two queues, but not when the first row is only inspected', () => {
   const keys = Array.from({ length: 400 }, (_, key) => key);
   const { read, request } = makeGroup(keys);
   for (const from of keys) {
@@ -108,7 +108,7 @@ test('the heads of two queues are read ahead, but nothing for a look at a first 
   assert.ok(read.ranges <= 10, `${read.ranges} ranges were read`);
 });
 
-test('a change among the rows that were read ahead, or next to them, is seen', () => {
+test('sees a change within or next to the rows that were read ahead', () => {
   const keys = Array.from({ length: 10 }, (_, at) => 2 * at);
   for (const reverse of [false, true]) {
     for (let changed = -1; changed < 20; changed += 1) {
@@ -128,7 +128,7 @@ test('a change among the rows that were read ahead, or next to them, is seen', (
   }
 });
 
-test('a group sees its rows, also when requests fail and ranges are read after later changes', () => {
+test('returns correct rows when requests fail and ranges are read after later changes', () => {
   const key = fc.nat(5);
   const limit = fc.constantFrom(1, 9);
   const range = fc.record({ from: fc.nat(1), to: fc.constantFrom(5, 6), reverse: fc.boolean(), limit });
@@ -153,12 +153,12 @@ test('a group sees its rows, also when requests fail and ranges are read after l
           assert.deepEqual(keysOf(rows), (range.reverse ? expected.reverse() : expected).slice(0, range.limit));
         }
         if (isFailing) {
-          throw new Error('refused');
+          throw new Error('rejected');
         }
         kept = model;
       };
       if (isFailing) {
-        assert.throws(() => request(work), { message: 'refused' });
+        assert.throws(() => request(work), { message: 'rejected' });
       } else {
         request(work);
       }

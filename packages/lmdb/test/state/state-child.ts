@@ -1,8 +1,8 @@
 /**
- * A process that works on a state until it is killed. It says what it did, each as one line:
+ * A child process that works on a state until it is killed. It prints one line per event:
  *
- *   state-child.ts work <directory> <seed>                      for ever: `applied <index>`, `durable <index>`
- *   state-child.ts restore <directory> <snapshot file> <step>   dies at the step, or says `restored <steps>`
+ *   state-child.ts work <directory> <seed>                      forever: `applied <index>`, `durable <index>`
+ *   state-child.ts restore <directory> <snapshot file> <step>   dies at the step, or prints `restored <steps>`
  *   state-child.ts fill <directory>                             until it fails: `applied <index>`, `failed <error>`
  */
 import { readFileSync, writeSync } from 'node:fs';
@@ -14,8 +14,8 @@ import { codec, entry, history, historyApplied, machineIn } from './state-kit.ts
 
 const [mode, directory = '', third = '', fourth = ''] = process.argv.slice(2);
 
-/** At once, so that it is there although the process is killed the next moment. */
-function say(line: string): void {
+/** Writes synchronously, so that the line is not lost if the process is killed right afterwards. */
+function print(line: string): void {
   writeSync(1, `${line}\n`);
 }
 
@@ -25,7 +25,7 @@ async function work(seed: number): Promise<void> {
   let { index } = (await machine.open(codec)).lastApplied;
   const save = async (): Promise<void> => {
     const view = await machine.snapshot();
-    say(`durable ${view.applied.lastApplied.index}`);
+    print(`durable ${view.applied.lastApplied.index}`);
     for await (const _ of view.chunks()) {
       if (random.chance(0.3)) {
         break;
@@ -37,12 +37,12 @@ async function work(seed: number): Promise<void> {
     const toIndex = index + 1 + random.integer(1, 100);
     await machine.apply(history(index + 1, toIndex));
     index = toIndex - 1;
-    say(`applied ${index}`);
+    print(`applied ${index}`);
     const choice = random.next();
     if (choice < 0.2) {
       await save();
     }
-    // Not waited for: applies go on while it is being written.
+    // Not awaited, so that applies continue during the write.
     else if (choice < 0.5) {
       save().catch(fail);
     } else {
@@ -52,11 +52,11 @@ async function work(seed: number): Promise<void> {
 }
 
 function fail(error: unknown): void {
-  say(`failed ${String(error)}`);
+  print(`failed ${String(error)}`);
   process.exit(1);
 }
 
-/** Counts everything that touches the disk, before and after, and the pieces of the snapshot. */
+/** Restores a snapshot and dies at step `dieAt`. There is a step before and after each disk call, and per chunk. */
 async function restore(file: string, dieAt: number): Promise<void> {
   let steps = 0;
   const step = (): void => {
@@ -69,7 +69,7 @@ async function restore(file: string, dieAt: number): Promise<void> {
   await machine.open(codec);
   const names = ['mkdir', 'open', 'readdir', 'rename', 'rm', 'statfs'] as const;
   for (const name of names) {
-    // Casts, because the wrapper passes on whatever it gets.
+    // The casts are safe: the wrapper passes its arguments and result through.
     const inner = fsPromises[name] as (...args: unknown[]) => Promise<unknown>;
     const wrapped = async (...args: unknown[]): Promise<unknown> => {
       step();
@@ -90,9 +90,9 @@ async function restore(file: string, dieAt: number): Promise<void> {
   }
   const { lastApplied, lastTimeMs, membership } = historyApplied(1500);
   await machine.restore({ id: 'a', lastLogId: lastApplied, lastTimeMs, membership }, LMDB_STATE_CODEC_ID, chunks());
-  say(`restored ${steps}`);
+  print(`restored ${steps}`);
   await machine.close();
-  say(`closed ${steps}`);
+  print(`closed ${steps}`);
 }
 
 async function fill(): Promise<void> {
@@ -109,8 +109,8 @@ async function fill(): Promise<void> {
   } catch (error) {
     const { lastApplied } = machine.applied();
     const rows = machine.read((transaction) => [...transaction.table('pairs').range()].length);
-    say(`failed ${JSON.stringify({ message: String(error), applied: lastApplied.index, rows })}`);
-    await machine.close().catch((closing: unknown) => say(`closed ${String(closing)}`));
+    print(`failed ${JSON.stringify({ message: String(error), applied: lastApplied.index, rows })}`);
+    await machine.close().catch((closing: unknown) => print(`closed ${String(closing)}`));
   }
 }
 

@@ -21,8 +21,8 @@ import {
 
 const child = ['--conditions=zlayer-source', fileURLToPath(new URL('state-child.ts', import.meta.url))];
 
-/** Runs a child until it ends, or `onLine` says to kill it. Resolves with all it said. */
-async function runChild(args: readonly string[], onLine: (count: number) => 'kill' | 'go on'): Promise<string[]> {
+/** Runs a child until it exits or `onLine` returns `'kill'`. Resolves with its output lines. */
+async function runChild(args: readonly string[], onLine: (count: number) => 'kill' | 'continue'): Promise<string[]> {
   const { stdout, process: started } = start(process.execPath, [...child, ...args]);
   const lines: string[] = [];
   for await (const line of createInterface({ input: stdout })) {
@@ -39,7 +39,7 @@ function start(command: string, args: readonly string[]) {
   return { process: started, stdout: started.stdout };
 }
 
-/** The greatest index after a word. */
+/** The highest index in the lines that start with `word`. */
 function greatest(lines: readonly string[], word: string): number {
   const indexes = lines
     .filter((line) => line.startsWith(`${word} `))
@@ -47,7 +47,7 @@ function greatest(lines: readonly string[], word: string): number {
   return Math.max(0, ...indexes);
 }
 
-/** The state must be that after some entry, exactly, and nothing may be left over. Resolves with its index. */
+/** Asserts that the state is exactly that after some entry, with no leftover files. Resolves with that index. */
 async function checkState(directory: string): Promise<number> {
   const machine = machineIn(directory);
   const applied = await machine.open(codec);
@@ -62,14 +62,14 @@ async function checkState(directory: string): Promise<number> {
 }
 
 describe('a state on disk after kill -9', () => {
-  test('is exactly that after some entry, and holds everything that was said to be on the disk', async (context) => {
+  test('is exactly the state after some entry, and includes everything reported as durable', async (context) => {
     const random = new SeededRandom(11);
     const directory = makeDirectory(context);
     let index = 0;
     for (let kill = 0; kill < 10; kill++) {
       const killAt = random.integer(1, 60);
       const lines = await runChild(['work', directory, String(random.integer(1, 1e9))], (count) =>
-        count >= killAt ? 'kill' : 'go on',
+        count >= killAt ? 'kill' : 'continue',
       );
       assert.equal(
         lines.find((line) => line.startsWith('failed')),
@@ -79,14 +79,14 @@ describe('a state on disk after kill -9', () => {
       const found = await checkState(directory);
       const [durable, applied] = [greatest(lines, 'durable'), greatest(lines, 'applied')];
       assert.ok(found >= Math.max(index, durable), `at ${found}, but ${index} and ${durable} were on the disk`);
-      // What the child was about to say may be there, but no more than one call of apply.
+      // The state may include one more call to apply than the child had time to report.
       assert.ok(found <= Math.max(index, applied) + 100, `at ${found}, but only ${applied} was applied`);
       index = found;
     }
     assert.ok(index > 0, 'nothing was ever written');
   });
 
-  test('during a restore is the old one or the new one, at every step', async (context) => {
+  test('is either the old or the new state, at every step of a restore', async (context) => {
     const [template, scratch] = [makeDirectory(context), makeDirectory(context)];
     const source = await openMachine(context);
     await source.apply(history(1, 1501));
@@ -102,7 +102,7 @@ describe('a state on disk after kill -9', () => {
       const directory = join(scratch, 'state');
       rmSync(directory, { recursive: true, force: true });
       cpSync(template, directory, { recursive: true });
-      const lines = await runChild(['restore', directory, snapshot, String(step)], () => 'go on');
+      const lines = await runChild(['restore', directory, snapshot, String(step)], () => 'continue');
       const index = await checkState(directory);
       assert.ok(index === 200 || index === 1500, `at ${index} after step ${step}`);
       if (lines.some((line) => line.startsWith('restored'))) {
@@ -113,7 +113,7 @@ describe('a state on disk after kill -9', () => {
         break;
       }
     }
-    // First the old one, then the new one; many steps of each.
+    // The outcomes switch once from the old state to the new, with many steps on each side.
     assert.deepEqual(
       outcomes,
       outcomes.toSorted((a, b) => a - b),
@@ -123,10 +123,10 @@ describe('a state on disk after kill -9', () => {
   });
 });
 
-describe('a state on a disk that is full', () => {
-  test('fails the apply, keeps what was written, and goes on when there is room', async (context) => {
+describe('a state on a full disk', () => {
+  test('fails the apply, keeps what was written, and continues once there is space', async (context) => {
     const directory = makeDirectory(context);
-    // The size of files stands in for that of the disk: writes beyond it fail.
+    // A file size limit simulates a full disk.
     const limited = `ulimit -f 8000; exec "$0" "$@"`;
     const { stdout } = start('sh', ['-c', limited, process.execPath, ...child, 'fill', directory]);
     const lines: string[] = [];
@@ -136,10 +136,10 @@ describe('a state on a disk that is full', () => {
     const failed = lines.find((line) => line.startsWith('failed '));
     assert.ok(failed !== undefined, lines.join('\n'));
     const { message, applied, rows } = JSON.parse(failed.slice('failed '.length));
-    assert.match(message, /^StorageError: .*state-1: can't write the state/);
-    // What was applied can still be read, though it is not all on the disk.
+    assert.match(message, /^StorageError: .*state-1: cannot write the state/);
+    // The applied state is still readable, although it is not all on disk.
     assert.equal(rows, applied);
-    assert.match(lines.at(-1) ?? '', /^closed StorageError: .*can't write the state/);
+    assert.match(lines.at(-1) ?? '', /^closed StorageError: .*cannot write the state/);
 
     const machine = await openMachine(context, directory);
     const { index } = machine.applied().lastApplied;

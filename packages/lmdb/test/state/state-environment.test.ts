@@ -15,13 +15,13 @@ async function writeAndRead(context: TestContext, sizes: readonly number[]): Pro
   return found;
 }
 
-test('small rows of a range do not each get memory of their own', async (context) => {
+test('shares buffers between the small rows of a range', async (context) => {
   const rows = await writeAndRead(context, new Array(1000).fill(100));
   const { size } = new Set(rows.map(([, value]) => value.buffer));
-  assert.ok(size < 100, `${size} pieces of memory`);
+  assert.ok(size < 100, `${size} buffers`);
 });
 
-test('rows of any size stay as they are when others are read, and the file is closed', async (context) => {
+test('returns rows of any size that stay valid after further reads and after close', async (context) => {
   const sizes = [6, 12, 14, 16, 20].flatMap((bits) => [-5, -4, -3, 0].map((more) => 2 ** bits + more));
   await writeAndRead(context, [0, ...sizes, ...sizes.toReversed()]);
 });

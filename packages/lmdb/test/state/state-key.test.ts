@@ -12,12 +12,12 @@ const part = fc.oneof(
 const key: fc.Arbitrary<StateKey> = fc.oneof(part, fc.array(part, { maxLength: 4 }));
 const prefix = tablePrefix('a table');
 
-describe('keys of rows', () => {
-  test('a key comes back as it was', () => {
+describe('row keys', () => {
+  test('round-trip through the encoding', () => {
     fc.assert(fc.property(key, (value) => assert.deepEqual(keyOf(prefix, rowKey(prefix, value)), value)));
   });
 
-  test('bytes are in the order of keys: numbers, texts by code point, lists by their parts', () => {
+  test('sort numbers first, then strings by code point, then lists by their parts', () => {
     fc.assert(
       fc.property(key, key, (a, b) => {
         const [first, second] = [rowKey(prefix, a), rowKey(prefix, b)];
@@ -27,7 +27,7 @@ describe('keys of rows', () => {
     );
   });
 
-  test('a prefix covers the texts that begin with it, or the lists that begin with its parts', () => {
+  test('match a prefix exactly when the string or list starts with it', () => {
     fc.assert(
       fc.property(key, fc.oneof(fc.string({ maxLength: 2 }), fc.array(part, { maxLength: 2 })), (value, start) => {
         const { from, to } = rowRange(prefix, { prefix: start });
@@ -37,7 +37,7 @@ describe('keys of rows', () => {
     );
   });
 
-  test('tables do not overlap, whatever their names are', () => {
+  test('of different tables never overlap', () => {
     const name = fc.string({ unit: fc.constantFrom('\x00', 'a', '\xff', '\u0100'), minLength: 1, maxLength: 4 });
     fc.assert(
       fc.property(name, name, key, (mine, other, value) => {
@@ -48,12 +48,12 @@ describe('keys of rows', () => {
     );
   });
 
-  test('the two zeros are one key', () => {
+  test('treat 0 and -0 as the same key', () => {
     assert.equal(rowKey(prefix, -0), rowKey(prefix, 0));
   });
 
-  test('what is no key is refused', () => {
-    // Casts, because the types refuse them too.
+  test('reject invalid values', () => {
+    // The casts are needed because the types reject these values too.
     for (const value of [null, undefined, true, {}, new Map(), [[1]], [null], 1n, Symbol('a')]) {
       assert.throws(() => rowKey(prefix, value as unknown as StateKey), TypeError);
     }
@@ -64,13 +64,13 @@ describe('keys of rows', () => {
     assert.throws(() => rowRange(prefix, { prefix: 'a', from: 'a' }), TypeError);
   });
 
-  test('a range over a table whose name is too long is refused, as its keys are', () => {
+  test('reject a range over a table whose name is too long', () => {
     const longest = 'x'.repeat(ROW_KEY_BYTES_MAX - 3);
     assert.equal(rowRange(tablePrefix(longest), {}).to.length, ROW_KEY_BYTES_MAX);
     assert.throws(() => rowRange(tablePrefix(`${longest}x`), {}), RangeError);
   });
 
-  test('a key that is too long is refused', () => {
+  test('reject a key that is too long', () => {
     const longest = 'x'.repeat(ROW_KEY_BYTES_MAX - rowKey(prefix, '').length);
     assert.equal(rowKey(prefix, longest).length, ROW_KEY_BYTES_MAX);
     assert.throws(() => rowKey(prefix, `${longest}x`), RangeError);
@@ -87,7 +87,7 @@ function compareKeys(a: StateKey, b: StateKey): number {
     return Math.sign(a - b) || (a === b ? 0 : a < b ? -1 : 1);
   }
   if (typeof a === 'string' && typeof b === 'string') {
-    return compareTexts(a, b);
+    return compareStrings(a, b);
   }
   const [left, right] = [a as readonly (string | number)[], b as readonly (string | number)[]];
   for (const [i, item] of left.entries()) {
@@ -107,7 +107,7 @@ function kindOf(value: StateKey): number {
   return typeof value === 'number' ? 0 : typeof value === 'string' ? 1 : 2;
 }
 
-function compareTexts(a: string, b: string): number {
+function compareStrings(a: string, b: string): number {
   const [left, right] = [[...a], [...b]].map((text) => text.map((char) => char.codePointAt(0) ?? 0)) as [
     number[],
     number[],

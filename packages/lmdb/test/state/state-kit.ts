@@ -1,4 +1,4 @@
-/** Machines on disk with a small language of requests, and what their state must be. */
+/** An `LmdbStateMachine` with simple set and remove requests, and a fixed history with its expected states. */
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -48,7 +48,7 @@ export function makeDirectory(context: TestContext): string {
   return directory;
 }
 
-/** What is in it, but for the lock of whoever has it open. */
+/** The names in a directory, excluding lock files. */
 export function namesIn(directory: string): readonly string[] {
   return readdirSync(directory)
     .filter((name) => !name.startsWith('lock.'))
@@ -67,7 +67,7 @@ export function entry(index: number, changes: Changes): Entry {
   return normalEntry(logId(1, index), 1000 + index, codec.encodeRequest(changes));
 }
 
-/** Request number `index` of a fixed history, the same in every process. */
+/** Entry `index` of a fixed history that is the same in every process. */
 function historyEntry(index: number): Entry {
   if (index % 50 === 1) {
     return membershipEntry(logId(1, index), 1000 + index, uniformMembership([1, index + 1]));
@@ -83,7 +83,7 @@ export function history(fromIndex: number, toIndex: number): Entry[] {
   return Array.from({ length: toIndex - fromIndex }, (_, i) => historyEntry(fromIndex + i));
 }
 
-/** What the history leads to. */
+/** The expected state after the history up to `lastIndex`. */
 export function historyState(lastIndex: number): Record<string, unknown> {
   const state = new Map<string, unknown>();
   for (let index = 1; index <= lastIndex; index++) {
@@ -119,7 +119,7 @@ export function stateOf(machine: Machine): Record<string, unknown> {
   return machine.read((transaction) => Object.fromEntries(transaction.table<string, unknown>('pairs').range()));
 }
 
-/** All that was applied so far. */
+/** Resolves when everything applied so far is on disk. */
 export async function untilOnDisk(machine: Machine): Promise<void> {
   await (await machine.snapshot()).close();
 }

@@ -21,7 +21,7 @@ import {
   take,
 } from './state-kit.ts';
 
-/** Larger than a frame of a snapshot, in many rows. */
+/** An entry that writes `count` rows, enough to span several snapshot frames. */
 function manyRows(index: number, count: number) {
   return entry(index, {
     set: Object.fromEntries(
@@ -31,7 +31,7 @@ function manyRows(index: number, count: number) {
 }
 
 describe('snapshots of a state on disk', () => {
-  test('have the same bytes on every node, however entries were grouped and when they were written', async (context) => {
+  test('have the same bytes on every node, however entries were batched and written', async (context) => {
     const machines = [await openMachine(context), await openMachine(context), await openMachine(context)];
     const sizes = [1, 7, 1000];
     for (const [i, machine] of machines.entries()) {
@@ -53,7 +53,7 @@ describe('snapshots of a state on disk', () => {
     }
   });
 
-  test('the format has not changed', async (context) => {
+  test('match the golden bytes', async (context) => {
     const machine = await openMachine(context);
     await machine.apply([...history(1, 2), entry(2, { set: { a: 1, é: [true, null], b: new Uint8Array([7]) } })]);
     const { codecId, chunks } = await take(machine);
@@ -61,7 +61,7 @@ describe('snapshots of a state on disk', () => {
     assert.equal(Buffer.concat(chunks).toString('hex'), GOLDEN);
   });
 
-  test('thousands of keys are equal after a restore, and the stream stays in chunks of bounded size', async (context) => {
+  test('round-trip thousands of keys in chunks of bounded size', async (context) => {
     const [source, target] = [await openMachine(context), await openMachine(context)];
     await source.apply([manyRows(1, 20_000), entry(2, { set: { large: new Uint8Array(3_000_000).fill(7) } })]);
     const taken = await take(source);
@@ -72,7 +72,7 @@ describe('snapshots of a state on disk', () => {
     assert.equal(Object.keys(stateOf(target)).length, 20_001);
   });
 
-  test('show what was applied before, while everything in them is changed', async (context) => {
+  test('show the earlier state while every row is being changed', async (context) => {
     const [machine, target] = [await openMachine(context), await openMachine(context)];
     await machine.apply([manyRows(1, 5000)]);
     const before = stateOf(machine);
@@ -93,28 +93,28 @@ describe('snapshots of a state on disk', () => {
     await view.close();
   });
 
-  test('let the event loop turn between their chunks', async (context) => {
+  test('yield to the event loop between chunks', async (context) => {
     const machine = await openMachine(context);
     await machine.apply([manyRows(1, 5000)]);
     const view = await machine.snapshot();
-    let turns = 0;
+    let ticks = 0;
     let chunks = 0;
-    const turn = (): void => {
-      turns += 1;
-      if (turns < 1000) {
-        setImmediate(turn);
+    const onTick = (): void => {
+      ticks += 1;
+      if (ticks < 1000) {
+        setImmediate(onTick);
       }
     };
-    setImmediate(turn);
+    setImmediate(onTick);
     for await (const chunk of view.chunks()) {
       chunks += chunk.byteLength > 0 ? 1 : 0;
     }
-    assert.ok(turns >= chunks - 3, `${turns} turns for ${chunks} chunks`);
-    turns = 1000;
+    assert.ok(ticks >= chunks - 3, `${ticks} ticks for ${chunks} chunks`);
+    ticks = 1000;
     await view.close();
   });
 
-  test('are read once, and not when they are closed', async (context) => {
+  test('can be read only once, and not after close', async (context) => {
     const machine = await openMachine(context);
     await machine.apply(history(1, 51));
     const view = await machine.snapshot();
@@ -129,7 +129,7 @@ describe('snapshots of a state on disk', () => {
 });
 
 describe('a state on disk', () => {
-  test('the format of its records has not changed', async (context) => {
+  test('stores records that match the golden bytes', async (context) => {
     const directory = makeDirectory(context);
     const machine = await openMachine(context, directory);
     await machine.apply([...history(1, 2), entry(2, { set: { a: 1, b: new Uint8Array([7]) } })]);
@@ -141,7 +141,7 @@ describe('a state on disk', () => {
     assert.deepEqual(records, GOLDEN_RECORDS);
   });
 
-  test('a request that throws leaves nothing behind, in memory or on the disk, and the others go on', async (context) => {
+  test('rolls back a request that throws, in memory and on disk, and applies the others', async (context) => {
     const directory = makeDirectory(context);
     const machine = await openMachine(context, directory);
     await machine.apply(history(1, 101));
@@ -161,13 +161,13 @@ describe('a state on disk', () => {
     assert.equal(again.applied().lastApplied.index, 103);
   });
 
-  test('on demand a request that throws is the end, with nothing of its call left behind', async (context) => {
+  test('stops at a request that throws with fatalApplyErrors, and keeps nothing of that call', async (context) => {
     const directory = makeDirectory(context);
     const machine = machineIn(directory, { fatalApplyErrors: true });
     await machine.open(codec);
     await machine.apply(history(1, 101));
     const bad = [entry(101, { set: { new: 1 } }), entry(102, { set: { bad: 1 }, remove: ['x'.repeat(2000)] })];
-    await assert.rejects(async () => machine.apply(bad), /failed at entry 1:102: a key of/);
+    await assert.rejects(async () => machine.apply(bad), /failed at entry 1:102: key has/);
     const over = { code: 'STORAGE', message: /failed at entry/ };
     await assert.rejects(async () => machine.apply(history(101, 102)), over);
     await assert.rejects(machine.snapshot(), over);
@@ -177,7 +177,7 @@ describe('a state on disk', () => {
     assert.deepEqual(again.applied(), historyApplied(100));
   });
 
-  test('entries that do not follow are refused', async (context) => {
+  test('rejects an entry that does not follow the last applied entry', async (context) => {
     for (const index of [5, 7]) {
       const machine = await openMachine(context);
       await machine.apply(history(1, 6));
@@ -188,7 +188,7 @@ describe('a state on disk', () => {
     }
   });
 
-  test('applies that have to wait for the disk take effect in the order of the calls', async (context) => {
+  test('completes applies that wait for the disk in call order', async (context) => {
     const machine = await openMachine(context);
     const applies: (readonly unknown[] | Promise<readonly unknown[]>)[] = [];
     const finished: number[] = [];
@@ -210,7 +210,7 @@ describe('a state on disk', () => {
     assert.equal(Object.keys(stateOf(machine)).length, 30_001);
   });
 
-  test('blank and membership entries alone are brought to the disk', async (context) => {
+  test('persists its position after only blank and membership entries', async (context) => {
     const directory = makeDirectory(context);
     const machine = await openMachine(context, directory);
     await machine.apply(history(1, 2));
@@ -221,7 +221,7 @@ describe('a state on disk', () => {
     await again.close();
   });
 
-  test('views of the old state outlast a restore, and it is removed when they are closed', async (context) => {
+  test('keeps the old state readable for open views after a restore, then removes it', async (context) => {
     const directory = makeDirectory(context);
     const [source, machine] = [await openMachine(context), await openMachine(context, directory)];
     await source.apply(history(1, 101));
@@ -238,7 +238,7 @@ describe('a state on disk', () => {
     assert.deepEqual(namesIn(directory), ['state-2']);
   });
 
-  test('reads and applies go on while a snapshot is restored, which then replaces them', async (context) => {
+  test('serves reads and applies during a restore, which then replaces the state', async (context) => {
     const [source, machine] = [await openMachine(context), await openMachine(context)];
     await source.apply(history(1, 1001));
     await machine.apply(history(1, 11));
@@ -259,7 +259,7 @@ describe('a state on disk', () => {
     assert.deepEqual(machine.applied(), historyApplied(1000));
   });
 
-  test('a restore heals a machine whose apply has failed', async (context) => {
+  test('becomes usable again when a snapshot is restored after a failed apply', async (context) => {
     const [source, machine] = [await openMachine(context), await openMachine(context)];
     await source.apply(history(1, 11));
     await assert.rejects(async () => machine.apply([entry(5, {})]));
@@ -268,7 +268,7 @@ describe('a state on disk', () => {
     assert.deepEqual(stateOf(machine), historyState(20));
   });
 
-  test('closing ends views, waiting applies and a restore, and leaves what was applied', async (context) => {
+  test('aborts views and a restore on close, and keeps what was applied', async (context) => {
     const directory = makeDirectory(context);
     const [source, machine] = [await openMachine(context), await openMachine(context, directory)];
     await source.apply([manyRows(1, 20_000)]);
@@ -298,7 +298,7 @@ describe('a state on disk', () => {
     assert.deepEqual(stateOf(machine), historyState(100));
   });
 
-  test('closing a machine that is being opened, or never was, is safe', async (context) => {
+  test('can be closed while it is opening, or before it was opened', async (context) => {
     const directory = makeDirectory(context);
     const machine = machineIn(directory);
     await machine.close();
@@ -332,7 +332,7 @@ function hex(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString('hex');
 }
 
-/** See `state-environment`, `state-key`, `state-row` and `applied-state-bytes`. */
+/** See `state-environment`, `state-key` and `applied-state-bytes`. */
 const GOLDEN_RECORDS: readonly (readonly [string, string])[] = [
   [
     '01',

@@ -1,4 +1,4 @@
-/** A node whose state is on disk, started again with another state than it stopped with. */
+/** A node with an on-disk state that restarts with an older state, or none. */
 import assert from 'node:assert/strict';
 import { cpSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -15,7 +15,7 @@ interface Running {
   readonly machine: LmdbStateMachine<number, number>;
 }
 
-/** Counts every apply, so that one that is left out or done twice shows. */
+/** Starts a node that records every apply, so that a skipped or duplicated entry is visible. */
 async function startNode(context: TestContext, directory: string): Promise<Running> {
   const storage = await openDurableStorage({ directory });
   const machine = new LmdbStateMachine<number, number>({
@@ -36,18 +36,18 @@ async function startNode(context: TestContext, directory: string): Promise<Runni
   return { node, machine };
 }
 
-/** Adds 1 so many times, from a total; every number must be answered once. */
+/** Adds 1 `times` times, starting at the total `from`. Each total must be returned exactly once. */
 async function count({ node, machine }: Running, from: number, times: number): Promise<void> {
-  const answers = await Promise.all(Array.from({ length: times }, () => node.propose(1)));
+  const results = await Promise.all(Array.from({ length: times }, () => node.propose(1)));
   assert.deepEqual(
-    answers.sort((a, b) => a - b),
+    results.sort((a, b) => a - b),
     Array.from({ length: times }, (_, i) => from + 1 + i),
   );
   const rows = await node.read(() => machine.read((transaction) => [...transaction.table('totals').range()].length));
   assert.equal(rows, from + times + 1);
 }
 
-test('a node on disk goes on from any older state, by its log and its snapshots, each entry once', async (context) => {
+test('catches up from any older state using its log and snapshots, applying each entry once', async (context) => {
   const [directory, copies] = [makeDirectory(context), makeDirectory(context)];
   const state = join(directory, 'state');
   const older = join(copies, 'older');
@@ -67,7 +67,7 @@ test('a node on disk goes on from any older state, by its log and its snapshots,
   const third = await startNode(context, directory);
   await count(third, 500, 50);
 
-  // Now it does not any more, but a snapshot lies between them.
+  // Now the log no longer reaches it, but a snapshot covers the gap.
   const snapshot = await third.node.raft.trigger().snapshot();
   assert.ok(snapshot !== null && snapshot.codecId === 'zlayer-lmdb-state/1');
   await count(third, 550, 100);

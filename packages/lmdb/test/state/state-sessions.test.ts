@@ -1,4 +1,4 @@
-/** Client sessions of a state on the disk: stored in the transaction that holds what their requests changed. */
+/** Client sessions with an on-disk state. They are stored in the same transaction as their requests' changes. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { encodeRegistration, putSessionHeader } from '../../../consensus/src/apply/session-bytes.ts';
@@ -33,14 +33,14 @@ async function startNode(context: TestContext, directory: string): Promise<Node>
   return node;
 }
 
-/** As a client does that did not hear the answer. */
+/** Sends a request with an explicit sequence number, as a client does when it retries. */
 const send = (node: Node, sessionId: number, number: number, acknowledgedUpTo = 0): Promise<unknown> => {
   const payload = node.raft.runtime.context.codec.encodeForSession(5);
   putSessionHeader(payload, sessionId, number, acknowledgedUpTo);
   return node.raft.write(payload, {}, (_logId, response) => response);
 };
 
-test('a request that is repeated after restarts and snapshots is applied once', async (context) => {
+test('applies a request once when it is retried after restarts and snapshots', async (context) => {
   const directory = makeDirectory(context);
   const first = await startNode(context, directory);
   const sessionId = await first.raft.write(encodeRegistration(600_000), {}, ({ index }) => index);

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import type { StateReadTransaction, StateTable, StateTransaction } from '../../src/state-transaction.ts';
-import { openLab } from './state-lab.ts';
+import { openFixture } from './transaction-fixture.ts';
 
 type Key = number | string | readonly (string | number)[];
 
@@ -19,7 +19,7 @@ interface Op {
   };
 }
 
-/** In the order that ranges have. */
+/** In key order. */
 const sorted: readonly Key[] = [-3, 0, 1, 2.5, 'a', 'ab', 'b', 'ba', 'é', ['a'], ['a', 1], ['a', 'b'], ['b', 2]];
 const keys = fc.constantFrom(...sorted);
 const ranges = fc.oneof(
@@ -36,14 +36,14 @@ const ops: fc.Arbitrary<Op> = fc.record({
   range: ranges,
 });
 
-/** What the type hides: a read transaction has nothing to write with. */
+/** Bypasses the types, to check that a read transaction has no write methods at run time. */
 function asWriter(transaction: StateReadTransaction): StateTable<string, number> {
   return (transaction as StateTransaction).table('t');
 }
 
 describe('transactions of a state on disk', () => {
-  test('show the same whatever is in memory, on its way, or on the disk', async (context) => {
-    const [inMemory, onDisk] = [await openLab(context), await openLab(context)];
+  test('see the same rows whether they are buffered, being written or on disk', async (context) => {
+    const [inMemory, onDisk] = [await openFixture(context), await openFixture(context)];
     const writes: Promise<void>[] = [];
     let runs = 0;
     await fc.assert(
@@ -70,17 +70,17 @@ describe('transactions of a state on disk', () => {
     await Promise.all(writes);
   });
 
-  test('a range shows the state at the time of its call, and may be changed while it is read', async (context) => {
-    const lab = await openLab(context);
-    await lab.apply((transaction) => {
+  test('iterate over a range as it was at the time of the call, while rows are changed', async (context) => {
+    const fixture = await openFixture(context);
+    await fixture.apply((transaction) => {
       const table = transaction.table<number, string>('t');
       for (let i = 0; i < 10; i++) {
         table.put(i, 'old');
       }
     });
-    await lab.writeToDisk();
-    await lab.apply((transaction) => transaction.table<number, string>('t').put(20, 'in memory'));
-    const seen = await lab.apply((transaction) => {
+    await fixture.writeToDisk();
+    await fixture.apply((transaction) => transaction.table<number, string>('t').put(20, 'in memory'));
+    const seen = await fixture.apply((transaction) => {
       const table = transaction.table<number, string>('t');
       table.put(30, 'own');
       const keys: number[] = [];
@@ -92,7 +92,7 @@ describe('transactions of a state on disk', () => {
       return keys;
     });
     assert.deepEqual(seen, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 30]);
-    const left = lab.machine.read((transaction) =>
+    const left = fixture.machine.read((transaction) =>
       [...transaction.table<number, string>('t').range()].map(([key]) => key),
     );
     assert.deepEqual(
@@ -101,9 +101,9 @@ describe('transactions of a state on disk', () => {
     );
   });
 
-  test('values are copies, on their way in and out', async (context) => {
-    const lab = await openLab(context);
-    await lab.apply((transaction) => {
+  test('copy values on put and on get', async (context) => {
+    const fixture = await openFixture(context);
+    await fixture.apply((transaction) => {
       const table = transaction.table<string, { bytes: Uint8Array; list: number[] }>('t');
       const value = { bytes: new Uint8Array([1, 2]), list: [1] };
       table.put('a', value);
@@ -114,34 +114,34 @@ describe('transactions of a state on disk', () => {
         read.bytes[1] = 9;
       }
     });
-    const read = () => lab.machine.read((transaction) => transaction.table('t').get('a'));
+    const read = () => fixture.machine.read((transaction) => transaction.table('t').get('a'));
     assert.deepEqual(read(), { bytes: new Uint8Array([1, 2]), list: [1] });
-    await lab.writeToDisk();
+    await fixture.writeToDisk();
     assert.deepEqual(read(), { bytes: new Uint8Array([1, 2]), list: [1] });
   });
 
-  test('values of all sizes come back from memory and from the disk', async (context) => {
-    const lab = await openLab(context);
+  test('return values of all sizes from memory and from disk', async (context) => {
+    const fixture = await openFixture(context);
     const sizes = [0, 1, 1000, 4000, 5000, 65_536, 1_000_000, 20_000_000];
-    await lab.apply((transaction) => {
+    await fixture.apply((transaction) => {
       const table = transaction.table<number, Uint8Array>('t');
       for (const size of sizes) {
         table.put(size, new Uint8Array(size).fill(size));
       }
     });
     for (const check of ['in memory', 'on the disk']) {
-      lab.machine.read((transaction) => {
+      fixture.machine.read((transaction) => {
         for (const [size, value] of transaction.table<number, Uint8Array>('t').range()) {
           assert.deepEqual([value.length, value[0], value.at(-1)], ends(size), check);
         }
       });
-      await lab.writeToDisk();
+      await fixture.writeToDisk();
     }
   });
 
-  test('a transaction can not be used once the apply has returned', async (context) => {
-    const lab = await openLab(context);
-    const kept = await lab.apply((transaction) => {
+  test('cannot be used after the apply has returned', async (context) => {
+    const fixture = await openFixture(context);
+    const kept = await fixture.apply((transaction) => {
       const table = transaction.table<string, number>('t');
       table.put('a', 1);
       table.put('b', 2);
@@ -158,52 +158,52 @@ describe('transactions of a state on disk', () => {
       () => kept.table.range(),
       () => kept.half.next(),
     ]) {
-      assert.throws(use, { name: 'TypeError', message: /the transaction is over/ });
+      assert.throws(use, { name: 'TypeError', message: /the transaction is closed/ });
     }
-    const rows = lab.machine.read((transaction) => [...transaction.table('t').range()]);
+    const rows = fixture.machine.read((transaction) => [...transaction.table('t').range()]);
     assert.deepEqual(rows, [
       ['a', 1],
       ['b', 2],
     ]);
   });
 
-  test('a read can not write, nor be used afterwards, nor wait', async (context) => {
-    const lab = await openLab(context);
-    assert.throws(() => lab.machine.read((transaction) => asWriter(transaction).put('a', 1)), TypeError);
-    assert.throws(() => lab.machine.read((transaction) => asWriter(transaction).remove('a')), TypeError);
-    const kept = lab.machine.read((transaction) => transaction.table<string, number>('t'));
-    assert.throws(() => kept.get('a'), { name: 'TypeError', message: /the transaction is over/ });
-    assert.throws(() => lab.machine.read(async () => 1), { name: 'TypeError', message: /synchronous/ });
+  test('for reading cannot write, outlive the call or be asynchronous', async (context) => {
+    const fixture = await openFixture(context);
+    assert.throws(() => fixture.machine.read((transaction) => asWriter(transaction).put('a', 1)), TypeError);
+    assert.throws(() => fixture.machine.read((transaction) => asWriter(transaction).remove('a')), TypeError);
+    const kept = fixture.machine.read((transaction) => transaction.table<string, number>('t'));
+    assert.throws(() => kept.get('a'), { name: 'TypeError', message: /the transaction is closed/ });
+    assert.throws(() => fixture.machine.read(async () => 1), { name: 'TypeError', message: /synchronous/ });
     assert.throws(
       () =>
-        lab.machine.read(() => {
+        fixture.machine.read(() => {
           throw new RangeError('mine');
         }),
       RangeError,
     );
   });
 
-  test('a read inside an apply is refused, because it would show what is not the same on every node', async (context) => {
-    const lab = await openLab(context);
+  test('reject a read inside an apply, whose result could differ between nodes', async (context) => {
+    const fixture = await openFixture(context);
     await assert.rejects(
-      lab.apply(() => lab.machine.read(() => 1)),
-      { name: 'TypeError', message: /use the transaction of the apply/ },
+      fixture.apply(() => fixture.machine.read(() => 1)),
+      { name: 'TypeError', message: /use the transaction that apply receives/ },
     );
   });
 
-  test('what can not be stored is refused', async (context) => {
+  test('reject unsupported values and invalid limits', async (context) => {
     for (const value of [undefined, () => 1, Symbol('a'), { a: () => 1 }, new (class Own {})()]) {
-      const lab = await openLab(context);
-      await assert.rejects(lab.apply((transaction) => transaction.table<string, unknown>('t').put('a', value)));
+      const fixture = await openFixture(context);
+      await assert.rejects(fixture.apply((transaction) => transaction.table<string, unknown>('t').put('a', value)));
       assert.equal(
-        lab.machine.read((transaction) => transaction.table('t').has('a')),
+        fixture.machine.read((transaction) => transaction.table('t').has('a')),
         false,
       );
     }
-    const lab = await openLab(context);
-    assert.throws(() => lab.machine.read((transaction) => transaction.table('t').range({ limit: -1 })), RangeError);
+    const fixture = await openFixture(context);
+    assert.throws(() => fixture.machine.read((transaction) => transaction.table('t').range({ limit: -1 })), RangeError);
     assert.throws(
-      () => lab.machine.read((transaction) => transaction.table('t').range({ limit: Number.NaN })),
+      () => fixture.machine.read((transaction) => transaction.table('t').range({ limit: Number.NaN })),
       RangeError,
     );
   });
@@ -250,7 +250,7 @@ class Model {
       if (prefix !== undefined) {
         return hasPrefix(row, prefix);
       }
-      return (from === undefined || placeOf(row) >= placeOf(from)) && (to === undefined || placeOf(row) < placeOf(to));
+      return (from === undefined || rankOf(row) >= rankOf(from)) && (to === undefined || rankOf(row) < rankOf(to));
     });
     if (reverse) {
       rows = rows.reverse();
@@ -266,7 +266,7 @@ class Model {
   }
 }
 
-function placeOf(key: Key): number {
+function rankOf(key: Key): number {
   return sorted.findIndex((each) => JSON.stringify(each) === JSON.stringify(key));
 }
 

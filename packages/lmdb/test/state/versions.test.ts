@@ -7,7 +7,7 @@ import { ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
 import { LmdbStateMachine } from '../../src/index.ts';
 
-test('a state on the disk knows after a restart which version of the requests holds', async (t) => {
+test('remembers the active request version across a restart', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'zlayer-versions-'));
   t.after(() => rm(directory, { recursive: true }));
   const start = async (max: number) => {

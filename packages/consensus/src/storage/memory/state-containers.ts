@@ -1,5 +1,5 @@
 /** Inspects the containers that make up plain data: their members, their integrity level, and shared memory. */
-import { type ContainerType, type Integrity, hasHoles, itemsAndHoles } from '../../codec/value-format.ts';
+import { type ContainerType, hasHoles, type Integrity, itemsAndHoles } from '../../codec/value-format.ts';
 
 /** True if the members are `[key, value]` pairs. */
 export function isKeyed(type: ContainerType): boolean {

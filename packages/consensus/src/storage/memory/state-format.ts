@@ -16,15 +16,30 @@
  *   members | container number : u32 | count : u32 | members ... | more, or end + integrity
  * ```
  */
-import { CONTAINER_TYPES, type ContainerType, EXT, type Integrity, VALUE_RULES, containerTypeOf } from '../../codec/value-format.ts';
-import { type CopiedContainer, membersOfCopy } from './state-copy.ts';
-import { MemoryRanges, fieldFaultOf, integrityOf, isKeyed, membersOf, setIntegrity, sizeOf } from './state-containers.ts';
-import { type ObjectMap, ValueFault, ValueWriter, describePath } from '../../codec/value-writer.ts';
-import { type Slices } from '../../base/slices.ts';
-import { SnapshotError } from '../../base/errors.ts';
-import { ValueReader } from '../../codec/value-reader.ts';
-import { crcOf } from '../../codec/crc.ts';
 
+import { SnapshotError } from '../../base/errors.ts';
+import type { Slices } from '../../base/slices.ts';
+import { crcOf } from '../../codec/crc.ts';
+import {
+  CONTAINER_TYPES,
+  type ContainerType,
+  containerTypeOf,
+  EXT,
+  type Integrity,
+  VALUE_RULES,
+} from '../../codec/value-format.ts';
+import { ValueReader } from '../../codec/value-reader.ts';
+import { describePath, type ObjectMap, ValueFault, ValueWriter } from '../../codec/value-writer.ts';
+import {
+  fieldFaultOf,
+  integrityOf,
+  isKeyed,
+  MemoryRanges,
+  membersOf,
+  setIntegrity,
+  sizeOf,
+} from './state-containers.ts';
+import { type CopiedContainer, membersOfCopy } from './state-copy.ts';
 
 /** Identifies the format and version of the snapshots that a `MemStateMachine` writes. */
 export const MEM_STATE_CODEC_ID = 'zlayer-mem-state/1';

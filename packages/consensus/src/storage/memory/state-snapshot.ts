@@ -2,17 +2,26 @@
  * Takes and restores snapshots of a `MemStateMachine`. A snapshot reads either a copy of the state, or the live state
  * while applies are paused.
  */
-import { type AppliedState, type ContentChecksum, type StateSnapshot } from '../../ports/state-machine.ts';
-import { ConsensusError, SnapshotError } from '../../base/errors.ts';
-import { FrameEncoder, MEM_STATE_CODEC_ID, type PlainStateKind, type StateHeader, type StateKind, StateWriter, kindOfState } from './state-format.ts';
+
 import { NO_FAILED_ENTRIES } from '../../apply/failed-entries.ts';
-import { type Slices } from '../../base/slices.ts';
-import { type SnapshotMeta } from '../../core/message.ts';
-import { type StateCopies, copyState, runInSteps } from './state-copy.ts';
-import { type Timers } from '../../ports/clock.ts';
-import { ValueFault } from '../../codec/value-writer.ts';
+import { ConsensusError, SnapshotError } from '../../base/errors.ts';
+import type { Slices } from '../../base/slices.ts';
 import { hex } from '../../codec/checksummed-bytes.ts';
+import { ValueFault } from '../../codec/value-writer.ts';
 import { isSameLogId, logId } from '../../core/ids.ts';
+import type { SnapshotMeta } from '../../core/message.ts';
+import type { Timers } from '../../ports/clock.ts';
+import type { AppliedState, ContentChecksum, StateSnapshot } from '../../ports/state-machine.ts';
+import { copyState, runInSteps, type StateCopies } from './state-copy.ts';
+import {
+  FrameEncoder,
+  kindOfState,
+  MEM_STATE_CODEC_ID,
+  type PlainStateKind,
+  type StateHeader,
+  type StateKind,
+  StateWriter,
+} from './state-format.ts';
 
 /** The data that a snapshot encodes. */
 interface MemStateView {

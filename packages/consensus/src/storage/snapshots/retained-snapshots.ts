@@ -1,11 +1,11 @@
 /** The complete snapshots of a `FileSnapshotStore`: retention, pinning by readers, and quarantine of corrupt files. */
-import { type CorruptSnapshot, type SnapshotReader, type StoredSnapshot } from '../../ports/snapshot-store.ts';
-import { type CorruptionError, SnapshotError } from '../../base/errors.ts';
-import { type DirectoryState, fileName } from './snapshot-directory.ts';
-import { type FileSystem, type OpenFile } from '../../ports/file-system.ts';
-import { type SnapshotFile, isCorruption, readBlocks, readChecked } from './snapshot-file.ts';
-import { join } from 'node:path';
 
+import { join } from 'node:path';
+import { type CorruptionError, SnapshotError } from '../../base/errors.ts';
+import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
+import type { CorruptSnapshot, SnapshotReader, StoredSnapshot } from '../../ports/snapshot-store.ts';
+import { type DirectoryState, fileName } from './snapshot-directory.ts';
+import { isCorruption, readBlocks, readChecked, type SnapshotFile } from './snapshot-file.ts';
 
 interface RetainedSnapshotsDeps {
   readonly fileSystem: FileSystem;

@@ -10,13 +10,14 @@
  *
  * Other files in the directory are ignored.
  */
-import { type CorruptSnapshot, type StoredSnapshot } from '../../ports/snapshot-store.ts';
-import { type FileSystem } from '../../ports/file-system.ts';
-import { type SnapshotFile, isCorruption, openSnapshotFile, readChecked, readHeader } from './snapshot-file.ts';
-import { type UnfinishedFileInfo } from './file-snapshot-writer.ts';
-import { checkedFileSystem } from '../file-io.ts';
+
 import { join } from 'node:path';
+import type { FileSystem } from '../../ports/file-system.ts';
+import type { CorruptSnapshot, StoredSnapshot } from '../../ports/snapshot-store.ts';
 import { systemFileSystem } from '../../system/system-file-system.ts';
+import { checkedFileSystem } from '../file-io.ts';
+import type { UnfinishedFileInfo } from './file-snapshot-writer.ts';
+import { isCorruption, openSnapshotFile, readChecked, readHeader, type SnapshotFile } from './snapshot-file.ts';
 
 type FileKind = 'unfinished' | 'snapshot' | 'damaged';
 

@@ -1,23 +1,23 @@
 /** The `LogStore` that stores the log in a write-ahead log (WAL) of segment files. */
-import { type DirectoryLock, lockDirectory } from '../../system/directory-lock.ts';
-import { type Entry } from '../../core/entry.ts';
-import { type FileSystem } from '../../ports/file-system.ts';
-import { type HardState } from '../../core/hard-state.ts';
-import { LogBounds } from './log-image.ts';
-import { type LogId, type LogIndex } from '../../core/ids.ts';
-import { type LogStore, type LogStoreOpenOptions, type LogStoreState, type StoreIdentity } from '../../ports/log-store.ts';
-import { type LogWrite } from './log-writer.ts';
-import { type OpenedLog, openLog } from './open-log.ts';
-import { SEGMENT_BYTES_MIN } from './segment-writer.ts';
+
 import { StorageError } from '../../base/errors.ts';
-import { type TimerHandle, type Timers } from '../../ports/clock.ts';
-import { checkAdoption } from '../store-identity.ts';
 import { checkOptionNames } from '../../base/option-names.ts';
-import { checkedFileSystem, directoryBytes } from '../file-io.ts';
 import { encodeEntryChunks } from '../../codec/record.ts';
+import type { Entry } from '../../core/entry.ts';
+import type { HardState } from '../../core/hard-state.ts';
+import type { LogId, LogIndex } from '../../core/ids.ts';
+import type { TimerHandle, Timers } from '../../ports/clock.ts';
+import type { FileSystem } from '../../ports/file-system.ts';
+import type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../ports/log-store.ts';
+import { type DirectoryLock, lockDirectory } from '../../system/directory-lock.ts';
 import { retryTransient, systemFileSystem, systemFileSystemWith } from '../../system/system-file-system.ts';
 import { systemTimers } from '../../system/system-ports.ts';
-
+import { checkedFileSystem, directoryBytes } from '../file-io.ts';
+import { checkAdoption } from '../store-identity.ts';
+import { LogBounds } from './log-image.ts';
+import type { LogWrite } from './log-writer.ts';
+import { type OpenedLog, openLog } from './open-log.ts';
+import { SEGMENT_BYTES_MIN } from './segment-writer.ts';
 
 /**
  * The delay before the two lazy writes: the commit position (unless a batch has included it by then) and the high-water

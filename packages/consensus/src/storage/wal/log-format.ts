@@ -2,15 +2,15 @@
  * The on-disk format of the write-ahead log: file names, segment headers, batches and frames. A segment is a header
  * followed by batches, and a batch is a header followed by frames. A frame is an entry record or a `LogChange`.
  */
-import { ByteReader, ByteWriter, type MakeError, corruptionErrorIn, putCounter, putU32 } from '../../codec/bytes.ts';
-import { type EntryPosition, LogBounds, type LogChange } from './log-image.ts';
-import { type LogId, logId } from '../../core/ids.ts';
-import { MAX_RECORD_BYTES, RECORD_HEADER_BYTES } from '../../codec/record.ts';
-import { type StoreIdentity } from '../../ports/log-store.ts';
-import { crcIn, crcOf } from '../../codec/crc.ts';
+import { ByteReader, ByteWriter, corruptionErrorIn, type MakeError, putCounter, putU32 } from '../../codec/bytes.ts';
 import { hex } from '../../codec/checksummed-bytes.ts';
+import { crcIn, crcOf } from '../../codec/crc.ts';
+import { MAX_RECORD_BYTES, RECORD_HEADER_BYTES } from '../../codec/record.ts';
 import { readHardState, readStoreIdentity, writeHardState, writeStoreIdentity } from '../../codec/store-bytes.ts';
+import { type LogId, logId } from '../../core/ids.ts';
+import type { StoreIdentity } from '../../ports/log-store.ts';
 import { storeName } from '../store-identity.ts';
+import { type EntryPosition, LogBounds, type LogChange } from './log-image.ts';
 
 /** The format version of batches, end markers and change frames. Entry records have their own version. */
 export const FRAME_VERSION = 1;

@@ -11,8 +11,8 @@ import {
   temporaryDirectory,
 } from './run-log-process.ts';
 
-/** The error says what is wrong and what to do, and no promise was rejected that nobody holds. */
-function assertRefused({ report, signal, exitCode, stderr }: LogProcessEnd, message: RegExp): void {
+/** Asserts a clean exit with a `STORAGE` error that matches `message`, and no unhandled rejection. */
+function assertStorageError({ report, signal, exitCode, stderr }: LogProcessEnd, message: RegExp): void {
   assert.deepEqual([signal, exitCode], [null, 0], stderr);
   assert.equal(report?.code, 'STORAGE');
   assert.match(report.message, message);
@@ -21,11 +21,11 @@ function assertRefused({ report, signal, exitCode, stderr }: LogProcessEnd, mess
 
 function assertNothingLost({ report }: LogProcessEnd): void {
   const { acknowledged = 0, found = 0 } = report ?? {};
-  assert.ok(acknowledged > 0, 'nothing was acknowledged before');
+  assert.ok(acknowledged > 0, 'no append was acknowledged before the failure');
   assert.ok(found >= acknowledged, `${acknowledged} acknowledged, ${found} found`);
 }
 
-/** A disk of the process's own, with a ballast that `dd` writes; it is gone with the process. */
+/** Mounts a small tmpfs that only the child process sees, and fills part of it with a ballast file. */
 function onSmallDisk(t: TestContext, size: string, dd: string): { task: LogTask; start: LogProcessStart } {
   const disk = join(temporaryDirectory(t), 'disk');
   mkdirSync(disk);
@@ -34,23 +34,23 @@ function onSmallDisk(t: TestContext, size: string, dd: string): { task: LogTask;
   return { task: { type: 'fill', directory: join(disk, 'log'), ballast }, start: { before, mayMount: true } };
 }
 
-test('a file that may not grow any more stops the log; all that was acknowledged is there', async (t) => {
+test('fails writes at the file size limit and keeps every acknowledged entry', async (t) => {
   const directory = join(temporaryDirectory(t), 'log');
   const end = await runLogProcess({ type: 'fill', directory }, { before: 'ulimit -f 4096' });
-  assertRefused(end, /can't write it: .*EFBIG\): raise the limit on the size of files/);
+  assertStorageError(end, /cannot write it: .*EFBIG\): raise the file size limit/);
   assertNothingLost(end);
 });
 
 if (canMount()) {
-  test('a full disk stops the log; with room again all that was acknowledged is there', async (t) => {
+  test('fails writes on a full disk and keeps every acknowledged entry', async (t) => {
     const { task, start } = onSmallDisk(t, '8m', 'bs=1M count=2');
     const end = await runLogProcess(task, start);
-    assertRefused(end, /can't write it: the disk is full \(ENOSPC\): make room/);
+    assertStorageError(end, /cannot write it: the disk is full \(ENOSPC\): free up disk space/);
     assertNothingLost(end);
   });
 
-  test('a log is not opened on a disk that is full already', async (t) => {
+  test('fails to open a log on a disk that is already full', async (t) => {
     const { task, start } = onSmallDisk(t, '4m', 'bs=1k');
-    assertRefused(await runLogProcess(task, start), /the disk is full \(ENOSPC\): make room/);
+    assertStorageError(await runLogProcess(task, start), /the disk is full \(ENOSPC\): free up disk space/);
   });
 }

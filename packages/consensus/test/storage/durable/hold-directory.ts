@@ -1,4 +1,4 @@
-/** Opens the storage of a directory, says so, and keeps it. */
+/** Opens a data directory, notifies its parent, and holds the lock until it is killed. */
 import { openDurableStorage } from '../../../src/storage/data-directory.ts';
 
 await openDurableStorage({ directory: process.argv[2] ?? '' });

@@ -1,6 +1,6 @@
 /**
- * A process with a durable log of its own, for what a test should not meet itself: a full disk, missing rights, a file
- * that makes LMDB crash. `node log-process.ts '<task as JSON>'` prints what it saw as one line of JSON.
+ * A child process that runs a `FileLogStore` under conditions that must not affect the test process, such as a full
+ * disk or missing permissions. `node log-process.ts '<task as JSON>'` prints its report as one line of JSON.
  */
 import { rmSync, writeSync } from 'node:fs';
 import { messagesOf } from '../../../../testing/src/conformance/expect.ts';
@@ -11,23 +11,23 @@ import { FileLogStore } from '../../../src/storage/wal/index.ts';
 
 export interface LogTask {
   /**
-   * - `read`: open it and read everything.
-   * - `fill`: append until that fails; then remove `ballast`, open it again and read everything.
+   * - `read`: open the log and read all entries.
+   * - `fill`: append until an append fails; then remove `ballast`, reopen the log and read all entries.
    */
   readonly type: 'read' | 'fill';
   readonly directory: string;
-  /** Give up root's rights first, as these ignore those of files. */
+  /** Drop root privileges first, because root ignores file permissions. */
   readonly isUnprivileged?: boolean;
   readonly ballast?: string;
 }
 
 export interface LogReport {
-  /** The code of the error that ended it; `null` when there was none. */
+  /** The code of the error that ended the task, or `null` if it succeeded. */
   readonly code: string | null;
   readonly message: string;
-  /** Entries whose append was acknowledged. */
+  /** The number of entries whose append was acknowledged. */
   readonly acknowledged: number;
-  /** Entries that were read in the end, all of them as they were written. */
+  /** The number of entries that were read back intact at the end. */
   readonly found: number;
   readonly unhandledRejections: number;
 }
@@ -39,12 +39,12 @@ const PAYLOAD_BYTES = 2000;
 const BATCHES_MAX = 1000;
 const NOBODY = 65_534;
 
-/** The entries `[1, count]` of every log here. */
+/** The entries `[fromIndex, toIndex)` that these tests write. */
 export function faultEntries(fromIndex: number, toIndex: number): Entry[] {
   return sampleEntries(1, fromIndex, toIndex, PAYLOAD_BYTES);
 }
 
-/** Everything in an open log, compared with what was written. @throws CorruptionError, StorageError, Error */
+/** Reads the entire log, checks each payload, and returns the number of entries. */
 export async function readAndCompare(store: FileLogStore): Promise<number> {
   const entries: Entry[] = [];
   let read = await store.read(1, Number.MAX_SAFE_INTEGER, 100_000);
@@ -57,7 +57,7 @@ export async function readAndCompare(store: FileLogStore): Promise<number> {
     ({ payload }, position) => Buffer.compare(payload, written[position]?.payload ?? payload) !== 0,
   );
   if (wrong !== -1) {
-    throw new Error(`entry ${wrong + 1} has other bytes`);
+    throw new Error(`entry ${wrong + 1} has the wrong payload`);
   }
   return entries.length;
 }
@@ -81,7 +81,7 @@ class LogProcess {
     }
     const failure = await this.#attempt();
     const found = await this.#readAgain();
-    // What is not handled is reported in a later turn.
+    // Unhandled rejections are reported in a later tick.
     await new Promise((resolve) => setImmediate(resolve));
     this.#report(failure, found);
   }
@@ -105,7 +105,7 @@ class LogProcess {
     }
   }
 
-  /** Several are under way at a time: none of them may be acknowledged after one failed. */
+  /** Keeps several appends in flight. None may be acknowledged after one has failed. */
   async #fill(store: FileLogStore, last: number): Promise<void> {
     let hasFailed = false;
     const appends: Promise<void>[] = [];
@@ -162,7 +162,7 @@ class LogProcess {
 }
 
 const [, program, task] = process.argv;
-// A cast: only the tests start this program.
+// The cast is safe: only the tests start this program.
 if (program === import.meta.filename) {
   await new LogProcess(JSON.parse(task ?? '') as LogTask).run();
 }

@@ -7,17 +7,17 @@ import { FileLogStore } from '../../../src/storage/wal/index.ts';
 import { LOG_OPTIONS } from './log-process.ts';
 import { temporaryDirectory } from './run-log-process.ts';
 
-/** What statfs says of a mount, and what it is called. */
+/** File system types as reported by `statfs`, with their names. */
 const NETWORK_TYPES = [
   [0x6969, 'NFS'],
   [0xff53_4d42, 'CIFS'],
-  // As a system with signed numbers gives it.
+  // The same type, as reported by a system that uses signed integers.
   [0xff53_4d42 | 0, 'CIFS'],
   [0x0102_1997, '9P'],
 ] as const;
 
 for (const [type, name] of NETWORK_TYPES) {
-  test(`a log on a network file system (${name}, ${type}) is refused`, async (t) => {
+  test(`rejects a log on a network file system (${name}, ${type})`, async (t) => {
     const directory = join(temporaryDirectory(t), 'log');
     const { statfs } = fileSystem;
     t.mock.method(fileSystem, 'statfs', async (path: string) => ({ ...(await statfs(path)), type }));

@@ -29,7 +29,7 @@ const IDENTITY = { nodeId: 1, instanceId: 'store-1', clusterId: 'c', clusterName
 const CONFIG = { clusterName: 'test', heartbeatIntervalMs: 20, electionTimeoutMinMs: 100, electionTimeoutMaxMs: 200 };
 
 describe('openDurableStorage', () => {
-  test('makes the directory, and keeps everybody else out of it until it is closed', async (t) => {
+  test('creates the directory and locks it until it is closed', async (t) => {
     const directory = join(temporary(t), 'a', 'b');
     const storage = await openDurableStorage({ directory });
     await assert.rejects(openDurableStorage({ directory }), (error: Error) => {
@@ -41,7 +41,7 @@ describe('openDurableStorage', () => {
     await (await openDurableStorage({ directory })).close();
   });
 
-  test('a node on a disk without room refuses writes and goes on reading; with room it takes them', async (t) => {
+  test('rejects writes but serves reads while the disk is full, and accepts writes once there is space', async (t) => {
     const directory = temporary(t);
     const full = await startNode(t, directory, inMemory([]), { minFreeDiskBytes: Number.MAX_SAFE_INTEGER });
     const events = full.events();
@@ -59,7 +59,7 @@ describe('openDurableStorage', () => {
     assert.equal(await node.propose(1), 1);
   });
 
-  test('a node closes it, and another can be started from it in the same process', async (t) => {
+  test('is closed by its node, so that another node in the same process can open it', async (t) => {
     const directory = temporary(t);
     const first = await startNode(t, directory);
     await first.bootstrap();
@@ -75,7 +75,7 @@ describe('openDurableStorage', () => {
     );
   });
 
-  test('the directory of another node or another cluster is refused, and left as it was', async (t) => {
+  test('rejects the directory of another node or cluster and leaves it usable', async (t) => {
     const directory = temporary(t);
     const node = await startNode(t, directory);
     await node.bootstrap();
@@ -92,7 +92,7 @@ describe('openDurableStorage', () => {
     await again.wait().state('leader');
   });
 
-  test('a second process is told who is in the way, and gets in as soon as the first is killed', async (t) => {
+  test('rejects a second process while the first holds the lock, and admits it once the first is killed', async (t) => {
     const directory = temporary(t);
     const child = fork(join(import.meta.dirname, 'hold-directory.ts'), [directory], { execArgv: process.execArgv });
     await once(child, 'message');
@@ -103,7 +103,7 @@ describe('openDurableStorage', () => {
   });
 });
 
-describe('D-30 what was acknowledged is back, byte for byte', () => {
+describe('D-30 acknowledged data is recovered byte for byte', () => {
   test('after a close', async (t) => {
     const directory = temporary(t);
     const storage = await openDurableStorage({ directory });
@@ -142,26 +142,26 @@ describe('D-30 what was acknowledged is back, byte for byte', () => {
     await reopened.close();
   });
 
-  test('after kill -9 right behind each acknowledgement', async (t) => {
+  test('after kill -9 immediately following each acknowledgement', async (t) => {
     const directory = temporary(t);
     for (let run = 1; run <= 5; run += 1) {
-      const child = fork(join(import.meta.dirname, 'add-and-tell.ts'), [directory], { execArgv: process.execArgv });
+      const child = fork(join(import.meta.dirname, 'counter-process.ts'), [directory], { execArgv: process.execArgv });
       const [sum] = (await once(child, 'message')) as [number];
       child.kill('SIGKILL');
       await once(child, 'exit');
-      assert.equal(sum, run, 'each run finds what the one before it was told');
+      assert.equal(sum, run, 'each run finds the write that the previous run had acknowledged');
     }
   });
 });
 
-describe('a node starts from what it finds', () => {
-  test('nothing: it waits to be told', async (t) => {
+describe('a node that starts from a data directory', () => {
+  test('stays uninitialized if the directory is empty', async (t) => {
     const node = await startNode(t, temporary(t));
     assert.equal(node.isInitialized(), false);
     assert.deepEqual(node.metrics().lastApplied, logId(0, 0));
   });
 
-  test('only a log: what is committed is applied, and the rest once it leads', async (t) => {
+  test('applies the committed entries of its log, and the rest once it is leader', async (t) => {
     const directory = temporary(t);
     await prepare(directory, async (log) => {
       await log.append([membershipEntry(logId(1, 1), 0, of([1])), ...adds(1, 2, 6)]);
@@ -175,7 +175,7 @@ describe('a node starts from what it finds', () => {
     assert.deepEqual(sums, [1, 2, 3, 4]);
   });
 
-  test('only a snapshot: the state is that of the snapshot, with its membership', async (t) => {
+  test('restores state and membership from a snapshot when the log is fully purged', async (t) => {
     const directory = temporary(t);
     const first = await startNode(t, directory, inMemory([]), { maxInSnapshotLogToKeep: 0 });
     await first.bootstrap();
@@ -192,7 +192,7 @@ describe('a node starts from what it finds', () => {
     assert.equal(await again.propose(1), 6);
   });
 
-  test('a log behind the state machine is an older copy, which may have forgotten votes and entries', async (t) => {
+  test('rejects a log that is behind the state, because an older copy may have lost votes and entries', async (t) => {
     const directory = temporary(t);
     await prepare(directory, (log) => log.append([membershipEntry(logId(1, 1), 0, of([1])), ...adds(1, 2, 4)]));
     await prepareState(directory, [membershipEntry(logId(1, 1), 0, of([1])), ...adds(1, 2, 10)]);
@@ -201,7 +201,7 @@ describe('a node starts from what it finds', () => {
     await assert.rejects(startNode(t, directory, onDisk(directory)), { code: 'CORRUPTION', message: /an older copy/ });
   });
 
-  test('a state machine behind the log: it goes on exactly behind what it applied', async (t) => {
+  test('resumes after the last applied entry when the state is behind the log', async (t) => {
     const directory = temporary(t);
     const log = [membershipEntry(logId(1, 1), 0, of([1])), ...adds(1, 2, 10)];
     await prepare(directory, async (store) => {
@@ -215,7 +215,7 @@ describe('a node starts from what it finds', () => {
     assert.equal(await node.propose(1), 9);
   });
 
-  test('a joint membership in the log: it counts, although it is not committed', async (t) => {
+  test('uses an uncommitted joint membership from its log', async (t) => {
     const directory = temporary(t);
     const joint: Membership = { ...of([1, 2]), configs: [[1], [1, 2]] };
     await prepare(directory, async (log) => {
@@ -225,7 +225,7 @@ describe('a node starts from what it finds', () => {
     });
     const node = await startNode(t, directory);
     assert.deepEqual(node.metrics().membership.membership.configs, [[1], [1, 2]]);
-    // Node 2 is not there: without it there is no majority of the second configuration.
+    // Node 2 is not running, so the second configuration has no majority.
     await assert.rejects(node.propose(1, { timeoutMs: 500 }));
     assert.deepEqual(node.metrics().lastApplied, logId(1, 2));
   });
@@ -247,7 +247,7 @@ function adds(term: number, fromIndex: number, toIndex: number): Entry[] {
   );
 }
 
-/** Counts; `sums` takes every answer. */
+/** A counter that records every result in `sums`. */
 function inMemory(sums: number[]): StateMachine<Add, number> {
   return new MemStateMachine<{ sum: number }, Add, number>({
     initialState: () => ({ sum: 0 }),
@@ -290,7 +290,7 @@ async function openLog({ logStore }: DurableStorage): Promise<LogStore> {
   return logStore;
 }
 
-/** Writes a log as a node of a cluster would. */
+/** Writes a log as a cluster member would. */
 async function prepare(directory: string, write: (log: LogStore) => Promise<void>): Promise<void> {
   const storage = await openDurableStorage({ directory });
   const log = await openLog(storage);

@@ -19,7 +19,7 @@ const CHANGES = {
   'its log files are removed': 'rm data/log/*',
   'its log directory is replaced by a copy': 'cp -a data/log copy && mv data/log old && mv copy data/log',
   'its lock is removed': 'rm data/lock.*',
-  'the directory of its state is removed': 'rm -r state',
+  'its state directory is removed': 'rm -r state',
 };
 
 async function start(t: TestContext, root: string) {
@@ -50,7 +50,7 @@ for (const [name, command] of Object.entries(CHANGES)) {
 }
 
 for (const command of ['rm -r data/snapshots', 'rm data/snapshots/*']) {
-  test(`a node with a state in memory stops after ${command}`, { timeout: 30_000 }, async (t) => {
+  test(`a node with an in-memory state stops after ${command}`, { timeout: 30_000 }, async (t) => {
     const root = temporaryDirectory(t);
     const [address = ''] = await freeAddresses(1);
     const options = { id: 1, address, peers: [address], directory: `${root}/data`, logger };

@@ -1,4 +1,4 @@
-/** Starts processes with a log of their own. */
+/** Starts `log-process.ts` as a child process. */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -12,12 +12,12 @@ const NODE = [process.execPath, '--conditions=zlayer-source', '--disable-warning
 export interface LogProcessEnd {
   readonly signal: NodeJS.Signals | null;
   readonly exitCode: number | null;
-  /** `null` when it could not say anything any more. */
+  /** `null` if the process exited without printing a report. */
   readonly report: LogReport | null;
   readonly stderr: string;
 }
 
-/** Removed when the test ends. Others may look into it. */
+/** Creates a world-readable directory that is removed when the test ends. */
 export function temporaryDirectory(t: TestContext): string {
   const directory = mkdtempSync(join(tmpdir(), 'zlayer-faults-'));
   chmodSync(directory, 0o755);
@@ -26,15 +26,15 @@ export function temporaryDirectory(t: TestContext): string {
 }
 
 export interface LogProcessStart {
-  /** Shell commands that the process starts with. */
+  /** Shell commands to run before the process starts. */
   readonly before?: string;
-  /** May it mount what nobody else sees? Only where `canMount` says so. */
+  /** Runs the process in a private mount namespace. Requires `canMount()`. */
   readonly mayMount?: boolean;
 }
 
 const OWN_MOUNTS = ['unshare', '--map-root-user', '--mount'];
 
-/** Does this system let a process have mounts of its own? */
+/** True if this system supports unprivileged mount namespaces. */
 export function canMount(): boolean {
   const [program = '', ...words] = [...OWN_MOUNTS, 'sh', '-c', 'mount -t tmpfs tmpfs /mnt'];
   return spawnSync(program, words).status === 0;
@@ -57,7 +57,7 @@ async function endOf(child: ChildProcess): Promise<LogProcessEnd> {
     child.on('error', reject);
     child.on('close', (exitCode, signal) => {
       const line = stdout?.text().trim() ?? '';
-      // A cast: that is what the program prints.
+      // Safe: the program prints a `LogReport`.
       const report = line === '' ? null : (JSON.parse(line) as LogReport);
       resolve({ exitCode, signal, report, stderr: stderr?.text() ?? '' });
     });

@@ -4,13 +4,13 @@ import { lockDirectory } from '../../../src/system/directory-lock.ts';
 import { canMount, runLogProcess, temporaryDirectory } from './run-log-process.ts';
 
 if (canMount()) {
-  test('a process without /proc, as in a chroot, is kept out of a log that is in use, and opens a free one', async (t) => {
+  test('respects and acquires the directory lock without /proc, as in a chroot', async (t) => {
     const directory = temporaryDirectory(t);
     const start = { before: 'mount -t tmpfs tmpfs /proc', mayMount: true };
     const lock = await lockDirectory(directory);
-    const refused = await runLogProcess({ type: 'read', directory }, start);
+    const rejected = await runLogProcess({ type: 'read', directory }, start);
     await lock.release();
-    assert.match(refused.report?.message ?? refused.stderr, /is in use by another process/);
+    assert.match(rejected.report?.message ?? rejected.stderr, /is in use by another process/);
     const { report } = await runLogProcess({ type: 'read', directory }, start);
     assert.equal(report?.code, null, report?.message);
   });

@@ -25,25 +25,25 @@ describe('MemLogStore', () => {
     test,
   );
 
-  test('a new object is an empty store with an instance id of its own', async () => {
+  test('starts empty and with its own instance ID', async () => {
     await openStore(entries(1, 1, 5));
     const { identity, lastLogId } = await new MemLogStore().open({ ...OPTIONS, newInstanceId: 'b' });
     assert.equal(identity.instanceId, 'b');
     assert.deepEqual(lastLogId, logId(0, 0));
   });
 
-  test('can not be opened twice at once', async () => {
+  test('rejects a second open while it is open', async () => {
     const store = await openStore();
     await assert.rejects(() => store.open(OPTIONS), { code: 'STORAGE' });
   });
 
-  test('refuses an entry of an earlier term', async () => {
+  test('rejects an entry of an earlier term', async () => {
     const store = await openStore(entries(3, 1, 4));
     await assert.rejects(() => store.append(entries(2, 4, 5)), { code: 'STORAGE' });
     assert.equal((await store.read(1, 9, ALL)).length, 3);
   });
 
-  test('takes a cluster id once and changes nothing else of its identity', async () => {
+  test('accepts a cluster ID once and rejects every other change of identity', async () => {
     const identity = { nodeId: 1, instanceId: 'a', clusterId: 'c', clusterName: 'test' };
     for (const change of [{ nodeId: 2 }, { instanceId: 'b' }, { clusterName: 'x' }, { clusterId: 'd' }]) {
       const store = await openStore();
@@ -55,7 +55,7 @@ describe('MemLogStore', () => {
     }
   });
 
-  test('BUG-6 the last LogId of a fully purged log is the last purged one', async () => {
+  test('reports the last purged LogId as the last LogId of a fully purged log', async () => {
     const store = await openStore(entries(2, 1, 2049));
     await store.purge(logId(2, 2048));
     await store.close();
@@ -63,7 +63,7 @@ describe('MemLogStore', () => {
     assert.deepEqual([lastLogId, lastPurged], [logId(2, 2048), logId(2, 2048)]);
   });
 
-  test('BUG-22 no append leaves a hole and no purge goes back', async () => {
+  test('rejects an append that leaves a gap, and ignores a purge that goes backwards', async () => {
     const store = await openStore(entries(1, 1, 11));
     await store.purge(logId(1, 7));
     await store.purge(logId(1, 3));
@@ -71,7 +71,7 @@ describe('MemLogStore', () => {
     await assert.rejects(() => store.append(entries(1, 12, 13)), { code: 'STORAGE' });
   });
 
-  test('releases the memory of what was purged or truncated, and keeps the rest', async () => {
+  test('frees purged and truncated entries and keeps the rest', async () => {
     const collectGarbage = garbageCollector();
     const store = await openStore();
     const refs = await appendOneByOne(store, 5000);
@@ -83,30 +83,30 @@ describe('MemLogStore', () => {
     assert.equal((await store.read(3501, 4501, ALL)).length, 1000);
   });
 
-  test('reads what a plain array would hold after any appends, truncates and purges', async () => {
+  test('matches an array model after any sequence of appends, truncations and purges', async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(operation, { maxLength: 30 }), reads, async (operations, ranges) => {
         const store = await openStore();
-        const twin = new ArrayLog();
+        const model = new ArrayLog();
         for (const { type, size } of operations) {
-          await run(store, twin, type, size);
+          await run(store, model, type, size);
         }
-        const first = twin.lastPurged.index + 1;
+        const first = model.lastPurged.index + 1;
         for (const [from, length, maxBytes] of ranges) {
           const fromIndex = Math.max(0, first - 500 + from);
-          const expected = twin.read(fromIndex, fromIndex + length, maxBytes);
+          const expected = model.read(fromIndex, fromIndex + length, maxBytes);
           assert.deepEqual(ids(await store.read(fromIndex, fromIndex + length, maxBytes)), ids(expected));
         }
         await store.close();
         const { lastLogId, lastPurged } = await store.open(OPTIONS);
-        assert.deepEqual([lastLogId, lastPurged], [twin.lastLogId, twin.lastPurged]);
+        assert.deepEqual([lastLogId, lastPurged], [model.lastLogId, model.lastPurged]);
       }),
       { numRuns: 300 },
     );
   });
 });
 
-/** Sizes around the length of a chunk, so that its edges are met. */
+/** Includes sizes near the chunk size, to exercise chunk boundaries. */
 const operation = fc.record({
   type: fc.constantFrom<'append' | 'truncate' | 'purge'>('append', 'append', 'truncate', 'purge'),
   size: fc.oneof(fc.integer({ min: 0, max: 30 }), fc.integer({ min: 1000, max: 2100 })),
@@ -119,22 +119,22 @@ const reads = fc.array(fc.tuple(fc.nat({ max: 4000 }), fc.nat({ max: 3000 }), fc
 
 async function run(
   store: MemLogStore,
-  twin: ArrayLog,
+  model: ArrayLog,
   type: 'append' | 'truncate' | 'purge',
   size: number,
 ): Promise<void> {
-  const last = twin.lastLogId;
+  const last = model.lastLogId;
   if (type === 'append') {
     const batch = entries(last.term, last.index + 1, last.index + 1 + size);
-    twin.entries.push(...batch);
+    model.entries.push(...batch);
     await store.append(batch);
   } else if (type === 'truncate') {
-    const fromIndex = Math.max(twin.lastPurged.index + 1, last.index + 10 - size);
-    twin.entries = twin.entries.filter((entry) => entry.logId.index < fromIndex);
+    const fromIndex = Math.max(model.lastPurged.index + 1, last.index + 10 - size);
+    model.entries = model.entries.filter((entry) => entry.logId.index < fromIndex);
     await store.truncate(fromIndex);
   } else {
-    const upTo = logId(last.term, twin.lastPurged.index + size);
-    twin.purge(upTo);
+    const upTo = logId(last.term, model.lastPurged.index + size);
+    model.purge(upTo);
     await store.purge(upTo);
   }
 }
@@ -182,7 +182,7 @@ function ids(log: readonly Entry[]): string[] {
   return log.map((entry) => `${entry.logId.term}:${entry.logId.index}`);
 }
 
-/** In a function of its own, so that no variable holds an entry afterwards. */
+/** A separate function, so that no local variable of the test keeps an entry alive. */
 async function appendOneByOne(store: MemLogStore, count: number): Promise<WeakRef<Entry>[]> {
   const refs: WeakRef<Entry>[] = [];
   for (let index = 1; index <= count; index += 1) {
@@ -193,7 +193,7 @@ async function appendOneByOne(store: MemLogStore, count: number): Promise<WeakRe
   return refs;
 }
 
-/** Collects all garbage. What a WeakRef was read for in this turn of the event loop stays, so let it pass. */
+/** Returns a function that collects garbage. It waits a tick first, because a WeakRef keeps its target until then. */
 function garbageCollector(): () => Promise<void> {
   setFlagsFromString('--expose-gc');
   const gc: () => void = runInNewContext('gc');

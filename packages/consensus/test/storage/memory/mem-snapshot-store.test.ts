@@ -20,12 +20,12 @@ describe('MemSnapshotStore', () => {
     test,
   );
 
-  test('can not be opened twice at once', async () => {
+  test('rejects a second open while it is open', async () => {
     const store = await openStore();
     await assert.rejects(() => store.open(), { code: 'STORAGE' });
   });
 
-  test('keeps a copy of a chunk, not the buffer that it is a view of', async () => {
+  test('copies a chunk instead of retaining its underlying buffer', async () => {
     const store = await openStore();
     const buffer = new Uint8Array(1000).fill(1);
     const writer = await store.create(meta('a'), 'test/1');
@@ -36,7 +36,7 @@ describe('MemSnapshotStore', () => {
     }
   });
 
-  test('BUG-21 bytes of two snapshots at the same LogId are never mixed', async () => {
+  test('does not mix the bytes of two snapshots at the same LogId', async () => {
     const store = await openStore();
     const first = await store.create(meta('a'), 'test/1');
     await first.write(new Uint8Array([1, 2, 3]));
@@ -48,7 +48,7 @@ describe('MemSnapshotStore', () => {
     assert.deepEqual([sizeBytes, checksum, codecId], [1, crc32(new Uint8Array([4])), 'test/1']);
   });
 
-  test('does not resume bytes of another format', async () => {
+  test('does not resume a snapshot in another format', async () => {
     const store = await openStore();
     const first = await store.create(meta('a'), 'test/1');
     await first.write(new Uint8Array([1, 2, 3]));
@@ -56,7 +56,7 @@ describe('MemSnapshotStore', () => {
     assert.equal((await store.create(meta('a'), 'test/2')).offsetBytes, 0);
   });
 
-  test('a closed reader reads no further', async () => {
+  test('rejects reads from a closed reader', async () => {
     const store = await openStore();
     const writer = await store.create(meta('a'), 'test/1');
     await writer.write(new Uint8Array([1]));

@@ -24,7 +24,7 @@ function lastOf(first: Link): Link {
   return link;
 }
 
-test('a snapshot of a long chain of objects has nothing that was applied after it was taken', async () => {
+test('a snapshot of a long chain of objects excludes later applies', async () => {
   for (const length of [1000, 1001, 1500]) {
     const openChain = () =>
       open<Link>({
@@ -44,7 +44,7 @@ test('a snapshot of a long chain of objects has nothing that was applied after i
   }
 });
 
-test('a Map of many objects is not copied only to be given up; one that has the same object many times is copied', () => {
+test('copyState skips a Map of many distinct objects, but copies one that repeats a single object', () => {
   const mapOf = (make: () => object) => new Map(Array.from({ length: 100_000 }, (_, key) => [key, make()]));
   assert.deepEqual(copyState(mapOf(Object), null).next(), { done: true, value: null });
   const shared = {};

@@ -9,7 +9,7 @@ import { collect, type Options, open, put, restore, take } from './mem-state-sup
 
 const META: SnapshotMeta = { id: 'a', lastLogId: logId(3, 1), lastTimeMs: 9, membership: NO_MEMBERSHIP };
 
-/** Recorded when version 1 was made; the bytes of a state at 3:1. Never to be changed. */
+/** Golden snapshots of states at 3:1, recorded with format version 1. They must never be changed. */
 const RECORDED: readonly (readonly [name: string, state: unknown, base64: string])[] = [
   [
     'a Map',
@@ -42,7 +42,7 @@ const RECORDED_PARTS = 'MgAAAAGDpGtpbmSmY3VzdG9tqGxhc3RUZXJtA6lsYXN0SW5kZXgBAYGk
 
 describe('the format zlayer-mem-state/1', () => {
   for (const [name, state, base64] of RECORDED) {
-    test(`reads ${name} that was recorded when it was made`, async () => {
+    test(`restores the golden snapshot of ${name}`, async () => {
       const machine = await open({ initialState: () => emptyLike(state), apply: () => null });
       await machine.restore(META, 'zlayer-mem-state/1', recorded(base64));
       assert.deepEqual(ordered(machine.state), ordered(state));
@@ -50,7 +50,7 @@ describe('the format zlayer-mem-state/1', () => {
     });
   }
 
-  test('reads an object that was recorded with another one in it twice', async () => {
+  test('restores a golden snapshot with a shared reference', async () => {
     const machine = await open({
       initialState: (): { total?: number; byKey?: Record<string, object> } => ({}),
       apply: () => null,
@@ -60,7 +60,7 @@ describe('the format zlayer-mem-state/1', () => {
     assert.equal(machine.state.byKey?.['a'], machine.state.byKey?.['b']);
   });
 
-  test('reads the parts of a hook that were recorded', async () => {
+  test('restores a golden snapshot with custom parts', async () => {
     const machine = await open<unknown[]>({
       initialState: () => [],
       apply: () => null,
@@ -78,7 +78,7 @@ describe('the format zlayer-mem-state/1', () => {
   });
 
   for (const [name, state] of Object.entries(largeStates())) {
-    test(`brings back ${name} in small pieces`, async () => {
+    test(`round-trips ${name} in small frames`, async () => {
       for (const mutableLevels of [undefined, 1, 2, 9]) {
         const options: Options<unknown> = { initialState: () => state, apply: () => null };
         const machine = await open(mutableLevels === undefined ? options : { ...options, mutableLevels });
@@ -92,7 +92,7 @@ describe('the format zlayer-mem-state/1', () => {
     });
   }
 
-  test('brings back large parts of a hook', async () => {
+  test('round-trips large custom parts', async () => {
     const parts = ['first', new Map(numbers(8_000).map((number) => [number, [number]])), 'last'];
     const machine = await open<unknown[]>({
       initialState: () => [],
@@ -111,7 +111,7 @@ describe('the format zlayer-mem-state/1', () => {
     assert.deepEqual(machine.state, parts);
   });
 
-  test('keeps an object that occurs twice in a large value one object', async () => {
+  test('preserves a shared reference within a large value', async () => {
     const byNumber = numbers(8_000).map((number) => ({ number }));
     const state = { byNumber, byName: new Map(byNumber.map((item) => [`name ${item.number}`, item])) };
     const options = { initialState: () => state, apply: () => null };
@@ -124,7 +124,7 @@ describe('the format zlayer-mem-state/1', () => {
     }
   });
 
-  test('refuses what is no data in the middle of a large value, and names its place', async () => {
+  test('rejects an unsupported value inside a large value, and names its path', async () => {
     const fields = numbers(8_000).map((number): [string, unknown] => [`field ${number}`, number]);
     const frozen = Object.defineProperty({ b: 1 }, 'a', { value: 1, enumerable: true });
     const memory = new ArrayBuffer(8);
@@ -143,9 +143,9 @@ describe('the format zlayer-mem-state/1', () => {
         },
         /state': a getter or setter 'total'/,
       ],
-      [{ a: Object.defineProperty({}, 'b', { value: 1 }) }, /state\.a': a hidden field 'b'/],
-      [{ frozen }, /state\.frozen': a protected field 'a'/],
-      [[{ m: 'ada@home'.match(/@(?<host>.*)/) }], /state\[0\]\.m': Array with a field 'groups'/],
+      [{ a: Object.defineProperty({}, 'b', { value: 1 }) }, /state\.a': a non-enumerable property 'b'/],
+      [{ frozen }, /state\.frozen': a read-only or non-configurable property 'a'/],
+      [[{ m: 'ada@storage'.match(/@(?<host>.*)/) }], /state\[0\]\.m': Array with a field 'groups'/],
       [{ seats: Object.assign([], { 3: 'ada', [-1]: 'bob' }) }, /state\.seats': Array with a field '-1'/],
       [{ all: new Uint8Array(memory), word: new Uint32Array(memory, 4) }, /state\.word': a Uint32Array that shares/],
     ];
@@ -160,7 +160,7 @@ describe('the format zlayer-mem-state/1', () => {
     }
   });
 
-  test('brings back what is frozen, far away from where it began, or nested without end', async () => {
+  test('round-trips frozen objects, distant references and very deep nesting', async () => {
     const [list, last]: [unknown[], unknown[]] = [[], []];
     let innermost = list;
     for (let depth = 0; depth < 100_000; depth += 1) {
@@ -184,12 +184,12 @@ describe('the format zlayer-mem-state/1', () => {
       const { snapshot, chunks } = await take(machine);
       await restore(machine, snapshot, chunks);
       assert.notEqual(machine.state, state);
-      // Of the views only the bytes: they have memory of their own now.
+      // Views are compared by content only, because each now has its own buffer.
       expectSameValue(machine.state, state);
     }
   });
 
-  test('refuses damaged bytes with nothing but a SnapshotError, and keeps the state', async () => {
+  test('rejects corrupt bytes only with a SnapshotError, and keeps the state', async () => {
     const states = [
       3,
       'text',
@@ -201,10 +201,10 @@ describe('the format zlayer-mem-state/1', () => {
       const { snapshot, chunks } = await take(machine);
       const good = Buffer.concat(chunks);
       for (let at = 0; at < good.byteLength; at += 3) {
-        const damaged = Uint8Array.from(good);
-        damaged[at] = (damaged[at] ?? 0) ^ (1 << (at % 8));
+        const corrupt = Uint8Array.from(good);
+        corrupt[at] = (corrupt[at] ?? 0) ^ (1 << (at % 8));
         const before = machine.state;
-        await restore(machine, snapshot, [damaged]).catch((error: unknown) => {
+        await restore(machine, snapshot, [corrupt]).catch((error: unknown) => {
           assert.ok(error instanceof SnapshotError, String(error));
           assert.equal(machine.state, before);
         });
@@ -213,7 +213,7 @@ describe('the format zlayer-mem-state/1', () => {
   });
 });
 
-/** Each takes many times as long to encode as one piece should. */
+/** Each of these states needs many frames. */
 function largeStates(): Readonly<Record<string, unknown>> {
   const items = numbers(8_000).map((number) => ({ number, list: [number, null] }));
   const pairs = items.map((item, number): [unknown, unknown] => [`key ${number}`, item]);
@@ -258,7 +258,7 @@ async function* recorded(base64: string): AsyncGenerator<Uint8Array, void> {
   yield Buffer.from(base64, 'base64');
 }
 
-/** What a snapshot consists of. */
+/** Splits a snapshot into its frames. */
 function frames(chunks: readonly Uint8Array[]): Buffer[] {
   const bytes = Buffer.concat(chunks);
   const found: Buffer[] = [];
@@ -268,7 +268,7 @@ function frames(chunks: readonly Uint8Array[]): Buffer[] {
   return found;
 }
 
-/** As lists, because comparing does not look at the order of what is in a Map, a Set or an object. */
+/** Converts containers to arrays, because `deepEqual` ignores the order within a Map, a Set or an object. */
 function ordered(value: unknown): unknown {
   if (value instanceof Map) {
     return ['Map', [...value].map(([key, item]) => [key, ordered(item)])];

@@ -17,7 +17,7 @@ interface Put {
   readonly value: number;
 }
 
-/** Runs the conformance suite for one kind of state; `put` changes it and returns what was there before. */
+/** Runs the conformance suite for one kind of state. `put` modifies the state and returns the previous value. */
 function conforms<State>(
   name: string,
   options: Omit<MemStateMachineOptions<State, Put, number | null>, 'apply'>,
@@ -87,7 +87,7 @@ conforms<{ count: number; readonly byKey: Map<string, Stored>; readonly keys: st
 );
 
 conforms<Map<string, number>>(
-  'hooks of its own',
+  'custom snapshot hooks',
   {
     initialState: () => new Map(),
     *snapshot(state) {
@@ -100,7 +100,7 @@ conforms<Map<string, number>>(
 );
 
 conforms<Map<string, number>>(
-  'hooks that take a copy',
+  'detached snapshot hooks',
   {
     initialState: () => new Map(),
     snapshot: (state) => [...state],
@@ -111,13 +111,13 @@ conforms<Map<string, number>>(
 );
 
 describe('MemStateMachine', () => {
-  test('applies at once and returns a plain array', async () => {
+  test('applies synchronously and returns a plain array', async () => {
     const machine = await openMachine(putInMap);
     assert.deepEqual(machine.apply([put(1, 'a', 1), blankEntry(logId(1, 2), 0), put(3, 'a', 2)]), [null, undefined, 1]);
     assert.deepEqual([...machine.state], [['a', 2]]);
   });
 
-  test('BUG-24 an apply learns which entry it is for and when that was appended', async () => {
+  test('passes the LogId, time and version of the entry to apply', async () => {
     const seen: ApplyContext[] = [];
     const machine = await openMachine((_state, _request, context) => seen.push(context));
     await machine.apply([
@@ -127,17 +127,17 @@ describe('MemStateMachine', () => {
     assert.deepEqual(seen, [{ logId: logId(3, 2), timeMs: 17, version: 1 }]);
   });
 
-  test('BUG-24 blank and membership entries reach no apply and have no response', async () => {
+  test('does not call apply for blank and membership entries, and returns no response for them', async () => {
     const machine = await openMachine(() => assert.fail('called'));
     const entries = [blankEntry(logId(1, 1), 0), membershipEntry(logId(1, 2), 0, EMPTY_MEMBERSHIP)];
     assert.deepEqual(machine.apply(entries), [undefined, undefined]);
   });
 
-  test('BUG-3 a request that cannot be decoded is an error, not a default', async () => {
+  test('fails on a request that cannot be decoded, instead of using a default', async () => {
     const machine = await openMachine(putInMap);
-    const damaged = normalEntry(logId(1, 2), 0, new Uint8Array([0xc1, 0xff]));
+    const corrupt = normalEntry(logId(1, 2), 0, new Uint8Array([0xc1, 0xff]));
     assert.throws(
-      () => machine.apply([put(1, 'a', 1), damaged]),
+      () => machine.apply([put(1, 'a', 1), corrupt]),
       (error) => {
         return ConsensusError.is(error) && ConsensusError.is(error.cause) && error.cause.code === 'SERIALIZATION';
       },
@@ -146,7 +146,7 @@ describe('MemStateMachine', () => {
     assert.deepEqual(machine.applied().lastApplied, logId(1, 1));
   });
 
-  test('BUG-3 whatever a codec throws becomes an error that names the entry', async () => {
+  test('wraps any codec error in an error that names the entry', async () => {
     const broken: Codec<Put, unknown> = {
       ...codec,
       decodeRequest: () => {
@@ -154,17 +154,20 @@ describe('MemStateMachine', () => {
       },
     };
     const machine = await openMachine(putInMap, { usedCodec: broken });
-    assert.throws(() => machine.apply([put(1, 'a', 1)]), { code: 'STORAGE', message: /entry 1:1: .*can't be decoded/ });
+    assert.throws(() => machine.apply([put(1, 'a', 1)]), {
+      code: 'STORAGE',
+      message: /entry 1:1: .*cannot be decoded/,
+    });
   });
 
-  test('BUG-19 the last applied entry is set after its apply ran, not before', async () => {
+  test('advances the last applied entry only after its apply has run', async () => {
     const machine: MemStateMachine<Map<string, number>, Put, unknown> = await openMachine(
       () => machine.applied().lastApplied.index,
     );
     assert.deepEqual(machine.apply([put(1, 'a', 1), put(2, 'b', 2), put(3, 'c', 3)]), [0, 1, 2]);
   });
 
-  test('a request that throws fails alone, and what it changed before stays', async () => {
+  test('fails only the request whose apply throws, and keeps its earlier changes', async () => {
     const machine = await openMachine((state, request) => {
       putInMap(state, request);
       if (request.key === 'bad') {
@@ -179,7 +182,7 @@ describe('MemStateMachine', () => {
     assert.deepEqual([...machine.state.keys()], ['a', 'bad', 'c']);
   });
 
-  test('BUG-19 on demand an apply that throws is the end, and leaves what was applied before it', async () => {
+  test('stops at the first apply that throws with fatalApplyErrors, and keeps the earlier entries', async () => {
     const failure = new Error('out of stock');
     const machine = await openMachine(
       (state, request) => {
@@ -201,7 +204,7 @@ describe('MemStateMachine', () => {
     }
   });
 
-  test('what others may not have met is the end, whatever the application made of it', async () => {
+  test('stops on an error that may be specific to this node, even if the application wraps it', async () => {
     const recurse = (): number => 1 + recurse();
     const errors: readonly (() => unknown)[] = [
       recurse,
@@ -224,7 +227,7 @@ describe('MemStateMachine', () => {
     }
   });
 
-  test('refuses an entry that does not follow the last applied one', async () => {
+  test('rejects an entry that does not follow the last applied entry', async () => {
     for (const index of [1, 2, 4]) {
       const machine = await openMachine(putInMap);
       await machine.apply([put(1, 'a', 1), put(2, 'b', 2)]);
@@ -233,7 +236,7 @@ describe('MemStateMachine', () => {
     }
   });
 
-  test('starts from the initial state whenever it is opened', async () => {
+  test('starts from the initial state on every open', async () => {
     const machine = await openMachine(putInMap);
     await machine.apply([put(1, 'a', 1)]);
     await assert.rejects(() => machine.open(codec), { code: 'STORAGE' });
@@ -242,7 +245,7 @@ describe('MemStateMachine', () => {
     assert.equal(machine.state.size, 0);
   });
 
-  test('refuses a state that a snapshot would not bring back, and half of the hooks', () => {
+  test('rejects a class instance as the state, and snapshot without restore or vice versa', () => {
     class Ledger {}
     const initialState = () => new Ledger();
     const apply = () => null;
@@ -252,7 +255,7 @@ describe('MemStateMachine', () => {
     assert.ok(new MemStateMachine({ initialState, apply, snapshot: () => [], restore: initialState }));
   });
 
-  test('errors are those of the library', async () => {
+  test('throws a ConsensusError when it is used after close', async () => {
     const machine = await openMachine(putInMap);
     await machine.close();
     assert.throws(

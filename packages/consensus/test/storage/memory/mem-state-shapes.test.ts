@@ -5,10 +5,10 @@ import { collect, type Options, open, put, restore, take } from './mem-state-sup
 
 type Container = Map<unknown, unknown> | Set<unknown> | unknown[] | Record<string, unknown>;
 
-/** Around the limits of what is written at once, and of what is copied. */
+/** Container counts around the limits for inline encoding and for copying. */
 const COUNTS = [3, 64, 66, 999, 1000, 1001, 1002];
 
-/** Which of the containers before it holds the one at `at`. */
+/** For each shape, the index of the parent of the container at index `at`. */
 const SHAPES: Readonly<Record<string, (at: number, random: SeededRandom) => number>> = {
   chain: (at) => at - 1,
   star: () => 0,
@@ -27,14 +27,14 @@ function add(container: Container, value: unknown, key: unknown): void {
   }
 }
 
-/** The first container reaches all others, also by cycles and as keys. */
+/** Builds containers that are all reachable from the first, with some cycles and some used as keys. */
 function containersOf(count: number, parentOf: (at: number) => number, random: SeededRandom): Container[] {
   const all = Array.from({ length: count }, () => random.pick<Container>([new Map(), new Set(), [], {}]));
   for (const [at, container] of all.entries()) {
     add(at === 0 ? [] : (all[parentOf(at)] ?? []), container, at);
   }
   for (let link = 0; link < 3; link += 1) {
-    // Only backwards: a short cut would make a chain shallow.
+    // Link only backwards, because a forward shortcut would make a chain shallow.
     const earlier = all.slice(0, random.integer(1, count));
     add(earlier.at(-1) ?? [], random.pick(earlier), random.pick(earlier));
   }
@@ -48,8 +48,8 @@ function membersOf(value: object): unknown[] {
   return value instanceof Date ? [value.getTime()] : Object.entries(value).flat();
 }
 
-/** Every object once, with its level and its members; objects among those by their numbers. */
-function survey(state: object): { readonly levels: Map<object, number>; readonly lines: string[] } {
+/** Lists every object once, with its level and its members. Members that are objects appear as numbers. */
+function describeObjects(state: object): { readonly levels: Map<object, number>; readonly lines: string[] } {
   const [levels, ids, lines] = [new Map([[state, 1]]), new Map([[state, 0]]), [] as string[]];
   for (const [value, level] of levels) {
     const members = membersOf(value).map((member) => {
@@ -65,15 +65,15 @@ function survey(state: object): { readonly levels: Map<object, number>; readonly
   return { levels, lines };
 }
 
-/** Changes all that `mutableLevels` allows. */
+/** Modifies everything that `mutableLevels` allows. */
 function changeAll(state: object, mutableLevels: number | undefined): null {
-  for (const [value, level] of survey(state).levels) {
+  for (const [value, level] of describeObjects(state).levels) {
     if (value instanceof Date || value instanceof Uint8Array) {
       if (mutableLevels === undefined) {
         value instanceof Date ? value.setTime(1) : value.fill(1);
       }
     } else if (level <= (mutableLevels ?? level)) {
-      // A cast: a state has nothing else.
+      // Safe: all other objects in the state are containers.
       add(value as Container, 'late', 'late');
     }
   }
@@ -82,20 +82,20 @@ function changeAll(state: object, mutableLevels: number | undefined): null {
 
 async function checkSnapshot(options: Options<object>, what: string): Promise<void> {
   const [machine, copy] = [await open(options), await open(options)];
-  const before = survey(machine.state).lines;
+  const before = describeObjects(machine.state).lines;
   const taking = machine.snapshot();
   const applied = machine.apply([put(1, null, null)]);
   const snapshot = await taking;
   await restore(copy, snapshot, await collect(snapshot));
   assert.deepEqual(await applied, [null]);
-  assert.deepEqual(survey(copy.state).lines, before, what);
+  assert.deepEqual(describeObjects(copy.state).lines, before, what);
   const checksum = snapshot.checksum?.();
   assert.ok(checksum);
   assert.deepEqual((await take(copy)).snapshot.checksum?.(), checksum, what);
 }
 
 for (const [shape, parentOf] of Object.entries(SHAPES)) {
-  test(`a snapshot of a ${shape} of containers has nothing of an apply that changes them all meanwhile`, async () => {
+  test(`a snapshot of a ${shape} of containers excludes a concurrent apply that modifies them all`, async () => {
     for (const count of COUNTS) {
       for (const [seed, mutableLevels] of [undefined, undefined, undefined, 1, 3].entries()) {
         const initialState = (): object => {

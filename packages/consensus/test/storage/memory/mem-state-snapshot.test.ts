@@ -16,11 +16,11 @@ import {
   take,
 } from './mem-state-support.ts';
 
-/** More objects than a snapshot copies without being told that it may: applies wait until they are encoded. */
+/** More objects than a snapshot copies without `mutableLevels`, so applies wait until they are encoded. */
 const TOO_MANY = 2000;
 
 describe('a snapshot of MemStateMachine', () => {
-  test('brings back a Map of 100,000 keys from chunks of at most 64 KiB', async () => {
+  test('round-trips a Map of 100,000 keys in chunks of at most 64 KiB', async () => {
     const machine = await filledMap(100_000);
     const { snapshot, chunks } = await take(machine);
     assert.ok(chunks.length > 40, `${chunks.length} chunks`);
@@ -31,7 +31,7 @@ describe('a snapshot of MemStateMachine', () => {
     assert.deepEqual([...copy.state.keys()].slice(0, 3), [...machine.state.keys()].slice(0, 3));
   });
 
-  test('brings back a Set and a plain object of 100,000 members', async () => {
+  test('round-trips a Set and a plain object of 100,000 members', async () => {
     const members = Array.from({ length: 100_000 }, (_, member) => `member ${member}`);
     const states = [new Set(members), Object.fromEntries(members.map((member) => [member, { member }]))];
     for (const state of states) {
@@ -43,7 +43,7 @@ describe('a snapshot of MemStateMachine', () => {
     }
   });
 
-  test('brings back any plain data', async () => {
+  test('round-trips any plain data', async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(fc.tuple(data, data), { maxLength: 20 }), async (pairs) => {
         for (const state of [new Map(pairs), new Set(pairs), { pairs }, pairs]) {
@@ -57,7 +57,7 @@ describe('a snapshot of MemStateMachine', () => {
     );
   });
 
-  test('keeps an object that occurs twice in a value one object', async () => {
+  test('preserves a shared reference', async () => {
     const shared = { count: 1 };
     const options = { initialState: () => ({ a: shared, b: [shared] }), apply: () => null };
     const { snapshot, chunks } = await take(await open(options));
@@ -67,7 +67,7 @@ describe('a snapshot of MemStateMachine', () => {
     assert.notEqual(copy.state.a, shared);
   });
 
-  test('BUG-20 is encoded part by part; applies wait for the last part only', async () => {
+  test('is encoded incrementally, and pauses applies until encoding ends', async () => {
     const machine = await filledMap(50_000);
     const view = await machine.snapshot();
     const chunks = view.chunks()[Symbol.asyncIterator]();
@@ -86,7 +86,7 @@ describe('a snapshot of MemStateMachine', () => {
     assert.ok(Array.isArray(machine.apply([put(50_002, 'later', 1)])));
   });
 
-  test('two views at once are both consistent', async () => {
+  test('is consistent when two are open at once', async () => {
     const machine = await filledMap(TOO_MANY);
     const [first, second] = [await machine.snapshot(), await machine.snapshot()];
     const applied = machine.apply([put(TOO_MANY + 1, 'late', 1)]);
@@ -98,7 +98,7 @@ describe('a snapshot of MemStateMachine', () => {
     assert.equal(machine.state.has('late'), true);
   });
 
-  test('its bytes can be read once, and not after it was closed', async () => {
+  test('can be read only once, and not after it was closed', async () => {
     const machine = await filledMap(10);
     const view = await machine.snapshot();
     await collect(view);
@@ -108,7 +108,7 @@ describe('a snapshot of MemStateMachine', () => {
     await assert.rejects(() => collect(closed), { code: 'SNAPSHOT' });
   });
 
-  test('ends with an error when it is closed while it is read', async () => {
+  test('fails when it is closed while it is being read', async () => {
     const machine = await filledMap(50_000);
     const view = await machine.snapshot();
     const chunks = view.chunks()[Symbol.asyncIterator]();
@@ -117,7 +117,7 @@ describe('a snapshot of MemStateMachine', () => {
     await assert.rejects(() => chunks.next(), { code: 'SNAPSHOT' });
   });
 
-  test('fails, names the place and holds nothing up when the state holds what is no data', async () => {
+  test('fails without blocking applies when the state contains an unsupported value', async () => {
     const options = { initialState: () => new Map<unknown, unknown>(), apply: () => null };
     for (const value of [() => 1, Symbol('s'), new (class Money {})(), new Map([['deep', [() => 1]]])]) {
       const machine = await open({ ...options, initialState: () => new Map([['key', value]]) });
@@ -127,12 +127,12 @@ describe('a snapshot of MemStateMachine', () => {
     }
   });
 
-  test('a hook that throws fails the snapshot, not the machine', async () => {
+  test('fails without stopping the state machine when the snapshot hook throws', async () => {
     const machine = await open<Map<unknown, unknown>>({
       initialState: () => new Map(),
       apply: () => null,
       snapshot: () => {
-        throw new Error('no paper');
+        throw new Error('the hook failed');
       },
       restore: () => new Map(),
     });
@@ -140,7 +140,7 @@ describe('a snapshot of MemStateMachine', () => {
     assert.deepEqual(machine.apply([put(1, 'a', 1)]), [null]);
   });
 
-  test('an asynchronous hook yields its parts while applies wait', async () => {
+  test('pauses applies while an asynchronous hook yields its parts', async () => {
     const options: Options<Map<unknown, unknown>> = {
       initialState: () => new Map(),
       apply: putInMap,
@@ -174,7 +174,7 @@ describe('a snapshot of MemStateMachine', () => {
 });
 
 describe('a restore of MemStateMachine', () => {
-  test('BUG-1 takes what a snapshot store was given to keep', async () => {
+  test('restores a snapshot that was read back from a snapshot store', async () => {
     const machine = await filledMap(5000);
     const store = new MemSnapshotStore();
     await store.open();
@@ -185,40 +185,40 @@ describe('a restore of MemStateMachine', () => {
     }
     await writer.publish();
     const reader = await store.latest();
-    assert.ok(reader !== null, 'the snapshot that was built is not there');
+    assert.ok(reader !== null, 'the published snapshot is missing');
     const copy = await openMap();
     await copy.restore(reader.snapshot.meta, reader.snapshot.codecId, reader.chunks(0));
     assert.deepEqual(copy.state, machine.state);
     assert.deepEqual(copy.applied(), machine.applied());
   });
 
-  test('BUG-3 refuses bytes that are damaged, cut short or too many, and keeps the state', async () => {
+  test('rejects corrupt, truncated or trailing bytes, and keeps the state', async () => {
     const { snapshot, chunks } = await take(await filledMap(100));
     const bytes = new Uint8Array(Buffer.concat(chunks));
-    const damaged = bytes.slice().fill(0xc1, 40, 60);
+    const corrupt = bytes.slice().fill(0xc1, 40, 60);
     const copy = await filledMap(3);
-    for (const wrong of [damaged, bytes.subarray(0, 50), new Uint8Array(0), Buffer.concat([bytes, bytes])]) {
+    for (const wrong of [corrupt, bytes.subarray(0, 50), new Uint8Array(0), Buffer.concat([bytes, bytes])]) {
       await assert.rejects(() => restore(copy, snapshot, [wrong]), { code: 'SNAPSHOT' });
       assert.equal(copy.state.size, 3);
       assert.equal(copy.applied().lastApplied.index, 3);
     }
   });
 
-  test('BUG-21 refuses the bytes of another snapshot', async () => {
+  test('rejects the bytes of another snapshot', async () => {
     const { chunks } = await take(await filledMap(100));
     const { snapshot } = await take(await filledMap(101));
-    await assert.rejects(() => restore(openedLater(), snapshot, chunks), { code: 'STORAGE' });
+    await assert.rejects(() => restore(unopenedMachine(), snapshot, chunks), { code: 'STORAGE' });
     const copy = await openMap();
     await assert.rejects(() => restore(copy, snapshot, chunks), { code: 'SNAPSHOT', message: /1:100.*1:101/ });
   });
 
-  test('refuses the snapshot of another kind of state', async () => {
+  test('rejects a snapshot of another kind of state', async () => {
     const { snapshot, chunks } = await take(await filledMap(10));
     const other = await open({ initialState: () => new Set(), apply: () => null });
     await assert.rejects(() => restore(other, snapshot, chunks), { code: 'SNAPSHOT', message: /map.*set/ });
   });
 
-  test('refuses a hook that fails, or that ignores parts or the failure of the stream', async () => {
+  test('fails when the restore hook throws, skips parts or swallows a stream error', async () => {
     const { snapshot, chunks } = await take(await hookedMachine(async (parts) => await countParts(parts)));
     const cases = [
       { restore: () => Promise.reject(new Error('no')), chunks },
@@ -231,12 +231,12 @@ describe('a restore of MemStateMachine', () => {
       await assert.rejects(() => restore(copy, snapshot, given), { code: 'SNAPSHOT' });
       assert.equal(copy.state, before);
     }
-    const sound = await hookedMachine(async (parts) => await countParts(parts));
-    await restore(sound, snapshot, chunks);
-    assert.deepEqual(sound.state, new Map([['parts', 3]]));
+    const valid = await hookedMachine(async (parts) => await countParts(parts));
+    await restore(valid, snapshot, chunks);
+    assert.deepEqual(valid.state, new Map([['parts', 3]]));
   });
 
-  test('leaves an open view as it was and lets applies go on', async () => {
+  test('leaves an open view unchanged and lets applies continue', async () => {
     const machine = await filledMap(10);
     const other = await take(await filledMap(20));
     const view = await machine.snapshot();
@@ -247,7 +247,7 @@ describe('a restore of MemStateMachine', () => {
     assert.equal(copy.state.size, 10);
   });
 
-  test('an apply that waits is refused when the state is replaced or the machine is closed', async () => {
+  test('rejects a paused apply when the state is replaced or the state machine is closed', async () => {
     const other = await take(await filledMap(20));
     const ends = [
       (machine: MapMachine) => restore(machine, other.snapshot, other.chunks),
@@ -256,17 +256,17 @@ describe('a restore of MemStateMachine', () => {
     for (const end of ends) {
       const machine = await filledMap(TOO_MANY);
       const view = await machine.snapshot();
-      const refused = assert.rejects(async () => await machine.apply([put(TOO_MANY + 1, 'late', 1)]), {
+      const rejected = assert.rejects(async () => await machine.apply([put(TOO_MANY + 1, 'late', 1)]), {
         code: 'STORAGE',
       });
       await end(machine);
-      await refused;
+      await rejected;
       await view.close();
       assert.equal(machine.state.has('late'), false);
     }
   });
 
-  test('makes a machine that failed usable again', async () => {
+  test('makes a failed state machine usable again', async () => {
     const machine = await filledMap(3);
     assert.throws(() => machine.apply([put(9, 'gap', 1)]), { code: 'STORAGE' });
     const other = await take(await filledMap(20));
@@ -275,7 +275,7 @@ describe('a restore of MemStateMachine', () => {
   });
 });
 
-/** Whatever the default codec takes. */
+/** Any value that the default codec accepts. */
 const data = fc.letrec((tie) => ({
   value: fc.oneof(
     { depthSize: 'small', withCrossShrink: true },
@@ -303,8 +303,8 @@ const data = fc.letrec((tie) => ({
   ),
 })).value;
 
-/** Not open: it takes nothing. */
-function openedLater(): MapMachine {
+/** A state machine that has not been opened. */
+function unopenedMachine(): MapMachine {
   return new MemStateMachine({ initialState: () => new Map<unknown, unknown>(), apply: putInMap });
 }
 

@@ -1,4 +1,4 @@
-/** What the tests of `MemStateMachine`'s snapshots share. */
+/** Helpers for the tests of `MemStateMachine` snapshots. */
 import { msgpackCodec } from '../../../src/codec/msgpack-codec.ts';
 import { type Entry, normalEntry } from '../../../src/core/entry.ts';
 import { logId } from '../../../src/core/ids.ts';
@@ -25,7 +25,7 @@ export function openMap(options: Partial<Options<Map<unknown, unknown>>> = {}): 
   return open({ initialState: () => new Map<unknown, unknown>(), apply: putInMap, ...options });
 }
 
-/** With so many keys, and an object of its own for each. */
+/** A state machine with `keys` keys, each mapped to a distinct object. */
 export async function filledMap(
   keys: number,
   options: Partial<Options<Map<unknown, unknown>>> = {},
@@ -83,12 +83,12 @@ export function metaOf({ applied }: StateSnapshot): SnapshotMeta {
   return { id: 'a', lastLogId: lastApplied, lastTimeMs, membership };
 }
 
-/** The real timers, with something to do in each turn of the event loop that is waited for. */
-export function busyTimers(onTurn: () => void): Timers {
+/** The system timers, calling `onYield` whenever the code under test yields to the event loop. */
+export function busyTimers(onYield: () => void): Timers {
   return {
     ...systemTimers,
     scheduleImmediate: (callback) => {
-      onTurn();
+      onYield();
       systemTimers.scheduleImmediate(callback);
     },
   };

@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import type { MemStateMachine } from '../../../src/storage/memory/index.ts';
 import { busyTimers, collect, type Options, open, put, type Request, restore } from './mem-state-support.ts';
 
-/** What a request does with a key: `null` takes it away. */
+/** A request that sets a key, or removes it if the number is `null`. */
 type Change = readonly [key: number, number: number | null];
 
 /** A kind of state, and how a request changes it. A key of 0 clears it. */
@@ -16,7 +16,7 @@ interface Shape {
   change(state: unknown, key: number, value: unknown): void;
 }
 
-/** So large that a few dozen values fill a chunk, and are more than is encoded in one piece. */
+/** Large enough that a few dozen values fill a chunk and span several frames. */
 const TEXT = 'some text '.repeat(300);
 const LIST: readonly number[] = Array.from({ length: 150 }, (_, number) => number);
 
@@ -28,7 +28,7 @@ const SHAPES: readonly Shape[] = [
     change: changeMap,
   }),
   shape<Map<number, unknown>>({
-    name: 'a Map of texts',
+    name: 'a Map of strings',
     initialState: () => new Map(),
     change: (state, key, value) => changeMap(state, key, value === null ? null : JSON.stringify(value)),
   }),
@@ -111,9 +111,9 @@ const SHAPES: readonly Shape[] = [
   }),
 ];
 
-describe('a view of MemStateMachine shows the state as it was', () => {
+describe('a snapshot of MemStateMachine is unaffected by concurrent applies', () => {
   for (const { name, ...options } of SHAPES) {
-    test(`of ${name}, whatever is applied while it is read`, async () => {
+    test(`for ${name}`, async () => {
       await fc.assert(
         fc.asyncProperty(fc.nat({ max: 90 }), changes, fc.integer({ min: 1, max: 30 }), checkView(options)),
         {
@@ -128,15 +128,15 @@ const number: fc.Arbitrary<number | null> = fc.option(fc.nat({ max: 9 }), { nil:
 const changes: fc.Arbitrary<Change[]> = fc.array(fc.tuple(fc.nat({ max: 120 }), number), { maxLength: 200 });
 
 /**
- * Fills a machine, and takes its snapshot while the changes are applied, some at every opportunity. Says only that the
- * outcome differs: to tell how large states differ takes longer than finding the smallest example.
+ * Fills a state machine, and takes a snapshot while applying some changes at every opportunity. Failures print no diff,
+ * because diffing large states takes longer than shrinking the counterexample.
  */
-function checkView(shape: Omit<Shape, 'name'>): (keys: number, later: Change[], perTurn: number) => Promise<void> {
-  return async (keys, later, perTurn) => {
+function checkView(shape: Omit<Shape, 'name'>): (keys: number, later: Change[], perTick: number) => Promise<void> {
+  return async (keys, later, perTick) => {
     const left = later.map(([key, number], position) => put(keys + position + 1, key, makeValue(key, number)));
     const results: unknown[] = [];
     const applySome = () => {
-      for (const entry of left.splice(0, perTurn)) {
+      for (const entry of left.splice(0, perTick)) {
         results.push(machine.apply([entry]));
       }
     };
@@ -153,23 +153,29 @@ function checkView(shape: Omit<Shape, 'name'>): (keys: number, later: Change[], 
 
     const undisturbed = await (await filled(shape, keys)).snapshot();
     const expected = Buffer.concat(await collect(undisturbed));
-    assert.ok(Buffer.concat(chunks).equals(expected), 'the bytes are not those of a snapshot that nothing disturbed');
+    assert.ok(
+      Buffer.concat(chunks).equals(expected),
+      'the bytes differ from those of a snapshot without concurrent applies',
+    );
     const copy = await filled(shape, 0);
     await restore(copy, view, chunks);
-    assert.ok(isDeepStrictEqual(ordered(copy.state), before), 'the state that was restored is not the one of before');
+    assert.ok(
+      isDeepStrictEqual(ordered(copy.state), before),
+      'the restored state differs from the state at the time of the snapshot',
+    );
 
-    const twin = await filled(shape, keys);
+    const model = await filled(shape, keys);
     for (const [key, number] of later.slice(0, results.length)) {
-      shape.change(twin.state, key, makeValue(key, number));
+      shape.change(model.state, key, makeValue(key, number));
     }
-    assert.ok(isDeepStrictEqual(ordered(machine.state), ordered(twin.state)), 'a request was lost or applied twice');
+    assert.ok(isDeepStrictEqual(ordered(machine.state), ordered(model.state)), 'a request was lost or applied twice');
   };
 }
 
 async function filled(
   { initialState, mutableLevels, change }: Omit<Shape, 'name'>,
   keys: number,
-  onTurn: () => void = () => undefined,
+  onYield: () => void = () => undefined,
 ): Promise<MemStateMachine<unknown, Request, null>> {
   const options: Options<unknown> = {
     initialState,
@@ -177,7 +183,7 @@ async function filled(
       change(state, Number(key), value);
       return null;
     },
-    timers: busyTimers(onTurn),
+    timers: busyTimers(onYield),
   };
   const machine = await open(mutableLevels === undefined ? options : { ...options, mutableLevels });
   for (let key = 1; key <= keys; key += 1) {
@@ -200,7 +206,7 @@ function changeMap(state: Map<number, unknown>, key: number, value: unknown): vo
   }
 }
 
-/** As lists, because comparing does not look at the order of what is in a Map, a Set or an object. */
+/** Converts containers to arrays, because `deepEqual` ignores the order within a Map, a Set or an object. */
 function ordered(value: unknown): unknown {
   if (value instanceof Map) {
     return [...value].map(([key, item]) => [key, ordered(item)]);
@@ -214,13 +220,13 @@ function ordered(value: unknown): unknown {
   return typeof value === 'object' && value !== null ? Object.entries(value).map(ordered) : value;
 }
 
-/** Hides the type of the state, so that all shapes fit into one list. */
+/** Erases the type of the state, so that all shapes fit into one list. */
 function shape<State>(
   given: Omit<Shape, 'change'> & {
     readonly initialState: () => State;
     change(state: State, key: number, value: unknown): void;
   },
 ): Shape {
-  // A cast: the state is one that `initialState` made.
+  // Safe: the state was created by `initialState`.
   return { ...given, change: (state, key, value) => given.change(state as State, key, value) };
 }

@@ -18,11 +18,11 @@ import {
   take,
 } from './mem-state-support.ts';
 
-/** So many primitive values are copied in more than one piece. */
+/** Copying this many primitive values takes more than one step. */
 const LARGE = 200_000;
 
 describe('while a snapshot of MemStateMachine is built', () => {
-  test('BUG-20 requests are applied at once to a Map whose values are replaced', async () => {
+  test('requests are applied immediately to a Map with mutableLevels 1', async () => {
     const machine = await filledMap(20_000, { mutableLevels: 1 });
     const before = structuredClone(machine.state);
     const view = await machine.snapshot();
@@ -41,7 +41,7 @@ describe('while a snapshot of MemStateMachine is built', () => {
     assert.equal(machine.applied().lastApplied.index, index);
   });
 
-  test('requests are applied at once to what holds primitive values, without a promise', async () => {
+  test('requests are applied synchronously to a state of primitive values', async () => {
     const states: Options<unknown>['initialState'][] = [
       () => new Map(numbers(5000).map((number) => [`key ${number}`, number])),
       () => new Set(numbers(5000)),
@@ -58,7 +58,7 @@ describe('while a snapshot of MemStateMachine is built', () => {
     }
   });
 
-  test('requests wait where one could change what was not copied', async () => {
+  test('requests wait if they could modify something that was not copied', async () => {
     const machines = [
       await filledMap(2000),
       await open({ initialState: () => new Map([['at', new Date(1)]]), apply: () => null }),
@@ -68,13 +68,13 @@ describe('while a snapshot of MemStateMachine is built', () => {
     for (const machine of machines) {
       const view = await machine.snapshot();
       const applied = machine.apply([put(machine.applied().lastApplied.index + 1, 'late', 1)]);
-      assert.ok(applied instanceof Promise, 'an apply that does not wait');
+      assert.ok(applied instanceof Promise, 'the apply did not wait');
       await collect(view);
       assert.deepEqual(await applied, [null]);
     }
   });
 
-  test('what can be reached in two ways is copied once, and applies do not wait', async () => {
+  test('a shared container is copied once, and requests do not wait', async () => {
     const shared = new Map([['a', 1]]);
     const make = () =>
       new Map<unknown, unknown>([
@@ -101,7 +101,7 @@ describe('while a snapshot of MemStateMachine is built', () => {
     }
   });
 
-  test('requests wait for a hook, but not for one that took what it needs', async () => {
+  test('requests wait for a snapshot hook unless it is detached', async () => {
     const options: Partial<Options<Map<unknown, unknown>>> = {
       snapshot: (state) => [...state],
       restore: async (parts) => {
@@ -127,7 +127,7 @@ describe('while a snapshot of MemStateMachine is built', () => {
     }
   });
 
-  test('requests that come while a large state is copied are applied before it is encoded', async () => {
+  test('requests that arrive while a large state is copied are applied before it is encoded', async () => {
     const waiting: unknown[] = [];
     const machine: MapMachine = await openMap({
       initialState: () => new Map(numbers(LARGE).map((number) => [number, number])),
@@ -136,7 +136,7 @@ describe('while a snapshot of MemStateMachine is built', () => {
       }),
     });
     const view = await machine.snapshot();
-    assert.ok(waiting.length > 0, 'the state was copied in one piece');
+    assert.ok(waiting.length > 0, 'the state was copied in one step');
     assert.ok(waiting.every((result) => result instanceof Promise));
     assert.deepEqual(await Promise.all(waiting), Array(waiting.length).fill([null]));
     assert.equal(machine.state.get(0), 'late');
@@ -145,19 +145,19 @@ describe('while a snapshot of MemStateMachine is built', () => {
     assert.deepEqual([...copy.state.values()], numbers(LARGE));
   });
 
-  test('more values than are taken at once are copied in many pieces', async () => {
+  test('a container that is too large to spread is copied in many steps', async () => {
     const count = 2 ** 20 + 5000;
-    let turns = 0;
+    let ticks = 0;
     const options: Options<number[]> = { initialState: () => numbers(count), apply: () => null };
-    const machine = await open({ ...options, timers: busyTimers(() => (turns += 1)) });
+    const machine = await open({ ...options, timers: busyTimers(() => (ticks += 1)) });
     const view = await machine.snapshot();
-    assert.ok(turns > 50, `${turns} turns`);
+    assert.ok(ticks > 50, `${ticks} ticks`);
     const copy = await open({ ...options, initialState: () => [] });
     await restore(copy, view, await collect(view));
     assert.deepEqual(copy.state, numbers(count));
   });
 
-  test('a view that is closed half-way keeps nothing alive', async () => {
+  test('a view that is closed halfway releases its references', async () => {
     const machine = await filledMap(20_000, { mutableLevels: 1 });
     const replaced = weakRefTo(machine.state.get('key 19000'));
     const view = await machine.snapshot();
@@ -165,7 +165,7 @@ describe('while a snapshot of MemStateMachine is built', () => {
       assert.ok(chunk.byteLength > 0);
       assert.deepEqual(machine.apply([put(20_001, 'key 19000', 'late')]), [null]);
       await collectGarbage();
-      assert.ok(replaced.deref() !== undefined, 'the view does not hold what it has to encode yet');
+      assert.ok(replaced.deref() !== undefined, 'the view dropped a value that it has not encoded yet');
       break;
     }
     await view.close();
@@ -174,15 +174,15 @@ describe('while a snapshot of MemStateMachine is built', () => {
     assert.equal(view.applied.lastApplied.index, 20_000);
   });
 
-  test('a machine that is closed meanwhile gives no snapshot', async () => {
+  test('closing the state machine rejects the snapshot and waiting applies', async () => {
     const machine = await openMap({ initialState: () => new Map(numbers(LARGE).map((number) => [number, number])) });
-    const refused = assert.rejects(() => machine.snapshot(), { code: 'STORAGE' });
+    const rejected = assert.rejects(() => machine.snapshot(), { code: 'STORAGE' });
     const dropped = assert.rejects(async () => await machine.apply([put(1, 'late', 1)]), { code: 'STORAGE' });
     await machine.close();
-    await Promise.all([refused, dropped]);
+    await Promise.all([rejected, dropped]);
   });
 
-  test('a snapshot that came meanwhile replaces the state, and the view is of the old one', async () => {
+  test('a restore replaces the state, and the view keeps the old state', async () => {
     const { snapshot, chunks } = await take(await filledMap(3));
     const machine = await openMap({ initialState: () => new Map(numbers(LARGE).map((number) => [number, number])) });
     const taken = machine.snapshot();
@@ -195,7 +195,7 @@ describe('while a snapshot of MemStateMachine is built', () => {
     assert.equal(machine.state.size, 4);
   });
 
-  test('options that contradict each other are refused', () => {
+  test('contradictory snapshot options are rejected', () => {
     const options = { initialState: () => [1], apply: () => null };
     const hooks = { snapshot: () => [], restore: () => [1] };
     const cases: readonly [Options<number[]>, typeof TypeError | typeof RangeError][] = [
@@ -206,8 +206,8 @@ describe('while a snapshot of MemStateMachine is built', () => {
       [{ ...options, ...hooks, isSnapshotDetached: true, *snapshot() {} }, TypeError],
       [{ ...options, ...hooks, isSnapshotDetached: true, async *snapshot() {} }, TypeError],
     ];
-    for (const [refused, type] of cases) {
-      assert.throws(() => new MemStateMachine(refused), type);
+    for (const [rejected, type] of cases) {
+      assert.throws(() => new MemStateMachine(rejected), type);
     }
   });
 });
@@ -221,7 +221,7 @@ function weakRefTo(value: unknown): WeakRef<object> {
   return new WeakRef(value);
 }
 
-/** A weak reference is strong until the turn in which it was read has ended. */
+/** Waits a tick first, because a WeakRef keeps its target alive until the end of the tick in which it was read. */
 async function collectGarbage(): Promise<void> {
   setFlagsFromString('--expose-gc');
   const gc: () => void = runInNewContext('gc');

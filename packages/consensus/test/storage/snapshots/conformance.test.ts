@@ -7,7 +7,7 @@ import type { Place } from '../../../../testing/src/conformance/place.ts';
 import { snapshotStoreSuite } from '../../../../testing/src/conformance/snapshot-store-suite.ts';
 import type { SnapshotStore } from '../../../src/ports/snapshot-store.ts';
 import { FileSnapshotStore } from '../../../src/storage/snapshots/index.ts';
-import { SimulatedPlace } from './simulated-place.ts';
+import { SimulatedPlace } from './simulated-fixture.ts';
 
 describe('FileSnapshotStore on the real file system', () => {
   runSuite(snapshotStoreSuite({ persistent: true, create: () => placeOnDisk({}) }), test);

@@ -1,4 +1,4 @@
-/** A store whose disk stops or fails at every single operation of its life. */
+/** Runs a snapshot workload with a crash or an I/O error at every disk operation. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { type DiskOperation, systemError } from '../../../../testing/src/simulated/disk/disk-faults.ts';
@@ -10,10 +10,10 @@ import { Workload } from './workload.ts';
 
 const SEEDS = 3;
 
-/** How many operations the workload has when nothing happens to it. */
+/** The number of disk operations in the workload without faults. */
 const OPERATIONS = await countOperations();
 
-test('the workload runs through when nothing happens to it', async () => {
+test('the workload completes without faults', async () => {
   const fileSystem = new MemFileSystem();
   const workload = new Workload(fileSystem);
   await workload.run();
@@ -23,21 +23,21 @@ test('the workload runs through when nothing happens to it', async () => {
 });
 
 describe('before any operation', () => {
-  test('a process that is killed leaves what it acknowledged', async () => {
+  test('acknowledged snapshots survive a kill', async () => {
     await atEveryOperation(async (number) => {
       const { workload, fileSystem } = await runUntil(number);
       await workload.check(fileSystem.kill());
     });
   });
 
-  test('a power failure that takes all that was not synced leaves what was acknowledged', async () => {
+  test('acknowledged snapshots survive a power failure that loses all unsynced data', async () => {
     await atEveryOperation(async (number) => {
       const { workload, fileSystem } = await runUntil(number);
       await workload.check(fileSystem.crash());
     });
   });
 
-  test('a power failure that leaves any part of what was not synced leaves what was acknowledged', async () => {
+  test('acknowledged snapshots survive a power failure that loses some unsynced data', async () => {
     await atEveryOperation(async (number) => {
       for (let seed = 0; seed < SEEDS; seed += 1) {
         const { workload, fileSystem } = await runUntil(number);
@@ -50,10 +50,10 @@ describe('before any operation', () => {
 
 for (const [what, doneBytes] of [
   ['without effect', 0],
-  ['after a part of it', 100],
+  ['after a partial write', 100],
 ] as const) {
   describe(`an operation that fails ${what}`, () => {
-    test('is reported where something depends on it, and takes nothing that was acknowledged', async () => {
+    test('is reported if durability depends on it, and loses no acknowledged snapshot', async () => {
       const reported = new Map<DiskOperation['type'], number>();
       await atEveryOperation(async (number) => {
         let failed: DiskOperation['type'] | null = null;
@@ -89,7 +89,7 @@ async function atEveryOperation(check: (number: number) => Promise<void>): Promi
   }
 }
 
-/** Runs the workload; the operation of this number, and with it the workload, never goes on. */
+/** Runs the workload until the operation with this number, which never completes. */
 async function runUntil(number: number): Promise<{ workload: Workload; fileSystem: MemFileSystem }> {
   const reached = Promise.withResolvers<void>();
   const faults = new FaultAt(number, () => {

@@ -26,7 +26,7 @@ const [FIRST, SECOND, THIRD] = [smallSample(10), smallSample(20), smallSample(30
 
 describe('older snapshots', () => {
   for (const keepOlder of [0, 1, 2, 5]) {
-    test(`${keepOlder} of them stay`, async () => {
+    test(`are retained up to keepOlder = ${keepOlder}`, async () => {
       const fileSystem = new MemFileSystem();
       const store = await openStore(fileSystem, keepOlder);
       const samples = [10, 20, 30, 40].map((index) => smallSample(index));
@@ -54,7 +54,7 @@ describe('older snapshots', () => {
     });
   }
 
-  test('that are too many for a new setting go when the store is opened', async () => {
+  test('are removed on open if keepOlder was lowered', async () => {
     const fileSystem = new MemFileSystem();
     const store = await openStore(fileSystem, 5);
     for (const sample of [FIRST, SECOND, THIRD]) {
@@ -66,7 +66,7 @@ describe('older snapshots', () => {
     assert.deepEqual(namesIn(fileSystem), ['0000000000000003.snapshot']);
   });
 
-  test('that are read stay until the last reader is gone', async () => {
+  test('are retained until their last reader closes', async () => {
     const fileSystem = new MemFileSystem();
     const store = await openStore(fileSystem, 0);
     await complete(store, FIRST);
@@ -85,7 +85,7 @@ describe('older snapshots', () => {
 });
 
 describe('an unfinished snapshot', () => {
-  test('is resumed in a later run, up to its last byte', async () => {
+  test('is resumed after a restart, at its last byte', async () => {
     const fileSystem = new MemFileSystem();
     await writePart(await openStore(fileSystem), FIRST, 2 * BLOCK_BYTES + 77);
     const store = await openStore(fileSystem.kill());
@@ -94,7 +94,7 @@ describe('an unfinished snapshot', () => {
     await expectLatest(store, FIRST);
   });
 
-  test('of which everything was written is resumed at its end', async () => {
+  test('is resumed at its end if it was completely written', async () => {
     const fileSystem = new MemFileSystem();
     const before = await openStore(fileSystem);
     await writePart(before, FIRST, FIRST.bytes.byteLength);
@@ -104,7 +104,7 @@ describe('an unfinished snapshot', () => {
     await expectLatest(store, FIRST);
   });
 
-  test('is resumed by the same id, place and format only', async () => {
+  test('is resumed only for the same ID, position and format', async () => {
     const { meta } = FIRST;
     const others = [
       { meta, codecId: 'other/1' },
@@ -120,7 +120,7 @@ describe('an unfinished snapshot', () => {
     }
   });
 
-  test('is kept by an open that does not ask for it', async () => {
+  test('survives restarts that do not resume it', async () => {
     let fileSystem = new MemFileSystem();
     await writePart(await openStore(fileSystem), FIRST, 1000);
     for (let n = 0; n < 3; n += 1) {
@@ -130,7 +130,7 @@ describe('an unfinished snapshot', () => {
     assert.equal((await (await openStore(fileSystem.kill())).create(FIRST.meta, CODEC_ID)).offsetBytes, 1000);
   });
 
-  test('is the only one: older ones are removed', async () => {
+  test('is the only one retained: older unfinished files are removed', async () => {
     const fileSystem = new MemFileSystem();
     const store = await openStore(fileSystem);
     await writePart(store, SECOND, 1000);
@@ -146,7 +146,7 @@ describe('an unfinished snapshot', () => {
   });
 });
 
-test('what is not of the store is left alone', async () => {
+test('ignores unrelated files in the directory', async () => {
   const root = await mkdtemp(join(tmpdir(), 'zlayer-snapshots-'));
   try {
     const names = [
@@ -169,7 +169,7 @@ test('what is not of the store is left alone', async () => {
   }
 });
 
-test('a directory that can not be made is an error that names it', async () => {
+test('names the directory in the error when it cannot be created', async () => {
   const root = await mkdtemp(join(tmpdir(), 'zlayer-snapshots-'));
   try {
     const directory = join(root, 'file', 'snapshots');
@@ -184,7 +184,7 @@ test('a directory that can not be made is an error that names it', async () => {
   }
 });
 
-test('a store can not be opened twice at once, but again after it was closed', async () => {
+test('rejects a second open while open, but reopens after close', async () => {
   const fileSystem = new MemFileSystem();
   const store = await openStore(fileSystem);
   await assert.rejects(store.open(), { code: 'STORAGE' });
@@ -193,7 +193,7 @@ test('a store can not be opened twice at once, but again after it was closed', a
   assert.deepEqual(await store.open(), FIRST.stored);
 });
 
-test('a reader of a closed store, and a closed reader, read no further', async () => {
+test('rejects reads after the reader or the store was closed', async () => {
   const store = await openStore();
   await complete(store, FIRST);
   const [first, second] = [await store.latest(), await store.latest()];
@@ -208,7 +208,7 @@ test('a reader of a closed store, and a closed reader, read no further', async (
   await second.close();
 });
 
-test('a writer reads what it published until it is closed, whatever replaces it', async () => {
+test('lets a writer read its published snapshot until it is closed, even after it was replaced', async () => {
   const fileSystem = new MemFileSystem();
   const store = await openStore(fileSystem, 0);
   const writer = await store.create(FIRST.meta, CODEC_ID);
@@ -220,7 +220,7 @@ test('a writer reads what it published until it is closed, whatever replaces it'
   assert.deepEqual(namesIn(fileSystem), ['0000000000000002.snapshot']);
 });
 
-test('files written with another block size are read', async () => {
+test('reads files that were written with another block size', async () => {
   const fileSystem = new MemFileSystem();
   await complete(await openStore(fileSystem), FIRST);
   const store = new FileSnapshotStore({ directory: DIRECTORY, fileSystem: fileSystem.kill() });
@@ -228,7 +228,7 @@ test('files written with another block size are read', async () => {
   await expectLatest(store, FIRST);
 });
 
-test('chunks are pieces of a block at most, whatever was written', async () => {
+test('returns chunks of at most one block, whatever the size of the writes', async () => {
   const store = await openStore();
   const writer = await store.create(FIRST.meta, CODEC_ID);
   await writer.write(FIRST.bytes);
@@ -241,7 +241,7 @@ test('chunks are pieces of a block at most, whatever was written', async () => {
   await reader.close();
 });
 
-test('options that can not be used are refused at once', () => {
+test('rejects invalid options in the constructor', () => {
   for (const options of [{ keepOlder: -1 }, { keepOlder: 0.5 }, { blockBytes: 511 }, { blockBytes: 2 ** 25 }]) {
     assert.throws(() => new FileSnapshotStore({ directory: DIRECTORY, ...options }), RangeError);
   }

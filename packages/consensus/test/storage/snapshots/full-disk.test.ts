@@ -1,4 +1,4 @@
-/** Disks that have no room, fail or are slow. */
+/** The snapshot store on disks that are full, failing or slow. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CODEC_ID, expectLatest } from '../../../../testing/src/conformance/snapshot-store-world.ts';
@@ -16,14 +16,14 @@ const OLDER = smallSample(10);
 const NEWER = smallSample(20);
 
 describe('a full disk', () => {
-  test('at any byte publishes nothing, gives back the room and leaves what was there', async () => {
-    const room = await roomOf();
-    for (let missing = 1; missing <= room; missing += 37) {
+  test('at any byte publishes nothing, frees the space and keeps the previous snapshot', async () => {
+    const neededBytes = await spaceNeeded();
+    for (let missing = 1; missing <= neededBytes; missing += 37) {
       const fileSystem = new MemFileSystem();
       const store = await openStore(fileSystem);
       await complete(store, OLDER);
       const used = fileSystem.usedBytes;
-      fileSystem.capacityBytes = used + room - missing;
+      fileSystem.capacityBytes = used + neededBytes - missing;
       await assert.rejects(complete(store, NEWER), (error) => expectDiskError(error, 'ENOSPC'));
       assert.equal(fileSystem.usedBytes, used);
       await expectLatest(store, OLDER);
@@ -33,7 +33,7 @@ describe('a full disk', () => {
     }
   });
 
-  test('is told by every later call of the writer that met it', async () => {
+  test('fails every later call of the affected writer', async () => {
     const fileSystem = new MemFileSystem();
     const writer = await (await openStore(fileSystem)).create(NEWER.meta, CODEC_ID);
     fileSystem.capacityBytes = 0;
@@ -48,7 +48,7 @@ describe('a full disk', () => {
 
 describe('a sync that fails', () => {
   for (const type of ['sync', 'sync-directory'] as const) {
-    test(`publishes nothing, also after a power failure (${type})`, async () => {
+    test(`publishes nothing, even after a power failure (${type})`, async () => {
       const faults = new Faults();
       const fileSystem = new MemFileSystem({ faults });
       const store = await openStore(fileSystem);
@@ -61,7 +61,7 @@ describe('a sync that fails', () => {
       await expectLatest(await openStore(fileSystem.crash()), OLDER);
     });
 
-    test(`does not spoil what is published after it (${type})`, async () => {
+    test(`does not affect the next snapshot (${type})`, async () => {
       const faults = new Faults();
       const fileSystem = new MemFileSystem({ faults });
       const store = await openStore(fileSystem, 0);
@@ -75,7 +75,7 @@ describe('a sync that fails', () => {
   }
 });
 
-test('an older snapshot that can not be removed does not fail the new one, and goes when the store is opened', async () => {
+test('publishes even if an older snapshot cannot be removed, and removes it on the next open', async () => {
   const faults = new Faults();
   const fileSystem = new MemFileSystem({ faults });
   const store = await openStore(fileSystem, 0);
@@ -89,7 +89,7 @@ test('an older snapshot that can not be removed does not fail the new one, and g
   assert.deepEqual(namesIn(fileSystem), ['0000000000000002.snapshot']);
 });
 
-test('what can not be kept to be resumed is given up without a word', async () => {
+test('silently discards an unfinished snapshot that cannot be flushed', async () => {
   const faults = new Faults();
   const fileSystem = new MemFileSystem({ faults });
   const store = await openStore(fileSystem);
@@ -103,7 +103,7 @@ test('what can not be kept to be resumed is given up without a word', async () =
   await expectLatest(store, NEWER);
 });
 
-test('a file that can not be read is an error, not damage', async () => {
+test('reports an unreadable file as an I/O error, not as corruption', async () => {
   const faults = new Faults();
   const fileSystem = new MemFileSystem({ faults });
   const store = await openStore(fileSystem);
@@ -116,7 +116,7 @@ test('a file that can not be read is an error, not damage', async () => {
   await expectLatest(await openStore(fileSystem), OLDER);
 });
 
-test('a writer waits for a slow disk', async () => {
+test('applies backpressure to a writer on a slow disk', async () => {
   const faults = new Faults();
   const fileSystem = new MemFileSystem({ faults });
   const writer = await (await openStore(fileSystem)).create(NEWER.meta, CODEC_ID);
@@ -133,7 +133,7 @@ test('a writer waits for a slow disk', async () => {
   assert.equal(writer.offsetBytes, NEWER.bytes.byteLength);
 });
 
-test('a large snapshot reaches the disk bit by bit, in memory of one block', async () => {
+test('writes and syncs a large snapshot incrementally, buffering only one block', async () => {
   const disk = new CountingDisk();
   const store = new FileSnapshotStore({ directory: '/d', fileSystem: disk.fileSystem });
   await store.open();
@@ -148,7 +148,7 @@ test('a large snapshot reaches the disk bit by bit, in memory of one block', asy
   await writer.close({ keep: false });
 });
 
-/** Fails or delays all operations of a type, as long as it is told to. */
+/** Fails all operations of the type in `failing`, and delays all operations until `delay` resolves. */
 class Faults implements DiskFaults {
   failing: DiskOperation['type'] | null = null;
   delay: Promise<void> | null = null;
@@ -159,7 +159,7 @@ class Faults implements DiskFaults {
   }
 }
 
-/** Takes everything and keeps nothing. */
+/** A disk that counts writes and syncs, and stores nothing. */
 class CountingDisk {
   syncs = 0;
   writtenBytes = 0;
@@ -188,8 +188,8 @@ class CountingDisk {
   }
 }
 
-/** How much the newer snapshot takes. */
-async function roomOf(): Promise<number> {
+/** The disk space that the newer snapshot needs. */
+async function spaceNeeded(): Promise<number> {
   const fileSystem = new MemFileSystem();
   await complete(await openStore(fileSystem), NEWER);
   return fileSystem.usedBytes;

@@ -1,4 +1,4 @@
-/** A FileSnapshotStore over a simulated disk, and what is done to both. */
+/** Helpers for a `FileSnapshotStore` on a simulated disk. */
 import assert from 'node:assert/strict';
 import {
   CODEC_ID,
@@ -14,7 +14,7 @@ import { FileSnapshotStore } from '../../../src/storage/snapshots/index.ts';
 export const DIRECTORY = '/node/snapshots';
 export const BLOCK_BYTES = 600;
 
-/** Small enough that every place of a file can be tried, large enough for several blocks. */
+/** A snapshot that is small enough to test every file offset, but still spans several blocks. */
 export function smallSample(index: number, sizeBytes = 2500): SampleSnapshot {
   const { meta, bytes, stored } = sampleSnapshot(index, sizeBytes);
   const chunks = [0, 1, 2, 3].map((n) => bytes.slice((n * sizeBytes) / 4, ((n + 1) * sizeBytes) / 4));
@@ -34,7 +34,7 @@ export async function openStore(
   return store;
 }
 
-/** Writes from where the writer is up to `toByte`, in pieces. */
+/** Writes from the writer's current offset up to `toByte`, in small chunks. */
 async function writeUpTo(writer: SnapshotWriter, { bytes }: SampleSnapshot, toByte: number): Promise<void> {
   while (writer.offsetBytes < toByte) {
     const from = writer.offsetBytes;
@@ -42,14 +42,14 @@ async function writeUpTo(writer: SnapshotWriter, { bytes }: SampleSnapshot, toBy
   }
 }
 
-/** Leaves a part of a snapshot to be resumed. */
+/** Writes part of a snapshot and leaves it to be resumed. */
 export async function writePart(store: FileSnapshotStore, sample: SampleSnapshot, toByte: number): Promise<void> {
   const writer = await store.create(sample.meta, CODEC_ID);
   await writeUpTo(writer, sample, toByte);
   await writer.close({ keep: true });
 }
 
-/** Writes what is missing of a snapshot, and publishes it. */
+/** Writes the rest of a snapshot and publishes it. */
 export async function complete(store: FileSnapshotStore, sample: SampleSnapshot): Promise<void> {
   const writer = await store.create(sample.meta, CODEC_ID);
   try {
@@ -60,28 +60,28 @@ export async function complete(store: FileSnapshotStore, sample: SampleSnapshot)
   }
 }
 
-/** Answers for one operation, by its number from 1 on; counts them all. */
+/** Counts all operations, and injects a fault into the one with the given number (starting at 1). */
 export class FaultAt implements DiskFaults {
   count = 0;
   readonly #number: number;
-  readonly #answer: (operation: DiskOperation) => DiskFault | null | Promise<DiskFault | null>;
+  readonly #inject: (operation: DiskOperation) => DiskFault | null | Promise<DiskFault | null>;
 
-  constructor(number: number, answer: (operation: DiskOperation) => DiskFault | null | Promise<DiskFault | null>) {
+  constructor(number: number, inject: (operation: DiskOperation) => DiskFault | null | Promise<DiskFault | null>) {
     this.#number = number;
-    this.#answer = answer;
+    this.#inject = inject;
   }
 
   before(operation: DiskOperation): DiskFault | null | Promise<DiskFault | null> {
     this.count += 1;
-    return this.count === this.#number ? this.#answer(operation) : null;
+    return this.count === this.#number ? this.#inject(operation) : null;
   }
 }
 
-/** A failure of the disk must come as an error that says what could not be done to what, and why. */
+/** Asserts a `STORAGE` error that names the path and the operation, and has the system error as its cause. */
 export function expectDiskError(error: unknown, code: string): true {
   assert.ok(ConsensusError.is(error), `not a ConsensusError: ${String(error)}`);
   assert.equal(error.code, 'STORAGE', error.message);
-  assert.match(error.message, /^\/node.*: can't [a-z ]+: /);
+  assert.match(error.message, /^\/node.*: cannot [a-z ]+: /);
   assert.equal((error.cause as { code?: string } | undefined)?.code, code, error.message);
   return true;
 }

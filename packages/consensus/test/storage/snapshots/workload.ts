@@ -1,4 +1,4 @@
-/** What a store goes through in its life, on a disk that fails or stops somewhere on the way. */
+/** A workload that covers the life cycle of a snapshot store, for runs with injected crashes and faults. */
 import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
 import {
@@ -13,14 +13,14 @@ import type { StoredSnapshot } from '../../../src/ports/snapshot-store.ts';
 import type { FileSnapshotStore } from '../../../src/storage/snapshots/index.ts';
 import { complete, makeStore, namesIn, smallSample, writePart } from './snapshot-disk.ts';
 
-/** Oldest first. Of one size each to tell them apart. */
+/** Oldest first. Each has a different size, so that they can be distinguished. */
 const SAMPLES: readonly SampleSnapshot[] = [2500, 1800, 2400, 600, 0, 1300].map((sizeBytes, n) =>
   smallSample(10 * (n + 1), sizeBytes),
 );
 
-const KEPT = 2;
+const RETAINED = 2;
 
-/** Creates, writes, breaks off, resumes, restarts, publishes, replaces and aborts. */
+/** Creates, interrupts, resumes, publishes, replaces and aborts snapshots, across a restart. */
 export class Workload {
   /** Positions in `SAMPLES` whose publication was acknowledged. */
   readonly published: number[] = [];
@@ -59,7 +59,7 @@ export class Workload {
     }
   }
 
-  /** Each step is tried, whatever became of those before it. */
+  /** Runs a step and records its failure, so that the workload continues. */
   async #try(step: () => Promise<unknown>): Promise<boolean> {
     try {
       await step();
@@ -71,8 +71,8 @@ export class Workload {
   }
 
   /**
-   * What the next process must find: the last acknowledged snapshot or a newer complete one, as many older ones as are
-   * kept, each sound in every byte, at most one that can be resumed, and nothing else.
+   * Checks what the next process finds: the last acknowledged snapshot or a newer complete one, the retained older
+   * snapshots, all of them intact, at most one unfinished snapshot, and no other files.
    */
   async check(fileSystem: MemFileSystem): Promise<void> {
     const store = makeStore(fileSystem);
@@ -81,8 +81,8 @@ export class Workload {
     assert.ok(position >= (this.published.at(-1) ?? -1), `found ${position}, acknowledged ${this.published.join()}`);
     await expectLatest(store, SAMPLES[position] ?? null);
     const verified = await store.verify();
-    assert.ok(verified.length >= Math.min(KEPT, this.published.length), `${verified.length} are left`);
-    assert.ok(verified.length <= KEPT, `${verified.length} are kept`);
+    assert.ok(verified.length >= Math.min(RETAINED, this.published.length), `${verified.length} are left`);
+    assert.ok(verified.length <= RETAINED, `${verified.length} are kept`);
     for (const { problem, path } of verified) {
       assert.equal(problem, null, path);
     }
@@ -95,7 +95,7 @@ export class Workload {
   }
 }
 
-/** The store must go on as if nothing had been: whatever can be resumed is sound, and what is published next stays. */
+/** Checks that the store is still usable: resumable data is intact, and the next snapshot survives a crash. */
 async function checkUse(store: FileSnapshotStore, fileSystem: MemFileSystem): Promise<void> {
   for (const sample of [...SAMPLES, smallSample(1), smallSample(2)]) {
     const writer = await store.create(sample.meta, CODEC_ID);

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { runSuite } from '../../../../testing/src/conformance/conformance-suite.ts';
 import { logStoreSuite } from '../../../../testing/src/conformance/log-store-suite.ts';
-import { diskPlace, MemoryPlace } from './log-place.ts';
+import { diskPlace, MemoryPlace } from './conformance-fixtures.ts';
 
 describe('FileLogStore on the real file system', () => {
   runSuite(logStoreSuite({ persistent: true, capabilities: ['damage', 'lock'], create: () => diskPlace() }), test);
@@ -13,7 +13,7 @@ describe('FileLogStore on a simulated disk', () => {
   const suite = logStoreSuite({ persistent: true, capabilities, create: () => new MemoryPlace(8 * 1024 * 1024) });
   runSuite(suite, test);
 
-  test('only the lock is left to the real file system', () => {
+  test('skips only the lock cases, which need the real file system', () => {
     assert.ok(
       suite.notCovered.every(({ reason }) => /second|open/.test(reason)),
       JSON.stringify(suite.notCovered),
@@ -22,7 +22,7 @@ describe('FileLogStore on a simulated disk', () => {
 });
 
 describe('FileLogStore on a simulated disk, with many small segments', () => {
-  // What fails behind the scenes there, while the next segment is written ahead, fails no write.
+  // No 'faults' here: a fault could hit a background preallocation, which does not fail any write.
   const capabilities = ['crash', 'crash-points'] as const;
   runSuite(logStoreSuite({ persistent: true, capabilities, create: () => new MemoryPlace(4096) }), test);
 });

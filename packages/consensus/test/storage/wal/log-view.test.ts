@@ -10,7 +10,7 @@ import { LogView } from '../../../src/storage/wal/log-view.ts';
 
 const OWNER = { nodeId: 1, clusterName: 'test', newInstanceId: 'a' };
 
-test('a log whose files are used again while they are read is read anew, also when nobody had it open at first', async (t) => {
+test('restarts a read when segments are recycled during it, even if the log was not in use at first', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'zlayer-view-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const open = async (): Promise<FileLogStore> => {
@@ -27,7 +27,7 @@ test('a log whose files are used again while they are read is read anew, also wh
   const found = await LogView.use(directory, false, async (view) => {
     runs += 1;
     const indexes: number[] = [];
-    for await (const piece of view.from(view.log.image.bounds.lastPurged.index + 1)) {
+    for await (const records of view.from(view.log.image.bounds.lastPurged.index + 1)) {
       if (runs === 1 && indexes.length === 0) {
         const store = await open();
         for (let index = 61; index <= 120; index += 1) {
@@ -36,7 +36,7 @@ test('a log whose files are used again while they are read is read anew, also wh
         }
         await store.close();
       }
-      for (const { type, index } of piece) {
+      for (const { type, index } of records) {
         assert.equal(type, 'record');
         indexes.push(index);
       }

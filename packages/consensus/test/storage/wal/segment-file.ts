@@ -1,4 +1,7 @@
-/** Looks into the files of a log as they are, and damages them: for tests, without the code that opens a log. */
+/** Lists and corrupts the frames of a segment file, without going through log recovery. */
+
+import type { LogStoreDamage } from '../../../../testing/src/conformance/log-store-place.ts';
+import { SeededRandom } from '../../../../testing/src/seeded-random.ts';
 import {
   BATCH_HEADER_BYTES,
   batchesFrom,
@@ -11,11 +14,11 @@ import type { LogChange } from '../../../src/storage/wal/log-image.ts';
 
 export interface FoundFrame {
   readonly type: LogChange['type'] | 'entry';
-  /** Of an entry. */
+  /** The log index of an entry, or 0 for other frames. */
   readonly index: number;
   readonly start: number;
   readonly end: number;
-  /** Where the batch begins and ends. */
+  /** The start and end offsets of the frame's batch. */
   readonly batch: readonly [number, number];
 }
 
@@ -38,4 +41,28 @@ export function framesOf(bytes: Uint8Array): readonly FoundFrame[] {
     }
   }
   return frames;
+}
+
+/** Returns a copy in which the newest matching frame has a flipped bit, or its batch is removed. */
+export function corruptSegment(bytes: Uint8Array, { part, index, type, seed }: LogStoreDamage): Uint8Array {
+  const wanted = part === 'last-purged' ? 'purge' : part;
+  const frame = framesOf(bytes).findLast(
+    (each) => each.type === wanted && (wanted !== 'entry' || each.index === index),
+  );
+  if (frame === undefined) {
+    throw new Error(`there is no ${part} ${index} in the file`);
+  }
+  return type === 'remove' ? without(bytes, frame) : flipped(bytes, frame, seed);
+}
+
+function without(bytes: Uint8Array, { batch: [start, end] }: FoundFrame): Uint8Array {
+  return Buffer.concat([bytes.subarray(0, start), bytes.subarray(end), new Uint8Array(end - start)]);
+}
+
+function flipped(bytes: Uint8Array, { start, end }: FoundFrame, seed: number): Uint8Array {
+  const random = new SeededRandom(seed);
+  const at = random.integer(start, end - 1);
+  const changed = bytes.slice();
+  changed[at] = (changed[at] ?? 0) ^ (1 << random.integer(0, 7));
+  return changed;
 }

@@ -1,4 +1,4 @@
-/** A cluster of one that counts: adds one, tells the sum, and waits to be killed. */
+/** A single-node cluster with a counter: adds one, sends the sum to its parent, and waits to be killed. */
 import { MemHub } from '../../../src/network/memory/index.ts';
 import { ConsensusNodeBuilder } from '../../../src/node/consensus-node-builder.ts';
 import { openDurableStorage } from '../../../src/storage/data-directory.ts';

@@ -1,4 +1,4 @@
-/** A simulated disk as a place of the conformance suite: it crashes, fails and rots. */
+/** A conformance fixture on a simulated disk that can crash, fail and corrupt data. */
 
 import { FaultSwitch } from '../../../../testing/src/conformance/fault-switch.ts';
 import type { PlaceFault } from '../../../../testing/src/conformance/place.ts';
@@ -26,7 +26,7 @@ export class SimulatedPlace implements Required<Omit<SnapshotStorePlace, 'remove
     return new FileSnapshotStore({ directory: DIRECTORY, fileSystem: this.#fileSystem, ...this.#options });
   }
 
-  /** A kill, a power failure that leaves nothing, or one that leaves something of what was not synced. */
+  /** Depending on the seed: a kill, or a power failure that loses all or some of the unsynced data. */
   crash(seed: number): void {
     const before = this.#fileSystem;
     if (seed % 5 === 4) {

@@ -1,4 +1,4 @@
-/** Transactions of a state on disk, as functions that a test writes down where it needs them. */
+/** Lets a test run inline functions as transactions of an `LmdbStateMachine`. */
 
 import type { TestContext } from 'node:test';
 import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
@@ -9,8 +9,8 @@ import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 import type { StateTransaction } from '../../src/state-transaction.ts';
 import { makeDirectory } from './state-kit.ts';
 
-/** A machine whose apply is whatever the test says at the time. */
-export class Lab {
+/** A state machine that applies whichever function the test passes to `apply`. */
+export class TransactionFixture {
   readonly directory: string;
   readonly machine: LmdbStateMachine<null, unknown>;
   #work: (transaction: StateTransaction) => unknown = () => null;
@@ -36,10 +36,10 @@ export class Lab {
   }
 }
 
-/** With an empty state, closed when the test ends. */
-export async function openLab(context: TestContext): Promise<Lab> {
-  const lab = new Lab(makeDirectory(context));
-  await lab.machine.open(msgpackCodec());
-  context.after(() => lab.machine.close());
-  return lab;
+/** Opens a fixture with an empty state. It is closed when the test ends. */
+export async function openFixture(context: TestContext): Promise<TransactionFixture> {
+  const fixture = new TransactionFixture(makeDirectory(context));
+  await fixture.machine.open(msgpackCodec());
+  context.after(() => fixture.machine.close());
+  return fixture;
 }

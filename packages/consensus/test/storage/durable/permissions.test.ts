@@ -9,17 +9,17 @@ import { segmentName } from '../../../src/storage/wal/log-format.ts';
 import { faultEntries, LOG_OPTIONS } from './log-process.ts';
 import { runLogProcess, temporaryDirectory } from './run-log-process.ts';
 
-test('a directory that can not be written is refused, with a way out', async (t) => {
+test('rejects a read-only directory and suggests a remedy', async (t) => {
   const directory = join(temporaryDirectory(t), 'log');
   mkdirSync(directory);
   chmodSync(directory, 0o555);
   const { report, stderr } = await runLogProcess({ type: 'read', directory, isUnprivileged: true });
   assert.equal(report?.code, 'STORAGE', stderr);
   assert.ok(report.message.includes(directory), report.message);
-  assert.match(report.message, /give the process the right to write there \(EACCES\)/);
+  assert.match(report.message, /permission denied \(EACCES\): grant the process write access/);
 });
 
-test('a log whose files can not be written is refused, and left as it is', async (t) => {
+test('rejects a log with read-only files and leaves it intact', async (t) => {
   const directory = join(temporaryDirectory(t), 'log');
   const store = new FileLogStore({ directory });
   await store.open(LOG_OPTIONS);
@@ -31,14 +31,14 @@ test('a log whose files can not be written is refused, and left as it is', async
   const { report, stderr } = await runLogProcess({ type: 'read', directory, isUnprivileged: true });
   assert.equal(report?.code, 'STORAGE', stderr);
   assert.ok(report.message.includes(directory), report.message);
-  assert.match(report.message, /give the process the right to write there \(EACCES\)/);
+  assert.match(report.message, /permission denied \(EACCES\): grant the process write access/);
   chmodSync(directory, 0o755);
   chmodSync(segment, 0o644);
   const again = await runLogProcess({ type: 'read', directory });
   assert.deepEqual([again.report?.code, again.report?.found], [null, 4]);
 });
 
-test('a lock that another user has left is no sign of a process', {
+test('reports a permission error, not a running process, for a stale lock of another user', {
   skip: process.getuid?.() !== 0,
 }, async (t) => {
   const directory = join(temporaryDirectory(t), 'log');
@@ -50,5 +50,8 @@ test('a lock that another user has left is no sign of a process', {
   await once(holder, 'exit');
   chmodSync(directory, 0o777);
   const { report } = await runLogProcess({ type: 'read', directory, isUnprivileged: true });
-  assert.match(report?.message ?? '', /can't lock the directory: give the process the right to write there \(EACCES\)/);
+  assert.match(
+    report?.message ?? '',
+    /cannot lock the directory: permission denied \(EACCES\): grant the process write access/,
+  );
 });

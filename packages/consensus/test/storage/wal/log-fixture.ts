@@ -1,4 +1,4 @@
-/** A log in files on a simulated disk, and what is done to both. */
+/** A `FileLogStore` on a simulated disk, with helpers to crash, reopen and modify it. */
 import {
   type DiskFaults,
   type DiskOperation,
@@ -8,15 +8,15 @@ import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-s
 import type { Entry } from '../../../src/core/entry.ts';
 import type { LogStoreState } from '../../../src/ports/log-store.ts';
 import { FileLogStore } from '../../../src/storage/wal/index.ts';
-import { DIRECTORY, QUICK_TIMERS } from './log-place.ts';
+import { DIRECTORY, IMMEDIATE_TIMERS } from './conformance-fixtures.ts';
 
 /** Segments of 4 KiB, so that a few entries fill several. */
 const SEGMENT_BYTES = 4096;
 
-export class LogLab {
-  /** What was done on the disk since it was last emptied. */
+export class LogFixture {
+  /** The disk operations so far. Tests reset this list. */
   operations: DiskOperation[] = [];
-  /** Does the next sync fail? */
+  /** If true, the next sync fails. */
   isSyncFailing = false;
   fileSystem: MemFileSystem;
   #store: FileLogStore | null = null;
@@ -37,7 +37,7 @@ export class LogLab {
 
   async open(nodeId = 1, newInstanceId: string = `instance-${nodeId}`): Promise<LogStoreState> {
     const { fileSystem } = this;
-    const options = { directory: DIRECTORY, segmentBytes: SEGMENT_BYTES, fileSystem, timers: QUICK_TIMERS };
+    const options = { directory: DIRECTORY, segmentBytes: SEGMENT_BYTES, fileSystem, timers: IMMEDIATE_TIMERS };
     this.#store = new FileLogStore(options);
     return await this.#store.open({ nodeId, clusterName: 'test', newInstanceId });
   }
@@ -49,7 +49,7 @@ export class LogLab {
     return this.#store;
   }
 
-  /** The process ends without closing the store. */
+  /** Simulates a process exit without `close`, then opens a new store. */
   async killAndOpen(): Promise<LogStoreState> {
     this.fileSystem = this.fileSystem.kill();
     return await this.open();
@@ -64,7 +64,7 @@ export class LogLab {
     return this.fileSystem.filePaths().filter((path) => path.endsWith('.log'));
   }
 
-  /** Puts a file in place, or other content into one. */
+  /** Creates or overwrites a file. */
   async put(path: string, bytes: Uint8Array): Promise<void> {
     const file = await this.fileSystem.openForWriting(path);
     await file.truncate(0);

@@ -20,9 +20,9 @@ import {
   streamOf,
   take,
 } from './state-kit.ts';
-import { openLab } from './state-lab.ts';
+import { openFixture } from './transaction-fixture.ts';
 
-/** A directory with the state after 200 entries, closed. */
+/** Creates a directory with the closed state after 200 entries. */
 async function stored(context: TestContext): Promise<string> {
   const directory = makeDirectory(context);
   const machine = await openMachine(context, directory);
@@ -31,7 +31,7 @@ async function stored(context: TestContext): Promise<string> {
   return directory;
 }
 
-/** Changes a stored record behind the back of the state machine. */
+/** Modifies a stored record directly, bypassing the state machine. */
 async function tamper(directory: string, key: Buffer, change: (stored: Buffer) => Buffer | null): Promise<void> {
   const root = open<Buffer, Buffer>({
     path: join(directory, 'state-1'),
@@ -47,12 +47,12 @@ async function tamper(directory: string, key: Buffer, change: (stored: Buffer) =
 
 const APPLIED_KEY = Buffer.from([1]);
 
-describe('a damaged state on disk', () => {
-  test('the record of what was applied is never replaced by a default', async (context) => {
+describe('a corrupt state on disk', () => {
+  test('fails to open, instead of using a default, when the applied position is corrupt', async (context) => {
     const changes: [string, (stored: Buffer) => Buffer | null][] = [
       ['missing', () => null],
       ['empty', () => Buffer.alloc(0)],
-      ['cut short', (stored) => stored.subarray(0, -1)],
+      ['truncated', (stored) => stored.subarray(0, -1)],
       ['longer', (stored) => Buffer.concat([stored, Buffer.from([0])])],
       ...Array.from({ length: 20 }, (_, i): [string, (stored: Buffer) => Buffer] => [
         `bit ${i} flipped`,
@@ -63,13 +63,17 @@ describe('a damaged state on disk', () => {
       const directory = await stored(context);
       await tamper(directory, APPLIED_KEY, change);
       const machine = machineIn(directory);
-      await assert.rejects(machine.open(codec), { code: 'CORRUPTION', message: /record of what was applied/ }, name);
+      await assert.rejects(
+        machine.open(codec),
+        { code: 'CORRUPTION', message: /record of the applied position/ },
+        name,
+      );
       // The directory is released, and nothing in it has changed.
       await assert.rejects(machineIn(directory).open(codec), { code: 'CORRUPTION' }, name);
     }
   });
 
-  test('a row that the disk changed is refused by reads, applies and snapshots', async (context) => {
+  test('fails reads, applies and snapshots that access a corrupt row', async (context) => {
     const directory = await stored(context);
     const file = join(directory, 'state-1', 'data.mdb');
     const bytes = readFileSync(file);
@@ -78,56 +82,56 @@ describe('a damaged state on disk', () => {
     await tamper(directory, Buffer.from(`\x02pairs\0\x04${key}\0`, 'latin1'), (row) => flipBit(row, 40));
     assert.notDeepEqual(readFileSync(file), bytes);
     const machine = await openMachine(context, directory);
-    const damaged = { code: 'CORRUPTION', message: new RegExp(`row .*${key}.* is damaged: the checksum is`) };
-    assert.throws(() => machine.read((transaction) => transaction.table<string, unknown>('pairs').get(key)), damaged);
-    assert.throws(() => stateOf(machine), damaged);
-    await assert.rejects(take(machine), damaged);
-    // What is not damaged is still there.
+    const corrupted = { code: 'CORRUPTION', message: new RegExp(`row .*${key}.* is corrupt: the checksum is`) };
+    assert.throws(() => machine.read((transaction) => transaction.table<string, unknown>('pairs').get(key)), corrupted);
+    assert.throws(() => stateOf(machine), corrupted);
+    await assert.rejects(take(machine), corrupted);
+    // Intact rows are still readable.
     assert.ok(machine.read((transaction) => transaction.table<string, unknown>('pairs').has('key 7')) !== undefined);
   });
 
-  test('an apply that catches the failure of a row and goes on fails all the same: no other node has it', async (context) => {
-    const lab = await openLab(context);
-    await lab.apply((transaction) => transaction.table<string, unknown>('pairs').put('a', 'x'.repeat(50)));
-    await lab.machine.close();
-    await tamper(lab.directory, Buffer.from('\x02pairs\0\x04a\0', 'latin1'), (row) => flipBit(row, 40));
-    await lab.machine.open(msgpackCodec());
-    const looks: ((table: StateTable<string, unknown>) => unknown)[] = [
+  test('fails an apply that catches the error for a corrupt row, because other nodes would diverge', async (context) => {
+    const fixture = await openFixture(context);
+    await fixture.apply((transaction) => transaction.table<string, unknown>('pairs').put('a', 'x'.repeat(50)));
+    await fixture.machine.close();
+    await tamper(fixture.directory, Buffer.from('\x02pairs\0\x04a\0', 'latin1'), (row) => flipBit(row, 40));
+    await fixture.machine.open(msgpackCodec());
+    const reads: ((table: StateTable<string, unknown>) => unknown)[] = [
       (table) => table.get('a'),
       (table) => [...table.range()],
     ];
-    for (const look of looks) {
-      const apply = lab.apply((transaction) => {
+    for (const inspect of reads) {
+      const apply = fixture.apply((transaction) => {
         const table = transaction.table<string, unknown>('pairs');
         try {
-          look(table);
+          inspect(table);
         } catch {
           return 'not there';
         }
         return 'there';
       });
-      await assert.rejects(apply, { code: 'CORRUPTION', message: /row .* is damaged/ });
-      await lab.machine.close();
-      await lab.machine.open(msgpackCodec());
+      await assert.rejects(apply, { code: 'CORRUPTION', message: /row .* is corrupt/ });
+      await fixture.machine.close();
+      await fixture.machine.open(msgpackCodec());
     }
   });
 
-  test('a file that is missing, empty, cut short or no database is refused, not replaced', async (context) => {
-    const damages: [string, (file: string) => void][] = [
+  test('rejects a missing, empty, truncated or foreign data file, and does not replace it', async (context) => {
+    const corruptions: [string, (file: string) => void][] = [
       ['missing', (file) => rmSync(file)],
       ['empty', (file) => truncateSync(file, 0)],
-      ['cut short', (file) => truncateSync(file, statSync(file).size - 4096)],
+      ['truncated', (file) => truncateSync(file, statSync(file).size - 4096)],
       ['something else', (file) => writeFileSync(file, 'x'.repeat(20_000))],
     ];
-    for (const [name, damage] of damages) {
+    for (const [name, corrupt] of corruptions) {
       const directory = await stored(context);
-      damage(join(directory, 'state-1', 'data.mdb'));
+      corrupt(join(directory, 'state-1', 'data.mdb'));
       await assert.rejects(machineIn(directory).open(codec), { code: 'CORRUPTION', message: /data\.mdb is / }, name);
       assert.deepEqual(namesIn(directory), ['state-1']);
     }
   });
 
-  test('a directory that can not be used is refused with the reason', async (context) => {
+  test('reports why the directory cannot be used', async (context) => {
     const directory = makeDirectory(context);
     writeFileSync(join(directory, 'file'), '');
     await assert.rejects(machineIn(join(directory, 'file', 'state')).open(codec), {
@@ -136,19 +140,19 @@ describe('a damaged state on disk', () => {
     });
   });
 
-  test('a second state machine is kept out, and let in afterwards', async (context) => {
+  test('rejects a second state machine until the first is closed', async (context) => {
     const directory = makeDirectory(context);
     const machine = await openMachine(context, directory);
     const other = machineIn(directory);
     await assert.rejects(other.open(codec), { code: 'STORAGE', message: /is in use by another process/ });
-    await assert.rejects(machine.open(codec), { code: 'STORAGE', message: /is open already/ });
+    await assert.rejects(machine.open(codec), { code: 'STORAGE', message: /is already open/ });
     await machine.apply(history(1, 10));
     await machine.close();
     assert.equal((await other.open(codec)).lastApplied.index, 9);
     await other.close();
   });
 
-  test('what a crash left behind is removed; what is not ours stays', async (context) => {
+  test('removes leftovers of a crash and keeps unrelated files', async (context) => {
     const directory = await stored(context);
     for (const name of ['state-0', 'building-1', 'building-7', 'building-x', 'mine']) {
       mkdirSync(join(directory, name));
@@ -160,14 +164,14 @@ describe('a damaged state on disk', () => {
   });
 });
 
-describe('a damaged snapshot of a state on disk', () => {
-  test('is refused wherever the damage is, and the state stays', async (context) => {
+describe('a corrupt snapshot of a state on disk', () => {
+  test('is rejected wherever the corruption is, and the state is kept', async (context) => {
     const [source, target] = [await openMachine(context), await openMachine(context)];
     await source.apply(history(1, 101));
     await target.apply(history(1, 51));
     const taken = await take(source);
     const bytes = Buffer.concat(taken.chunks);
-    const damaged: [string, Uint8Array[]][] = [
+    const corrupted: [string, Uint8Array[]][] = [
       ['nothing', []],
       ['a byte too many', [bytes, new Uint8Array(1)]],
       ['twice', [bytes, bytes]],
@@ -178,12 +182,12 @@ describe('a damaged snapshot of a state on disk', () => {
     ];
     for (let i = 0; i < 60; i++) {
       const bit = Math.floor((i * bytes.length * 8) / 60);
-      damaged.push([`bit ${bit} flipped`, [flipBit(bytes, bit)]]);
+      corrupted.push([`bit ${bit} flipped`, [flipBit(bytes, bit)]]);
     }
-    for (const [name, chunks] of damaged) {
+    for (const [name, chunks] of corrupted) {
       await assert.rejects(
         restore(target, { ...taken, chunks }),
-        (error) => error instanceof SnapshotError && /damaged/.test(error.message),
+        (error) => error instanceof SnapshotError && /corrupt/.test(error.message),
         name,
       );
     }
@@ -194,7 +198,7 @@ describe('a damaged snapshot of a state on disk', () => {
     assert.deepEqual(stateOf(target), historyState(100));
   });
 
-  test('that of another position or time is refused', async (context) => {
+  test('is rejected if its position or time differs from the metadata', async (context) => {
     const [source, target] = [await openMachine(context), await openMachine(context)];
     await source.apply(history(1, 101));
     const taken = await take(source);
@@ -203,13 +207,13 @@ describe('a damaged snapshot of a state on disk', () => {
     for (const other of [{ lastLogId: meta.lastLogId }, { lastTimeMs: 7 }]) {
       await assert.rejects(
         target.restore({ ...taken.meta, ...other }, taken.codecId, streamOf(taken.chunks)),
-        (error) => error instanceof SnapshotError && /not those of the snapshot at/.test(error.message),
+        (error) => error instanceof SnapshotError && /does not belong to the snapshot at/.test(error.message),
       );
     }
     assert.deepEqual(stateOf(target), {});
   });
 
-  test('a source that can not be read is told from a damaged one', async (context) => {
+  test('is distinguished from a source that cannot be read', async (context) => {
     const machine = await openMachine(context);
     async function* broken(): AsyncGenerator<Uint8Array, void> {
       yield new Uint8Array(3);

@@ -1,4 +1,4 @@
-/** Snapshot files that are not what was written. */
+/** Corrupt, truncated and missing snapshot files. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { crc32 } from 'node:zlib';
@@ -28,54 +28,54 @@ const PATH = `${DIRECTORY}/0000000000000001.snapshot`;
 const TRAILER_BYTES = 20;
 const BLOCK_HEADER_BYTES = 16;
 
-/** What a store made of the sample, and the bytes of its regions. */
+/** The sample's complete file, and the size of its header. */
 const COMPLETE = await completeFile();
 const HEADER_BYTES = COMPLETE.byteLength - TRAILER_BYTES - SAMPLE.bytes.byteLength - 5 * BLOCK_HEADER_BYTES;
 
 describe('one flipped bit', () => {
-  test('in the header or the trailer is found when the store is opened', async () => {
+  test('in the header or the trailer is detected on open', async () => {
     for (const at of [...range(0, HEADER_BYTES), ...range(COMPLETE.byteLength - TRAILER_BYTES, COMPLETE.byteLength)]) {
       const fileSystem = await diskWith(flipped(at));
       const store = makeStore(fileSystem);
       assert.equal(await store.open(), null, `byte ${at}`);
       assert.equal(await store.latest(), null);
-      const [damage] = store.listCorrupt();
-      assert.equal(damage?.location, `${PATH}.damaged`);
-      assert.match(damage.problem, /snapshot file '.*1\.snapshot' is damaged at byte \d+: /);
+      const [corruptFile] = store.listCorrupt();
+      assert.equal(corruptFile?.location, `${PATH}.damaged`);
+      assert.match(corruptFile.problem, /snapshot file '.*1\.snapshot' is corrupt at byte \d+: /);
       assert.deepEqual(namesIn(fileSystem), ['0000000000000001.snapshot.damaged']);
     }
   });
 
-  test('in a block is found when it is read, and named by the byte where the block begins', async () => {
+  test('in a block is detected on read, and reported with the offset of the block', async () => {
     for (const at of range(HEADER_BYTES, COMPLETE.byteLength - TRAILER_BYTES)) {
       const store = await openStore(await diskWith(flipped(at)));
       const blockAt =
         HEADER_BYTES +
         Math.floor((at - HEADER_BYTES) / (BLOCK_BYTES + BLOCK_HEADER_BYTES)) * (BLOCK_BYTES + BLOCK_HEADER_BYTES);
-      await expectDamage(store, new RegExp(`^snapshot file '${PATH}' is damaged at byte ${blockAt}: `));
+      await expectCorruption(store, new RegExp(`^snapshot file '${PATH}' is corrupt at byte ${blockAt}: `));
     }
   });
 
-  test('is found by verifying, wherever it is', async () => {
+  test('is detected by verification at any offset', async () => {
     assert.equal((await verifySnapshotFile(PATH, await diskWith(COMPLETE))).problem, null);
     for (const at of range(0, COMPLETE.byteLength)) {
       const { problem, path } = await verifySnapshotFile(PATH, await diskWith(flipped(at)));
-      assert.match(problem ?? 'none', /is damaged at byte \d+: /, `byte ${at}`);
+      assert.match(problem ?? 'none', /is corrupt at byte \d+: /, `byte ${at}`);
       assert.equal(path, PATH);
     }
   });
 });
 
-describe('a file of another length', () => {
-  test('is refused, however much of it is missing', async () => {
+describe('a file of the wrong length', () => {
+  test('is rejected when truncated at any offset', async () => {
     for (const length of range(0, COMPLETE.byteLength)) {
       const store = makeStore(await diskWith(COMPLETE.slice(0, length)));
       assert.equal(await store.open(), null, `${length} bytes`);
-      assert.match(store.listCorrupt()[0]?.problem ?? '', /is damaged at byte \d+: /);
+      assert.match(store.listCorrupt()[0]?.problem ?? '', /is corrupt at byte \d+: /);
     }
   });
 
-  test('is refused with bytes after its end', async () => {
+  test('is rejected when it has trailing bytes', async () => {
     for (const tail of [new Uint8Array(1), new Uint8Array(5000), COMPLETE, COMPLETE.slice(-TRAILER_BYTES)]) {
       const store = makeStore(await diskWith(new Uint8Array(Buffer.concat([COMPLETE, tail]))));
       assert.equal(await store.open(), null, `${tail.byteLength} bytes more`);
@@ -83,39 +83,36 @@ describe('a file of another length', () => {
   });
 });
 
-describe('a block of another place', () => {
-  test('in the same file is found', async () => {
+describe('a misplaced block', () => {
+  test('from the same file is detected', async () => {
     const bytes = COMPLETE.slice();
     bytes.copyWithin(blockAt(1), blockAt(2), blockAt(3));
-    await expectDamage(
-      await openStore(await diskWith(bytes)),
-      /is damaged at byte \d+: the block is that of offset 1200/,
-    );
+    await expectCorruption(await openStore(await diskWith(bytes)), /is corrupt at byte \d+: block has offset 1200/);
   });
 
-  test('in the file of another snapshot is found, also when it is sound there', async () => {
+  test('from another snapshot is detected, although it is valid there', async () => {
     const fileSystem = new MemFileSystem();
     await complete(await openStore(fileSystem), { ...SAMPLE, meta: smallSample(11).meta });
     const other = fileSystem.fileBytes(PATH);
     assert.equal(other.byteLength, COMPLETE.byteLength);
     const bytes = COMPLETE.slice();
     bytes.set(other.subarray(blockAt(1), blockAt(2)), blockAt(1));
-    await expectDamage(await openStore(await diskWith(bytes)), /the checksum of the block is/);
+    await expectCorruption(await openStore(await diskWith(bytes)), /block checksum is/);
   });
 
-  test('is found by the checksum of all bytes when the block tells nothing', async () => {
+  test('with a valid block checksum is detected by the snapshot checksum', async () => {
     const [payload, bytes] = [COMPLETE.slice(blockAt(0) + BLOCK_HEADER_BYTES, blockAt(1)), COMPLETE.slice()];
     payload.fill(7);
     bytes.set(payload, blockAt(0) + BLOCK_HEADER_BYTES);
     const view = new DataView(bytes.buffer);
     const header = crc32(bytes.subarray(12, HEADER_BYTES));
     view.setUint32(blockAt(0), crc32(bytes.subarray(blockAt(0) + 4, blockAt(1)), header), true);
-    await expectDamage(await openStore(await diskWith(bytes)), /the checksum of all bytes is/);
+    await expectCorruption(await openStore(await diskWith(bytes)), /snapshot checksum is/);
   });
 });
 
-describe('a snapshot that is damaged', () => {
-  test('at a place that tells at once leaves the one before it as the newest', async () => {
+describe('a corrupt snapshot', () => {
+  test('is replaced by the previous snapshot if the corruption is detected on open', async () => {
     const fileSystem = await diskWithTwo();
     fileSystem.flipBit(`${DIRECTORY}/0000000000000002.snapshot`, 100);
     const store = makeStore(fileSystem);
@@ -127,25 +124,25 @@ describe('a snapshot that is damaged', () => {
     const again = makeStore(fileSystem);
     assert.deepEqual(await again.open(), OLDER.stored);
     assert.deepEqual(again.listCorrupt(), [
-      { place: `${DIRECTORY}/${names[1]}`, problem: 'set aside by an earlier run' },
+      { location: `${DIRECTORY}/${names[1]}`, problem: 'quarantined by an earlier run' },
     ]);
     await complete(again, SAMPLE);
     assert.deepEqual(namesIn(fileSystem), [...names, '0000000000000003.snapshot']);
   });
 
-  test('is not served again once that was found, nor is an older one in its place, until it is discarded', async () => {
-    const { fileSystem, store } = await openWithDamagedBlock();
-    await expectDamage(store, /damaged at byte/);
+  test('is no longer served once detected, and neither is an older one until it is discarded', async () => {
+    const { fileSystem, store } = await openWithCorruptBlock();
+    await expectCorruption(store, /corrupt at byte/);
     assert.equal(await store.latest(), null);
     assert.deepEqual(namesIn(fileSystem), ['0000000000000001.snapshot', '0000000000000002.snapshot.damaged']);
     assert.deepEqual(await store.discardLatest('it is damaged'), OLDER.stored);
     await expectLatest(store, OLDER);
-    assert.match(store.listCorrupt()[0]?.problem ?? '', /is damaged at byte/);
+    assert.match(store.listCorrupt()[0]?.problem ?? '', /is corrupt at byte/);
   });
 
-  test('is replaced by the next one, and kept aside', async () => {
-    const { fileSystem, store } = await openWithDamagedBlock();
-    await expectDamage(store, /damaged at byte/);
+  test('is superseded by the next snapshot and stays quarantined', async () => {
+    const { fileSystem, store } = await openWithCorruptBlock();
+    await expectCorruption(store, /corrupt at byte/);
     const next = smallSample(30);
     await complete(store, next);
     await expectLatest(store, next);
@@ -154,32 +151,32 @@ describe('a snapshot that is damaged', () => {
     assert.deepEqual(namesIn(fileSystem), names);
   });
 
-  test('is found by verifying an open store, with all that it keeps', async () => {
-    const { store } = await openWithDamagedBlock();
+  test('is detected by verify, which checks all retained snapshots', async () => {
+    const { store } = await openWithCorruptBlock();
     const [newest, older] = await store.verify();
-    assert.match(newest?.problem ?? '', /is damaged at byte/);
+    assert.match(newest?.problem ?? '', /is corrupt at byte/);
     assert.deepEqual([newest?.snapshot, older?.snapshot, older?.problem], [SAMPLE.stored, OLDER.stored, null]);
     assert.equal(await store.latest(), null);
   });
 
-  test('goes on serving readers that do not meet the damage', async () => {
-    const { store } = await openWithDamagedBlock();
+  test('still serves open readers that skip the corrupt block', async () => {
+    const { store } = await openWithCorruptBlock();
     const reader = await store.latest();
     assert.ok(reader !== null);
-    await expectDamage(store, /damaged at byte/);
+    await expectCorruption(store, /corrupt at byte/);
     const from = 2 * BLOCK_BYTES;
     expectBytes(await collect(reader.chunks(from)), SAMPLE.bytes.subarray(from));
     await reader.close();
   });
 
-  test('can be given up for another reason, as often as there are older ones', async () => {
+  test('can be declared with discardLatest, until no older snapshot is left', async () => {
     const fileSystem = await diskWithTwo();
     const store = await openStore(fileSystem);
     assert.deepEqual(await store.discardLatest(new Error('no use')), OLDER.stored);
     assert.equal(await store.discardLatest(new Error('no use either')), null);
     assert.equal(await store.discardLatest('nothing is left'), null);
     assert.equal(await store.latest(), null);
-    assert.match(store.listCorrupt()[0]?.problem ?? '', /2\.snapshot' can't be used: Error: no use/);
+    assert.match(store.listCorrupt()[0]?.problem ?? '', /2\.snapshot' cannot be used: Error: no use/);
     assert.equal(namesIn(fileSystem).filter((name) => name.endsWith('.damaged')).length, 2);
   });
 });
@@ -187,7 +184,7 @@ describe('a snapshot that is damaged', () => {
 describe('an unfinished snapshot', () => {
   const at = `${DIRECTORY}/0000000000000001.unfinished`;
 
-  test('that is damaged is resumed before the damage', async () => {
+  test('with a corrupt block is resumed before that block', async () => {
     const fileSystem = new MemFileSystem();
     const before = await openStore(fileSystem);
     await writePart(before, SAMPLE, 2000);
@@ -203,7 +200,7 @@ describe('an unfinished snapshot', () => {
     await expectLatest(store, SAMPLE);
   });
 
-  test('with a damaged header is removed', async () => {
+  test('with a corrupt header is removed', async () => {
     const fileSystem = new MemFileSystem();
     await writePart(await openStore(fileSystem), SAMPLE, 2000);
     fileSystem.flipBit(at, 300);
@@ -213,7 +210,7 @@ describe('an unfinished snapshot', () => {
   });
 });
 
-test('a file that somebody has removed is as one that was found damaged: the next one replaces it', async () => {
+test('treats a deleted file like a corrupt one, and replaces it with the next snapshot', async () => {
   const fileSystem = await diskWith(COMPLETE);
   const store = await openStore(fileSystem);
   await fileSystem.remove(PATH);
@@ -223,7 +220,7 @@ test('a file that somebody has removed is as one that was found damaged: the nex
   assert.equal(store.list().length, 1);
 });
 
-test('a file of a later format version is refused, and left as it is', async () => {
+test('rejects a file with a newer format version and leaves it unchanged', async () => {
   const bytes = COMPLETE.slice();
   bytes[12] = 2;
   new DataView(bytes.buffer).setUint32(8, crc32(bytes.subarray(12, HEADER_BYTES)), true);
@@ -238,7 +235,7 @@ test('a file of a later format version is refused, and left as it is', async () 
   assert.deepEqual(namesIn(fileSystem), ['0000000000000001.snapshot']);
 });
 
-test('files can be listed without a store, which changes nothing', async () => {
+test('lists the files without opening a store or modifying them', async () => {
   const fileSystem = await diskWithTwo();
   const store = await openStore(fileSystem);
   await writePart(store, smallSample(30), 1000);
@@ -277,15 +274,15 @@ async function diskWithTwo(): Promise<MemFileSystem> {
   return fileSystem;
 }
 
-async function openWithDamagedBlock(): Promise<{ fileSystem: MemFileSystem; store: FileSnapshotStore }> {
+async function openWithCorruptBlock(): Promise<{ fileSystem: MemFileSystem; store: FileSnapshotStore }> {
   const fileSystem = await diskWithTwo();
   fileSystem.flipBit(`${DIRECTORY}/0000000000000002.snapshot`, 8 * (blockAt(1) + 50));
   return { fileSystem, store: await openStore(fileSystem) };
 }
 
-async function expectDamage(store: FileSnapshotStore, message: RegExp): Promise<void> {
+async function expectCorruption(store: FileSnapshotStore, message: RegExp): Promise<void> {
   const reader = await store.latest();
-  assert.ok(reader !== null, 'it was refused when it was opened');
+  assert.ok(reader !== null, 'the file was already rejected on open');
   await assert.rejects(collect(reader.chunks(0)), (error: unknown) => {
     assert.ok(error instanceof CorruptionError);
     assert.match(error.message, message);
@@ -294,7 +291,7 @@ async function expectDamage(store: FileSnapshotStore, message: RegExp): Promise<
   await reader.close();
 }
 
-/** The file with one bit of a byte flipped, another one for each byte. */
+/** The complete file with one bit flipped in byte `at`. The bit varies with the offset. */
 function flipped(at: number): Uint8Array {
   const bytes = COMPLETE.slice();
   bytes[at] = (bytes[at] ?? 0) ^ (1 << (at % 8));

@@ -1,4 +1,4 @@
-/** Segments that no store writes, with checksums that are right: they are refused by name, or read, and nothing else. */
+/** Malformed segments with valid checksums. The store must read them or reject them with a typed error. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { sampleEntry } from '../../../../testing/src/conformance/sample-entries.ts';
@@ -12,10 +12,10 @@ import {
   readSegmentHeader,
   SEGMENT_HEADER_BYTES,
 } from '../../../src/storage/wal/log-format.ts';
-import { LogLab } from './log-lab.ts';
+import { LogFixture } from './log-fixture.ts';
 
 const SEEDS = 400;
-/** What lengths, kinds and positions are when they do harm. */
+/** Boundary values for lengths, kinds and offsets. */
 const VALUES = [0, 1, 2, 3, 15, 16, 17, 20, 21, 22, 23, 127, 128, 255];
 
 const makeError = (problem: string): never => {
@@ -23,21 +23,21 @@ const makeError = (problem: string): never => {
 };
 
 /** Several segments, with every kind of frame in the last one. */
-async function makeLog(): Promise<LogLab> {
-  const lab = new LogLab();
-  await lab.open();
+async function makeLog(): Promise<LogFixture> {
+  const fixture = new LogFixture();
+  await fixture.open();
   for (let index = 1; index <= 45; index += 1) {
-    await lab.store.append([sampleEntry(1 + Math.floor(index / 20), index, 150)]);
+    await fixture.store.append([sampleEntry(1 + Math.floor(index / 20), index, 150)]);
   }
-  await lab.store.truncate(44);
-  await lab.store.saveHardState({ term: 5, votedFor: 1, promiseMs: 10, lostUpTo: null });
-  await lab.store.append([sampleEntry(5, 44), sampleEntry(5, 45)]);
-  await lab.store.purge(logId(1, 3));
-  await lab.store.close();
-  return lab;
+  await fixture.store.truncate(44);
+  await fixture.store.saveHardState({ term: 5, votedFor: 1, promiseMs: 10, lostUpTo: null });
+  await fixture.store.append([sampleEntry(5, 44), sampleEntry(5, 45)]);
+  await fixture.store.purge(logId(1, 3));
+  await fixture.store.close();
+  return fixture;
 }
 
-/** Changes a few bytes of one batch, and makes its checksums right again. */
+/** Changes a few bytes of one batch, and recomputes its checksums. */
 function mutate(segment: Uint8Array, random: SeededRandom): Uint8Array {
   const bytes = segment.slice();
   const { crc, firstBatch } = readSegmentHeader(bytes, makeError);
@@ -45,7 +45,7 @@ function mutate(segment: Uint8Array, random: SeededRandom): Uint8Array {
   const { number, start, end } = random.pick(batches);
   const frames = bytes.slice(start, end);
   for (let left = random.integer(1, 3); left > 0; left -= 1) {
-    // Most of what matters is in front.
+    // Most header fields are near the start.
     const at = random.integer(0, random.chance(0.7) ? Math.min(60, frames.byteLength - 1) : frames.byteLength - 1);
     frames[at] = random.pick(VALUES);
   }
@@ -54,25 +54,25 @@ function mutate(segment: Uint8Array, random: SeededRandom): Uint8Array {
   return bytes;
 }
 
-test('a log with any frames in it is opened and read, or refused with an error that has a code', async () => {
+test('reads a log with arbitrary frames, or rejects it with a ConsensusError', async () => {
   const original = await makeLog();
   const files = original.fileSystem.filePaths().map((path) => [path, original.fileSystem.fileBytes(path)] as const);
-  const outcomes = { read: 0, refused: 0 };
+  const outcomes = { read: 0, rejected: 0 };
   for (let seed = 0; seed < SEEDS; seed += 1) {
-    const lab = new LogLab();
-    await lab.fileSystem.makeDirectory('/node/log');
+    const fixture = new LogFixture();
+    await fixture.fileSystem.makeDirectory('/node/log');
     const last = original.segments.at(-1);
     for (const [path, bytes] of files) {
-      await lab.put(path, path === last ? mutate(bytes, new SeededRandom(seed)) : bytes);
+      await fixture.put(path, path === last ? mutate(bytes, new SeededRandom(seed)) : bytes);
     }
     try {
-      await lab.open();
-      await lab.readAll();
+      await fixture.open();
+      await fixture.readAll();
       outcomes.read += 1;
     } catch (error) {
       assert.ok(ConsensusError.is(error), `seed ${seed}: ${error instanceof Error ? error.stack : String(error)}`);
-      outcomes.refused += 1;
+      outcomes.rejected += 1;
     }
   }
-  assert.ok(outcomes.read > 50 && outcomes.refused > 50, JSON.stringify(outcomes));
+  assert.ok(outcomes.read > 50 && outcomes.rejected > 50, JSON.stringify(outcomes));
 });

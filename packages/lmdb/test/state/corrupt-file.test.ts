@@ -31,27 +31,27 @@ async function readState(directory: string): Promise<unknown> {
   }
 }
 
-const NO_DATABASE = /the pages that tell its newest state are not those of an LMDB database/;
+const NO_DATABASE = /its meta pages are invalid/;
 
-const DAMAGES: Readonly<Record<string, { damage(file: Buffer): Buffer; problem: RegExp }>> = {
-  'holds text': { damage: () => Buffer.from('this is no database'.repeat(1000)), problem: NO_DATABASE },
-  'holds zeros': { damage: (file) => Buffer.alloc(file.byteLength), problem: NO_DATABASE },
-  'lost its last pages': { damage: (file) => file.subarray(0, 2 * PAGE_BYTES + 1), problem: /its end is missing/ },
-  'lost all but its first page': { damage: (file) => file.subarray(0, PAGE_BYTES), problem: NO_DATABASE },
-  'has a damaged first meta page': { damage: (file) => filled(file, 0, 200), problem: NO_DATABASE },
-  'has a damaged second meta page': { damage: (file) => filled(file, PAGE_BYTES, 200), problem: NO_DATABASE },
-  'has two damaged meta pages': {
-    damage: (file) => filled(filled(file, 0, 200), PAGE_BYTES, 200),
+const CORRUPTIONS: Readonly<Record<string, { corrupt(file: Buffer): Buffer; problem: RegExp }>> = {
+  'contains text': { corrupt: () => Buffer.from('this is no database'.repeat(1000)), problem: NO_DATABASE },
+  'contains only zeros': { corrupt: (file) => Buffer.alloc(file.byteLength), problem: NO_DATABASE },
+  'lost its last pages': { corrupt: (file) => file.subarray(0, 2 * PAGE_BYTES + 1), problem: /it is truncated/ },
+  'lost all but its first page': { corrupt: (file) => file.subarray(0, PAGE_BYTES), problem: NO_DATABASE },
+  'has a corrupt first meta page': { corrupt: (file) => filled(file, 0, 200), problem: NO_DATABASE },
+  'has a corrupt second meta page': { corrupt: (file) => filled(file, PAGE_BYTES, 200), problem: NO_DATABASE },
+  'has two corrupt meta pages': {
+    corrupt: (file) => filled(filled(file, 0, 200), PAGE_BYTES, 200),
     problem: NO_DATABASE,
   },
-  'has keys out of order': { damage: withKeysOutOfOrder, problem: /page \d+ makes no sense/ },
-  'has an older meta page in the place of the newest': {
-    damage: (file) => withOlderMeta(file),
+  'has keys out of order': { corrupt: withKeysOutOfOrder, problem: /page \d+ is invalid/ },
+  'has an older meta page instead of the newest': {
+    corrupt: (file) => withOlderMeta(file),
     problem: NO_DATABASE,
   },
 };
 
-/** The first key of every leaf is behind all others of its page. */
+/** Makes the first key of every leaf greater than the other keys in its page. */
 function withKeysOutOfOrder(file: Buffer): Buffer {
   const changed = Buffer.from(file);
   for (let page = 2 * PAGE_BYTES; page < file.byteLength; page += PAGE_BYTES) {
@@ -70,7 +70,7 @@ function filled(file: Buffer, start: number, length: number): Buffer {
   return Buffer.from(file).fill(0xa5, start, start + length);
 }
 
-/** Two writes of that page are lost: its number does not follow that of the other. */
+/** Simulates two lost writes of the newest meta page, so that the transaction IDs are no longer consecutive. */
 function withOlderMeta(file: Buffer): Buffer {
   const older = Buffer.from(file);
   const [even, odd] = [0, PAGE_BYTES].map((start) => older.readBigUInt64LE(start + 152));
@@ -79,12 +79,12 @@ function withOlderMeta(file: Buffer): Buffer {
   return older;
 }
 
-for (const [what, { damage, problem }] of Object.entries(DAMAGES)) {
-  test(`a state whose file ${what} is refused, and nothing is made in its place`, async (t) => {
+for (const [what, { corrupt, problem }] of Object.entries(CORRUPTIONS)) {
+  test(`rejects a state whose file ${what}, and does not replace the file`, async (t) => {
     const { directory, path, bytes } = await newState(t);
-    const damaged = damage(bytes);
-    writeFileSync(path, damaged);
-    // LMDB must not get to see such a file: this process might not survive it.
+    const corrupted = corrupt(bytes);
+    writeFileSync(path, corrupted);
+    // The file must be rejected before LMDB maps it.
     await assert.rejects(readState(directory), (error: Error & { code: string }) => {
       assert.equal(error.code, 'CORRUPTION', error.message);
       assert.ok(error.message.includes(path), error.message);
@@ -92,13 +92,13 @@ for (const [what, { damage, problem }] of Object.entries(DAMAGES)) {
       assert.match(error.message, /add it as new; restore a backup only if the whole cluster is lost/);
       return true;
     });
-    assert.equal(Buffer.compare(readFileSync(path), damaged), 0, 'the file was changed');
+    assert.equal(Buffer.compare(readFileSync(path), corrupted), 0, 'the file was changed');
     writeFileSync(path, bytes);
     assert.deepEqual(await readState(directory), historyState(ENTRIES));
   });
 }
 
-test('a flipped bit in the file is noticed or does no harm; the process lives', async (t) => {
+test('a flipped bit in the file is detected or harmless, and the process survives', async (t) => {
   const flips = await runBitFlips(50, 3);
   t.diagnostic([...countFlips(flips)].map(([name, count]) => `${count} ${name}`).join(', '));
   assert.equal(flips.length, 150);

@@ -14,10 +14,10 @@ type Table = Pick<StateTable<number, number>, 'put' | 'remove' | 'range'>;
 const KEYS = 40;
 const REQUESTS = 1500;
 
-/** Few, so that they come again within a group. */
+/** Only a few ranges, so that they recur within a batch. */
 const QUEUES: readonly RangeOptions<number>[] = [{}, { reverse: true }, { from: 10 }, { to: 30, reverse: true }];
 
-/** Takes from queues and fills them. Returns what it saw, or throws that half-way. */
+/** Dequeues and enqueues rows at random. Returns the rows it saw, or sometimes throws them halfway. */
 function work(tableOf: (name: string) => Table, seed: number): string {
   const random = new SeededRandom(seed);
   const seen: unknown[] = [];
@@ -27,7 +27,7 @@ function work(tableOf: (name: string) => Table, seed: number): string {
     for (let puts = random.chance(0.1) ? random.below(KEYS) : 0; puts > 0; puts -= 1) {
       table.put(random.below(KEYS), seed);
     }
-    // The others are left open.
+    // Iterators that are not exhausted are deliberately left open.
     for (let row = rows.next(); row.done !== true && random.chance(0.8); row = rows.next()) {
       seen.push(row.value);
       table.remove(random.chance(0.9) ? row.value[0] : random.below(KEYS));
@@ -64,7 +64,7 @@ function expectedResults(): unknown[] {
 }
 
 for (const groupMax of [1, 10, 200]) {
-  test(`queues give the same results in groups of up to ${groupMax} requests, whatever is written`, async (context) => {
+  test(`queues give the same results in batches of up to ${groupMax} requests, whenever the state is written`, async (context) => {
     const codec = msgpackCodec<number, string>();
     const machine = new LmdbStateMachine<number, string>({
       directory: makeDirectory(context),

@@ -5,59 +5,59 @@ import { FakeTime } from '../../support/fake-time.ts';
 import { busyTimers, filledMap, type Options, open, openMap, restore, type Taken, take } from './mem-state-support.ts';
 
 const KEYS = 50_000;
-const PIECE_BYTES = 64 * 1024;
+const CHUNK_BYTES = 64 * 1024;
 
-/** Bytes may lie between two turns that are in no frame yet, and frames that follow a full piece. */
-const FEWEST_TURNS = 0.7;
+/** The minimum number of yields per chunk. It is below 1 because frames and chunks do not align. */
+const YIELDS_PER_CHUNK_MIN = 0.7;
 
-describe('MemStateMachine leaves the event loop its turns', () => {
-  test('BUG-20 while a snapshot is encoded', async () => {
-    let turns = 0;
-    const timers = busyTimers(() => (turns += 1));
+describe('MemStateMachine yields to the event loop', () => {
+  test('while a snapshot is encoded', async () => {
+    let ticks = 0;
+    const timers = busyTimers(() => (ticks += 1));
     for (const mutableLevels of [1, 2]) {
-      turns = 0;
+      ticks = 0;
       const { chunks } = await take(await filledMap(KEYS, { mutableLevels, timers }));
-      assert.ok(turns >= FEWEST_TURNS * piecesIn(chunks), `${turns} turns for ${piecesIn(chunks)} pieces`);
+      assert.ok(ticks >= YIELDS_PER_CHUNK_MIN * chunksIn(chunks), `${ticks} ticks for ${chunksIn(chunks)} chunks`);
     }
-    turns = 0;
+    ticks = 0;
     const { chunks } = await take(await filledMap(KEYS, { timers }));
-    assert.ok(turns >= FEWEST_TURNS * piecesIn(chunks), `${turns} turns for ${piecesIn(chunks)} pieces`);
+    assert.ok(ticks >= YIELDS_PER_CHUNK_MIN * chunksIn(chunks), `${ticks} ticks for ${chunksIn(chunks)} chunks`);
   });
 
   test('while a snapshot is restored from a stream that never waits', async () => {
     const { snapshot, chunks } = await take(await filledMap(KEYS));
-    let turns = 0;
-    const copy = await openMap({ timers: busyTimers(() => (turns += 1)) });
+    let ticks = 0;
+    const copy = await openMap({ timers: busyTimers(() => (ticks += 1)) });
     for (const given of [chunks, [Buffer.concat(chunks)]]) {
-      turns = 0;
+      ticks = 0;
       await restore(copy, snapshot, given);
-      assert.ok(turns >= FEWEST_TURNS * piecesIn(chunks), `${turns} turns for ${piecesIn(chunks)} pieces`);
+      assert.ok(ticks >= YIELDS_PER_CHUNK_MIN * chunksIn(chunks), `${ticks} ticks for ${chunksIn(chunks)} chunks`);
       assert.equal(copy.state.size, KEYS);
     }
   });
 
-  test('while a large value is looked at that may have one object in two places', async () => {
+  test('while it encodes a large value with a shared reference', async () => {
     const items = Array.from({ length: KEYS }, (_, number) => ({ number }));
-    let turns = 0;
+    let ticks = 0;
     const options: Options<unknown> = { initialState: () => ({ items, again: items[0] }), apply: () => null };
-    const { chunks } = await take(await open({ ...options, timers: busyTimers(() => (turns += 1)) }));
-    assert.ok(turns > 0, 'it was looked at in one piece');
+    const { chunks } = await take(await open({ ...options, timers: busyTimers(() => (ticks += 1)) }));
+    assert.ok(ticks > 0, 'the value was encoded without yielding');
     assert.ok(chunks.length > 1);
   });
 
-  test('with the timers of the system unless it is given others', async () => {
+  test('with the system timers by default', async () => {
     const machine = await filledMap(KEYS);
-    const { taken, turns } = await countTurns(() => take(machine));
-    assert.ok(turns >= FEWEST_TURNS * piecesIn(taken.chunks), `${turns} turns`);
+    const { taken, ticks } = await countTicks(() => take(machine));
+    assert.ok(ticks >= YIELDS_PER_CHUNK_MIN * chunksIn(taken.chunks), `${ticks} ticks`);
     const copy = await openMap();
-    const restored = await countTurns(() => restore(copy, taken.snapshot, taken.chunks));
-    assert.ok(restored.turns >= FEWEST_TURNS * piecesIn(taken.chunks), `${restored.turns} turns`);
+    const restored = await countTicks(() => restore(copy, taken.snapshot, taken.chunks));
+    assert.ok(restored.ticks >= YIELDS_PER_CHUNK_MIN * chunksIn(taken.chunks), `${restored.ticks} ticks`);
   });
 
-  test('while an application takes its time with the parts of a small state', async () => {
+  test('while slow hooks process the parts of a small state', async () => {
     const clock = new FakeTime();
     let longestMs = 0;
-    let turnMs = 0;
+    let lastTickMs = 0;
     const options: Options<number[]> = {
       initialState: () => Array.from({ length: 100 }, (_, number) => number),
       apply: () => null,
@@ -77,19 +77,19 @@ describe('MemStateMachine leaves the event loop its turns', () => {
       },
       clock,
       timers: busyTimers(() => {
-        longestMs = Math.max(longestMs, clock.nowMs() - turnMs);
-        turnMs = clock.nowMs();
+        longestMs = Math.max(longestMs, clock.nowMs() - lastTickMs);
+        lastTickMs = clock.nowMs();
       }),
     };
     const machine = await open(options);
     const { snapshot, chunks } = await take(machine);
     await restore(machine, snapshot, chunks);
     assert.deepEqual([machine.state.length, clock.nowMs()], [100, 200]);
-    assert.ok(longestMs > 0 && longestMs <= 12, `the loop stood still for ${longestMs} ms`);
+    assert.ok(longestMs > 0 && longestMs <= 12, `the event loop was blocked for ${longestMs} ms`);
   });
 
-  test('and takes none for a small state', async () => {
-    const timers = busyTimers(() => assert.fail('a turn was waited for'));
+  test('except for a small state', async () => {
+    const timers = busyTimers(() => assert.fail('unexpected yield'));
     const machine = await filledMap(100, { clock: new FakeTime(), timers });
     const { snapshot, chunks } = await take(machine);
     await restore(machine, snapshot, chunks);
@@ -97,23 +97,23 @@ describe('MemStateMachine leaves the event loop its turns', () => {
   });
 });
 
-function piecesIn(chunks: Taken['chunks']): number {
-  return Math.floor(Buffer.concat(chunks).byteLength / PIECE_BYTES);
+function chunksIn(chunks: Taken['chunks']): number {
+  return Math.floor(Buffer.concat(chunks).byteLength / CHUNK_BYTES);
 }
 
-/** How often the event loop came round while something ran. */
-async function countTurns<Result>(
+/** Counts the event-loop ticks that pass while `run` is running. */
+async function countTicks<Result>(
   run: () => Promise<Result>,
-): Promise<{ readonly taken: Result; readonly turns: number }> {
-  let [turns, isDone] = [0, false];
+): Promise<{ readonly taken: Result; readonly ticks: number }> {
+  let [ticks, isDone] = [0, false];
   const counting = (async () => {
     while (!isDone) {
       await setImmediate();
-      turns += 1;
+      ticks += 1;
     }
   })();
   const taken = await run();
   isDone = true;
   await counting;
-  return { taken, turns };
+  return { taken, ticks };
 }

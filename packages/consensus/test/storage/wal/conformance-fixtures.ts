@@ -1,4 +1,4 @@
-/** Places of the conformance suite with a log in files: on the real disk, and on one that crashes and fails. */
+/** Conformance fixtures for `FileLogStore`: on the real disk, and on a simulated disk that crashes and fails. */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -10,15 +10,15 @@ import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-s
 import type { Timers } from '../../../src/ports/clock.ts';
 import type { LogStore } from '../../../src/ports/log-store.ts';
 import { FileLogStore } from '../../../src/storage/wal/index.ts';
-import { damagedSegment } from './damaged-segment.ts';
+import { corruptSegment } from './segment-file.ts';
 
 export const DIRECTORY = '/node/log';
 
-/** Small ones are made and read in less time. */
+/** Smaller than the default, so that segments are faster to create and read. */
 const SEGMENT_BYTES = 4 * 1024 * 1024;
 
-/** Nobody waits for the committed position to be noted. */
-export const QUICK_TIMERS: Timers = {
+/** Timers that fire in the next tick, so that tests do not wait for the lazy writes. */
+export const IMMEDIATE_TIMERS: Timers = {
   setTimer: (_delayMs, callback) => {
     const handle = setImmediate(callback);
     return { cancel: () => clearImmediate(handle) };
@@ -30,23 +30,23 @@ export function diskPlace(): LogStorePlace {
   const directory = mkdtempSync(join(tmpdir(), 'zlayer-log-'));
   return {
     location: directory,
-    make: () => new FileLogStore({ directory, segmentBytes: SEGMENT_BYTES, timers: QUICK_TIMERS }),
+    make: () => new FileLogStore({ directory, segmentBytes: SEGMENT_BYTES, timers: IMMEDIATE_TIMERS }),
     remove: () => rmSync(directory, { recursive: true }),
     damage: (damage) => {
       const name = readdirSync(directory).findLast((each) => each.endsWith('.log')) ?? '';
-      writeFileSync(join(directory, name), damagedSegment(readFileSync(join(directory, name)), damage));
+      writeFileSync(join(directory, name), corruptSegment(readFileSync(join(directory, name)), damage));
     },
   };
 }
 
-/** A disk in memory: what was not synced may be lost in any sectors. */
+/** A simulated disk. A crash may lose any unsynced sector. */
 export class MemoryPlace implements LogStorePlace {
   readonly location: string = DIRECTORY;
   readonly #segmentBytes: number;
   readonly #faults = new FaultSwitch();
   fileSystem: MemFileSystem = new MemFileSystem({ faults: this.#faults });
 
-  /** The first segment has a 32nd of it. */
+  /** @param segmentBytes The maximum segment size. The first segment is 1/32 of it. */
   constructor(segmentBytes: number) {
     this.#segmentBytes = segmentBytes;
   }
@@ -54,10 +54,10 @@ export class MemoryPlace implements LogStorePlace {
   make(): LogStore {
     const { fileSystem } = this;
     const segmentBytes = this.#segmentBytes;
-    return new FileLogStore({ directory: DIRECTORY, segmentBytes, fileSystem, timers: QUICK_TIMERS });
+    return new FileLogStore({ directory: DIRECTORY, segmentBytes, fileSystem, timers: IMMEDIATE_TIMERS });
   }
 
-  /** A kill, a power failure that leaves nothing, or one that leaves something of what was not synced. */
+  /** Depending on the seed: a kill, or a power failure that loses all or some of the unsynced data. */
   crash(seed: number): void {
     const before = this.fileSystem;
     if (seed % 5 === 4) {
@@ -84,7 +84,7 @@ export class MemoryPlace implements LogStorePlace {
 
   async damage(damage: LogStoreDamage): Promise<void> {
     const path = this.fileSystem.filePaths().findLast((each) => each.endsWith('.log')) ?? '';
-    const bytes = damagedSegment(this.fileSystem.fileBytes(path), damage);
+    const bytes = corruptSegment(this.fileSystem.fileBytes(path), damage);
     const file = await this.fileSystem.openForWriting(path);
     await file.truncate(bytes.byteLength);
     await file.write(0, bytes);
