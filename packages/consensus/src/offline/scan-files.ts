@@ -116,9 +116,9 @@ export async function listSnapshots(
   identity: StoreIdentity,
   onIssue: OnIssue,
 ): Promise<SnapshotListing> {
-  const { snapshots, damaged, unfinished } = await listFiles(directory);
+  const { snapshots, corrupt, unfinished } = await listFiles(directory);
   const corruptPaths: string[] = [];
-  for (const { path, problem } of damaged) {
+  for (const { path, problem } of corrupt) {
     if (path.endsWith('.damaged')) {
       onIssue({ severity: 'note', file: path, index: null, problem: 'a corrupt snapshot that the node has set aside' });
     } else {
@@ -142,7 +142,7 @@ async function listFiles(directory: string): ReturnType<typeof listSnapshotFiles
         throw error;
       }
       if ((await listDirectory(directory)) === null) {
-        return { snapshots: [], damaged: [], unfinished: [] };
+        return { snapshots: [], corrupt: [], unfinished: [] };
       }
     }
   }

@@ -122,7 +122,7 @@ describe('the writer of a backup', () => {
             await writer.discard();
           }
         },
-        (error) => error instanceof StorageError && /can't write the backup: the disk is full/.test(error.message),
+        (error) => error instanceof StorageError && /cannot write the backup: the disk is full/.test(error.message),
       );
       assert.deepEqual(await readdir(directory), []);
     });

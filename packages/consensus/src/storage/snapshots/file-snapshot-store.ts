@@ -157,7 +157,7 @@ export class FileSnapshotStore implements SnapshotStore {
   }
 
   listCorrupt(): readonly CorruptSnapshot[] {
-    return this.#retained.damaged;
+    return this.#retained.corrupt;
   }
 
   discardLatest(reason: unknown): Promise<StoredSnapshot | null> {

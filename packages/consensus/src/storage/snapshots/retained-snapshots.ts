@@ -21,19 +21,19 @@ export class RetainedSnapshots {
   #list: RetainedSnapshot[] = [];
   /** The snapshots whose file may still be open. */
   readonly #open = new Set<RetainedSnapshot>();
-  readonly #damaged: CorruptSnapshot[] = [];
+  readonly #corrupt: CorruptSnapshot[] = [];
 
   constructor(deps: RetainedSnapshotsDeps) {
     this.#deps = deps;
   }
 
   /** Loads the result of a directory scan. This removes old snapshots, so the directory must be synced first. */
-  async load({ snapshots, damaged }: DirectoryState): Promise<void> {
+  async load({ snapshots, corrupt }: DirectoryState): Promise<void> {
     const { fileSystem } = this.#deps;
-    this.#damaged.length = 0;
-    for (const { sequence, location, problem, isQuarantined } of damaged) {
+    this.#corrupt.length = 0;
+    for (const { sequence, location, problem, isQuarantined } of corrupt) {
       if (isQuarantined) {
-        this.#damaged.push({ location, problem });
+        this.#corrupt.push({ location, problem });
       } else {
         await this.#quarantine(sequence, problem, { path: location, rename: (to) => fileSystem.rename(location, to) });
       }
@@ -47,8 +47,8 @@ export class RetainedSnapshots {
   }
 
   /** The corrupt files, oldest first. */
-  get damaged(): readonly CorruptSnapshot[] {
-    return [...this.#damaged];
+  get corrupt(): readonly CorruptSnapshot[] {
+    return [...this.#corrupt];
   }
 
   /** `null` if the newest is corrupt. An older snapshot is not a substitute: callers rely on the newest's position. */
@@ -89,7 +89,7 @@ export class RetainedSnapshots {
     }
     this.#open.clear();
     this.#list = [];
-    this.#damaged.length = 0;
+    this.#corrupt.length = 0;
   }
 
   async #quarantine(
@@ -98,16 +98,16 @@ export class RetainedSnapshots {
     file: { readonly path: string; rename(to: string): Promise<void> },
   ): Promise<void> {
     const { fileSystem, directory } = this.#deps;
-    const location = join(directory, fileName('damaged', sequence));
-    if (this.#damaged.some((known) => known.location === location)) {
+    const location = join(directory, fileName('quarantined', sequence));
+    if (this.#corrupt.some((known) => known.location === location)) {
       return;
     }
     try {
       await file.rename(location);
       await fileSystem.syncDirectory(directory);
-      this.#damaged.push({ location, problem });
+      this.#corrupt.push({ location, problem });
     } catch {
-      this.#damaged.push({ location: file.path, problem });
+      this.#corrupt.push({ location: file.path, problem });
     }
   }
 

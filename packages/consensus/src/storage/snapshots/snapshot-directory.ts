@@ -19,7 +19,7 @@ import { checkedFileSystem } from '../file-io.ts';
 import type { UnfinishedFileInfo } from './file-snapshot-writer.ts';
 import { isCorruption, openSnapshotFile, readChecked, readHeader, type SnapshotFile } from './snapshot-file.ts';
 
-type FileKind = 'unfinished' | 'snapshot' | 'damaged';
+type FileKind = 'unfinished' | 'snapshot' | 'quarantined';
 
 interface FileName {
   readonly name: string;
@@ -30,10 +30,10 @@ interface FileName {
 const SUFFIXES: Readonly<Record<FileKind, string>> = {
   unfinished: '.unfinished',
   snapshot: '.snapshot',
-  damaged: '.snapshot.damaged',
+  quarantined: '.snapshot.damaged',
 };
 
-const KINDS = ['unfinished', 'snapshot', 'damaged'] as const;
+const KINDS = ['unfinished', 'snapshot', 'quarantined'] as const;
 const DIGITS = 16;
 
 export function fileName(kind: FileKind, sequence: number): string {
@@ -77,7 +77,7 @@ export interface SnapshotFiles {
   /** The files with a valid header, trailer and size. Their blocks have not been checked. */
   readonly snapshots: readonly ListedSnapshotFile[];
   /** The files that fail those checks, or were quarantined earlier. */
-  readonly damaged: readonly { readonly path: string; readonly problem: string }[];
+  readonly corrupt: readonly { readonly path: string; readonly problem: string }[];
   /** The paths of the files that were not completely written. */
   readonly unfinished: readonly string[];
 }
@@ -102,7 +102,7 @@ export async function listSnapshotFiles(
       snapshot,
       owner: header.owner,
     })),
-    damaged: state.damaged.map(({ location, problem }) => ({ path: location, problem })),
+    corrupt: state.corrupt.map(({ location, problem }) => ({ path: location, problem })),
     unfinished: [...state.obsolete, ...unfinished],
   };
 }
@@ -168,7 +168,7 @@ export interface DirectoryState {
   /** The files with a valid header, trailer and size, oldest first. */
   readonly snapshots: readonly NumberedSnapshot[];
   /** The corrupt files, oldest first. */
-  readonly damaged: readonly CorruptFile[];
+  readonly corrupt: readonly CorruptFile[];
   /** The newest unfinished file, if its header is intact. */
   readonly unfinished: UnfinishedFileInfo | null;
   /** The paths of all other unfinished files. */
@@ -182,24 +182,24 @@ export interface DirectoryState {
 export async function readDirectory(fileSystem: FileSystem, directory: string): Promise<DirectoryState> {
   const names = findFileNames(await fileSystem.list(directory));
   const snapshots: NumberedSnapshot[] = [];
-  const damaged: CorruptFile[] = [];
+  const corrupt: CorruptFile[] = [];
   for (const { name, kind, sequence } of names) {
     const path = join(directory, name);
-    if (kind === 'damaged') {
-      damaged.push({ sequence, location: path, problem: 'quarantined by an earlier run', isQuarantined: true });
+    if (kind === 'quarantined') {
+      corrupt.push({ sequence, location: path, problem: 'quarantined by an earlier run', isQuarantined: true });
     } else if (kind === 'snapshot') {
       const found = await orCorruptionMessage(() => openSnapshotFile(fileSystem, path));
       if (typeof found === 'string') {
-        damaged.push({ sequence, location: path, problem: found, isQuarantined: false });
+        corrupt.push({ sequence, location: path, problem: found, isQuarantined: false });
       } else {
         snapshots.push({ sequence, file: found });
       }
     }
   }
   const unfinished = names.filter(({ kind }) => kind === 'unfinished');
-  const place = await readUnfinishedInfo(fileSystem, directory, unfinished.at(-1));
-  const obsolete = unfinished.map(({ name }) => join(directory, name)).filter((path) => path !== place?.path);
-  return { lastSequence: names.at(-1)?.sequence ?? 0, snapshots, damaged, unfinished: place, obsolete };
+  const info = await readUnfinishedInfo(fileSystem, directory, unfinished.at(-1));
+  const obsolete = unfinished.map(({ name }) => join(directory, name)).filter((path) => path !== info?.path);
+  return { lastSequence: names.at(-1)?.sequence ?? 0, snapshots, corrupt, unfinished: info, obsolete };
 }
 
 async function readUnfinishedInfo(

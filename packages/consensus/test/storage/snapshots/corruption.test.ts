@@ -135,7 +135,7 @@ describe('a corrupt snapshot', () => {
     await expectCorruption(store, /corrupt at byte/);
     assert.equal(await store.latest(), null);
     assert.deepEqual(namesIn(fileSystem), ['0000000000000001.snapshot', '0000000000000002.snapshot.damaged']);
-    assert.deepEqual(await store.discardLatest('it is damaged'), OLDER.stored);
+    assert.deepEqual(await store.discardLatest('it is corrupt'), OLDER.stored);
     await expectLatest(store, OLDER);
     assert.match(store.listCorrupt()[0]?.problem ?? '', /is corrupt at byte/);
   });
@@ -242,10 +242,10 @@ test('lists the files without opening a store or modifying them', async () => {
   await store.close();
   fileSystem.flipBit(`${DIRECTORY}/0000000000000002.snapshot`, 100);
   const names = namesIn(fileSystem);
-  const { snapshots, damaged, unfinished } = await listSnapshotFiles(DIRECTORY, fileSystem);
+  const { snapshots, corrupt, unfinished } = await listSnapshotFiles(DIRECTORY, fileSystem);
   assert.deepEqual(snapshots, [{ path: PATH, snapshot: OLDER.stored, owner: '' }]);
   assert.deepEqual(
-    damaged.map(({ path }) => path),
+    corrupt.map(({ path }) => path),
     [`${DIRECTORY}/0000000000000002.snapshot`],
   );
   assert.deepEqual(unfinished, [`${DIRECTORY}/0000000000000003.unfinished`]);
