@@ -101,7 +101,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/engine/admission.ts',
-        search: 'isTooLong ? tooLong(delayMs) : null',
+        search: 'isTooLong ? queueDelayError(delayMs) : null',
         replace: 'null',
       },
     ],

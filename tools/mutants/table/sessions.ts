@@ -28,13 +28,13 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
       },
       {
         file: STATE_MACHINE,
-        search: 'if (session === undefined || isOver(session, timeMs))',
-        replace: 'if (session === undefined || isOver(session, (this as any).clock.wallMs()))',
+        search: 'if (session === undefined || isExpired(session, timeMs))',
+        replace: 'if (session === undefined || isExpired(session, (this as any).clock.wallMs()))',
       },
       {
         file: STATE_MACHINE,
-        search: '|| number <= newest || isOver(session, timeMs)',
-        replace: '|| number <= newest || isOver(session, (this as any).clock.wallMs())',
+        search: '|| number <= newest || isExpired(session, timeMs)',
+        replace: '|| number <= newest || isExpired(session, (this as any).clock.wallMs())',
       },
     ],
     options: { settings: { sessionTtlMs: 300 } },
@@ -47,8 +47,9 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: STATE_MACHINE,
-        search: 'return resultOf(session.answers.get(number));',
-        replace: 'return resultOf(this.#table.copy().find(({ answers }) => answers.has(number))?.answers.get(number));',
+        search: 'return resultOf(session.responses.get(number));',
+        replace:
+          'return resultOf(this.#table.copy().find(({ responses }) => responses.has(number))?.responses.get(number));',
       },
     ],
     options,
@@ -61,8 +62,8 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: STATE_MACHINE,
-        search: 'if (number <= session.answers.acknowledgedUpTo || session.answers.has(number))',
-        replace: 'if (number <= session.answers.newest)',
+        search: 'if (number <= session.responses.acknowledgedUpTo || session.responses.has(number))',
+        replace: 'if (number <= session.responses.newest)',
       },
     ],
     options,
@@ -75,8 +76,8 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: TABLE,
-        search: '    session.answers.set(number, answer);\n',
-        replace: '    this.#drop(session, number - 1);\n    session.answers.set(number, answer);\n',
+        search: '    session.responses.set(number, cached);\n',
+        replace: '    this.#drop(session, number - 1);\n    session.responses.set(number, cached);\n',
       },
     ],
     options,

@@ -1,5 +1,5 @@
 /**
- * The committed entries that the state machine does not have yet, as positions in the log:
+ * The range of entries that are committed but not yet applied:
  *
  * ```text
  *   applied <= endIndex <= committedIndex
@@ -8,46 +8,46 @@
  */
 import type { LogId, LogIndex } from '../core/ids.ts';
 
-export interface ApplyQueueParts {
-  /** A state that survives a restart by itself must not get ahead of the log on this node's disk. */
+export interface ApplyQueueDeps {
+  /** A durable state machine must not get ahead of the durable part of this node's log. */
   readonly stateMachine: { readonly isDurable: boolean };
   readonly log: { readonly durableIndex: LogIndex };
 }
 
 export class ApplyQueue {
-  /** The last entry that the state holds. It goes back only when a wrong state is replaced. */
+  /** The last applied entry. It moves backwards only when a diverged state is repaired. */
   applied: LogId;
-  /** It never goes back. */
+  /** Never decreases. */
   committedIndex: LogIndex;
-  /** When the call of `apply` that is under way began, in monotonic ms; `null` between calls. */
+  /** The monotonic time at which the current `apply` call started; `null` between calls. */
   startedMs: number | null = null;
-  /** A majority has another state after the same entries, and this one is not replaced yet. */
+  /** True from the detection of a divergence from the majority's state until the state is replaced. */
   isStateWrong = false;
-  readonly #parts: ApplyQueueParts;
+  readonly #deps: ApplyQueueDeps;
 
-  constructor(parts: ApplyQueueParts, applied: LogId) {
-    this.#parts = parts;
+  constructor(deps: ApplyQueueDeps, applied: LogId) {
+    this.#deps = deps;
     this.applied = applied;
     this.committedIndex = applied.index;
   }
 
   /** The last entry that may be applied now. */
   get endIndex(): LogIndex {
-    const { stateMachine, log } = this.#parts;
+    const { stateMachine, log } = this.#deps;
     return stateMachine.isDurable ? Math.min(this.committedIndex, log.durableIndex) : this.committedIndex;
   }
 
-  /** Might committed entries be waiting for news of this node's disk? */
+  /** True if committed entries may be waiting for this node's log to become durable. */
   get isHeldBack(): boolean {
-    return this.#parts.stateMachine.isDurable && this.applied.index < this.committedIndex;
+    return this.#deps.stateMachine.isDurable && this.applied.index < this.committedIndex;
   }
 
-  /** Up to here the log is both applied and durable on this node. */
+  /** The last index that is both applied and durable in this node's log. */
   get settledIndex(): LogIndex {
-    return Math.min(this.applied.index, this.#parts.log.durableIndex);
+    return Math.min(this.applied.index, this.#deps.log.durableIndex);
   }
 
-  /** How far the state may be read: 0 for a wrong one, `null` while entries are being applied, perhaps in parts. */
+  /** The applied index that reads may observe: 0 for a diverged state, and `null` while a batch is partly applied. */
   get readableIndex(): LogIndex | null {
     if (this.startedMs !== null) {
       return null;

@@ -1,4 +1,6 @@
-/** What was applied, as an application reads it: the requests themselves, one after the other. */
+/**
+ * The change feed: reads applied requests back from the log, in order and without duplicates, for any state machine.
+ */
 
 import { CompactedError } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
@@ -10,36 +12,40 @@ import type { Reads } from '../engine/reads.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import type { LogStore } from '../ports/log-store.ts';
 import { isWrapped, unwrap } from './session-bytes.ts';
-import type { SkippedEntries } from './skipped-entries.ts';
+import type { SkippedEntries } from './session-table.ts';
 
-/** One that was applied, and where it stands in the log of every node. */
+/** A request that was applied, with its log ID, which is the same on every node. */
 export interface AppliedRequest<Request> {
   readonly logId: LogId;
-  /** By the clock of the leader, ms since 1970; never goes back. */
+  /** The leader's wall clock time in milliseconds since 1970. Never decreases along the log. */
   readonly timeMs: number;
   readonly request: Request;
 }
 
+/** Options for `changes`. */
 export interface ChangesOptions {
-  /** The position to begin with: behind the last one that was seen, to go on there. Default: what is applied from now on. */
+  /** The first log index to read. To resume, pass the last index seen plus 1. Default: the next entry to be applied. */
   readonly from?: LogIndex | undefined;
-  /** Ends it, and the loop over it. */
+  /** Ends the iteration without an error. */
   readonly signal?: AbortSignal | undefined;
 }
 
 const CHANGES_OPTIONS: OptionNames<ChangesOptions> = { from: 'count?', signal: 'signal?' };
 
 export interface RequestsSource<Request> {
-  /** Resolves with what follows, when there is something. */
+  /** Resolves with the next batch once the entry at `fromIndex` has been applied. */
   readonly read: (
     fromIndex: LogIndex,
   ) => Promise<{ readonly requests: readonly Entry[]; readonly nextIndex: LogIndex }>;
   readonly decode: (payload: Uint8Array) => Request;
-  /** Where it begins if nothing was said. */
+  /** Returns the default for `from`. */
   readonly now: () => LogIndex | Promise<LogIndex>;
 }
 
-/** Begins with the call, not with the first value. @throws TypeError for options that are wrong */
+/**
+ * Creates the iterator of a change feed. The start position is fixed by this call, not by the first `next`.
+ * @throws TypeError for invalid options
+ */
 export function appliedRequests<Request>(
   options: ChangesOptions,
   source: RequestsSource<Request>,
@@ -61,7 +67,7 @@ async function* follow<Request>(
       const { requests, nextIndex } = await read(index);
       for (const { logId, timeMs, payload } of requests) {
         signal?.throwIfAborted();
-        // A copy: the node goes on with its own.
+        // The log ID is copied because the node still uses the original.
         yield { logId: { ...logId }, timeMs, request: decode(payload) };
       }
       index = nextIndex;
@@ -73,13 +79,11 @@ async function* follow<Request>(
   }
 }
 
-/** What this node has applied, read back out of the log: in order, each request once, whatever the state machine is. */
-
-/** Most entries, and about as many bytes, that are read at once. */
+/** The maximum number of entries in a batch, and its approximate maximum size. */
 const ENTRIES_MAX = 256;
 const BYTES_MAX = 1024 * 1024;
 
-export interface AppliedRequestsParts {
+export interface AppliedRequestsDeps {
   readonly cache: Pick<LogCache, 'slice'>;
   readonly logStore: Pick<LogStore, 'read'>;
   readonly reads: Pick<Reads, 'whenApplied'>;
@@ -88,38 +92,38 @@ export interface AppliedRequestsParts {
   readonly purgedIndex: () => LogIndex;
 }
 
-/** A piece of the log, as far as it was read. */
 export interface AppliedBatch {
-  /** With nothing but the request as payload. There may be none: the log has other entries, too. */
+  /** Entries whose payload is the bare request. May be empty, because the log also contains other kinds of entries. */
   readonly requests: readonly Entry[];
-  /** Where to go on. */
+  /** The index at which the next read starts. */
   readonly nextIndex: LogIndex;
 }
 
+/** Reads the applied requests from this node's log. */
 export class AppliedRequests {
-  readonly #parts: AppliedRequestsParts;
+  readonly #deps: AppliedRequestsDeps;
 
-  constructor(parts: AppliedRequestsParts) {
-    this.#parts = parts;
+  constructor(deps: AppliedRequestsDeps) {
+    this.#deps = deps;
   }
 
   /**
-   * Resolves when this node has applied the entry at `fromIndex`, with what there is from there on.
-   * @throws CompactedError when the log does not reach back so far
+   * Waits until this node has applied the entry at `fromIndex`, and resolves with a batch that starts there.
+   * @throws CompactedError if that entry is no longer available
    */
   async read(fromIndex: LogIndex, options: PendingOptions): Promise<AppliedBatch> {
-    const { cache, logStore, reads, appliedIndex } = this.#parts;
-    this.#requireKept(fromIndex);
+    const { cache, logStore, reads, appliedIndex } = this.#deps;
+    this.#requireRetained(fromIndex);
     await reads.whenApplied(fromIndex, options);
-    this.#requireKept(fromIndex);
+    this.#requireRetained(fromIndex);
     const toIndex = Math.min(appliedIndex() + 1, fromIndex + ENTRIES_MAX);
     const entries = cache.slice(fromIndex, toIndex) ?? (await logStore.read(fromIndex, toIndex, BYTES_MAX));
-    // They may have gone while they were read.
-    this.#requireKept(fromIndex);
+    // The entries may have been purged during the read.
+    this.#requireRetained(fromIndex);
     const requests: Entry[] = [];
     let nextIndex = fromIndex;
     for (let bytes = 0; nextIndex < fromIndex + entries.length && bytes < BYTES_MAX; nextIndex += 1) {
-      // A cast: it is less than the length.
+      // Safe: the loop condition keeps the offset within the array.
       const entry = entries[nextIndex - fromIndex] as Entry;
       const request = this.#requestIn(entry);
       if (request !== null) {
@@ -130,8 +134,8 @@ export class AppliedRequests {
     return { requests, nextIndex };
   }
 
-  #requireKept(fromIndex: LogIndex): void {
-    const { purgedIndex, skipped } = this.#parts;
+  #requireRetained(fromIndex: LogIndex): void {
+    const { purgedIndex, skipped } = this.#deps;
     const lostIndex = Math.max(purgedIndex(), skipped.forgottenUpTo);
     if (fromIndex <= lostIndex) {
       throw new CompactedError(fromIndex, lostIndex + 1);
@@ -144,12 +148,10 @@ export class AppliedRequests {
       return kind === 'normal' ? entry : null;
     }
     const wrapped = unwrap(payload);
-    const isApplied = 'request' in wrapped && !this.#parts.skipped.has(logId.index);
+    const isApplied = 'request' in wrapped && !this.#deps.skipped.has(logId.index);
     return isApplied ? normalEntry(logId, timeMs, wrapped.request) : null;
   }
 }
-
-/** Where a node reads the requests that were applied. */
 
 export function logOf(runtime: Runtime): AppliedRequests {
   const { group, cache, logStore, stateMachine } = runtime.context;

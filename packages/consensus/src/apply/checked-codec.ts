@@ -1,45 +1,53 @@
 /**
- * The application's codec, as a node uses it: whatever it throws says what was not done.
+ * Wraps the application's codec with size checks, validation and typed errors.
  *
- * What can't be read is never appended: every node that applies it would stop, now and after each restart. So the
- * leader decodes first, and applies that value: decoding twice costs 1.2 times the CPU per write
- * (three nodes in one process, 256 writes of 256 B in flight).
+ * A request that cannot be decoded must never be appended: every node that applied it would stop, and stop again after
+ * each restart. The leader therefore decodes each request before appending it, and later applies that same value.
+ * Decoding twice costs 1.2 times the CPU per write (three nodes in one process, 256 writes of 256 B in flight).
  */
 
-import { ConsensusError, PayloadTooLargeError, SerializationError } from '../base/errors.ts';
+import { isDeepStrictEqual, types } from 'node:util';
+import {
+  ConsensusError,
+  describeValue,
+  InvalidRequestError,
+  PayloadTooLargeError,
+  SerializationError,
+} from '../base/errors.ts';
 import { requestCodecOf, type ValueCodec } from '../codec/msgpack-codec.ts';
+import { thrownOf } from '../ports/apply-function.ts';
 import type { Codec } from '../ports/codec.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
-import { FoundPayloads } from './found-payloads.ts';
+import { DecodedPayloads } from './decoded-payloads.ts';
 import { decodeInSession, encodeForSession, isInSession, isWrapped, unwrap, wrapPlain } from './session-bytes.ts';
-import { validateRequest } from './validate-request.ts';
 
-type Encode = (codec: Codec<unknown, unknown>, request: unknown, own: ValueCodec | null) => Uint8Array;
+type Encode = (codec: Codec<unknown, unknown>, request: unknown, defaultCodec: ValueCodec | null) => Uint8Array;
 type Validator = Pick<StateMachine<unknown, unknown>, 'validate' | 'readsByCodec'>;
 
 export class CheckedCodec implements Codec<unknown, unknown> {
   readonly id: string;
-  /** Are payloads decoded as they are in the log, or only without what is around a request? See `StateMachine.readsByCodec`. */
+  /** True if `decodeRequest` receives payloads with their session wrapper. See `StateMachine.readsByCodec`. */
   readonly readsWrapped: boolean;
   readonly #inner: Codec<unknown, unknown>;
   readonly #validator: Validator;
   readonly #maxRequestBytes: number;
-  readonly #decoded = new FoundPayloads<unknown>();
-  /** What writes and reads a request behind the head of a session without a copy; `null` for other codecs than the default. */
-  readonly #own: ValueCodec | null;
+  readonly #decoded = new DecodedPayloads<unknown>();
+  /** The default codec can encode and decode after a session header without a copy. `null` for other codecs. */
+  readonly #defaultCodec: ValueCodec | null;
 
   constructor(inner: Codec<unknown, unknown>, validator: Validator, maxRequestBytes: number) {
     this.id = inner.id;
     this.#inner = inner;
-    this.#own = requestCodecOf(inner);
+    this.#defaultCodec = requestCodecOf(inner);
     this.#validator = validator;
     this.readsWrapped = validator.readsByCodec === true;
     this.#maxRequestBytes = maxRequestBytes;
   }
 
   /**
-   * @throws SerializationError; also for what an older release or a damaged peer has encoded
-   * @throws InvalidRequestError when the state machine refuses it
+   * Checks a payload before it is appended. It may come from another node, so it is not trusted.
+   * @throws SerializationError if it cannot be decoded
+   * @throws InvalidRequestError if the state machine's `validate` rejects it
    */
   check(payload: Uint8Array): void {
     if (!isWrapped(payload)) {
@@ -60,12 +68,14 @@ export class CheckedCodec implements Codec<unknown, unknown> {
   #check(payload: Uint8Array, isInSession: boolean = false): void {
     let request: unknown;
     try {
-      request = isInSession ? decodeInSession(this.#inner, payload, this.#own) : this.#inner.decodeRequest(payload);
+      request = isInSession
+        ? decodeInSession(this.#inner, payload, this.#defaultCodec)
+        : this.#inner.decodeRequest(payload);
     } catch (error) {
-      const message = `the request was not appended: its ${payload.byteLength} bytes can't be decoded by '${this.id}'`;
+      const message = `the request was not appended: codec '${this.id}' cannot decode its ${payload.byteLength} bytes`;
       throw new SerializationError(message, error);
     }
-    // A caller that looks at it may change it.
+    // `validate` could modify the value, so it is reused for `apply` only if there is no validator.
     if (this.#validator.validate === undefined) {
       this.#decoded.add(payload, request);
     } else {
@@ -73,7 +83,7 @@ export class CheckedCodec implements Codec<unknown, unknown> {
     }
   }
 
-  /** For the state machine, of a payload as it is given that. */
+  /** Decodes a payload that was passed to the state machine's `apply`. */
   decodeRequest(payload: Uint8Array): unknown {
     const decoded = this.#decoded.take(payload);
     if (decoded !== undefined) {
@@ -83,20 +93,20 @@ export class CheckedCodec implements Codec<unknown, unknown> {
       return this.#inner.decodeRequest(payload);
     }
     if (isInSession(payload)) {
-      return decodeInSession(this.#inner, payload, this.#own);
+      return decodeInSession(this.#inner, payload, this.#defaultCodec);
     }
     const wrapped = unwrap(payload);
     return 'request' in wrapped ? this.#inner.decodeRequest(wrapped.request) : undefined;
   }
 
-  /** For others, of what the codec of the application made. */
+  /** Decodes a bare request, without a session wrapper. */
   decode(request: Uint8Array): unknown {
     return this.#inner.decodeRequest(request);
   }
 
   /**
-   * Once, on the node where it is proposed.
-   * @throws SerializationError, PayloadTooLargeError
+   * Encodes a request on the node where it is proposed.
+   * @throws SerializationError or PayloadTooLargeError
    */
   encodeRequest(request: unknown): Uint8Array {
     return this.#encode(request, encodePlain);
@@ -107,7 +117,7 @@ export class CheckedCodec implements Codec<unknown, unknown> {
     return this.readsWrapped ? encodePlain(this.#inner, request) : this.#inner.encodeRequest(request);
   }
 
-  /** As `encodeRequest`, with room for the head of a session. */
+  /** Like `encodeRequest`, but leaves space for a session header. */
   encodeForSession(request: unknown): Uint8Array {
     return this.#encode(request, encodeForSession);
   }
@@ -115,12 +125,12 @@ export class CheckedCodec implements Codec<unknown, unknown> {
   #encode(request: unknown, encode: Encode): Uint8Array {
     let payload: Uint8Array;
     try {
-      payload = encode(this.#inner, request, this.#own);
+      payload = encode(this.#inner, request, this.#defaultCodec);
     } catch (error) {
       if (ConsensusError.is(error)) {
         throw error;
       }
-      throw new SerializationError("the request can't be encoded", error);
+      throw new SerializationError('cannot encode the request', error);
     }
     if (payload.byteLength > this.#maxRequestBytes) {
       throw new PayloadTooLargeError(payload.byteLength, this.#maxRequestBytes);
@@ -139,4 +149,75 @@ export class CheckedCodec implements Codec<unknown, unknown> {
 
 function encodePlain(codec: Codec<unknown, unknown>, request: unknown): Uint8Array {
   return wrapPlain(codec.encodeRequest(request));
+}
+
+const PARSER_HINT = 'if a parser adds defaults or converts values, use a block body that returns nothing';
+
+/**
+ * Calls the application's `validate`. Validation libraries report a failure in many ways besides throwing. Every result
+ * that is not a known success is a failure: a wrongly rejected request is noticed at once, and a wrongly accepted one
+ * is not.
+ * @throws InvalidRequestError if `validate` throws or returns a failure
+ */
+export function validateRequest(validator: Pick<StateMachine<unknown, unknown>, 'validate'>, request: unknown): void {
+  try {
+    throwIfFailure(validator.validate?.(request), request);
+  } catch (error) {
+    throw new InvalidRequestError(thrownOf(error));
+  }
+}
+
+function throwIfFailure(result: unknown, request: unknown): void {
+  // A parser returns the request that it accepts.
+  if (result === undefined || (result === request && result !== false)) {
+    return;
+  }
+  if (isError(result)) {
+    throw result;
+  }
+  if (!result) {
+    throw new TypeError(`validate returned ${describeValue(result)}`);
+  }
+  const { then, success, ok, valid, issues, errors, error } = Object(result);
+  if (typeof then === 'function') {
+    // The promise is discarded, so a later rejection would end the process.
+    Promise.resolve(result).catch(() => undefined);
+    throw new TypeError('validate returned a promise: it must be synchronous');
+  }
+  const flags = [success, ok, valid];
+  if (!flags.includes(false) && isCopyOf(result, request)) {
+    return;
+  }
+  const reason: unknown = [issues, errors, error].find((found) => (Array.isArray(found) ? found.length > 0 : found));
+  if (reason !== undefined || flags.includes(false)) {
+    throw isError(reason) ? reason : new TypeError(`validate returned a failure${describeReason(reason)}`);
+  }
+  if (result !== true && !flags.includes(true)) {
+    const shown = Array.isArray(result) ? describeReason(result) : `: ${describeValue(result)}`;
+    throw new TypeError(`validate returned neither a success nor the request${shown} (${PARSER_HINT})`);
+  }
+}
+
+/** True if `result` equals `request`, except for properties that it omits, as parsers do with unknown keys. */
+function isCopyOf(result: unknown, request: unknown): boolean {
+  if (Array.isArray(result) && Array.isArray(request)) {
+    return result.length === request.length && result.every((item, index) => isCopyOf(item, request[index]));
+  }
+  if (isPlainObject(result) && isPlainObject(request)) {
+    return Object.entries(result).every(([key, value]) => isCopyOf(value, request[key]));
+  }
+  return isDeepStrictEqual(result, request);
+}
+
+function isPlainObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && [Object.prototype, null].includes(Object.getPrototypeOf(value));
+}
+
+function isError(value: unknown): boolean {
+  return value instanceof Error || types.isNativeError(value);
+}
+
+function describeReason(reason: unknown): string {
+  const messages = [reason ?? []].flat().map((one: unknown) => Object(one).message ?? describeValue(one));
+  return messages.length === 0 ? '' : `: ${messages.join('; ')}`;
 }

@@ -1,4 +1,6 @@
-/** Which entries a state machine failed to apply, as one number that snapshots hold and nodes compare. */
+/**
+ * A running checksum over the indexes of the entries for which `apply` threw. Snapshots store it and nodes compare it.
+ */
 
 import { crcOf } from '../codec/crc.ts';
 import type { LogIndex } from '../core/ids.ts';

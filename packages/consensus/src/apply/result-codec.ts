@@ -1,12 +1,15 @@
-/** Responses on their way out of the state machine: whoever asked, on whichever node, gets the same, and a copy. */
+/**
+ * Passes responses from the state machine to callers. A response may be part of the state, so it is encoded before the
+ * next entry is applied. A local caller gets a decoded copy, and therefore the same value as a remote one.
+ */
 import { ApplyFailedError, type ConsensusError, IndeterminateError } from '../base/errors.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { ResultMapper } from '../engine/proposals.ts';
 import { FailedRequest, thrownOf } from '../ports/apply-function.ts';
 import type { Codec } from '../ports/codec.ts';
 
-/** A response that was encoded when its entry was applied, or what that failed with. */
-export class KeptResponse {
+/** A response that was encoded when its entry was applied, or the error with which encoding failed. */
+export class EncodedResponse {
   readonly bytes: Uint8Array | null;
   readonly failure: unknown;
 
@@ -16,8 +19,8 @@ export class KeptResponse {
   }
 }
 
-/** The result of an entry that the state machine never saw: whoever asked is told this. */
-export class Refusal {
+/** The result of an entry that was not passed to the state machine. The caller receives `error`. */
+export class RejectedResult {
   readonly error: ConsensusError;
 
   constructor(error: ConsensusError) {
@@ -25,20 +28,20 @@ export class Refusal {
   }
 }
 
-/** What stands for a response that is needed later. Never throws: one that can't travel is a matter of its caller. */
-export function kept(codec: Codec<unknown, unknown>, response: unknown): unknown {
-  // What nobody can change is kept as it is.
-  if (isPrimitiveData(response) || response instanceof KeptResponse) {
+/** Returns an immutable form of a response. Never throws: an encoding error affects only the caller, not the node. */
+export function captureResponse(codec: Codec<unknown, unknown>, response: unknown): unknown {
+  // Immutable values need no copy.
+  if (isPrimitiveData(response) || response instanceof EncodedResponse) {
     return response;
   }
   try {
-    return new KeptResponse(codec.encodeResponse(response), null);
+    return new EncodedResponse(codec.encodeResponse(response), null);
   } catch (error) {
-    return new KeptResponse(null, error);
+    return new EncodedResponse(null, error);
   }
 }
 
-/** As `ResultMapper`, and is told what was proposed: so one function does for many requests. */
+/** Like `ResultMapper`, but also receives the payload, so that one function can serve many requests. */
 export type PayloadResultMapper<T> = (logId: LogId, response: unknown, payload: Uint8Array) => T;
 
 export class ResultCodec {
@@ -50,35 +53,40 @@ export class ResultCodec {
     this.#isAwaited = isAwaited;
   }
 
-  /** See `KeepResponse`. On most nodes nobody waits for a response. */
+  /**
+   * Implements `KeepResponse`. Skips the encoding if no caller on this node needs the response, which is the usual
+   * case.
+   */
   keep({ index }: LogId, response: unknown): unknown {
-    if (response instanceof FailedRequest || response instanceof Refusal) {
+    if (response instanceof FailedRequest || response instanceof RejectedResult) {
       return response;
     }
-    return this.#isAwaited(index) ? kept(this.#codec, response) : undefined;
+    return this.#isAwaited(index) ? captureResponse(this.#codec, response) : undefined;
   }
 
-  /** For a caller on this node: `answer` is given a copy. Throws what the caller is to be told instead of a response. */
+  /**
+   * Returns a mapper that passes a copy of the response to `answer`, or throws the error that the caller must receive.
+   */
   copying<T>(answer: PayloadResultMapper<T>, payload: Uint8Array): ResultMapper<T> {
     return (logId, response) => answer(logId, this.#copy(logId, response), payload);
   }
 
   #copy(logId: LogId, response: unknown): unknown {
     checkApplied(logId, response);
-    const held = kept(this.#codec, response);
-    return held instanceof KeptResponse ? this.decode(logId, bytesOf(logId, held)) : held;
+    const held = captureResponse(this.#codec, response);
+    return held instanceof EncodedResponse ? this.decode(logId, bytesOf(logId, held)) : held;
   }
 
-  /** For a caller on another node. Throws as `copying` does. */
+  /** Encodes a response for a caller on another node, or throws the error that the caller must receive. */
   encode(logId: LogId, response: unknown): Uint8Array {
     checkApplied(logId, response);
-    if (response instanceof KeptResponse) {
+    if (response instanceof EncodedResponse) {
       return bytesOf(logId, response);
     }
     try {
       return this.#codec.encodeResponse(response);
     } catch (error) {
-      throw notCarried(logId, error);
+      throw notTransferable(logId, error);
     }
   }
 
@@ -86,7 +94,7 @@ export class ResultCodec {
     try {
       return this.#codec.decodeResponse(bytes);
     } catch (error) {
-      throw notCarried(logId, error);
+      throw notTransferable(logId, error);
     }
   }
 }
@@ -95,25 +103,25 @@ function checkApplied(logId: LogId, response: unknown): void {
   if (response instanceof FailedRequest) {
     throw new ApplyFailedError(logId, response.isUndone, response.thrown);
   }
-  if (response instanceof Refusal) {
+  if (response instanceof RejectedResult) {
     throw response.error;
   }
 }
 
-function bytesOf(logId: LogId, { bytes, failure }: KeptResponse): Uint8Array {
+function bytesOf(logId: LogId, { bytes, failure }: EncodedResponse): Uint8Array {
   if (bytes === null) {
-    throw notCarried(logId, failure);
+    throw notTransferable(logId, failure);
   }
   return bytes;
 }
 
-/** The request is applied by now: that its response can't travel must not look like a request that was refused. */
-function notCarried(logId: LogId, cause: unknown): IndeterminateError {
-  const reason = "the request was applied, but its response can't be carried to whoever asked";
+/** The request has been applied, so a codec failure must not look like a rejection, which would invite a retry. */
+function notTransferable(logId: LogId, cause: unknown): IndeterminateError {
+  const reason = 'the request was applied, but its response cannot be encoded or decoded';
   return new IndeterminateError(`${reason}: ${thrownOf(cause).message}`, { logId, cause, isApplied: true });
 }
 
-/** Functions, symbols and broken text are for the codec to judge. */
+/** Functions, symbols and ill-formed strings are left to the codec, which may reject them. */
 function isPrimitiveData(response: unknown): boolean {
   switch (typeof response) {
     case 'string':

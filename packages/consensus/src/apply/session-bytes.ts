@@ -1,17 +1,17 @@
 /**
- * Requests of client sessions, as they lie in the log beside those that have none:
+ * The payload formats that the library wraps around requests, or appends on its own behalf:
  *
  * ```text
- *   in a session  = mark | 1 : u8 | session : u64 | number : u64 | unanswered : u16 | request
+ *   in a session  = mark | 1 : u8 | session : u64 | number : u64 | unacknowledged : u16 | request
  *   registration  = mark | 2 : u8 | ttl in ms : u64
- *   activation    = mark | 3 : u8 | version : u32           requests are of this version from here on
+ *   activation    = mark | 3 : u8 | version : u32           later requests have this version
  *   recovery      = mark | 4 : u8 | bump index : u64        the log continues after this index; see `bump-index.ts`
- *   in none       = request
- *                 | mark | 0 : u8 | request        where the request itself begins with the mark
+ *   no session    = request
+ *                 | mark | 0 : u8 | request                 if the request itself starts with the mark
  * ```
  *
- * A session is named by the index of the entry that registered it. Its requests are numbered from 1; all up to
- * `number - unanswered` have had their answers.
+ * A session's ID is the index of the entry that registered it. Its requests are numbered from 1. The client has
+ * acknowledged the responses up to `number - unacknowledged`.
  */
 import { SerializationError } from '../base/errors.ts';
 import { ByteReader, putCounter, u32At } from '../codec/bytes.ts';
@@ -30,24 +30,23 @@ const RECOVERY = 4;
 const TYPE_OFFSET = 4;
 const SESSION_ID_OFFSET = 5;
 const NUMBER_OFFSET = 13;
-const UNANSWERED_OFFSET = 21;
+const UNACKNOWLEDGED_OFFSET = 21;
 const PLAIN_BYTES = 5;
 const REGISTRATION_BYTES = 13;
 const ACTIVATION_BYTES = 9;
 const RECOVERY_BYTES = 13;
 
-/** What a session adds to each request. */
-const SESSION_HEAD_BYTES = 23;
+const SESSION_HEADER_BYTES = 23;
 
-/** The maximum span from a session's oldest unanswered request to its newest. */
+/** The maximum span from a session's oldest unacknowledged request to its newest. */
 export const UNACKNOWLEDGED_MAX = 4096;
 
-/** Which request of which session it is. */
+/** Identifies a request within a client session. */
 export interface RequestNumber {
-  /** The index of the entry that registered it. */
+  /** The index of the entry that registered the session. */
   readonly sessionId: number;
   readonly number: number;
-  /** The caller has the answers to all up to this one, or wants none any more. */
+  /** The client has received the responses up to this number, or no longer needs them. */
   readonly acknowledgedUpTo: number;
 }
 
@@ -58,55 +57,60 @@ export type WrappedRequest =
   | { readonly type: 'activation'; readonly version: number }
   | { readonly type: 'recovery'; readonly bumpIndex: number };
 
-/** For a request without a session. Most are returned as they are. */
+/** Returns the payload for a request without a session. It is wrapped only if it starts with the mark. */
 export function wrapPlain(request: Uint8Array): Uint8Array {
   if (!isWrapped(request)) {
-    // No `Buffer`: other nodes decode a `Uint8Array`, whose `slice` and `toString` do something else.
+    // Never return a `Buffer`: other nodes decode a plain `Uint8Array`, whose `slice` and `toString` behave
+    // differently.
     const isPlain = request.constructor === Uint8Array;
     return isPlain ? request : new Uint8Array(request.buffer, request.byteOffset, request.byteLength);
   }
   return wrapped(new Uint8Array(PLAIN_BYTES + request.byteLength), PLAIN, request);
 }
 
-/** Encodes a session's request, leaving room for the head. Frequent callers pass `own` to skip the lookup. */
+/**
+ * Encodes a session's request, leaving space for the header. Frequent callers pass `defaultCodec` to skip the lookup.
+ */
 export function encodeForSession(
   codec: Pick<AnyCodec, 'encodeRequest'>,
   request: unknown,
-  own: ValueCodec | null = requestCodecOf(codec),
+  defaultCodec: ValueCodec | null = requestCodecOf(codec),
 ): Uint8Array {
-  if (own !== null) {
-    return own.encode(request, SESSION_HEAD_BYTES);
+  if (defaultCodec !== null) {
+    return defaultCodec.encode(request, SESSION_HEADER_BYTES);
   }
   const plain = wrapPlain(codec.encodeRequest(request));
-  return wrapped(new Uint8Array(SESSION_HEAD_BYTES + plain.byteLength), IN_SESSION, plain);
+  return wrapped(new Uint8Array(SESSION_HEADER_BYTES + plain.byteLength), IN_SESSION, plain);
 }
 
-/** The request in a payload that `isInSession`. */
+/** Decodes the request in a payload. Requires `isInSession`. */
 export function decodeInSession(
   codec: Pick<AnyCodec, 'decodeRequest'>,
   payload: Uint8Array,
-  own: ValueCodec | null = requestCodecOf(codec),
+  defaultCodec: ValueCodec | null = requestCodecOf(codec),
 ): unknown {
-  return own === null ? codec.decodeRequest(requestIn(payload)) : own.decode(payload, SESSION_HEAD_BYTES);
+  return defaultCodec === null
+    ? codec.decodeRequest(requestIn(payload))
+    : defaultCodec.decode(payload, SESSION_HEADER_BYTES);
 }
 
-/** Fills in the head of what `encodeForSession` returned. */
+/** Fills in the header of a payload that `encodeForSession` returned. */
 export function putSessionHeader(bytes: Uint8Array, sessionId: number, number: number, acknowledgedUpTo: number): void {
-  const unanswered = number - acknowledgedUpTo;
+  const unacknowledged = number - acknowledgedUpTo;
   putMark(bytes, IN_SESSION);
   putCounter(bytes, SESSION_ID_OFFSET, sessionId);
   putCounter(bytes, NUMBER_OFFSET, number);
-  bytes[UNANSWERED_OFFSET] = unanswered;
-  bytes[UNANSWERED_OFFSET + 1] = unanswered >>> 8;
+  bytes[UNACKNOWLEDGED_OFFSET] = unacknowledged;
+  bytes[UNACKNOWLEDGED_OFFSET + 1] = unacknowledged >>> 8;
 }
 
-/** Is it a request of a session, with a head that can be right? What is behind that is not looked at. */
+/** True if the payload has a valid session header. The request after the header is not checked. */
 export function isInSession(payload: Uint8Array): boolean {
-  if (!isWrapped(payload) || payload[TYPE_OFFSET] !== IN_SESSION || payload.byteLength < SESSION_HEAD_BYTES) {
+  if (!isWrapped(payload) || payload[TYPE_OFFSET] !== IN_SESSION || payload.byteLength < SESSION_HEADER_BYTES) {
     return false;
   }
-  const unanswered = unansweredIn(payload);
-  return unanswered > 0 && unanswered <= Math.min(numberIn(payload), UNACKNOWLEDGED_MAX);
+  const unacknowledged = unacknowledgedIn(payload);
+  return unacknowledged > 0 && unacknowledged <= Math.min(numberIn(payload), UNACKNOWLEDGED_MAX);
 }
 
 /** A cheaper `isInSession`, for a payload that was already validated. */
@@ -126,24 +130,24 @@ export function numberIn(payload: Uint8Array): number {
 
 /** Requires `isInSession`. */
 export function acknowledgedUpToIn(payload: Uint8Array, number: number = numberIn(payload)): number {
-  return number - unansweredIn(payload);
+  return number - unacknowledgedIn(payload);
 }
 
-/** What is behind the head of a payload that `isInSession`: a view. */
+/** Returns a view of the request after the header. Requires `isInSession`. */
 export function requestIn(payload: Uint8Array): Uint8Array {
   const { buffer, byteOffset, byteLength } = payload;
-  const request = new Uint8Array(buffer, byteOffset + SESSION_HEAD_BYTES, byteLength - SESSION_HEAD_BYTES);
+  const request = new Uint8Array(buffer, byteOffset + SESSION_HEADER_BYTES, byteLength - SESSION_HEADER_BYTES);
   return isWrapped(request) ? plainIn(request) : request;
 }
 
-function unansweredIn(payload: Uint8Array): number {
-  return (payload[UNANSWERED_OFFSET] ?? 0) + 256 * (payload[UNANSWERED_OFFSET + 1] ?? 0);
+function unacknowledgedIn(payload: Uint8Array): number {
+  return (payload[UNACKNOWLEDGED_OFFSET] ?? 0) + 256 * (payload[UNACKNOWLEDGED_OFFSET + 1] ?? 0);
 }
 
 function counterAt(bytes: Uint8Array, at: number): number {
   const low = u32At(bytes, at);
   const high = u32At(bytes, at + 4);
-  // A sum would be a floating-point number, and so would all that is computed from it.
+  // Avoids the sum when possible, because V8 would treat it, and everything derived from it, as a double.
   return high === 0 ? low : low + 2 ** 32 * high;
 }
 
@@ -181,8 +185,8 @@ export function isWrapped(payload: Uint8Array): boolean {
 }
 
 /**
- * `payload` is wrapped. The request in it is a view.
- * @throws SerializationError when it can't be what this file describes
+ * Parses a payload. Requires `isWrapped`. The returned request is a view of the payload.
+ * @throws SerializationError if the payload is malformed
  */
 export function unwrap(payload: Uint8Array): WrappedRequest {
   const reader = new ByteReader(payload, makeError);
@@ -207,10 +211,10 @@ export function unwrap(payload: Uint8Array): WrappedRequest {
     return { type: 'recovery', bumpIndex };
   }
   if (type !== IN_SESSION) {
-    throw makeError(`it is of type ${type}`);
+    throw makeError(`unknown type ${type}`);
   }
   if (!isInSession(payload)) {
-    throw makeError('its head can not be right');
+    throw makeError('invalid header');
   }
   return {
     type: 'in-session',
@@ -221,15 +225,15 @@ export function unwrap(payload: Uint8Array): WrappedRequest {
   };
 }
 
-/** What `wrapPlain` was given. */
+/** The inverse of `wrapPlain`. */
 function plainIn(request: Uint8Array): Uint8Array {
   if (request[TYPE_OFFSET] === PLAIN) {
     return request.subarray(PLAIN_BYTES);
   }
-  throw makeError('there is another one in it');
+  throw makeError('nested session wrapper');
 }
 
-/** Fills in all but what stands between type and request. */
+/** Writes the mark, the type and the request. The caller fills in the fields between them. */
 function wrapped(bytes: Uint8Array, type: number, request: Uint8Array): Uint8Array {
   putMark(bytes, type);
   bytes.set(request, bytes.byteLength - request.byteLength);
@@ -245,4 +249,4 @@ function putMark(bytes: Uint8Array, type: number): void {
 }
 
 const makeError = (problem: string, cause?: unknown): SerializationError =>
-  new SerializationError(`this is no request of a session: ${problem}`, cause);
+  new SerializationError(`cannot decode a session request: ${problem}`, cause);

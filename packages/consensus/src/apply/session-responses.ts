@@ -1,20 +1,19 @@
-/** What a request of a session returned, as long as its caller may ask again; and its bytes in a state that is stored. */
-
+/** The responses that a client session caches for retries (thesis §6.3), and their stored encoding. */
 import { ApplyFailedError, CorruptionError } from '../base/errors.ts';
 import type { MakeError } from '../codec/bytes.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import type { LogId } from '../core/ids.ts';
 import { FailedRequest } from '../ports/apply-function.ts';
 import type { Codec } from '../ports/codec.ts';
-import { KeptResponse, kept, Refusal } from './result-codec.ts';
+import { captureResponse, EncodedResponse, RejectedResult } from './result-codec.ts';
 
-/** Texts, numbers and the like stand for themselves. */
-export type Answer = KeptResponse | KeptFailure | string | number | bigint | boolean | null | undefined;
+/** Primitive values are cached as they are, and objects in encoded form. */
+export type CachedResponse = EncodedResponse | CachedFailure | string | number | bigint | boolean | null | undefined;
 
-/** `apply` threw for the request. */
-class KeptFailure {
+/** The cached outcome of a request for which `apply` threw. */
+class CachedFailure {
   readonly error: ApplyFailedError;
-  /** Without the message, which may differ from node to node. */
+  /** Excludes the error message, which may differ between nodes. */
   readonly bytes: Uint8Array;
 
   constructor(error: ApplyFailedError) {
@@ -29,75 +28,174 @@ class KeptFailure {
   }
 }
 
-/** Stands for a response that was given up. */
-export const GIVEN_UP: KeptResponse = new KeptResponse(null, new Error('it was given up to make room for others'));
+/** Replaces a response that was evicted from the cache. */
+export const EVICTED: EncodedResponse = new EncodedResponse(null, new Error('it was evicted from the session cache'));
 
 const VALUE = 0;
 const RESPONSE = 1;
 const FAILURE = 2;
 const NO_RESPONSE = 3;
 
-/** `response` is what the state machine returned. */
-export function answerOf(codec: Codec<unknown, unknown>, logId: LogId, response: unknown): Answer {
+/** Converts a result of the state machine into its cached form. */
+export function toCachedResponse(codec: Codec<unknown, unknown>, logId: LogId, response: unknown): CachedResponse {
   if (response instanceof FailedRequest) {
-    return new KeptFailure(new ApplyFailedError(logId, response.isUndone, response.thrown));
+    return new CachedFailure(new ApplyFailedError(logId, response.isUndone, response.thrown));
   }
-  // What `kept` does not encode stands for itself.
-  const answer = kept(codec, response) as Exclude<Answer, KeptFailure>;
-  const isShared = answer instanceof KeptResponse && (answer.bytes?.buffer.byteLength ?? 0) > answerBytes(answer);
-  // It may be kept for long: not with the memory that it shares with others.
-  return isShared ? new KeptResponse(new Uint8Array(answer.bytes ?? []), null) : answer;
+  // Safe: `captureResponse` returns either a primitive or an `EncodedResponse`.
+  const cached = captureResponse(codec, response) as Exclude<CachedResponse, CachedFailure>;
+  const isShared = cached instanceof EncodedResponse && (cached.bytes?.buffer.byteLength ?? 0) > responseBytes(cached);
+  // A response may be cached for a long time, so it must not keep a larger shared buffer alive.
+  return isShared ? new EncodedResponse(new Uint8Array(cached.bytes ?? []), null) : cached;
 }
 
-/** What stands among the results of `apply` for a request that was applied before. */
-export function resultOf(answer: Answer): unknown {
-  return answer instanceof KeptFailure ? new Refusal(answer.error) : answer;
+/** Returns the `apply` result for a retry of a request that was already applied. */
+export function resultOf(cached: CachedResponse): unknown {
+  return cached instanceof CachedFailure ? new RejectedResult(cached.error) : cached;
 }
 
-/** The same whether it was kept as it is or came out of a snapshot. */
-export function answerBytes(answer: Answer): number {
-  if (answer instanceof KeptResponse || answer instanceof KeptFailure) {
-    return answer.bytes?.byteLength ?? 0;
+/** The size for the cache limit. It must be the same on all nodes, including those that restored a snapshot. */
+export function responseBytes(cached: CachedResponse): number {
+  if (cached instanceof EncodedResponse || cached instanceof CachedFailure) {
+    return cached.bytes?.byteLength ?? 0;
   }
-  if (typeof answer === 'bigint') {
-    return answer.toString(16).length;
+  if (typeof cached === 'bigint') {
+    return cached.toString(16).length;
   }
-  return typeof answer === 'string' ? answer.length : 0;
+  return typeof cached === 'string' ? cached.length : 0;
 }
 
-export function encodeAnswer(codec: Codec<unknown, unknown>, answer: Answer): Uint8Array {
-  if (answer instanceof KeptFailure) {
-    return Buffer.concat([Uint8Array.of(FAILURE), answer.bytes]);
+export function encodeCachedResponse(codec: Codec<unknown, unknown>, cached: CachedResponse): Uint8Array {
+  if (cached instanceof CachedFailure) {
+    return Buffer.concat([Uint8Array.of(FAILURE), cached.bytes]);
   }
-  if (!(answer instanceof KeptResponse)) {
-    return Buffer.concat([Uint8Array.of(VALUE), codec.encodeResponse(answer)]);
+  if (!(cached instanceof EncodedResponse)) {
+    return Buffer.concat([Uint8Array.of(VALUE), codec.encodeResponse(cached)]);
   }
-  return answer.bytes === null ? Uint8Array.of(NO_RESPONSE) : Buffer.concat([Uint8Array.of(RESPONSE), answer.bytes]);
+  return cached.bytes === null ? Uint8Array.of(NO_RESPONSE) : Buffer.concat([Uint8Array.of(RESPONSE), cached.bytes]);
 }
 
 /** @throws CorruptionError */
-export function decodeAnswer(codec: Codec<unknown, unknown>, bytes: Uint8Array): Answer {
-  const reader = new ByteReader(bytes, damaged);
+export function decodeCachedResponse(codec: Codec<unknown, unknown>, bytes: Uint8Array): CachedResponse {
+  const reader = new ByteReader(bytes, corrupt);
   const type = reader.u8();
   switch (type) {
     case VALUE:
-      // It was encoded as one.
-      return codec.decodeResponse(bytes.subarray(1)) as Answer;
+      // Safe: only primitives are stored with this type.
+      return codec.decodeResponse(bytes.subarray(1)) as CachedResponse;
     case RESPONSE:
-      return new KeptResponse(new Uint8Array(bytes.subarray(1)), null);
+      return new EncodedResponse(new Uint8Array(bytes.subarray(1)), null);
     case FAILURE:
       return readFailure(reader);
     case NO_RESPONSE:
-      return GIVEN_UP;
+      return EVICTED;
   }
-  throw damaged(`a response of type ${type}`);
+  throw corrupt(`unknown response type ${type}`);
 }
 
-function readFailure(reader: ByteReader): KeptFailure {
+function readFailure(reader: ByteReader): CachedFailure {
   const [logId, isUndone, name, fields] = [reader.logId(), reader.boolean(), reader.string(), reader.string()];
-  const message = 'the message is no longer known, as this node has restarted since';
-  return new KeptFailure(new ApplyFailedError(logId, isUndone, { name, message, fields: JSON.parse(fields) }));
+  const message = 'the original message is unavailable, because this node has restarted or installed a snapshot since';
+  return new CachedFailure(new ApplyFailedError(logId, isUndone, { name, message, fields: JSON.parse(fields) }));
 }
 
-const damaged: MakeError = (problem, cause) =>
-  new CorruptionError(`the client sessions are damaged: ${problem}`, cause);
+const corrupt: MakeError = (problem, cause) =>
+  new CorruptionError(`the client sessions are corrupt: ${problem}`, cause);
+
+const NOTHING = Symbol('nothing');
+
+/** A larger ring is released when it becomes empty, because the client may never need that many slots again. */
+const IDLE_SLOTS_MAX = 1024;
+
+/**
+ * The cached responses of one session, by request number. At most `UNACKNOWLEDGED_MAX` numbers follow the last
+ * acknowledged one, so they fit in a ring buffer, which is much cheaper than a `Map`.
+ */
+export class ResponseWindow {
+  /** The length is 0 or a power of two. */
+  #slots: (CachedResponse | typeof NOTHING)[] = [];
+  #acknowledgedUpTo: number;
+  #newest: number;
+
+  constructor(acknowledgedUpTo: number) {
+    this.#acknowledgedUpTo = acknowledgedUpTo;
+    this.#newest = acknowledgedUpTo;
+  }
+
+  /** The client has received the responses up to this number, or no longer needs them. They are no longer cached. */
+  get acknowledgedUpTo(): number {
+    return this.#acknowledgedUpTo;
+  }
+
+  /** No request with a higher number has been applied. */
+  get newest(): number {
+    return this.#newest;
+  }
+
+  has(number: number): boolean {
+    return this.#at(number) !== NOTHING;
+  }
+
+  /** `undefined` is also a valid response; use `has` to distinguish the two. */
+  get(number: number): CachedResponse {
+    const cached = this.#at(number);
+    return cached === NOTHING ? undefined : cached;
+  }
+
+  /** Requires `number > acknowledgedUpTo`. */
+  set(number: number, cached: CachedResponse): void {
+    const distance = number - this.#acknowledgedUpTo;
+    if (distance > this.#slots.length) {
+      this.#grow(distance);
+    }
+    this.#slots[number & (this.#slots.length - 1)] = cached;
+    this.#newest = Math.max(this.#newest, number);
+  }
+
+  /** Advances `acknowledgedUpTo`, and calls `onDropped` for each response that is removed. */
+  acknowledgeUpTo(number: number, onDropped: (number: number, cached: CachedResponse) => void): void {
+    const last = Math.min(number, this.#newest);
+    for (let dropped = this.#acknowledgedUpTo + 1; dropped <= last; dropped += 1) {
+      const slot = dropped & (this.#slots.length - 1);
+      const cached = this.#slots[slot];
+      if (cached !== NOTHING) {
+        this.#slots[slot] = NOTHING;
+        onDropped(dropped, cached);
+      }
+    }
+    this.#acknowledgedUpTo = Math.max(this.#acknowledgedUpTo, number);
+    this.#newest = Math.max(this.#newest, number);
+    if (this.#slots.length > IDLE_SLOTS_MAX && this.#newest === this.#acknowledgedUpTo) {
+      this.#slots = [];
+    }
+  }
+
+  /** Iterates in ascending order of request number. */
+  *[Symbol.iterator](): Generator<readonly [number, CachedResponse], void> {
+    for (let number = this.#acknowledgedUpTo + 1; number <= this.#newest; number += 1) {
+      const cached = this.#at(number);
+      if (cached !== NOTHING) {
+        yield [number, cached];
+      }
+    }
+  }
+
+  copy(): ResponseWindow {
+    const copy = new ResponseWindow(this.#acknowledgedUpTo);
+    copy.#slots = [...this.#slots];
+    copy.#newest = this.#newest;
+    return copy;
+  }
+
+  #at(number: number): CachedResponse | typeof NOTHING {
+    const isInside = number > this.#acknowledgedUpTo && number <= this.#newest;
+    return isInside ? this.#slots[number & (this.#slots.length - 1)] : NOTHING;
+  }
+
+  #grow(size: number): void {
+    const kept = [...this];
+    this.#slots = new Array(2 ** Math.ceil(Math.log2(Math.max(4, size)))).fill(NOTHING);
+    for (const [number, cached] of kept) {
+      this.#slots[number & (this.#slots.length - 1)] = cached;
+    }
+  }
+}

@@ -1,10 +1,10 @@
 /**
- * Stands before the state machine of an application, whatever it is, and lets each request of a client session through
- * once. For one that was applied before, the state machine is given a blank entry, and the caller the first response.
+ * Wraps the application's state machine so that each request of a client session is applied at most once (thesis §6.3).
+ * For a duplicate, the state machine receives a blank entry and the caller receives the cached response.
  *
  * ```text
- *   log            17 registration   18 request 1   19 request of no session   20 request 1, again
- *   state machine  17 blank          18 request     19 request                 20 blank
+ *   log            17 registration   18 request 1   19 request without session   20 request 1, retried
+ *   state machine  17 blank          18 request     19 request                   20 blank
  * ```
  */
 
@@ -25,7 +25,7 @@ import {
   type StateSnapshot,
 } from '../ports/state-machine.ts';
 import type { CheckedCodec } from './checked-codec.ts';
-import { Refusal } from './result-codec.ts';
+import { RejectedResult } from './result-codec.ts';
 import {
   acknowledgedUpToIn,
   isActivation,
@@ -37,32 +37,41 @@ import {
   sessionIdIn,
   unwrap,
 } from './session-bytes.ts';
-import { changedRecords, sessionsIn } from './session-records.ts';
-import { answerOf, resultOf } from './session-responses.ts';
-import { checksumWithSessions, formatWithSessions, openSnapshot, SnapshotWithSessions } from './session-snapshot.ts';
-import { isOver, SESSIONS_MAX, type SessionState, SessionTable } from './session-table.ts';
-import type { SkippedEntries } from './skipped-entries.ts';
+import { resultOf, toCachedResponse } from './session-responses.ts';
+import {
+  changedRecords,
+  checksumWithSessions,
+  formatWithSessions,
+  openSnapshot,
+  SnapshotWithSessions,
+  sessionsIn,
+} from './session-storage.ts';
+import type { SkippedEntries } from './session-table.ts';
+import { isExpired, SESSIONS_MAX, type SessionState, SessionTable } from './session-table.ts';
 
 type Results = readonly unknown[];
 
-/** Ends an entry that the state machine gets only as a blank one. */
+/** Computes the result of an entry that the state machine receives as a blank entry. */
 type Step = () => unknown;
 
-/** Entries whose fate does not depend on each other. */
+/** Consecutive entries that can be applied in one call, because the handling of each does not depend on the others. */
 interface Run {
-  /** What the state machine gets. */
+  /** The entries as the state machine receives them. */
   readonly entries: readonly Entry[];
-  /** What is to be done instead when one was applied that stands for something else, by its place. */
+  /** For each entry that was replaced by a blank one, the step to run when it is applied. */
   readonly steps: readonly (Step | null)[] | null;
 }
 
 type AnyStateMachine = StateMachine<unknown, unknown>;
 
-const asItIs: KeepResponse = (_logId, response) => response;
+const identity: KeepResponse = (_logId, response) => response;
 
 export class SessionStateMachine implements AnyStateMachine {
   readonly isDurable: boolean;
-  /** A state that survives a restart without its sessions would apply requests again. */
+  /**
+   * False for a durable state machine that cannot store the sessions, because it would apply duplicates after a
+   * restart.
+   */
   readonly supportsSessions: boolean;
   readonly read?: NonNullable<AnyStateMachine['read']>;
   readonly verify?: NonNullable<AnyStateMachine['verify']>;
@@ -72,9 +81,11 @@ export class SessionStateMachine implements AnyStateMachine {
   readonly #inner: AnyStateMachine;
   readonly #codec: CheckedCodec;
   readonly #table: SessionTable;
-  /** A snapshot is being begun, with the sessions as they are. */
-  #taking: Promise<unknown> | null = null;
-  /** Counts the runs that were planned: a session that pointed at its last run would keep all its entries in memory. */
+  /** Pending while a snapshot is capturing the state. Session entries wait, so that the captured sessions match it. */
+  #capturing: Promise<unknown> | null = null;
+  /**
+   * Numbers the planned runs. Sessions store this number, because a reference to the run would keep its entries alive.
+   */
   #plans = 0;
 
   constructor(inner: AnyStateMachine, codec: CheckedCodec) {
@@ -83,7 +94,7 @@ export class SessionStateMachine implements AnyStateMachine {
     this.versions = checkedVersions(inner, this.supportsSessions);
     this.#inner = inner;
     this.#codec = codec;
-    this.#table = new SessionTable({ tellsChanges: inner.records !== undefined });
+    this.#table = new SessionTable({ tracksChanges: inner.records !== undefined });
     if (inner.read !== undefined) {
       this.read = (query) => inner.read?.(query) as ReturnType<typeof query>;
     }
@@ -99,7 +110,6 @@ export class SessionStateMachine implements AnyStateMachine {
     }
   }
 
-  /** Which requests in the log were not applied; see `SkippedEntries`. */
   get skipped(): SkippedEntries {
     return this.#table.skipped;
   }
@@ -118,18 +128,18 @@ export class SessionStateMachine implements AnyStateMachine {
     return this.#inner.applied();
   }
 
-  /** That of the requests that are applied next. */
+  /** The request version that applies to the next entry. */
   get version(): number {
     return this.#table.version.current;
   }
 
-  apply(entries: readonly Entry[], keep: KeepResponse = asItIs): Results | Promise<Results> {
+  apply(entries: readonly Entry[], keep: KeepResponse = identity): Results | Promise<Results> {
     if (!entries.some(({ payload }) => isWrapped(payload))) {
       this.#requireVersion(entries);
       return this.#inner.apply(entries, keep);
     }
-    if (this.#taking !== null) {
-      return this.#taking.then(() => this.#applyFrom(entries, 0, keep));
+    if (this.#capturing !== null) {
+      return this.#capturing.then(() => this.#applyFrom(entries, 0, keep));
     }
     return this.#applyFrom(entries, 0, keep);
   }
@@ -142,19 +152,19 @@ export class SessionStateMachine implements AnyStateMachine {
     const others = [skipped.record(), version.record()].filter((record) => record !== null);
     const kept = { sessions: this.#table.copy(), others };
     const taking = this.#inner.snapshot();
-    this.#taking = taking.catch(() => undefined);
+    this.#capturing = taking.catch(() => undefined);
     try {
       const snapshot = await taking;
       const isPlain = kept.sessions.length === 0 && others.length === 0;
       return isPlain ? snapshot : new SnapshotWithSessions(snapshot, kept, this.#codec);
     } finally {
-      this.#taking = null;
+      this.#capturing = null;
     }
   }
 
   async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const { records, format, rest } = await openSnapshot(codecId, chunks);
-    // Before the state is gone that they would replace.
+    // Validate the sessions before the current state is replaced.
     sessionsIn(this.#codec, records);
     await this.#inner.restore(meta, format, rest);
     this.#load(records);
@@ -178,7 +188,7 @@ export class SessionStateMachine implements AnyStateMachine {
     await this.#inner.verify?.(meta, format, rest);
   }
 
-  /** `given`: for a state that does not store them itself. */
+  /** Loads the session table from the state machine's own records or, if it stores none, from `given`. */
   #load(given: readonly StateRecord[]): void {
     const stored = this.#inner.records?.();
     const records = stored === undefined ? given : [...stored];
@@ -188,31 +198,31 @@ export class SessionStateMachine implements AnyStateMachine {
     this.#useVersion();
   }
 
-  /** @throws StorageError when this release is too old for the state */
+  /** @throws StorageError if the active request version is newer than this release supports */
   #useVersion(): void {
     const { max } = this.versions;
     if (this.version > max) {
-      const what = `the cluster applies requests of version ${this.version}, this release up to ${max}`;
-      throw new StorageError(`${what}: start a release that has ${this.version}`);
+      const what = `the cluster uses request version ${this.version}, but this release supports only up to ${max}`;
+      throw new StorageError(`${what}; start a release that supports version ${this.version}`);
     }
     this.#inner.useVersion?.(this.version);
   }
 
-  /** @throws BusyError for requests of a version that this release has forgotten: all members will have a newer one soon */
-  checkTaken(payload: Uint8Array): void {
+  /** @throws BusyError if the active request version is older than this release supports; an upgrade is in progress */
+  checkVersionAccepted(payload: Uint8Array): void {
     const { min } = this.versions;
     if (this.version < min && !isActivation(payload)) {
-      const message = `requests are of version ${this.version} until all members have ${min}: retry when they run`;
+      const message = `request version ${this.version} stays active until all members support ${min}; retry after the upgrade`;
       throw new BusyError('version', message);
     }
   }
 
-  /** @throws StorageError when this release has forgotten what these entries need */
+  /** @throws StorageError if the entries have a request version that this release no longer supports */
   #requireVersion(entries: readonly Entry[]): void {
     const { min } = this.versions;
     if (this.version < min && entries.some(({ kind }) => kind === 'normal')) {
-      const what = `the log has requests of version ${this.version}, and this release begins with ${min}`;
-      throw new StorageError(`${what}: start the release before, have it build a snapshot, and then this one`);
+      const what = `the log has requests of version ${this.version}, but this release supports only ${min} and later`;
+      throw new StorageError(`${what}; start the previous release, let it build a snapshot, then upgrade again`);
     }
   }
 
@@ -230,7 +240,7 @@ export class SessionStateMachine implements AnyStateMachine {
     return others instanceof Promise ? others.then((ready) => results.concat(ready)) : results.concat(others);
   }
 
-  /** What they are in the log begins at `from`. */
+  /** `logged[from]` is the original log entry that corresponds to the first entry of the run. */
   #applyRun(
     { entries, steps }: Run,
     logged: readonly Entry[],
@@ -241,12 +251,12 @@ export class SessionStateMachine implements AnyStateMachine {
     const firstIndex = entries[0]?.logId.index ?? 0;
     const isEnded = new Uint8Array(entries.length);
     let ended = 0;
-    const end = (place: number, response: unknown): unknown => {
-      isEnded[place] = 1;
+    const end = (slot: number, response: unknown): unknown => {
+      isEnded[slot] = 1;
       ended += 1;
-      // A cast: each place has an entry.
-      const entry = logged[from + place] as Entry;
-      const step = steps === null ? null : (steps[place] ?? null);
+      // Safe: the run is a subrange of `logged`.
+      const entry = logged[from + slot] as Entry;
+      const step = steps === null ? null : (steps[slot] ?? null);
       return keep(entry.logId, step === null ? this.#keep(entry, response) : step());
     };
     const results = this.#inner.apply(
@@ -254,15 +264,15 @@ export class SessionStateMachine implements AnyStateMachine {
       ({ index }, response) => end(index - firstIndex, response),
       () => changedRecords(this.#codec, this.#table),
     );
-    // A state machine need not use `keep`.
+    // A state machine is not required to call `keep`, so complete any entries that it skipped.
     const finish = (ready: Results): Results =>
       ended === entries.length
         ? ready
-        : ready.map((result, place) => (isEnded[place] === 1 ? result : end(place, result)));
+        : ready.map((result, slot) => (isEnded[slot] === 1 ? result : end(slot, result)));
     return results instanceof Promise ? results.then(finish) : finish(results);
   }
 
-  /** Are they what they nearly always are: requests that come for the first time, and that the state machine gets as they are? */
+  /** The fast path: true if every session request is new and the state machine can take the entries unchanged. */
   #areAllNew(entries: readonly Entry[]): boolean {
     if (!this.#codec.readsWrapped) {
       return false;
@@ -274,8 +284,8 @@ export class SessionStateMachine implements AnyStateMachine {
       }
       const session = isInSession(payload) ? this.#table.get(sessionIdIn(payload)) : undefined;
       const number = numberIn(payload);
-      const newest = session?.plannedIn === this.#plans ? session.plannedNumber : (session?.answers.newest ?? 0);
-      if (session === undefined || number <= newest || isOver(session, timeMs)) {
+      const newest = session?.plannedIn === this.#plans ? session.plannedNumber : (session?.responses.newest ?? 0);
+      if (session === undefined || number <= newest || isExpired(session, timeMs)) {
         return false;
       }
       session.plannedIn = this.#plans;
@@ -288,7 +298,7 @@ export class SessionStateMachine implements AnyStateMachine {
     this.#plans += 1;
     const run: PlannedRun = { entries: [], steps: [] };
     for (let at = from; at < entries.length; at += 1) {
-      // A cast: it is less than the length.
+      // Safe: the loop condition keeps `at` within the array.
       const entry = entries[at] as Entry;
       const { logId, timeMs, payload } = entry;
       if (!isWrapped(payload)) {
@@ -301,7 +311,7 @@ export class SessionStateMachine implements AnyStateMachine {
         const wrapped = unwrap(payload);
         if (wrapped.type === 'registration') {
           add(run, blankEntry(logId, timeMs), () => this.#register(logId.index, wrapped.ttlMs, timeMs));
-          // Whether later entries belong to a session is known when this one is applied.
+          // Later entries may belong to this session, which exists only once the registration is applied.
           break;
         }
         if (wrapped.type === 'activation') {
@@ -309,7 +319,7 @@ export class SessionStateMachine implements AnyStateMachine {
             this.#table.version.activate(wrapped.version);
             this.#useVersion();
           });
-          // Later entries are of another version.
+          // Later entries have a different request version.
           break;
         }
         if (wrapped.type === 'recovery') {
@@ -329,19 +339,19 @@ export class SessionStateMachine implements AnyStateMachine {
       : normalEntry(logId, timeMs, this.#codec.encodeForApply(this.#inner.recoveryRequest(bumpIndex)));
   }
 
-  /** Returns whether it could be done: what an earlier entry of the run does to the same session is not known yet. */
+  /** Adds a session request to the run. Returns false if its handling depends on an earlier entry of the same run. */
   #planRequest(run: PlannedRun, entry: Entry): boolean {
     const { logId, timeMs, payload } = entry;
     const sessionId = sessionIdIn(payload);
     const number = numberIn(payload);
     const session = this.#table.get(sessionId);
-    if (session === undefined || isOver(session, timeMs)) {
+    if (session === undefined || isExpired(session, timeMs)) {
       if (session?.plannedIn === this.#plans) {
         return false;
       }
       add(run, blankEntry(logId, timeMs), () => {
         this.#table.skipped.add(logId.index);
-        return new Refusal(new SessionExpiredError(`client session ${sessionId} has expired`));
+        return new RejectedResult(new SessionExpiredError(`client session ${sessionId} has expired`));
       });
       return true;
     }
@@ -350,7 +360,7 @@ export class SessionStateMachine implements AnyStateMachine {
     }
     session.plannedIn = this.#plans;
     session.plannedNumber = number;
-    if (number <= session.answers.acknowledgedUpTo || session.answers.has(number)) {
+    if (number <= session.responses.acknowledgedUpTo || session.responses.has(number)) {
       add(run, blankEntry(logId, timeMs), () => {
         this.#table.use(session, acknowledgedUpToIn(payload), timeMs);
         return this.#repeat(session, number, logId);
@@ -361,7 +371,7 @@ export class SessionStateMachine implements AnyStateMachine {
     return true;
   }
 
-  /** `entry` is as it lies in the log. Whether it is of a session was looked up just before it was applied. */
+  /** Caches the response if the original log entry belongs to a session. Its header was validated during planning. */
   #keep({ logId, timeMs, payload }: Entry, response: unknown): unknown {
     const session = isKnownInSession(payload) ? this.#table.get(sessionIdIn(payload)) : undefined;
     if (session === undefined) {
@@ -369,35 +379,37 @@ export class SessionStateMachine implements AnyStateMachine {
     }
     const number = numberIn(payload);
     this.#table.use(session, acknowledgedUpToIn(payload, number), timeMs);
-    const answer = answerOf(this.#codec, logId, response);
-    this.#table.keep(session, number, answer);
-    return response instanceof FailedRequest ? response : answer;
+    const cached = toCachedResponse(this.#codec, logId, response);
+    this.#table.keep(session, number, cached);
+    return response instanceof FailedRequest ? response : cached;
   }
 
   #repeat(session: SessionState, number: number, { index }: LogId): unknown {
     this.#table.skipped.add(index);
-    if (session.answers.has(number)) {
-      return resultOf(session.answers.get(number));
+    if (session.responses.has(number)) {
+      return resultOf(session.responses.get(number));
     }
-    return new Refusal(new SessionExpiredError(`request ${number} of client session ${session.id} was given up`));
+    return new RejectedResult(
+      new SessionExpiredError(`the response to request ${number} of client session ${session.id} is no longer cached`),
+    );
   }
 
   #register(id: number, ttlMs: number, timeMs: number): unknown {
     if (this.#table.register(id, ttlMs, timeMs)) {
       return undefined;
     }
-    const message = `there are ${SESSIONS_MAX} client sessions: use one for many requests, or wait until some expire`;
-    return new Refusal(new BusyError('sessions', message));
+    const message = `the limit of ${SESSIONS_MAX} client sessions is reached; reuse sessions, or wait until some expire`;
+    return new RejectedResult(new BusyError('sessions', message));
   }
 }
 
 function checkedVersions({ versions = FIRST_VERSION }: AnyStateMachine, keepsRecords: boolean): RequestVersions {
   const { min, max } = versions;
   if (!(Number.isSafeInteger(min) && Number.isSafeInteger(max) && min >= 1 && max >= min)) {
-    throw new RangeError(`versions must be whole numbers from 1 on, min and max, not ${JSON.stringify(versions)}`);
+    throw new RangeError(`versions must have integers with 1 <= min <= max, not ${JSON.stringify(versions)}`);
   }
   if (max > 1 && !keepsRecords) {
-    throw new TypeError('a state that survives restarts needs `records` for `versions`: see the port StateMachine');
+    throw new TypeError('a durable state machine must implement `records` to use `versions`; see StateMachine');
   }
   return versions;
 }

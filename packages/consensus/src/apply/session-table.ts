@@ -1,63 +1,64 @@
 /**
- * What all nodes remember of client sessions (thesis §6.3): the responses that their callers may not have yet. It follows
- * from the log alone, so that it is the same on every node.
+ * The replicated state of client sessions (thesis §6.3): the responses that clients may not have received yet. The
+ * table is derived from the log alone, so it is the same on every node.
  */
 
-import { KeptAnswers } from './cached-responses.ts';
-import { RequestVersion } from './request-version.ts';
-import { type Answer, answerBytes, GIVEN_UP } from './session-responses.ts';
-import { SkippedEntries } from './skipped-entries.ts';
+import { CorruptionError } from '../base/errors.ts';
+import type { MakeError } from '../codec/bytes.ts';
+import { ByteReader, ByteWriter } from '../codec/bytes.ts';
+import type { LogIndex } from '../core/ids.ts';
+import type { StateRecord } from '../ports/state-machine.ts';
+import { type CachedResponse, EVICTED, ResponseWindow, responseBytes } from './session-responses.ts';
 
-/** More are refused until others have expired. The same in all releases, as nodes must agree on who is refused. */
+/** Further registrations are rejected until sessions expire. Must be the same in all releases, or replicas diverge. */
 export const SESSIONS_MAX = 10_000;
 
-/** When responses take more, the oldest sessions lose theirs. That their requests were applied stays known. */
-const ANSWERS_BYTES_MAX = 32 * 1024 * 1024;
+/** Beyond this size, the oldest sessions lose their cached responses. Their duplicates are still detected. */
+const RESPONSE_BYTES_MAX = 32 * 1024 * 1024;
 
-/** All that is remembered of a session. */
 export interface SessionState {
-  /** The index of the entry that registered it. */
+  /** The index of the entry that registered the session. */
   readonly id: number;
   readonly ttlMs: number;
-  /** `timeMs` of the last entry that used it. */
+  /** The `timeMs` of the last entry that used the session. */
   usedMs: number;
-  /** What was returned for the requests whose answers the caller may not have yet. */
-  readonly answers: KeptAnswers;
-  /** Scratch of `SessionStateMachine`: the last run that was planned with it, and the newest request in that. */
+  readonly responses: ResponseWindow;
+  /**
+   * Scratch space for `SessionStateMachine`: the last planned run that used this session, and its newest request there.
+   */
   plannedIn: number;
   plannedNumber: number;
 }
 
-/** `acknowledgedUpTo`: see `KeptAnswers`. */
 export function newSession({
   acknowledgedUpTo,
   id,
   ttlMs,
   usedMs,
 }: Pick<SessionState, 'id' | 'ttlMs' | 'usedMs'> & { readonly acknowledgedUpTo: number }): SessionState {
-  return { id, ttlMs, usedMs, answers: new KeptAnswers(acknowledgedUpTo), plannedIn: 0, plannedNumber: 0 };
+  return { id, ttlMs, usedMs, responses: new ResponseWindow(acknowledgedUpTo), plannedIn: 0, plannedNumber: 0 };
 }
 
-/** By this time of the log. */
-export function isOver({ usedMs, ttlMs }: SessionState, timeMs: number): boolean {
+/** Expiry uses the timestamp of a log entry, never the local clock, so that all nodes agree. */
+export function isExpired({ usedMs, ttlMs }: SessionState, timeMs: number): boolean {
   return timeMs - usedMs > ttlMs;
 }
 
-/** For a state on the disk: a session, and the numbers of its answers that came or went. */
+/** The changed sessions, each with the numbers of the responses that were added or removed. */
 export type SessionChanges = Map<SessionState, Set<number>>;
 
 export class SessionTable {
   readonly skipped: SkippedEntries = new SkippedEntries();
   readonly version: RequestVersion = new RequestVersion();
   readonly #sessions = new Map<number, SessionState>();
-  /** That which was asked for last: many requests in a row are of one. */
+  /** The result of the last lookup. Consecutive requests often belong to the same session. */
   #last: SessionState | undefined = undefined;
-  #keptBytes = 0;
-  /** `null`: nobody asks for them. */
+  #responseBytes = 0;
+  /** `null` unless the state machine stores the records itself. */
   #changes: SessionChanges | null;
 
-  constructor({ tellsChanges }: { readonly tellsChanges: boolean }) {
-    this.#changes = tellsChanges ? new Map() : null;
+  constructor({ tracksChanges }: { readonly tracksChanges: boolean }) {
+    this.#changes = tracksChanges ? new Map() : null;
   }
 
   get(id: number): SessionState | undefined {
@@ -67,17 +68,17 @@ export class SessionTable {
     return this.#last;
   }
 
-  /** All as they are now, in the order in which they were registered. */
+  /** Returns copies of all sessions, in order of registration. */
   copy(): readonly SessionState[] {
-    return Array.from(this.#sessions.values(), (session) => ({ ...session, answers: session.answers.copy() }));
+    return Array.from(this.#sessions.values(), (session) => ({ ...session, responses: session.responses.copy() }));
   }
 
-  /** Returns whether there was room for it. */
+  /** Removes expired sessions and adds a new one. Returns false if the table is full. */
   register(id: number, ttlMs: number, timeMs: number): boolean {
     for (const session of this.#sessions.values()) {
-      if (isOver(session, timeMs)) {
+      if (isExpired(session, timeMs)) {
         this.#changed(session);
-        this.#drop(session, session.answers.newest);
+        this.#drop(session, session.responses.newest);
         this.#sessions.delete(session.id);
         this.#last = undefined;
       }
@@ -91,42 +92,42 @@ export class SessionTable {
     return true;
   }
 
-  /** A request came in, for the first time or again. */
+  /** Refreshes the session and drops the acknowledged responses. Called for every request, including duplicates. */
   use(session: SessionState, acknowledgedUpTo: number, timeMs: number): void {
     session.usedMs = Math.max(session.usedMs, timeMs);
     this.#changed(session);
-    if (acknowledgedUpTo > session.answers.acknowledgedUpTo) {
+    if (acknowledgedUpTo > session.responses.acknowledgedUpTo) {
       this.#drop(session, acknowledgedUpTo);
     }
   }
 
-  /** Remembers what a request returned. */
-  keep(session: SessionState, number: number, answer: Answer): void {
-    session.answers.set(number, answer);
+  /** Caches the response to a request. */
+  keep(session: SessionState, number: number, cached: CachedResponse): void {
+    session.responses.set(number, cached);
     this.#changes?.get(session)?.add(number);
-    this.#keptBytes += answerBytes(answer);
-    if (this.#keptBytes > ANSWERS_BYTES_MAX) {
-      this.#makeRoom();
+    this.#responseBytes += responseBytes(cached);
+    if (this.#responseBytes > RESPONSE_BYTES_MAX) {
+      this.#evictResponses();
     }
   }
 
-  /** What changed since the last call. */
+  /** Returns the changes since the last call. */
   takeChanges(): SessionChanges {
     const changes = this.#changes ?? new Map();
     this.#changes = new Map();
     return changes;
   }
 
-  /** These are all there are. */
+  /** Replaces all sessions. */
   replace(sessions: Iterable<SessionState>): void {
     this.#sessions.clear();
     this.#last = undefined;
     this.#changes?.clear();
-    this.#keptBytes = 0;
+    this.#responseBytes = 0;
     for (const session of sessions) {
       this.#sessions.set(session.id, session);
-      for (const [, answer] of session.answers) {
-        this.#keptBytes += answerBytes(answer);
+      for (const [, cached] of session.responses) {
+        this.#responseBytes += responseBytes(cached);
       }
     }
   }
@@ -142,23 +143,160 @@ export class SessionTable {
 
   #drop(session: SessionState, upTo: number): void {
     const changed = this.#changes?.get(session);
-    session.answers.answerUpTo(upTo, (number, answer) => {
-      this.#keptBytes -= answerBytes(answer);
+    session.responses.acknowledgeUpTo(upTo, (number, cached) => {
+      this.#responseBytes -= responseBytes(cached);
       changed?.add(number);
     });
   }
 
-  #makeRoom(): void {
+  #evictResponses(): void {
     for (const session of this.#sessions.values()) {
       const changed = this.#changed(session);
-      for (const [number, answer] of session.answers) {
-        this.#keptBytes -= answerBytes(answer);
-        session.answers.set(number, GIVEN_UP);
+      for (const [number, cached] of session.responses) {
+        this.#responseBytes -= responseBytes(cached);
+        session.responses.set(number, EVICTED);
         changed?.add(number);
       }
-      if (this.#keptBytes <= ANSWERS_BYTES_MAX / 2) {
+      if (this.#responseBytes <= RESPONSE_BYTES_MAX / 2) {
         return;
       }
     }
   }
+}
+
+/** Only the newest indexes are retained. A log that is compacted regularly contains far fewer. */
+const SKIPPED_ENTRIES_MAX = 4096;
+
+const SKIPPED_RECORD = 'skipped';
+
+/**
+ * The indexes of session requests that were not applied, because they were duplicates or their session had expired. The
+ * change feed must omit them. Like the sessions, this set is the same on every node.
+ */
+export class SkippedEntries {
+  /** In ascending order. */
+  readonly #indexes = new Set<LogIndex>();
+  #forgottenUpTo: LogIndex = 0;
+  #isChanged = false;
+
+  add(index: LogIndex): void {
+    this.#indexes.add(index);
+    this.#isChanged = true;
+    if (this.#indexes.size > SKIPPED_ENTRIES_MAX) {
+      const [oldest = 0] = this.#indexes;
+      this.#indexes.delete(oldest);
+      this.#forgottenUpTo = oldest;
+    }
+  }
+
+  has(index: LogIndex): boolean {
+    return this.#indexes.has(index);
+  }
+
+  /** Up to this index, it is no longer known which entries were skipped. */
+  get forgottenUpTo(): LogIndex {
+    return this.#forgottenUpTo;
+  }
+
+  /** Returns the stored form, or `null` if no entry was ever skipped. */
+  record(): StateRecord | null {
+    if (this.#indexes.size === 0) {
+      return null;
+    }
+    const writer = new ByteWriter(8 * (this.#indexes.size + 1));
+    writer.counter(this.#forgottenUpTo);
+    for (const index of this.#indexes) {
+      writer.counter(index);
+    }
+    return [SKIPPED_RECORD, writer.finish()];
+  }
+
+  /** Like `record`, but returns `null` if nothing changed since the last call. */
+  takeChange(): StateRecord | null {
+    const record = this.#isChanged ? this.record() : null;
+    this.#isChanged = false;
+    return record;
+  }
+
+  /** @throws CorruptionError */
+  load(records: readonly StateRecord[]): void {
+    this.#indexes.clear();
+    this.#forgottenUpTo = 0;
+    this.#isChanged = false;
+    const bytes = records.find(isSkippedRecord)?.[1] ?? null;
+    if (bytes === null) {
+      return;
+    }
+    const reader = new ByteReader(
+      bytes,
+      (problem) => new CorruptionError(`the skipped entries are corrupt: ${problem}`),
+    );
+    this.#forgottenUpTo = reader.counter();
+    while (reader.remaining > 0) {
+      this.#indexes.add(reader.counter());
+    }
+  }
+}
+
+export function isSkippedRecord([name]: StateRecord): boolean {
+  return name === SKIPPED_RECORD;
+}
+
+const VERSION_RECORD = 'version';
+
+/**
+ * The active request version: that of the last activation entry, or 1 if there is none. It is replicated state, so all
+ * nodes switch at the same entry and remember the version across restarts.
+ */
+export class RequestVersion {
+  #current = 1;
+  #isChanged = false;
+
+  get current(): number {
+    return this.#current;
+  }
+
+  /** The version never decreases, because an older version may not understand what a newer one wrote. */
+  activate(version: number): void {
+    if (version > this.#current) {
+      this.#current = version;
+      this.#isChanged = true;
+    }
+  }
+
+  /** Returns the stored form, or `null` for version 1. */
+  record(): StateRecord | null {
+    if (this.#current === 1) {
+      return null;
+    }
+    const writer = new ByteWriter(4);
+    writer.u32(this.#current);
+    return [VERSION_RECORD, writer.finish()];
+  }
+
+  /** Like `record`, but returns `null` if nothing changed since the last call. */
+  takeChange(): StateRecord | null {
+    const isChanged = this.#isChanged;
+    this.#isChanged = false;
+    return isChanged ? this.record() : null;
+  }
+
+  /** @throws CorruptionError */
+  load(records: Iterable<StateRecord>): void {
+    this.#current = 1;
+    this.#isChanged = false;
+    for (const [name, bytes] of records) {
+      if (name === VERSION_RECORD && bytes !== null) {
+        const corrupt: MakeError = (problem, cause) =>
+          new CorruptionError(`the stored request version is corrupt: ${problem}`, cause);
+        const reader = new ByteReader(bytes, corrupt);
+        this.#current = reader.u32();
+        reader.end();
+      }
+    }
+  }
+}
+
+export function isVersionRecord([name]: StateRecord): boolean {
+  return name === VERSION_RECORD;
 }

@@ -1,4 +1,4 @@
-/** Calls by the index of the log that they wait for, or by their deadline: later ones cost nothing until it is reached. */
+/** A priority queue of call IDs, ordered by the log index or the deadline that each call waits for. */
 import type { LogIndex } from '../core/ids.ts';
 
 interface Waiter {
@@ -6,43 +6,43 @@ interface Waiter {
   readonly id: number;
 }
 
-/** So many may have given up before they are looked for. */
-const LEFT_MAX = 1024;
+/** Calls that have ended are removed lazily. This many may accumulate before the heap is compacted. */
+const ENDED_MAX = 1024;
 
 export class IndexQueue {
   readonly #isWaiting: (id: number) => boolean;
-  /** A binary heap: the waiter at `place` comes before those at `2 * place + 1` and `2 * place + 2`. */
+  /** A binary min-heap: the waiter at `slot` precedes those at `2 * slot + 1` and `2 * slot + 2`. */
   #heap: Waiter[] = [];
-  /** When there are more, those who gave up are left out. */
-  #sizeMax = LEFT_MAX;
+  /** The size at which the heap is next compacted. */
+  #sizeMax = ENDED_MAX;
 
-  /** `isWaiting`: has this call not given up yet? */
+  /** `isWaiting` returns false for a call that has ended. */
   constructor(isWaiting: (id: number) => boolean) {
     this.#isWaiting = isWaiting;
   }
 
-  /** Ids grow from call to call. */
+  /** Calls with the same index are ordered by ID. */
   add(index: LogIndex, id: number): void {
     if (this.#heap.length >= this.#sizeMax) {
-      // What is sorted is a heap.
+      // A sorted array is a valid heap.
       this.#heap = this.#heap.filter((waiter) => this.#isWaiting(waiter.id)).sort(compare);
-      this.#sizeMax = 2 * this.#heap.length + LEFT_MAX;
+      this.#sizeMax = 2 * this.#heap.length + ENDED_MAX;
     }
     const waiter = { index, id };
-    let place = this.#heap.length;
-    while (place > 0) {
-      const above = (place - 1) >> 1;
+    let slot = this.#heap.length;
+    while (slot > 0) {
+      const above = (slot - 1) >> 1;
       const other = this.#heap[above];
       if (other === undefined || compare(other, waiter) < 0) {
         break;
       }
-      this.#heap[place] = other;
-      place = above;
+      this.#heap[slot] = other;
+      slot = above;
     }
-    this.#heap[place] = waiter;
+    this.#heap[slot] = waiter;
   }
 
-  /** The lowest that a call still waits for; `Infinity` when there is none. */
+  /** Returns the lowest index that a call is still waiting for, or `Infinity` if there is none. */
   firstIndex(): LogIndex {
     while (this.#heap[0] !== undefined && !this.#isWaiting(this.#heap[0].id)) {
       this.take(Number.POSITIVE_INFINITY);
@@ -50,7 +50,7 @@ export class IndexQueue {
     return this.#heap[0]?.index ?? Number.POSITIVE_INFINITY;
   }
 
-  /** Takes out the first that waits for `index` or an earlier one; `null` when there is none. */
+  /** Removes and returns the first call that waits for `index` or less; `null` if there is none. */
   take(index: LogIndex): number | null {
     const first = this.#heap[0];
     if (first === undefined || first.index > index) {
@@ -67,21 +67,21 @@ export class IndexQueue {
     this.#heap = [];
   }
 
-  /** Puts the waiter in at the top. */
+  /** Inserts the waiter at the root and sifts it down. */
   #sink(waiter: Waiter): void {
     const heap = this.#heap;
-    let place = 0;
+    let slot = 0;
     for (;;) {
-      const [left, right] = [heap[2 * place + 1], heap[2 * place + 2]];
+      const [left, right] = [heap[2 * slot + 1], heap[2 * slot + 2]];
       const isRight = left !== undefined && right !== undefined && compare(right, left) < 0;
       const next = isRight ? right : left;
       if (next === undefined || compare(waiter, next) < 0) {
         break;
       }
-      heap[place] = next;
-      place = 2 * place + (isRight ? 2 : 1);
+      heap[slot] = next;
+      slot = 2 * slot + (isRight ? 2 : 1);
     }
-    heap[place] = waiter;
+    heap[slot] = waiter;
   }
 }
 

@@ -1,16 +1,19 @@
-/** For how long entries wait for something, judged by one of them at a time: cheaper than a time for each. */
+/** Measures how long entries wait for a stage such as apply. It times one marked entry at a time, not every entry. */
 import type { LogIndex } from '../core/ids.ts';
 
 export class Lag {
-  /** The last entry that waited at some time, until it is reached, and how long that took for the mark before. */
+  /** The marked entry, when it was marked, and how long the previous marked entry waited. */
   #mark: { readonly index: LogIndex; readonly sinceMs: number; readonly earlierMs: number } | null = null;
 
-  /** How long entries have lately waited; 0 once none does. */
+  /** Returns the recent waiting time, or 0 if no entry is waiting. */
   ageMs(nowMs: number): number {
     return this.#mark === null ? 0 : Math.max(this.#mark.earlierMs, nowMs - this.#mark.sinceMs);
   }
 
-  /** The entries after `reachedIndex` wait, up to `goalIndex`. That may go back, when the log is truncated. */
+  /**
+   * Records that the entries after `reachedIndex` and up to `goalIndex` are waiting. A truncation may lower
+   * `goalIndex`.
+   */
   note(nowMs: number, reachedIndex: LogIndex, goalIndex: LogIndex): void {
     const mark = this.#mark;
     if (reachedIndex >= goalIndex) {

@@ -1,11 +1,12 @@
 /**
- * A map for keys that count up, and values that soon go again.
+ * A map for increasing integer keys and short-lived values, implemented as a ring buffer with an overflow `Map`.
  *
- * A `Map` that is used so makes a new table all the time, and each table that it leaves points to the next. Once one of
- * them is old, the garbage collector takes all later ones for alive, with what was in them, until its next full run.
+ * With this access pattern, V8's `Map` constantly replaces its hash table, and each old table points to its successor.
+ * Once one table is promoted to the old generation, all later tables and their values stay alive until the next full
+ * garbage collection.
  */
 
-/** A power of two. What is still there when so many more have come moves into a `Map`. */
+/** Must be a power of two. A value that is still present when its slot is reused moves to the overflow map. */
 const SLOTS = 2048;
 
 export class SerialMap<Value extends object> {
@@ -26,7 +27,7 @@ export class SerialMap<Value extends object> {
     return this.#displaced.size === 0 ? undefined : this.#displaced.get(key);
   }
 
-  /** Returns what was there. */
+  /** Returns the previous value of the key. */
   set(key: number, value: Value): Value | undefined {
     const before = this.take(key);
     const slot = key & (SLOTS - 1);
@@ -40,7 +41,7 @@ export class SerialMap<Value extends object> {
     return before;
   }
 
-  /** Removes a value, and returns it. */
+  /** Removes and returns a value. */
   take(key: number): Value | undefined {
     const value = this.get(key);
     if (value === undefined) {
@@ -56,7 +57,7 @@ export class SerialMap<Value extends object> {
     return value;
   }
 
-  /** Forgets the first of those that later keys have moved into the `Map`. */
+  /** Removes the oldest value in the overflow map. */
   dropDisplaced(): void {
     const [key] = this.#displaced.keys();
     if (key !== undefined) {
@@ -64,7 +65,7 @@ export class SerialMap<Value extends object> {
     }
   }
 
-  /** Those that are there now, in ascending order. */
+  /** Returns all keys in ascending order. */
   #allKeys(): number[] {
     const keys = [...this.#displaced.keys()];
     for (let slot = 0; keys.length < this.#size; slot += 1) {
@@ -75,7 +76,7 @@ export class SerialMap<Value extends object> {
     return keys.sort((a, b) => a - b);
   }
 
-  /** Those with the keys from `fromKey` to before `toKey`, in that order. */
+  /** Returns the values with keys in `[fromKey, toKey)`, in key order. */
   valuesIn(fromKey: number, toKey: number): Value[] {
     const keys =
       toKey - fromKey < this.#size
@@ -84,7 +85,7 @@ export class SerialMap<Value extends object> {
     return keys.map((key) => this.get(key)).filter((value) => value !== undefined);
   }
 
-  /** Those that are there now, by their keys. */
+  /** Returns all values in key order. */
   values(): Value[] {
     return this.valuesIn(0, Number.POSITIVE_INFINITY);
   }

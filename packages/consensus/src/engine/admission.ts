@@ -1,9 +1,27 @@
 /**
- * Requests that wait on a node, from the call to its answer, wherever they are on their way. What is more than the node can
- * do is refused at once: it would only make the others wait, and come too late itself.
+ * Admission control for proposals. Every proposal holds a `Ticket` from the call until its response, whether it is
+ * queued, being forwarded or in the log. A proposal that the node cannot serve in time is rejected immediately with
+ * `BUSY`: queueing it would delay the others, and it would time out anyway.
  *
- * A burst may wait for `maxQueueDelayMs`. When refusals go on for longer than that, it is no burst, and a long queue only
- * costs time and memory: then it is kept just long enough for the node to stay busy.
+ * `enter` applies three checks, in this order:
+ *
+ * 1. Capacity. Fixed limits on the number and the bytes of pending proposals bound memory use.
+ * 2. Log lag. The number of entries that are not yet both applied and durable on this node is limited. Response latency
+ * does not reveal this lag: a quorum can commit without this node's disk, and calls that time out are not measured.
+ * 3. Queue delay. The node estimates how long a new proposal would wait, from the rate of recent responses and the rate
+ * at which it applies entries (see `load-estimators.ts`). The estimate must not exceed `maxQueueDelayMs` or the
+ * caller's own timeout.
+ *
+ * The third check distinguishes a burst from a sustained overload, as CoDel does (RFC 8289). A burst may queue for up
+ * to `maxQueueDelayMs`, because the queue will drain. Once rejections have continued for longer than that, a long queue
+ * adds latency and memory but no throughput. The node then keeps the queue just long enough to stay busy, and drops
+ * queued proposals that have already waited too long (see `overdue`).
+ *
+ * Under overload, rejections far outnumber accepted proposals, so they must be cheap. The last rejection is cached for
+ * a few milliseconds and returned before the request is encoded. A follower also caches a rejection from the leader,
+ * which spares the leader most of the excess load.
+ *
+ * `npm run bench -- overload` measures the result.
  */
 
 import { BusyError } from '../base/errors.ts';
@@ -11,19 +29,17 @@ import { Lag } from '../base/lag.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { LogIndex } from '../core/ids.ts';
 import type { Clock } from '../ports/clock.ts';
-import { ApplyPace } from './apply-throughput.ts';
-import { Refusals } from './rejection-counter.ts';
-import { Pace, QUEUE_MIN } from './throughput-estimator.ts';
+import { ApplyRateEstimator, OverloadDetector, QUEUE_MIN, ThroughputEstimator } from './load-estimators.ts';
 
-/** A request that waits. */
-export class Waiting {
+/** A proposal's registration with admission control. */
+export class Ticket {
   readonly bytes: number;
   readonly sinceMs: number;
-  /** How many waited when it came. */
+  /** The number of proposals that were pending when this one arrived. */
   readonly ahead: number;
   readonly isOwn: boolean;
 
-  constructor({ bytes, sinceMs, ahead, isOwn }: Waiting) {
+  constructor({ bytes, sinceMs, ahead, isOwn }: Ticket) {
     this.bytes = bytes;
     this.sinceMs = sinceMs;
     this.ahead = ahead;
@@ -32,204 +48,222 @@ export class Waiting {
 }
 
 /**
- * - `here`: the caller waits on this node, until this node has applied the request;
- * - `passing`: it waits on this node, for the leader only;
- * - `elsewhere`: it waits in the admission of another node, which keeps its queue short by itself.
+ * - `here`: the caller is on this node and waits until this node has applied the request;
+ * - `passing`: the caller is on this node and waits only for the leader's response;
+ * - `elsewhere`: the caller is on another node, whose own admission control keeps its queue short.
  */
-export type CallerPlace = 'here' | 'passing' | 'elsewhere';
+export type CallerLocation = 'here' | 'passing' | 'elsewhere';
 
 export interface AdmissionControlDeps {
   readonly clock: Clock;
   readonly config: Pick<ConsensusConfig, 'maxUncommittedBytes' | 'maxQueueDelayMs'>;
-  /** Up to here the log is both applied and durable on this node. The rest counts, whether or not anybody waits for it. */
+  /**
+   * The last index that is both applied and durable on this node. Later entries count even if no caller waits for them.
+   */
   readonly settledIndex: () => LogIndex;
   readonly log: { readonly lastIndex: LogIndex; logBytesBetween(fromIndex: LogIndex): number };
 }
 
-/** What a request costs besides its bytes while it waits. */
+/** The bytes that a pending proposal is charged in addition to its payload. */
 const OVERHEAD_BYTES = 128;
 
-/** Small requests take far more memory than they have bytes. */
+/** A limit on the count is needed because small proposals use far more memory than their payloads. */
 const WAITING_REQUESTS_MAX = 131_072;
 
-/** The core knows the sizes of no more entries than these. */
+/** The core tracks the sizes of at most this many entries, so the byte limit cannot see further. */
 const UNSETTLED_ENTRIES_MAX = 65_536;
 
-/** So many may wait for longer than `maxQueueDelayMs`: a disk that stands still for a moment is no overload. */
+/** This many entries may lag for longer than `maxQueueDelayMs`, so that a brief disk stall causes no rejections. */
 const LATE_ENTRIES_MAX = 4096;
 
-/** Fewer are no overload: they may wait for a node that catches up. */
+/** With fewer pending proposals, a slow state machine causes no rejections: the node may just be catching up. */
 const FEW_CALLERS = 32;
 
-/** So many bytes keep a node busy, however few requests they are. */
+/** This many pending bytes keep a node busy, even if they belong to fewer than `QUEUE_MIN` proposals. */
 const QUEUE_BYTES_MIN: number = 8 * 1024 * 1024;
 
-/** Unless a request leaves, nothing changes within this time. */
-const REFUSAL_MS = 10;
+/** How long a rejection is reused, unless a proposal completes first. */
+const REJECTION_CACHE_MS = 10;
 
-/** A leader's refusal holds for this part of the time that it names, so that its queue does not run empty. */
+/**
+ * A follower reuses the leader's rejection for this share of its `retryAfterMs`, so that the leader's queue does not
+ * run empty.
+ */
 const LEADER_SHARE = 0.25;
 
 export class AdmissionControl {
-  readonly #parts: AdmissionControlDeps;
-  readonly #pace: Pace;
-  readonly #refusals: Refusals;
-  readonly #applyPace = new ApplyPace();
-  /** Of what is committed until it is applied, and of the log until it is settled. */
+  readonly #deps: AdmissionControlDeps;
+  readonly #throughput: ThroughputEstimator;
+  readonly #overload: OverloadDetector;
+  readonly #applyRate = new ApplyRateEstimator();
+  /** How long committed entries take to be applied, and how long appended entries take to be applied and durable. */
   readonly #applyLag = new Lag();
   readonly #logLag = new Lag();
   #count = 0;
   #ownCount = 0;
   #bytes = 0;
-  #lastTookMs = 0;
-  #lastRefusal: BusyError | null = null;
+  #lastLatencyMs = 0;
+  #lastRejection: BusyError | null = null;
   #leaderBusyMs = Number.NEGATIVE_INFINITY;
-  #standing: { readonly error: BusyError; readonly untilMs: number; readonly isLeaders: boolean } | null = null;
+  #cachedRejection: { readonly error: BusyError; readonly untilMs: number; readonly isFromLeader: boolean } | null =
+    null;
 
-  constructor(parts: AdmissionControlDeps) {
-    this.#parts = parts;
-    this.#refusals = new Refusals(parts.config.maxQueueDelayMs);
-    this.#pace = new Pace(parts.config.maxQueueDelayMs);
-  }
-
-  /** What waits or is not settled, bytes; `maxUncommittedBytes` is its limit. */
-  get bytes(): number {
-    return Math.max(this.#bytes, this.#parts.log.logBytesBetween(this.#parts.settledIndex() + 1));
-  }
-
-  /** What callers are told before their request is even encoded: many more are refused than served, so it must be cheap. */
-  get refusal(): BusyError | null {
-    if (this.#standing !== null && this.#parts.clock.nowMs() >= this.#standing.untilMs) {
-      this.#standing = null;
-    }
-    return this.#standing?.error ?? null;
+  constructor(deps: AdmissionControlDeps) {
+    this.#deps = deps;
+    this.#overload = new OverloadDetector(deps.config.maxQueueDelayMs);
+    this.#throughput = new ThroughputEstimator(deps.config.maxQueueDelayMs);
   }
 
   /**
-   * Counts a request until `leave`. A single one may be larger than the limit.
-   * @throws BusyError when too much waits, or so many requests that this one would for too long
+   * The size of the pending proposals or of the lagging entries, whichever is larger. Limited by `maxUncommittedBytes`.
+   */
+  get bytes(): number {
+    return Math.max(this.#bytes, this.#deps.log.logBytesBetween(this.#deps.settledIndex() + 1));
+  }
+
+  /** The cached rejection, if it is still valid. */
+  get rejection(): BusyError | null {
+    if (this.#cachedRejection !== null && this.#deps.clock.nowMs() >= this.#cachedRejection.untilMs) {
+      this.#cachedRejection = null;
+    }
+    return this.#cachedRejection?.error ?? null;
+  }
+
+  /**
+   * Admits a proposal, which counts as pending until `leave`. If nothing else is pending, it may exceed the byte limit.
+   * @throws BusyError if one of the three checks fails
    */
   enter(
     { byteLength }: Uint8Array,
     timeoutMs: number,
-    nowMs: number = this.#parts.clock.nowMs(),
-    caller: CallerPlace = 'here',
-  ): Waiting {
+    nowMs: number = this.#deps.clock.nowMs(),
+    caller: CallerLocation = 'here',
+  ): Ticket {
     const isOwn = caller !== 'elsewhere';
     const bytes = byteLength + OVERHEAD_BYTES;
-    const isLasting = this.#refusals.areLasting(nowMs);
-    const delayMs = this.#delayMs(nowMs, isLasting, caller);
+    const isSustained = this.#overload.isSustained(nowMs);
+    const delayMs = this.#delayMs(nowMs, isSustained, caller);
     const isQueue = this.#ownCount >= QUEUE_MIN || (this.#ownCount > 0 && this.#bytes >= QUEUE_BYTES_MIN);
-    const isKeptShort = isLasting && isOwn && isQueue;
+    const isKeptShort = isSustained && isOwn && isQueue;
     const isTooLong =
-      delayMs > this.#parts.config.maxQueueDelayMs || (isKeptShort && delayMs > this.#pace.shortQueueMs);
-    const error = this.#lackOfRoom(bytes) ?? this.#lateLog(nowMs) ?? (isTooLong ? tooLong(delayMs) : null);
+      delayMs > this.#deps.config.maxQueueDelayMs || (isKeptShort && delayMs > this.#throughput.shortQueueMs);
+    const error =
+      this.#checkCapacity(bytes) ?? this.#checkLogLag(nowMs) ?? (isTooLong ? queueDelayError(delayMs) : null);
     if (error !== null) {
-      this.#refusals.onRefusal(nowMs, this.#count);
-      this.#lastRefusal = error;
-      this.#standing = { error, untilMs: nowMs + REFUSAL_MS, isLeaders: false };
+      this.#overload.onRejection(nowMs, this.#count);
+      this.#lastRejection = error;
+      this.#cachedRejection = { error, untilMs: nowMs + REJECTION_CACHE_MS, isFromLeader: false };
       throw error;
     }
     if (delayMs > timeoutMs) {
-      throw tooLong(delayMs);
+      throw queueDelayError(delayMs);
     }
-    this.#refusals.onChange(nowMs, this.#count);
-    this.#pace.onCall(nowMs, this.#count);
-    const waiting = new Waiting({ bytes, sinceMs: nowMs, ahead: this.#count, isOwn });
+    this.#overload.onChange(nowMs, this.#count);
+    this.#throughput.onCall(nowMs, this.#count);
+    const ticket = new Ticket({ bytes, sinceMs: nowMs, ahead: this.#count, isOwn });
     this.#bytes += bytes;
     this.#count += 1;
     this.#ownCount += isOwn ? 1 : 0;
-    return waiting;
+    return ticket;
   }
 
-  /** To be called once for each that entered, with when it was answered, if it was. */
-  leave(waiting: Waiting, answeredMs: number | null): void {
-    if (answeredMs !== null) {
-      this.#pace.onAnswer(answeredMs, waiting, this.#count > QUEUE_MIN || this.#standing !== null);
-      this.#refusals.onChange(answeredMs, this.#count - 1);
-      this.#lastTookMs = answeredMs - waiting.sinceMs;
+  /** Must be called once for each ticket. `respondedMs` is `null` if the proposal failed, timed out or was aborted. */
+  leave(ticket: Ticket, respondedMs: number | null): void {
+    if (respondedMs !== null) {
+      this.#throughput.onResponse(respondedMs, ticket, this.#count > QUEUE_MIN || this.#cachedRejection !== null);
+      this.#overload.onChange(respondedMs, this.#count - 1);
+      this.#lastLatencyMs = respondedMs - ticket.sinceMs;
     }
-    this.#bytes -= waiting.bytes;
+    this.#bytes -= ticket.bytes;
     this.#count -= 1;
-    this.#ownCount -= waiting.isOwn ? 1 : 0;
-    if (this.#standing?.isLeaders === false) {
-      this.#standing = null;
+    this.#ownCount -= ticket.isOwn ? 1 : 0;
+    if (this.#cachedRejection?.isFromLeader === false) {
+      this.#cachedRejection = null;
     }
   }
 
   onApplied(appliedIndex: LogIndex, committedIndex: LogIndex): void {
     if (appliedIndex < committedIndex) {
-      const nowMs = this.#parts.clock.nowMs();
-      this.#applyPace.onApplied(nowMs, appliedIndex, committedIndex);
+      const nowMs = this.#deps.clock.nowMs();
+      this.#applyRate.onApplied(nowMs, appliedIndex, committedIndex);
       this.#applyLag.note(nowMs, appliedIndex, committedIndex);
     } else {
-      this.#applyPace.onCaughtUp();
+      this.#applyRate.onCaughtUp();
       this.#applyLag.clear();
     }
   }
 
-  /** The leader has too much to do: for a moment this node refuses in its place. */
+  /** The leader rejected a forwarded proposal. For a short time, this node rejects proposals on the leader's behalf. */
   onLeaderBusy(error: BusyError): void {
-    const { clock, config } = this.#parts;
-    // A few callers cost the leader nothing, and it may have refused one for its short deadline.
+    const { clock, config } = this.#deps;
+    // A few callers are no burden for the leader, and it may have rejected one only because of its short deadline.
     if (error.retryAfterMs !== null && this.#count >= QUEUE_MIN) {
       const nowMs = clock.nowMs();
       const untilMs = nowMs + LEADER_SHARE * Math.min(error.retryAfterMs, config.maxQueueDelayMs);
-      this.#refusals.onRefusal(nowMs, this.#count);
-      this.#lastRefusal = error;
+      this.#overload.onRejection(nowMs, this.#count);
+      this.#lastRejection = error;
       this.#leaderBusyMs = nowMs;
-      this.#standing = { error, untilMs, isLeaders: true };
+      this.#cachedRejection = { error, untilMs, isFromLeader: true };
     }
   }
 
   /**
-   * For one that is neither in the log nor on its way there: why it goes no further, if an overload has kept it here for too long. That is
-   * soon once the leader refuses, since there it would wait for as long as is allowed.
+   * Called before an admitted proposal is appended or forwarded. Returns the error to reject it with if an overload has
+   * kept it queued for too long. The limit is shorter if the leader has rejected a proposal in the meantime, because
+   * this one would wait in the leader's queue as well.
    */
-  overdue({ sinceMs }: Waiting, nowMs: number): BusyError | null {
-    const share = (nowMs - sinceMs) / this.#parts.config.maxQueueDelayMs;
+  overdue({ sinceMs }: Ticket, nowMs: number): BusyError | null {
+    const share = (nowMs - sinceMs) / this.#deps.config.maxQueueDelayMs;
     const isOverdue =
-      this.#leaderBusyMs >= sinceMs ? share > LEADER_SHARE : share > 1 && this.#refusals.areLasting(nowMs);
-    return isOverdue ? this.#lastRefusal : null;
+      this.#leaderBusyMs >= sinceMs ? share > LEADER_SHARE : share > 1 && this.#overload.isSustained(nowMs);
+    return isOverdue ? this.#lastRejection : null;
   }
 
-  /** For how long one would wait that comes now. */
-  #delayMs(nowMs: number, isLasting: boolean, caller: CallerPlace): number {
-    const queueMs = isLasting ? this.#pace.msFor(this.#count) : this.#pace.expectedMs(nowMs, this.#count);
-    // Under an overload, a node that is this far behind may never catch up: not even a few are taken.
-    const behindMs = isLasting && caller === 'here' ? this.#applyLag.ageMs(nowMs) : 0;
-    if (behindMs > this.#parts.config.maxQueueDelayMs) {
+  /** Estimates how long a proposal that arrives now would wait for its response. */
+  #delayMs(nowMs: number, isSustained: boolean, caller: CallerLocation): number {
+    const queueMs = isSustained ? this.#throughput.msFor(this.#count) : this.#throughput.expectedMs(nowMs, this.#count);
+    // Under a sustained overload, a node this far behind may never catch up, so it rejects even a few proposals.
+    const behindMs = isSustained && caller === 'here' ? this.#applyLag.ageMs(nowMs) : 0;
+    if (behindMs > this.#deps.config.maxQueueDelayMs) {
       return behindMs;
     }
     if (this.#count < FEW_CALLERS) {
       return queueMs;
     }
-    // A node that lags answers many at once, which looks fast. Few go first, and show whether it still does.
-    const isLate = isLasting && this.#lastTookMs > this.#parts.config.maxQueueDelayMs;
+    // A lagging node responds in large batches, which looks like high throughput. Admit only a few proposals until one
+    // of them completes in time.
+    const isLate = isSustained && this.#lastLatencyMs > this.#deps.config.maxQueueDelayMs;
     const applyMs =
       caller === 'passing'
         ? 0
-        : this.#applyPace.msUntil(this.#parts.log.lastIndex, nowMs - this.#parts.config.maxQueueDelayMs);
-    return Math.max(queueMs, applyMs, isLate ? this.#lastTookMs : 0);
+        : this.#applyRate.msUntil(this.#deps.log.lastIndex, nowMs - this.#deps.config.maxQueueDelayMs);
+    return Math.max(queueMs, applyMs, isLate ? this.#lastLatencyMs : 0);
   }
 
-  #lackOfRoom(bytes: number): BusyError | null {
-    const { config } = this.#parts;
+  #checkCapacity(bytes: number): BusyError | null {
+    const { config } = this.#deps;
     const waitingBytes = this.bytes;
     if (this.#count >= WAITING_REQUESTS_MAX) {
-      const message = `${this.#count} requests wait already; retry later`;
-      return new BusyError('WAITING_REQUESTS_MAX', message, Math.max(REFUSAL_MS, this.#pace.lastWaitedMs));
+      const message = `overloaded: ${this.#count} proposals are pending; retry later`;
+      return new BusyError(
+        'WAITING_REQUESTS_MAX',
+        message,
+        Math.max(REJECTION_CACHE_MS, this.#throughput.lastLatencyMs),
+      );
     }
     if (waitingBytes > 0 && waitingBytes + bytes > config.maxUncommittedBytes) {
-      const message = `${waitingBytes} bytes of requests wait already, the limit is ${config.maxUncommittedBytes}; retry later`;
-      return new BusyError('maxUncommittedBytes', message, Math.max(REFUSAL_MS, this.#pace.lastWaitedMs));
+      const message = `overloaded: ${waitingBytes} bytes of proposals are pending, the limit is ${config.maxUncommittedBytes}; retry later`;
+      return new BusyError(
+        'maxUncommittedBytes',
+        message,
+        Math.max(REJECTION_CACHE_MS, this.#throughput.lastLatencyMs),
+      );
     }
     return null;
   }
 
-  /** Answers say nothing of this: others commit without this disk, and callers give up. */
-  #lateLog(nowMs: number): BusyError | null {
-    const { config, log, settledIndex } = this.#parts;
+  #checkLogLag(nowMs: number): BusyError | null {
+    const { config, log, settledIndex } = this.#deps;
     const settled = settledIndex();
     this.#logLag.note(nowMs, settled, log.lastIndex);
     const entries = log.lastIndex - settled;
@@ -237,12 +271,12 @@ export class AdmissionControl {
     if (entries < (isLate ? LATE_ENTRIES_MAX : UNSETTLED_ENTRIES_MAX)) {
       return null;
     }
-    const message = `${entries} entries wait for a quorum, this disk or the state machine; retry later`;
+    const message = `overloaded: ${entries} entries are waiting for a quorum, this node's disk or the state machine; retry later`;
     return new BusyError(isLate ? 'LATE_ENTRIES_MAX' : 'UNSETTLED_ENTRIES_MAX', message, config.maxQueueDelayMs / 2);
   }
 }
 
-function tooLong(delayMs: number): BusyError {
-  const message = `so many requests wait that this one would for ${Math.round(delayMs)} ms; retry later`;
+function queueDelayError(delayMs: number): BusyError {
+  const message = `overloaded: estimated queue delay is ${Math.round(delayMs)} ms; retry later`;
   return new BusyError('maxQueueDelayMs', message, delayMs);
 }

@@ -1,5 +1,6 @@
 /**
- * Whatever waits for this node: each call ends once, by its answer, its deadline, its signal or the end of the node.
+ * The pending calls of a group: proposals, reads, membership changes and internal waits. Each call ends exactly once:
+ * with its result, at its deadline, when its signal aborts, or when the node stops. All deadlines share one timer.
  */
 
 import { Deadlines } from '../base/deadlines.ts';
@@ -12,83 +13,79 @@ import type { LogId, LogIndex } from '../core/ids.ts';
 import type { Message } from '../core/message.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { Observer } from '../ports/telemetry.ts';
-import type { AdmissionControl, CallerPlace, Waiting } from './admission.ts';
+import type { AdmissionControl, CallerLocation, Ticket } from './admission.ts';
 import type { LeaderHint } from './rejection-error.ts';
 
-/** One call, while it waits. */
-
-/** What a call waits for; one object for all calls of a kind. */
+/** Describes what a call waits for. All calls of one kind share the same object. */
 export interface CallKind {
-  /** As in "the request did not finish in time". */
+  /** The subject of error messages, as in "the request did not finish in time". */
   readonly what: string;
   /**
-   * May it be done although its answer is missing, from the beginning? Only `IndeterminateError` tells the truth then.
+   * True if the call may take effect as soon as it is made. If no result arrives, it fails with `IndeterminateError`.
    */
   readonly mayHaveEffect?: boolean;
-  /** What a deadline leaves behind. Default: nothing was changed. */
+  /** Describes the state after a timeout, for the error message. Default: nothing was changed. */
   readonly outcome?: string;
-  /** Of reads, `maxPendingReads` may wait; of changes, `CHANGES_MAX`. */
+  /** Selects the counter. Reads are limited by `maxPendingReads`, and changes by `CHANGES_MAX`. */
   readonly countedAs?: 'read' | 'request' | 'change';
 }
 
-/** How the caller hears of the end. */
 export interface Caller {
   readonly resolve: (value: unknown) => void;
   readonly reject: (error: unknown) => void;
 }
 
 /**
- * A class, like the other records of a request while it waits. When the objects of a literal outlive a collection, V8 makes
- * later ones in the old generation, where they keep alive what they point to, and collections take ten times as long.
+ * A pending call. Like the other per-request records, it is a class rather than an object literal. Once objects from a
+ * literal survive a collection, V8 allocates later ones in the old generation. There they keep their referents alive,
+ * and collections take ten times as long.
  */
 export class Call implements Caller {
-  /** Names it to whoever will answer. */
+  /** Identifies the call in inputs to the core and in the effects that complete it. */
   readonly id: number;
-  readonly awaited: CallKind;
+  readonly kind: CallKind;
   readonly deadlineMs: number;
   readonly timeoutMs: number;
   readonly resolve: Caller['resolve'];
   readonly reject: Caller['reject'];
-  /** As in `CallKind`; a request becomes that when the core gets it. */
+  /** See `CallKind`. For a proposal, this becomes true when it is passed to the core or forwarded. */
   mayHaveEffect: boolean;
-  /** Until it is answered, or has ended otherwise. */
+  /** False once the call has ended. */
   isWaiting = true;
-  /** Where it stands in the log, once it does. */
+  /** The log ID of the call's entry, once it has been appended. */
   logId: LogId | null = null;
-  /** What kept it waiting. At its deadline, that says more than a `TimeoutError`. */
+  /** The last error that delayed the call. At the deadline it is reported instead of a `TimeoutError`. */
   lastError: Error | null = null;
-  /** Its place in the admission. */
-  waiting: Waiting | null = null;
-  /** To its signal. */
+  ticket: Ticket | null = null;
+  /** Removes the listener from the call's abort signal. */
   stopListening: (() => void) | null = null;
 
-  constructor(id: number, awaited: CallKind, time: Pick<Call, 'deadlineMs' | 'timeoutMs'>, caller: Caller) {
+  constructor(id: number, kind: CallKind, time: Pick<Call, 'deadlineMs' | 'timeoutMs'>, caller: Caller) {
     this.id = id;
-    this.awaited = awaited;
+    this.kind = kind;
     this.deadlineMs = time.deadlineMs;
     this.timeoutMs = time.timeoutMs;
     this.resolve = caller.resolve;
     this.reject = caller.reject;
-    this.mayHaveEffect = awaited.mayHaveEffect === true;
+    this.mayHaveEffect = kind.mayHaveEffect === true;
   }
 }
 
-/** The options of a call, checked and with their defaults. */
+/** The validated options of a call, with defaults applied. */
 export interface PendingOptions {
   readonly signal?: AbortSignal | undefined;
-  /** Milliseconds from now. */
   readonly timeoutMs: number;
-  /** When that is over, for callers that have looked at the clock. */
+  /** The monotonic time at which `timeoutMs` expires. Callers that already know it can save a clock read. */
   readonly deadlineMs?: number | undefined;
 }
 
 export interface WaitOptions extends PendingOptions {
-  /** A request that counts in the admission while it waits. */
+  /** If present, the call is subject to admission control with this payload. */
   readonly payload?: Uint8Array | null;
-  readonly caller?: CallerPlace;
+  readonly caller?: CallerLocation;
 }
 
-export interface CallsParts {
+export interface CallsDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly config: Pick<ConsensusConfig, 'maxPendingReads'>;
@@ -99,37 +96,37 @@ export interface CallsParts {
 
 type Reply = (message: Message) => void;
 
-/** Questions of peers that the core leaves unanswered (it may) are forgotten, oldest first. */
-const QUESTIONS_MAX = 16_384;
+/** The core may leave a peer's request without a response. Beyond this many, the oldest are forgotten. */
+const PEER_REQUESTS_MAX = 16_384;
 
 const CHANGES_MAX = 1024;
 
-/** Calls expire together, a millisecond later for each so many that wait: to wake up costs more than to end one. */
+/** The expiry timer is delayed by 1 ms for each this many pending calls, so that calls expire in batches. */
 const SWEPT_PER_MS = 500;
 
 export class Calls {
-  readonly #parts: CallsParts;
+  readonly #deps: CallsDeps;
   readonly #deadlines: Deadlines;
   readonly #calls = new SerialMap<Call>();
-  #questions = new SerialMap<Reply>();
-  /** By deadline, the calls up to `#sortedId` that were waiting when the timer fired. Most calls never get here. */
+  #peerRequests = new SerialMap<Reply>();
+  /** The calls up to `#sortedId` that were pending when the timer fired, by deadline. Most calls end before that. */
   readonly #sorted = new IndexQueue((id) => this.isWaiting(id));
   #sortedId = 0;
   #lastId = 0;
   readonly #counts = { read: 0, request: 0, change: 0 };
   #stopped: Error | null = null;
-  #refused: { readonly error: BusyError; readonly promise: Promise<never> } | null = null;
+  #rejection: { readonly error: BusyError; readonly promise: Promise<never> } | null = null;
 
-  constructor(parts: CallsParts) {
-    this.#parts = parts;
-    this.#deadlines = new Deadlines(parts.clock, parts.timers, (nowMs) => this.#expire(nowMs));
+  constructor(deps: CallsDeps) {
+    this.#deps = deps;
+    this.#deadlines = new Deadlines(deps.clock, deps.timers, (nowMs) => this.#expire(nowMs));
   }
 
-  /** Registers a call, and hands it to whoever will answer it by `start`; what that throws ends it. */
-  wait<T>(awaited: CallKind, options: WaitOptions, start: (call: Call) => void): Promise<T> {
+  /** Registers a call and passes it to `start`, which begins the work. If `start` throws, the call is rejected. */
+  wait<T>(kind: CallKind, options: WaitOptions, start: (call: Call) => void): Promise<T> {
     return new Promise<T>((resolve, reject) => {
-      // The one who answers knows what was asked.
-      const call = this.open(awaited, options, resolve as (value: unknown) => void, reject);
+      // Safe: the code that resolves the call knows its kind, and therefore its result type.
+      const call = this.open(kind, options, resolve as (value: unknown) => void, reject);
       try {
         start(call);
       } catch (error) {
@@ -138,9 +135,12 @@ export class Calls {
     });
   }
 
-  /** As `wait`, without a promise. @throws why the call is not taken */
+  /**
+   * Like `wait`, with callbacks instead of a promise.
+   * @throws BusyError, the signal's reason, or the error that stopped the node
+   */
   open(
-    awaited: CallKind,
+    kind: CallKind,
     options: WaitOptions,
     resolve: (value: unknown) => void,
     reject: (error: unknown) => void,
@@ -150,75 +150,76 @@ export class Calls {
       throw this.#stopped;
     }
     signal?.throwIfAborted();
-    const deadlineMs = options.deadlineMs ?? this.#parts.clock.nowMs() + timeoutMs;
-    let waiting: Waiting | null = null;
+    const deadlineMs = options.deadlineMs ?? this.#deps.clock.nowMs() + timeoutMs;
+    let ticket: Ticket | null = null;
     try {
-      this.#requireRoom(awaited);
+      this.#requireCapacity(kind);
       if (payload !== null) {
-        waiting = this.#parts.admission.enter(payload, timeoutMs, deadlineMs - timeoutMs, options.caller);
+        ticket = this.#deps.admission.enter(payload, timeoutMs, deadlineMs - timeoutMs, options.caller);
       }
     } catch (error) {
-      this.#countFailure(awaited, error);
+      this.#countFailure(kind, error);
       throw error;
     }
     this.#lastId += 1;
     const id = this.#lastId;
-    const call = new Call(id, awaited, { deadlineMs, timeoutMs }, { resolve, reject });
-    call.waiting = waiting;
+    const call = new Call(id, kind, { deadlineMs, timeoutMs }, { resolve, reject });
+    call.ticket = ticket;
     call.stopListening = signal === undefined ? null : this.#listen(id, signal);
     this.#calls.set(id, call);
-    if (awaited.countedAs !== undefined) {
-      this.#counts[awaited.countedAs] += 1;
+    if (kind.countedAs !== undefined) {
+      this.#counts[kind.countedAs] += 1;
     }
     this.#deadlines.note(deadlineMs);
     return call;
   }
 
-  /** The answer to a request while the admission refuses all of them; otherwise `null`. */
+  /** Returns a rejected promise while admission control rejects all proposals, and `null` otherwise. */
   rejectIfOverloaded(): Promise<never> | null {
-    const error = this.#parts.admission.refusal;
+    const error = this.#deps.admission.rejection;
     if (error === null || this.#stopped !== null) {
       return null;
     }
-    if (this.#refused?.error !== error) {
-      this.#refused = { error, promise: Promise.reject(error) };
+    if (this.#rejection?.error !== error) {
+      this.#rejection = { error, promise: Promise.reject(error) };
     }
-    this.#parts.observer.count('request.failed.BUSY', 1);
-    // Node.js keeps a record of each promise that is rejected before it has a handler. This one fails a moment later.
-    return this.#refused.promise.then();
+    this.#deps.observer.count('request.failed.BUSY', 1);
+    // Node.js tracks every promise that is rejected before it has a handler. A derived promise rejects later, which
+    // avoids that cost.
+    return this.#rejection.promise.then();
   }
 
-  /** Registers what a peer asks of the core, which answers with `answer`, or never. Returns the id. */
+  /** Registers a peer's request to the core, and returns the ID under which the core may `respond`. */
   registerPeerRequest(reply: Reply): number {
     this.#lastId += 1;
-    this.#questions.set(this.#lastId, reply);
-    if (this.#questions.size > QUESTIONS_MAX) {
-      this.#questions.dropDisplaced();
+    this.#peerRequests.set(this.#lastId, reply);
+    if (this.#peerRequests.size > PEER_REQUESTS_MAX) {
+      this.#peerRequests.dropDisplaced();
     }
     return this.#lastId;
   }
 
   /**
-   * The core gets the request of this call, or the leader. Returns whether anybody still waits. What an overload has kept
-   * here for too long is refused instead, as CoDel does.
+   * Called just before a proposal is passed to the core or forwarded. Returns false if it must be dropped, because its
+   * call has ended or because an overload has kept it queued for too long.
    */
   markSubmitted(id: number, nowMs: number): boolean {
     const call = this.#calls.get(id);
     if (call === undefined) {
       return false;
     }
-    const refusal = call.waiting === null ? null : this.#parts.admission.overdue(call.waiting, nowMs);
-    if (refusal !== null) {
-      this.reject(id, refusal);
+    const rejection = call.ticket === null ? null : this.#deps.admission.overdue(call.ticket, nowMs);
+    if (rejection !== null) {
+      this.reject(id, rejection);
       return false;
     }
     call.mayHaveEffect = true;
     return true;
   }
 
-  /** Brings a message of the core to where the question came from. Returns whether anybody waits for it. */
+  /** Delivers the core's response to the origin of the request. Returns false if the request is no longer known. */
   respond(id: number, message: Message): boolean {
-    const reply = this.#questions.take(id);
+    const reply = this.#peerRequests.take(id);
     if (reply === undefined) {
       return this.resolve(id, message);
     }
@@ -226,12 +227,12 @@ export class Calls {
     return true;
   }
 
-  /** How many requests wait for their answer. */
+  /** The number of pending proposals. */
   get requestCount(): number {
     return this.#counts.request;
   }
 
-  /** How many reads wait for their position. */
+  /** The number of pending reads. */
   get readCount(): number {
     return this.#counts.read;
   }
@@ -240,7 +241,7 @@ export class Calls {
     return this.#calls.get(id) !== undefined;
   }
 
-  /** Returns whether the call still waited. `nowMs`: for those who have looked at the clock. */
+  /** Returns false if the call had already ended. Callers that know the time pass `nowMs` to save a clock read. */
   resolve(id: number, value: unknown, nowMs?: number): boolean {
     const call = this.#take(id, true, nowMs);
     call?.resolve(value);
@@ -250,66 +251,69 @@ export class Calls {
   reject(id: number, error: unknown): void {
     const call = this.#take(id);
     if (call !== undefined) {
-      this.#countFailure(call.awaited, error);
+      this.#countFailure(call.kind, error);
       call.reject(error);
     }
   }
 
-  /** Nobody will answer the call any more, and what it waited for may be done or not. */
+  /** Rejects a call with `IndeterminateError`: no result will arrive, and it may or may not have taken effect. */
   abandon(id: number, reason: string, cause?: unknown): void {
     const call = this.#take(id);
     if (call === undefined) {
       return;
     }
-    const { leaderId, leaderNode } = this.#parts.hint();
+    const { leaderId, leaderNode } = this.#deps.hint();
     const error = new IndeterminateError(reason, { logId: call.logId, leaderId, leaderNode, cause });
-    this.#countFailure(call.awaited, error);
+    this.#countFailure(call.kind, error);
     call.reject(error);
   }
 
-  /** `abandon`s all calls of a kind. */
-  abandonAll(awaited: CallKind, reason: string): void {
+  /** Abandons all pending calls of one kind. */
+  abandonAll(kind: CallKind, reason: string): void {
     for (const call of this.#calls.values()) {
-      if (call.awaited === awaited) {
+      if (call.kind === kind) {
         this.abandon(call.id, reason);
       }
     }
   }
 
-  /** The node ends: so does everything that waits, and every call from now on. */
+  /** Ends all pending calls, and rejects all future calls with `error`. */
   stop(error: Error): void {
     this.#stopped = error;
-    for (const { id, awaited } of this.#calls.values()) {
-      this.#end(id, `the node stopped before ${awaited.what} was decided`, error);
+    for (const { id, kind } of this.#calls.values()) {
+      this.#end(id, `the node stopped before ${kind.what} was decided`, error);
     }
-    this.#questions = new SerialMap();
+    this.#peerRequests = new SerialMap();
     this.#deadlines.stop();
   }
 
-  /** Requests by why they failed, so that what is refused is seen. */
+  /** Counts failed proposals and reads by error code. */
   #countFailure({ countedAs }: CallKind, error: unknown): void {
     if (countedAs === 'read' || countedAs === 'request') {
-      this.#parts.observer.count(`${countedAs}.failed.${ConsensusError.is(error) ? error.code : 'ABORTED'}`, 1);
+      this.#deps.observer.count(`${countedAs}.failed.${ConsensusError.is(error) ? error.code : 'ABORTED'}`, 1);
     }
   }
 
-  #requireRoom({ countedAs }: CallKind): void {
+  #requireCapacity({ countedAs }: CallKind): void {
     const { read, change } = this.#counts;
-    if (countedAs === 'read' && read >= this.#parts.config.maxPendingReads) {
-      throw new BusyError('maxPendingReads', `${read} reads wait already; retry later`);
+    if (countedAs === 'read' && read >= this.#deps.config.maxPendingReads) {
+      throw new BusyError('maxPendingReads', `overloaded: ${read} reads are pending; retry later`);
     }
     if (countedAs === 'change' && change >= CHANGES_MAX) {
-      throw new BusyError('CHANGES_MAX', `${change} changes of members or leader wait already: make one at a time`);
+      throw new BusyError(
+        'CHANGES_MAX',
+        `${change} membership changes or leadership transfers are pending; make one at a time`,
+      );
     }
   }
 
   #listen(id: number, signal: AbortSignal): () => void {
     return whenAborted(signal, () =>
-      this.#end(id, `the caller stopped waiting for ${this.#calls.get(id)?.awaited.what}`, signal.reason),
+      this.#end(id, `the caller stopped waiting for ${this.#calls.get(id)?.kind.what}`, signal.reason),
     );
   }
 
-  /** Without an answer. `error` is for calls that certainly had no effect. */
+  /** Ends a call that has no result. It is rejected with `error` only if it certainly had no effect. */
   #end(id: number, reason: string, error: unknown): void {
     if (this.#calls.get(id)?.mayHaveEffect === true) {
       this.abandon(id, reason, error);
@@ -318,22 +322,22 @@ export class Calls {
     }
   }
 
-  #take(id: number, isAnswered: boolean = false, nowMs?: number): Call | undefined {
+  #take(id: number, isResolved: boolean = false, nowMs?: number): Call | undefined {
     const call = this.#calls.take(id);
     if (call === undefined) {
       return undefined;
     }
     call.isWaiting = false;
-    if (call.awaited.countedAs !== undefined) {
-      this.#counts[call.awaited.countedAs] -= 1;
+    if (call.kind.countedAs !== undefined) {
+      this.#counts[call.kind.countedAs] -= 1;
     }
-    const { admission, clock, observer } = this.#parts;
-    const answeredMs = isAnswered && call.awaited.countedAs === 'request' ? (nowMs ?? clock.nowMs()) : null;
-    if (answeredMs !== null) {
-      observer.record('propose.ms', answeredMs - call.deadlineMs + call.timeoutMs);
+    const { admission, clock, observer } = this.#deps;
+    const respondedMs = isResolved && call.kind.countedAs === 'request' ? (nowMs ?? clock.nowMs()) : null;
+    if (respondedMs !== null) {
+      observer.record('propose.ms', respondedMs - call.deadlineMs + call.timeoutMs);
     }
-    if (call.waiting !== null) {
-      admission.leave(call.waiting, answeredMs);
+    if (call.ticket !== null) {
+      admission.leave(call.ticket, respondedMs);
     }
     call.stopListening?.();
     return call;
@@ -347,9 +351,9 @@ export class Calls {
     for (let id = this.#sorted.take(nowMs); id !== null; id = this.#sorted.take(nowMs)) {
       const call = this.#calls.get(id);
       if (call?.mayHaveEffect === true) {
-        this.abandon(id, `${call.awaited.what} was not decided within ${call.timeoutMs} ms`);
+        this.abandon(id, `${call.kind.what} was not decided within ${call.timeoutMs} ms`);
       } else if (call !== undefined) {
-        this.reject(id, call.lastError ?? new TimeoutError(call.awaited.what, call.timeoutMs, call.awaited.outcome));
+        this.reject(id, call.lastError ?? new TimeoutError(call.kind.what, call.timeoutMs, call.kind.outcome));
       }
     }
     return Math.max(this.#sorted.firstIndex(), nowMs + Math.floor(this.#calls.size / SWEPT_PER_MS));

@@ -1,4 +1,4 @@
-/** Membership changes and leadership transfers that wait for their outcome. */
+/** Pending membership changes and leadership transfers. */
 
 import { roundTripNodes } from '../codec/membership-bytes.ts';
 import type { Effect } from '../core/effect.ts';
@@ -9,32 +9,32 @@ import type { BasicNode, MembershipChange, StoredMembership } from '../core/memb
 import type { CallKind, Calls, PendingOptions } from './calls.ts';
 import { rejectionError } from './rejection-error.ts';
 
-export interface ChangesParts {
+export interface ChangesDeps {
   readonly nodeId: NodeId;
   readonly calls: Calls;
   readonly post: (input: Input) => void;
 }
 
-/** How a membership is changed. */
+/** Options that control a membership change. */
 export interface ChangeManner {
-  /** Voters that leave stay as learners. Default false: they are removed. */
+  /** If true, voters that leave the voter set stay as learners. Default: false, which removes them. */
   readonly retain?: boolean | undefined;
   /**
-   * Change the voters also when those that answer are no majority of the new ones. Then nothing can be written or changed
-   * before others are back. Default false: it is refused.
+   * If true, the change is made even if the responsive nodes are not a majority of the new voters. No writes or further
+   * changes are then possible until enough voters return. Default: false, which rejects such a change.
    */
   readonly force?: boolean | undefined;
 }
 
-/** Once posted, an unanswered change may be in the log: whoever stops waiting does not know. */
+/** A change may be in the log as soon as it is posted, so its outcome is unknown if the caller stops waiting. */
 const MEMBERSHIP: CallKind = Object.freeze({ what: 'the membership change', mayHaveEffect: true, countedAs: 'change' });
 const TRANSFER: CallKind = Object.freeze({ what: 'the leadership transfer', mayHaveEffect: true, countedAs: 'change' });
 
 export class Changes {
-  readonly #parts: ChangesParts;
+  readonly #deps: ChangesDeps;
 
-  constructor(parts: ChangesParts) {
-    this.#parts = parts;
+  constructor(deps: ChangesDeps) {
+    this.#deps = deps;
   }
 
   changeMembership(
@@ -42,17 +42,17 @@ export class Changes {
     { retain = false, force = false }: ChangeManner,
     options: PendingOptions,
   ): Promise<StoredMembership> {
-    const asked = { type: 'change-membership', change: changeAsRead(change), retain, needsMajority: !force } as const;
-    return this.#ask(MEMBERSHIP, options, (id) => ({ ...asked, id }));
+    const input = { type: 'change-membership', change: changeAsRead(change), retain, needsMajority: !force } as const;
+    return this.#submit(MEMBERSHIP, options, (id) => ({ ...input, id }));
   }
 
   initialize(nodes: ReadonlyMap<NodeId, BasicNode>, options: PendingOptions): Promise<StoredMembership> {
     const members = frozen(roundTripNodes(nodes));
-    return this.#ask(MEMBERSHIP, options, (id) => ({ type: 'initialize', id, nodes: members }));
+    return this.#submit(MEMBERSHIP, options, (id) => ({ type: 'initialize', id, nodes: members }));
   }
 
   transfer(to: NodeId | null, options: PendingOptions): Promise<void> {
-    return this.#ask(TRANSFER, options, (id) => ({ type: 'transfer', id, to }));
+    return this.#submit(TRANSFER, options, (id) => ({ type: 'transfer', id, to }));
   }
 
   onEffect(
@@ -61,7 +61,7 @@ export class Changes {
       { type: 'membership-changed' | 'membership-rejected' | 'transfer-done' | 'transfer-rejected' }
     >,
   ): void {
-    const { calls, nodeId } = this.#parts;
+    const { calls, nodeId } = this.#deps;
     if (effect.type === 'membership-changed') {
       calls.resolve(effect.id, effect.result);
     } else if (effect.type === 'transfer-done') {
@@ -74,16 +74,19 @@ export class Changes {
   /** A change that was appended may still be committed by the next leader. */
   onLeadershipLost(): void {
     const reason = 'the node lost its leadership before the membership change was committed';
-    this.#parts.calls.abandonAll(MEMBERSHIP, reason);
+    this.#deps.calls.abandonAll(MEMBERSHIP, reason);
   }
 
-  #ask<T>(awaited: CallKind, options: PendingOptions, makeInput: (id: number) => Input): Promise<T> {
-    const { calls, post } = this.#parts;
-    return calls.wait(awaited, options, ({ id }) => post(makeInput(id)));
+  #submit<T>(kind: CallKind, options: PendingOptions, makeInput: (id: number) => Input): Promise<T> {
+    const { calls, post } = this.#deps;
+    return calls.wait(kind, options, ({ id }) => post(makeInput(id)));
   }
 }
 
-/** With what a disk or a peer makes of its nodes: an entry that can't be read again would end the cluster. */
+/**
+ * Round-trips the nodes through their encoding, because a membership entry that cannot be decoded would stop every
+ * node.
+ */
 function changeAsRead(change: MembershipChange): MembershipChange {
   if ('nodes' in change) {
     return { ...change, nodes: frozen(roundTripNodes(change.nodes)) };

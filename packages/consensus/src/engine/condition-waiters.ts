@@ -1,4 +1,4 @@
-/** Those who wait until this node is in some condition: they are looked after together, so that many cost little. */
+/** Callers waiting for a condition on the node. All predicates are evaluated in one pass. */
 
 import { callAll } from '../base/call-all.ts';
 import { BusyError } from '../base/errors.ts';
@@ -6,8 +6,8 @@ import { whenAborted } from '../base/when-aborted.ts';
 import type { Clock, TimerHandle, Timers } from '../ports/clock.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
 
-/** Looks at the node, of which one picture is made for all. */
-export type Look = (metrics: () => RaftMetrics) => void;
+/** `metrics` is computed at most once per pass, and shared by all listeners. */
+export type Listener = (metrics: () => RaftMetrics) => void;
 
 export interface ConditionWaitersDeps {
   readonly clock: Clock;
@@ -16,56 +16,63 @@ export interface ConditionWaitersDeps {
   readonly onFailure: (error: unknown) => void;
 }
 
-/** More callers are refused. */
+/** Further waits are rejected with `BUSY`. */
 const WAITS_MAX = 65_536;
 
-/** Looks that take long are followed by a pause of this many times their length. One alone may have met a stall. */
+/**
+ * A pass is followed by a pause this many times as long, which bounds the CPU share of a large number of waiters. The
+ * shorter of the last two passes counts, because a single one may have been hit by a stall.
+ */
 const PAUSE_FACTOR = 50;
 
 export class ConditionWaiters {
-  readonly #parts: ConditionWaitersDeps;
-  readonly #looks = new Set<Look>();
+  readonly #deps: ConditionWaitersDeps;
+  readonly #listeners = new Set<Listener>();
   #nextMs = Number.NEGATIVE_INFINITY;
-  #lastTookMs = Number.POSITIVE_INFINITY;
+  #lastLatencyMs = Number.POSITIVE_INFINITY;
   #timer: TimerHandle | null = null;
   #changes = 0;
 
-  constructor(parts: ConditionWaitersDeps) {
-    this.#parts = parts;
+  constructor(deps: ConditionWaitersDeps) {
+    this.#deps = deps;
   }
 
-  /** How often something may have changed. */
+  /** The number of times that the node may have changed. */
   get changes(): number {
     return this.#changes;
   }
 
-  /** Calls `look` after changes, though not after each one when many wait. Returns what ends that. */
-  add(look: Look): () => void {
-    this.#looks.add(look);
-    return () => this.#looks.delete(look);
+  /** Calls `listener` after changes, which may be coalesced. Returns a function that unsubscribes. */
+  add(listener: Listener): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
   }
 
   /**
-   * Resolves with `true` as soon as `holds` says so, which is asked now and after changes; with `false` after `ms`.
-   * @throws what `holds` throws, which must not stop the node in whose turn it runs; the signal's reason; BusyError
+   * Resolves with `true` as soon as `holds` returns true, or with `false` after `ms`. The predicate is evaluated
+   * immediately and after changes. If it throws, the wait rejects; the node is not affected.
+   * @throws BusyError or the signal's reason
    */
   until(holds: (metrics: () => RaftMetrics) => boolean, ms: number, signal?: AbortSignal): Promise<boolean> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
-      if (holds(this.#parts.metrics)) {
+      if (holds(this.#deps.metrics)) {
         resolve(true);
         return;
       }
-      if (this.#looks.size >= WAITS_MAX) {
-        throw new BusyError('WAITS_MAX', `${WAITS_MAX} calls wait for a leader or another condition; retry later`);
+      if (this.#listeners.size >= WAITS_MAX) {
+        throw new BusyError(
+          'WAITS_MAX',
+          `${WAITS_MAX} calls are waiting for a leader or another condition; retry later`,
+        );
       }
       const settle = (how: () => void): void => {
-        stopLooking();
+        unsubscribe();
         timer.cancel();
         stopListening?.();
         how();
       };
-      const stopLooking = this.add((metrics) => {
+      const unsubscribe = this.add((metrics) => {
         try {
           if (holds(metrics)) {
             settle(() => resolve(true));
@@ -74,53 +81,53 @@ export class ConditionWaiters {
           settle(() => reject(error));
         }
       });
-      const timer = this.#parts.timers.setTimer(ms, () => settle(() => resolve(false)));
+      const timer = this.#deps.timers.setTimer(ms, () => settle(() => resolve(false)));
       const stopListening = signal && whenAborted(signal, () => settle(() => reject(signal.reason)));
     });
   }
 
-  /** To be called after everything that may have changed the node. */
+  /** Must be called after anything that may have changed the node. */
   onChange(): void {
     this.#changes += 1;
-    if (this.#looks.size === 0 || this.#timer !== null) {
+    if (this.#listeners.size === 0 || this.#timer !== null) {
       return;
     }
-    const { clock, timers, onFailure } = this.#parts;
+    const { clock, timers, onFailure } = this.#deps;
     const pauseMs = this.#nextMs - clock.nowMs();
     if (pauseMs <= 0) {
-      this.#look();
+      this.#notify();
       return;
     }
     this.#timer = timers.setTimer(pauseMs, () => {
       this.#timer = null;
       try {
-        this.#look();
+        this.#notify();
       } catch (error) {
         onFailure(error);
       }
     });
   }
 
-  /** The node stopped: everybody learns it now. */
+  /** Notifies all listeners immediately that the node has stopped. */
   stop(): void {
     this.#timer?.cancel();
     this.#timer = null;
     this.#changes += 1;
-    this.#look();
+    this.#notify();
   }
 
-  #look(): void {
-    const { clock } = this.#parts;
+  #notify(): void {
+    const { clock } = this.#deps;
     const startedMs = clock.nowMs();
-    let picture: RaftMetrics | null = null;
+    let cached: RaftMetrics | null = null;
     const metrics = (): RaftMetrics => {
-      picture ??= this.#parts.metrics();
-      return picture;
+      cached ??= this.#deps.metrics();
+      return cached;
     };
-    callAll([...this.#looks].map((look) => () => look(metrics)));
+    callAll([...this.#listeners].map((listener) => () => listener(metrics)));
     const endedMs = clock.nowMs();
     const tookMs = endedMs - startedMs;
-    this.#nextMs = endedMs + PAUSE_FACTOR * Math.min(tookMs, this.#lastTookMs);
-    this.#lastTookMs = tookMs;
+    this.#nextMs = endedMs + PAUSE_FACTOR * Math.min(tookMs, this.#lastLatencyMs);
+    this.#lastLatencyMs = tookMs;
   }
 }

@@ -23,7 +23,10 @@ export interface EffectRouterDeps {
   readonly onRejectedClaim: (effect: Extract<Effect, { type: 'claim-rejected' }>) => void;
 }
 
-/** A peer that lags by more entries than this is served from the log store, so that it cannot exhaust the leader's memory. */
+/**
+ * A peer that lags by more entries than this is served from the log store, so that it cannot exhaust the leader's
+ * memory.
+ */
 const CACHED_LAG_MAX = 4096;
 
 export class EffectRouter {

@@ -1,6 +1,6 @@
-/** One Raft group at work: its core, what happens to it in order, and whoever waits for that. It does no I/O. */
+/** One Raft group on this node: the core, its input queue and its pending calls. A group performs no I/O. */
 
-import { ApplyQueue, type ApplyQueueParts } from '../apply/apply-queue.ts';
+import { ApplyQueue, type ApplyQueueDeps } from '../apply/apply-queue.ts';
 import { CorruptionError, NoClusterError } from '../base/errors.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { Effect } from '../core/effect.ts';
@@ -22,19 +22,19 @@ import { type Proposal, Proposals } from './proposals.ts';
 import { Reads } from './reads.ts';
 import type { LeaderHint } from './rejection-error.ts';
 
-/** What a group asks of the loops around it in the midst of a call. Everything else it tells them by effects. */
+/** The synchronous callbacks of a group. All other output leaves the group as effects. */
 interface GroupHooks {
-  /** Names the leader, and where it is now. */
+  /** Returns the current leader and its address. */
   readonly hint: () => LeaderHint;
   /** Throws for a request that must not be appended. */
   readonly check: (payload: Uint8Array) => void;
-  /** Brings a request to the leader, which is another node. */
+  /** Sends a proposal to the leader. */
   readonly forward: (proposal: Proposal) => void;
-  /** There is something for the next turn. */
+  /** Requests a step. */
   readonly onInput: () => void;
 }
 
-export interface GroupParts extends GroupHooks, Pick<ApplyQueueParts, 'stateMachine'> {
+export interface GroupDeps extends GroupHooks, Pick<ApplyQueueDeps, 'stateMachine'> {
   readonly nodeId: NodeId;
   readonly config: ConsensusConfig;
   readonly clock: Clock;
@@ -44,8 +44,8 @@ export interface GroupParts extends GroupHooks, Pick<ApplyQueueParts, 'stateMach
   readonly instanceId: string;
 }
 
-/** What the group answers by itself: somebody on this node asked for it. */
-type Answer = Extract<
+/** Effects that complete a pending call. The group handles these itself. */
+type CallEffect = Extract<
   Effect,
   {
     type:
@@ -60,10 +60,10 @@ type Answer = Extract<
   }
 >;
 
-/** What needs a disk, a peer, a state machine, or somebody who listens. */
-export type ExternalEffect = Exclude<Effect, Answer>;
+/** Effects that involve the disk, a peer, the state machine or an event listener. */
+export type ExternalEffect = Exclude<Effect, CallEffect>;
 
-/** The core without a way to step it. */
+/** Read-only access to the core. */
 export type CoreView = Omit<RaftCore, 'step' | 'stepAll'>;
 
 const DURABLE: CallKind = Object.freeze({ what: 'writing the log to disk' });
@@ -75,18 +75,18 @@ export class Group {
   readonly reads: Reads;
   readonly changes: Changes;
   readonly applyQueue: ApplyQueue;
-  /** For figures that are asked for in every turn, or that depend on an argument. The rest is in `status`. */
+  /** For values that are read in every step or that depend on an argument. Use `status` for the rest. */
   readonly core: CoreView;
   readonly #core: RaftCore;
   readonly #durableWaiters: IndexWaiters;
   readonly #onInput: () => void;
-  readonly #mailbox = new InputQueue();
+  readonly #inputs = new InputQueue();
   #role: RoleName = 'follower';
   #isStopped = false;
 
-  constructor(parts: GroupParts, initial: InitialState) {
-    const { nodeId, instanceId, config, clock, timers, random, observer, stateMachine } = parts;
-    const { hint, check, forward, onInput } = parts;
+  constructor(deps: GroupDeps, initial: InitialState) {
+    const { nodeId, instanceId, config, clock, timers, random, observer, stateMachine } = deps;
+    const { hint, check, forward, onInput } = deps;
     const options = { ...config, nodeId, instanceId, random: () => random.next() };
     this.#core = startCore(options, initial, { nowMs: clock.nowMs(), wallMs: clock.wallMs() });
     this.core = this.#core;
@@ -105,7 +105,7 @@ export class Group {
       check,
       forward,
       post: (proposal) => {
-        this.#mailbox.propose(proposal);
+        this.#inputs.propose(proposal);
         onInput();
       },
     });
@@ -113,36 +113,37 @@ export class Group {
     this.changes = new Changes({ nodeId, calls, post });
   }
 
-  /** What the core shows of itself. */
   get status(): Status {
     return this.core.status;
   }
 
   post(input: Input): void {
-    this.#mailbox.post(input);
+    this.#inputs.post(input);
     this.#onInput();
   }
 
-  /** A write is durable. A leader needs to hear that now; a follower only when it waits for something. */
+  /** Reports a durable write. A step is scheduled only if something is waiting for it, which is rare on a follower. */
   onPersisted(seq: number): void {
-    this.#mailbox.post({ type: 'persisted', seq });
+    this.#inputs.post({ type: 'persisted', seq });
     if (this.core.awaitsDisk || !this.#durableWaiters.isEmpty || this.applyQueue.isHeldBack) {
       this.#onInput();
     }
   }
 
-  /** The apply queue has moved. That is not worth a turn: the core hears of it with whatever comes next. */
+  /** Reports progress of the applier. No step is scheduled: the core receives the new index with its next input. */
   onApplied(): void {
     const { applied, readableIndex } = this.applyQueue;
     this.proposals.onApplied(applied);
     this.admission.onApplied(applied.index, this.core.knownCommitIndex);
-    this.#mailbox.post({ type: 'applied', logId: applied });
+    this.#inputs.post({ type: 'applied', logId: applied });
     this.reads.onApplied(readableIndex ?? 0);
     this.#durableWaiters.advance(this.applyQueue.settledIndex);
   }
 
   /**
-   * Resolves when all entries up to `index` are applied and durable in this node's log. An entry can be committed and applied before this node's own disk has it. A snapshot must wait here before it is published; otherwise a crash could leave it ahead of a log that holds different entries at those indexes.
+   * Resolves when all entries up to `index` are applied and durable in this node's log. An entry can be committed and
+   * applied before this node's own disk has it. A snapshot must wait here before it is published; otherwise a crash
+   * could leave it ahead of a log that holds different entries at those indexes.
    * @throws the error that stopped the node
    */
   async whenDurable(index: LogIndex): Promise<void> {
@@ -153,7 +154,7 @@ export class Group {
     }
   }
 
-  /** A leader lets another voter take over, if there is one. */
+  /** Makes a leader step down, unless it is the only voter. */
   stepDown(): void {
     const { nodeId, membership } = this.status;
     if (membership.membership.configs.some((voters) => voters.some((id) => id !== nodeId))) {
@@ -162,34 +163,34 @@ export class Group {
   }
 
   /**
-   * Steps everything that came since the last time as one batch: one write, and one message for each peer. Answers those
-   * who wait, and hands the rest to `execute`, in the order of the core.
+   * Passes the queued inputs to the core as one batch, which results in one write and as few messages as possible.
+   * Completes pending calls, and passes all other effects to `execute` in the core's order.
    */
   step(time: StepTime, execute: (effect: ExternalEffect) => void): void {
     this.reads.onTurn();
-    const inputs = this.#mailbox.take(this.proposals, time);
-    if (this.#mailbox.hasPending) {
+    const inputs = this.#inputs.take(this.proposals, time);
+    if (this.#inputs.hasPending) {
       this.#onInput();
     }
     for (const effect of this.#core.stepAll(inputs, time)) {
-      // What was executed before may have stopped the node.
+      // An earlier effect may have stopped the node.
       if (this.#isStopped) {
         return;
       }
-      this.#bring(effect, execute);
+      this.#dispatch(effect, execute);
     }
     this.#durableWaiters.advance(this.applyQueue.settledIndex);
   }
 
-  /** Ends every call. */
+  /** Ends all pending calls. */
   stop(error: Error): void {
     this.#isStopped = true;
     this.calls.stop(error);
   }
 
-  #bring(effect: Effect, execute: (effect: ExternalEffect) => void): void {
+  #dispatch(effect: Effect, execute: (effect: ExternalEffect) => void): void {
     switch (effect.type) {
-      // The most frequent ones first.
+      // The most frequent effects come first.
       case 'persist':
       case 'replicate':
       case 'send':
@@ -227,24 +228,25 @@ export class Group {
   }
 }
 
-/** Each piece of what the stores hold may be sound, and yet no node can have been like that. */
+/** The log, the state and the snapshot can each be valid and still contradict each other. */
 function startCore(options: CoreOptions, initial: InitialState, time: StepTime): RaftCore {
   try {
     return new RaftCore(options, initial, time);
   } catch (error) {
     const problem = error instanceof Error ? error.message : String(error);
-    throw new CorruptionError(`log, state and snapshot do not fit together: ${problem}; ${CORRUPTION_HINT}`, error);
+    throw new CorruptionError(
+      `the log, the state and the snapshot are inconsistent: ${problem}; ${CORRUPTION_HINT}`,
+      error,
+    );
   }
 }
 
-/** Does a node belong to a cluster? */
-
-/** `null` for a node that knows a membership, also one that it is no part of any more. */
+/** Returns `null` if the node knows a membership, even one from which it has been removed. */
 export function noClusterError(group: Group): NoClusterError | null {
   return group.core.isInCluster ? null : new NoClusterError(group.status.nodeId);
 }
 
-/** Nobody elects a leader for such a node, and its empty state is nobody's. */
+/** A node without a cluster will never have a leader, and its empty state must not be served to readers. */
 export function assertInCluster(group: Group): void {
   const error = noClusterError(group);
   if (error !== null) {

@@ -1,18 +1,18 @@
-/** All that happens to a group, in order, until its next turn. */
+/** The inputs of a group that are waiting for its next step, in order of arrival. */
 import type { Input, StepTime } from '../core/input.ts';
 import type { Proposal, Proposals } from './proposals.ts';
 
 /**
- * A turn takes requests up to this size, and at least one. Each byte is copied and checksummed for the disk and for every
- * peer, while heartbeats wait.
+ * A step takes proposals until they reach this size, and at least one. Every byte is copied and checksummed for the
+ * disk and for each peer, and heartbeats wait in the meantime.
  */
-const TURN_BYTES: number = 1024 * 1024;
+const STEP_BYTES_MAX: number = 1024 * 1024;
 
 /**
- * These are no calls, and pass the requests and reads that are left for later turns, as if those had come after them.
- * Otherwise the leader would send no heartbeat, and hear no acknowledgement, until it had taken them all.
+ * Protocol and I/O events bypass deferred proposals and reads. Otherwise a backlog would keep the leader from sending
+ * heartbeats and processing acknowledgements.
  */
-const NEWS: ReadonlySet<Input['type']> = new Set([
+const PRIORITY_INPUTS: ReadonlySet<Input['type']> = new Set([
   'tick',
   'message',
   'persisted',
@@ -22,57 +22,57 @@ const NEWS: ReadonlySet<Input['type']> = new Set([
 ]);
 
 export class InputQueue {
-  /** Requests that came one after the other are one input. */
-  #mail: (Input | Proposal[])[] = [];
-  /** Those at the end of it. */
+  /** Consecutive proposals are grouped into one input. */
+  #queue: (Input | Proposal[])[] = [];
+  /** The group of proposals at the end of the queue, if there is one. */
   #newest: Proposal[] | null = null;
 
   post(input: Input): void {
-    this.#mail.push(input);
+    this.#queue.push(input);
     this.#newest = null;
   }
 
   propose(proposal: Proposal): void {
     if (this.#newest === null) {
       this.#newest = [];
-      this.#mail.push(this.#newest);
+      this.#queue.push(this.#newest);
     }
     this.#newest.push(proposal);
   }
 
-  /** Is anything left for the next turn? */
+  /** True if inputs are left for the next step. */
   get hasPending(): boolean {
-    return this.#mail.length > 0;
+    return this.#queue.length > 0;
   }
 
-  /** Everything so far, unless it is too large. `proposals` says what the core gets of requests. */
+  /** Removes the inputs for one step. `proposals.submit` filters each group of proposals and returns its payloads. */
   take(proposals: Pick<Proposals, 'submit'>, { nowMs }: StepTime): Input[] {
-    const mail = this.#mail;
-    this.#mail = [];
+    const queue = this.#queue;
+    this.#queue = [];
     this.#newest = null;
-    if (mail.every(isInput)) {
-      return mail;
+    if (queue.every(isInput)) {
+      return queue;
     }
     const inputs: Input[] = [];
     let bytes = 0;
     let mayPass = true;
-    for (const item of mail) {
+    for (const item of queue) {
       if (!isInput(item)) {
         const countMax = this.hasPending ? 0 : item.length;
         let count = 0;
-        for (; count < countMax && bytes < TURN_BYTES; count += 1) {
+        for (; count < countMax && bytes < STEP_BYTES_MAX; count += 1) {
           bytes += item[count]?.payload.byteLength ?? 0;
         }
         if (count < item.length) {
-          this.#mail.push(item.splice(count));
+          this.#queue.push(item.splice(count));
         }
         if (count > 0) {
           inputs.push({ type: 'propose', payloads: proposals.submit(item, nowMs) });
         }
-      } else if (!this.hasPending || (mayPass && NEWS.has(item.type))) {
+      } else if (!this.hasPending || (mayPass && PRIORITY_INPUTS.has(item.type))) {
         inputs.push(item);
       } else {
-        this.#mail.push(item);
+        this.#queue.push(item);
         mayPass &&= item.type === 'read';
       }
     }

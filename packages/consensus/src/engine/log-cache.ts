@@ -1,31 +1,31 @@
 /**
- * The newest entries, in memory once for persister, replicators and applier. Two that ask for the same range get the
- * same array, so that it is encoded once however often it is sent or written.
+ * The newest log entries, held in memory for the persister, the replicators and the applier. Repeated requests for the
+ * same range return the same array, so that it is encoded only once however often it is sent or written.
  */
 import { type Entry, entryBytes } from '../core/entry.ts';
 import type { LogIndex } from '../core/ids.ts';
 
-/** The objects that an entry consists of take so much more memory than it counts for on its way. */
+/** The memory that an entry's objects use in addition to its encoded size. */
 const OBJECTS_BYTES = 208;
 
 /**
- * So much stays although nobody is known to need it: for change feeds, and for the peers of a new leader. What stays for
- * longer is moved twice by the garbage collector, while everything else stands still.
+ * This much is retained even when no component is known to need it, for change feeds and for the followers of a new
+ * leader. Retaining more lengthens garbage collection pauses, because surviving objects are copied twice.
  */
 const TAIL_BYTES = 256 * 1024;
 
-/** Evicted slots are given back in bulk. */
+/** The array is compacted once it has at least this many evicted slots. */
 const COMPACT_AT = 4096;
 
 export class LogCache {
   readonly #maxBytes: number;
   #entries: (Entry | undefined)[] = [];
-  /** Slots at the front that are evicted but not given back yet. */
+  /** The number of evicted slots at the front of the array. */
   #head = 0;
-  /** Index of the entry in slot 0. */
+  /** The log index of slot 0. */
   #base: LogIndex;
   #bytes = 0;
-  /** Kept apart from `#lastSlice`: between the write and the peers, the applier asks for older entries. */
+  /** Separate from `#lastSlice`, because the applier requests older entries between the write and replication. */
   #lastAppended: readonly Entry[] = [];
   #lastSlice: readonly Entry[] = [];
 
@@ -71,7 +71,7 @@ export class LogCache {
     }
   }
 
-  /** Forgets everything; the next entry is the one after `lastIndex`. */
+  /** Empties the cache. The next entry to be appended is `lastIndex + 1`. */
   reset(lastIndex: LogIndex): void {
     this.#entries = [];
     this.#head = 0;
@@ -81,7 +81,7 @@ export class LogCache {
     this.#lastSlice = [];
   }
 
-  /** The entries of `[fromIndex, toIndex)`, or `null` when not all of them are here. */
+  /** Returns the entries in `[fromIndex, toIndex)`, or `null` unless all of them are cached. */
   slice(fromIndex: LogIndex, toIndex: LogIndex): readonly Entry[] | null {
     if (fromIndex < this.firstIndex || toIndex > this.lastIndex + 1) {
       return null;
@@ -90,26 +90,29 @@ export class LogCache {
       return this.#lastAppended;
     }
     if (!isRange(this.#lastSlice, fromIndex, toIndex)) {
-      // A cast: none of these is evicted.
+      // Safe: the range starts after the evicted slots.
       this.#lastSlice = this.#entries.slice(fromIndex - this.#base, toIndex - this.#base) as Entry[];
     }
     return this.#lastSlice;
   }
 
   /**
-   * Lets go of the oldest entries up to `index` while the cache is larger than its limit. Whoever still needs them, as
-   * a slow state machine does, reads them from the log again.
+   * Evicts entries up to `index`, oldest first, while the cache exceeds its limit. A component that still needs them,
+   * such as a slow state machine, reads them from the log store.
    */
   evictTo(index: LogIndex): void {
     this.#evict(index, this.#maxBytes);
   }
 
-  /** Disk, state machine and peers have the entries up to `index`. */
+  /**
+   * Evicts entries up to `index`, which the disk, the state machine and the peers already have, except for a short
+   * tail.
+   */
   releaseTo(index: LogIndex): void {
     this.#evict(index, TAIL_BYTES);
   }
 
-  /** The log was purged up to `index`: nobody will ask for these any more. */
+  /** Evicts all entries up to `index`, which were purged from the log. */
   purgeTo(index: LogIndex): void {
     this.#evict(index, 0);
   }

@@ -1,4 +1,4 @@
-/** The lines to all peers, kept in step with the membership. */
+/** The connections to all peers, kept in sync with the membership. */
 
 import { PayloadTooLargeError, PeerRefusedError } from '../base/errors.ts';
 import type { ReplicateEffect } from '../core/effect.ts';
@@ -10,48 +10,54 @@ import { MESSAGE_OVERHEAD_BYTES, type PeerConnection } from '../ports/network.ts
 import type { Events } from '../telemetry/events.ts';
 import type { Health } from '../telemetry/health.ts';
 import { RoundTrip, type RoundTripParts } from '../telemetry/round-trip.ts';
-import { Replicator, type ReplicatorParts } from './replicator.ts';
+import { Replicator, type ReplicatorDeps } from './replicator.ts';
 
-export interface PeersParts extends ReplicatorParts, RoundTripParts {
+export interface PeersDeps extends ReplicatorDeps, RoundTripParts {
   readonly nodeId: NodeId;
   readonly events: Events;
   readonly health: Pick<Health, 'state' | 'withdraw'>;
-  /** The voter sets that decide now. */
+  /** Returns the voter sets of the effective membership. */
   readonly configs: () => Membership['configs'];
-  /** A member as it can be reached. */
+  /** Returns the member with its current address, which may differ from the one in the membership. */
   readonly locate: (peer: NodeId, node: BasicNode) => BasicNode;
   readonly onMessage: (from: NodeId, message: Message) => void;
 }
 
-/** No network may have a smaller limit. */
+/** Every network must accept a payload of this size. */
 const ALWAYS_FITS_BYTES = 512;
 
-/** A peer that gives ever new reasons is not news each time. */
+/** The maximum number of distinct errors that are reported as events for one outage of a peer. */
 const REASONS_MAX = 8;
 
 export class Peers {
-  readonly #parts: PeersParts;
+  readonly #deps: PeersDeps;
   readonly #replicators = new Map<NodeId, Replicator>();
   readonly #roundTrips = new Map<NodeId, RoundTrip>();
-  /** The reasons that were told of a peer that was lost and not heard since. The first may hide the one to mend. */
+  /**
+   * The errors already reported for each unreachable peer. Each distinct one is reported, as the first may hide the
+   * cause.
+   */
   readonly #unreachable = new Map<NodeId, Set<string>>();
-  /** Why something that was sent to a peer did not get there, the last time. */
-  readonly #losses = new Map<NodeId, string>();
+  /** The message of the last connection error for each peer. */
+  readonly #sendErrors = new Map<NodeId, string>();
   #members: ReadonlyMap<NodeId, BasicNode> = new Map();
-  /** Members that went on in another cluster with the data of this one, and what they say of it. */
-  readonly #gone = new Map<NodeId, string>();
+  /** Members that now belong to a cluster that was recovered from this one's data, with their error messages. */
+  readonly #superseded = new Map<NodeId, string>();
 
-  constructor(parts: PeersParts) {
-    this.#parts = parts;
+  constructor(deps: PeersDeps) {
+    this.#deps = deps;
   }
 
-  /** Opens and closes lines. A member with a new address gets a new line; one in `keep` stays though it left. */
+  /**
+   * Opens and closes connections. A member with a new address is reconnected. A removed one stays if `keep` returns
+   * true.
+   */
   sync(members: ReadonlyMap<NodeId, BasicNode>, keep: (peer: NodeId) => boolean): void {
-    const nodes = new Map([...members].map(([peer, node]) => [peer, this.#parts.locate(peer, node)]));
+    const nodes = new Map([...members].map(([peer, node]) => [peer, this.#deps.locate(peer, node)]));
     this.#members = nodes;
-    for (const peer of this.#gone.keys()) {
+    for (const peer of this.#superseded.keys()) {
       if (!nodes.has(peer)) {
-        this.#setGone(peer, null);
+        this.#setSuperseded(peer, null);
       }
     }
     for (const [peer, replicator] of this.#replicators) {
@@ -65,11 +71,11 @@ export class Peers {
       this.#replicators.delete(peer);
       this.#roundTrips.delete(peer);
       this.#unreachable.delete(peer);
-      this.#losses.delete(peer);
-      this.#setGone(peer, null);
+      this.#sendErrors.delete(peer);
+      this.#setSuperseded(peer, null);
     }
     for (const [peer, node] of nodes) {
-      if (peer === this.#parts.nodeId || this.#replicators.has(peer)) {
+      if (peer === this.#deps.nodeId || this.#replicators.has(peer)) {
         continue;
       }
       this.#replicators.set(peer, this.#open(peer, node));
@@ -90,8 +96,9 @@ export class Peers {
   }
 
   /**
-   * Returns the request if a quorum takes it: once appended, a larger one would hold up all that come after it. Whoever
-   * does not answer takes nothing, unless there is no quorum anyway.
+   * Returns the payload if it fits the message limits of a quorum. Once appended, a larger one would block all later
+   * entries. Unreachable peers do not count towards the quorum; if there is no quorum without them, the check is
+   * skipped.
    * @throws PayloadTooLargeError
    */
   requireFitting(payload: Uint8Array): Uint8Array {
@@ -100,19 +107,19 @@ export class Peers {
     }
     const takes = (id: NodeId): number =>
       this.isUnreachable(id) ? 0 : (this.connection(id)?.maxMessageBytes ?? Number.POSITIVE_INFINITY);
-    const limitBytes = quorumValue(this.#parts.configs(), takes) - MESSAGE_OVERHEAD_BYTES;
+    const limitBytes = quorumValue(this.#deps.configs(), takes) - MESSAGE_OVERHEAD_BYTES;
     if (limitBytes < 0 || payload.byteLength <= limitBytes) {
       return payload;
     }
-    throw new PayloadTooLargeError(payload.byteLength, limitBytes, 'what a majority takes by its maxFrameBytes');
+    throw new PayloadTooLargeError(payload.byteLength, limitBytes, 'the maxFrameBytes of a majority');
   }
 
-  /** Why something that was sent to the peer did not get there, the last time; `null` when nothing was lost. */
+  /** Returns the message of the last connection error for the peer, or `null` if there was none. */
   lastSendError(peer: NodeId): string | null {
-    return this.#losses.get(peer) ?? null;
+    return this.#sendErrors.get(peer) ?? null;
   }
 
-  /** Has the peer been lost and not been heard since? */
+  /** True if the connection to the peer failed and no message has been received from it since. */
   isUnreachable(peer: NodeId): boolean {
     return this.#unreachable.has(peer);
   }
@@ -124,35 +131,35 @@ export class Peers {
     this.#replicators.clear();
   }
 
-  /** It is said of this node as long as one of them is a member: what a peer claims stops nothing. */
-  #setGone(peer: NodeId, message: string | null): void {
+  /** Reports `SUPERSEDED` while any member claims it. A peer's claim is not proof, so it does not stop the node. */
+  #setSuperseded(peer: NodeId, message: string | null): void {
     if (message !== null && this.#members.has(peer)) {
-      this.#gone.set(peer, message);
-    } else if (!this.#gone.delete(peer)) {
+      this.#superseded.set(peer, message);
+    } else if (!this.#superseded.delete(peer)) {
       return;
     }
-    const [reason] = this.#gone.values();
+    const [reason] = this.#superseded.values();
     if (reason === undefined) {
-      this.#parts.health.withdraw('SUPERSEDED');
+      this.#deps.health.withdraw('SUPERSEDED');
     } else {
-      this.#parts.health.state('SUPERSEDED', reason);
+      this.#deps.health.state('SUPERSEDED', reason);
     }
   }
 
   #open(peer: NodeId, node: BasicNode): Replicator {
-    const { events, onMessage, onLost } = this.#parts;
-    const roundTrip = new RoundTrip(this.#parts, peer);
+    const { events, onMessage, onLost } = this.#deps;
+    const roundTrip = new RoundTrip(this.#deps, peer);
     this.#roundTrips.set(peer, roundTrip);
-    // A line that was replaced may still fail; that says nothing about the new one.
+    // A connection that was replaced may still report errors, which say nothing about the new one.
     const isClosed = (): boolean => opened !== null && this.#replicators.get(peer) !== opened;
     let opened: Replicator | null = null;
-    const replicator = new Replicator(this.#parts, peer, node, {
+    const replicator = new Replicator(this.#deps, peer, node, {
       onMessage: (message) => {
         if (isClosed()) {
           return;
         }
         if (this.#unreachable.delete(peer)) {
-          this.#setGone(peer, null);
+          this.#setSuperseded(peer, null);
           events.emit({ type: 'peer-reachable', peer });
         }
         roundTrip.onMessage(message);
@@ -163,16 +170,16 @@ export class Peers {
           return;
         }
         onLost(peer);
-        this.#losses.set(peer, error.message);
+        this.#sendErrors.set(peer, error.message);
         if (error instanceof PeerRefusedError && error.reason === 'superseded') {
-          this.#setGone(peer, error.message);
+          this.#setSuperseded(peer, error.message);
         }
-        const told = this.#unreachable.get(peer) ?? new Set();
-        this.#unreachable.set(peer, told);
-        if (told.has(error.message) || told.size === REASONS_MAX) {
+        const reported = this.#unreachable.get(peer) ?? new Set();
+        this.#unreachable.set(peer, reported);
+        if (reported.has(error.message) || reported.size === REASONS_MAX) {
           return;
         }
-        told.add(error.message);
+        reported.add(error.message);
         events.emit({ type: error instanceof PeerRefusedError ? 'peer-refused' : 'peer-unreachable', peer, error });
       },
     });

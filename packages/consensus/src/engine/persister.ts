@@ -1,4 +1,7 @@
-/** Writes what the core wants durable, in order and in batches, and only then sends what promises it. */
+/**
+ * Writes entries and hard state in order and in batches. Messages that depend on a write are released only once it is
+ * durable.
+ */
 import type { InstallSnapshotEffect, OutgoingMessage, PersistEffect } from '../core/effect.ts';
 import { type Entry, joinEntries } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
@@ -7,11 +10,11 @@ import type { Clock } from '../ports/clock.ts';
 import type { LogStore } from '../ports/log-store.ts';
 import type { Observer } from '../ports/telemetry.ts';
 
-/** Batches handed to the store and not yet durable; more wait and grow into one larger batch. */
+/** While this many batches are in flight, further writes are queued and merged into one larger batch. */
 const MAX_BATCHES_IN_FLIGHT = 4;
 
-/** More is handed over in pieces, so that a disk with much to write can be told from one that hangs. */
-const PIECE_BYTES: number = 4 * 1024 * 1024;
+/** Larger appends are split, so that the watchdog can distinguish a busy disk from one that hangs. */
+const CHUNK_BYTES: number = 4 * 1024 * 1024;
 
 type Work = PersistEffect | InstallSnapshotEffect;
 
@@ -22,35 +25,35 @@ interface Batch {
   isDone: boolean;
 }
 
-export interface PersisterParts {
+export interface PersisterDeps {
   readonly logStore: LogStore;
   readonly clock: Clock;
   readonly observer: Observer;
-  /** Replaces state and log by a received snapshot; durable when it resolves. */
+  /** Replaces the state and the log with a received snapshot. Resolves once that is durable. */
   readonly install: (effect: InstallSnapshotEffect) => Promise<void>;
   readonly onDurable: (seq: number, messages: readonly OutgoingMessage[]) => void;
-  /** A write failed: nothing may be written or promised any more. */
+  /** A write failed. The node must not write or acknowledge anything after this. */
   readonly onFailure: (error: unknown) => void;
 }
 
 export class Persister {
-  readonly #parts: PersisterParts;
+  readonly #deps: PersisterDeps;
   #queue: Work[] = [];
   readonly #inFlight: Batch[] = [];
-  /** What may go once all writes so far are handed to the store. */
+  /** A purge that is waiting until all queued writes have been passed to the store. */
   #purgeTo: LogId | null = null;
-  /** When the store last finished something. */
+  /** The time at which the store last completed a write. */
   #progressMs = Number.NEGATIVE_INFINITY;
   #isInstalling = false;
   #isStopped = false;
   #hasFailed = false;
   #idle: (() => void) | null = null;
 
-  constructor(parts: PersisterParts) {
-    this.#parts = parts;
+  constructor(deps: PersisterDeps) {
+    this.#deps = deps;
   }
 
-  /** Since when the oldest write under way has made no progress, monotonic ms; `null` when there is none. */
+  /** The monotonic time since which the writes in flight have made no progress; `null` if there are none. */
   get oldestWriteMs(): number | null {
     const [oldest] = this.#inFlight;
     return oldest === undefined ? null : Math.max(oldest.startedMs, this.#progressMs);
@@ -60,7 +63,7 @@ export class Persister {
     if (this.#isStopped) {
       return;
     }
-    if (work.type === 'persist' && this.#queue.length === 0 && this.#hasRoom) {
+    if (work.type === 'persist' && this.#queue.length === 0 && this.#hasCapacity) {
       this.#write([work]);
     } else {
       this.#queue.push(work);
@@ -68,7 +71,7 @@ export class Persister {
     }
   }
 
-  /** Entries up to here may go. Ordered behind all writes so far; nobody waits for it. */
+  /** Purges the log up to `upTo`, after all earlier writes. Completion is not reported. */
   purge(upTo: LogId): void {
     if (this.#isStopped) {
       return;
@@ -77,14 +80,14 @@ export class Persister {
     this.#pump();
   }
 
-  /** Lets a restart know what was committed. Nobody waits for it. */
+  /** Records the commit position for the next restart. Completion is not reported. */
   saveCommitted(committed: LogId): void {
     if (!this.#isStopped) {
-      this.#guard(this.#parts.logStore.saveCommitted(committed));
+      this.#guard(this.#deps.logStore.saveCommitted(committed));
     }
   }
 
-  /** Takes nothing more; resolves when what is under way has ended. */
+  /** Drops queued writes, and resolves when those in flight have ended. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#queue = [];
@@ -96,15 +99,15 @@ export class Persister {
     });
   }
 
-  get #hasRoom(): boolean {
+  get #hasCapacity(): boolean {
     return !this.#isInstalling && this.#inFlight.length < MAX_BATCHES_IN_FLIGHT;
   }
 
   #pump(): void {
-    while (this.#queue.length > 0 && this.#hasRoom) {
+    while (this.#queue.length > 0 && this.#hasCapacity) {
       const first = this.#queue[0];
       if (first?.type === 'install-snapshot') {
-        // What it replaces must be settled first.
+        // Earlier writes must complete before the snapshot replaces the log.
         if (this.#inFlight.length > 0) {
           return;
         }
@@ -118,17 +121,17 @@ export class Persister {
     this.#issuePurge();
   }
 
-  /** Applied entries may still wait for this disk: the log must not be cut beyond what was handed to it. */
+  /** Applied entries may still be queued here, and the store must not be purged beyond the entries it has received. */
   #issuePurge(): void {
     const upTo = this.#purgeTo;
     if (upTo === null || this.#isInstalling || this.#queue.length > 0) {
       return;
     }
     this.#purgeTo = null;
-    this.#guard(this.#parts.logStore.purge(upTo));
+    this.#guard(this.#deps.logStore.purge(upTo));
   }
 
-  /** All that waits, up to an installation. */
+  /** Removes the queued writes up to the next snapshot installation. */
   #takeBatch(): PersistEffect[] {
     const end = this.#queue.findIndex(({ type }) => type === 'install-snapshot');
     const waiting = this.#queue;
@@ -137,7 +140,7 @@ export class Persister {
   }
 
   #write(effects: readonly PersistEffect[]): void {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const messages =
       effects.length === 1 ? (effects[0]?.afterDurable ?? []) : effects.flatMap((effect) => effect.afterDurable);
     const batch: Batch = { seq: effects.at(-1)?.seq ?? 0, messages, startedMs: clock.nowMs(), isDone: false };
@@ -151,9 +154,9 @@ export class Persister {
     }, this.#fail);
   }
 
-  /** The term first: no entry may be on disk in a term that the node could forget. */
+  /** Writes the hard state first, so that no entry is on disk with a term that the node could forget. */
   #issue(effects: readonly PersistEffect[]): Promise<unknown> {
-    const { logStore } = this.#parts;
+    const { logStore } = this.#deps;
     const first = effects[0];
     if (effects.length === 1 && first?.hardState === null && first.truncateFrom === null && first.entries.length > 0) {
       return this.#append(first.entries);
@@ -183,16 +186,16 @@ export class Persister {
   }
 
   #append(entries: readonly Entry[]): Promise<unknown> {
-    return entries.length === 1 ? this.#parts.logStore.append(entries) : this.#appendInPieces(entries);
+    return entries.length === 1 ? this.#deps.logStore.append(entries) : this.#appendInChunks(entries);
   }
 
-  #appendInPieces(entries: readonly Entry[]): Promise<unknown> {
-    const { logStore, clock } = this.#parts;
+  #appendInChunks(entries: readonly Entry[]): Promise<unknown> {
+    const { logStore, clock } = this.#deps;
     const starts = [0];
     let bytes = 0;
     for (let at = 1; at < entries.length; at += 1) {
       bytes += entries[at - 1]?.payload.byteLength ?? 0;
-      if (bytes >= PIECE_BYTES) {
+      if (bytes >= CHUNK_BYTES) {
         starts.push(at);
         bytes = 0;
       }
@@ -200,23 +203,23 @@ export class Persister {
     if (starts.length === 1) {
       return logStore.append(entries);
     }
-    const appendPiece = async (start: number, piece: number): Promise<void> => {
-      await logStore.append(entries.slice(start, starts[piece + 1]));
+    const appendChunk = async (start: number, chunk: number): Promise<void> => {
+      await logStore.append(entries.slice(start, starts[chunk + 1]));
       this.#progressMs = clock.nowMs();
     };
-    return Promise.all(starts.map(appendPiece));
+    return Promise.all(starts.map(appendChunk));
   }
 
   async #install(effect: InstallSnapshotEffect): Promise<void> {
-    await this.#parts.install(effect);
+    await this.#deps.install(effect);
     this.#isInstalling = false;
     this.#report(effect.seq, effect.afterDurable);
     this.#continue();
   }
 
-  /** Batches are reported in their order, whatever order the store finished them in. */
+  /** Reports batches in order, even if the store completes them out of order. */
   #onWritten(done: Batch): void {
-    const { clock, observer } = this.#parts;
+    const { clock, observer } = this.#deps;
     const nowMs = clock.nowMs();
     observer.record('persist.ms', nowMs - done.startedMs);
     done.isDone = true;
@@ -232,7 +235,7 @@ export class Persister {
 
   #report(seq: number, messages: readonly OutgoingMessage[]): void {
     if (!this.#isStopped) {
-      this.#parts.onDurable(seq, messages);
+      this.#deps.onDurable(seq, messages);
     }
   }
 
@@ -255,7 +258,7 @@ export class Persister {
     this.#idle?.();
     if (!this.#hasFailed) {
       this.#hasFailed = true;
-      this.#parts.onFailure(error);
+      this.#deps.onFailure(error);
     }
   };
 }

@@ -1,6 +1,7 @@
 /**
- * From a request to its answer: into the log with the next turn, here or on the leader, then a promise under its LogId,
- * until this node applies what stands there.
+ * Tracks each proposal from the call to its response. A proposal is appended in the next step, by this node or by the
+ * leader. It then waits under its log ID until this node applies the entry at that index. If that entry has the same
+ * term, the caller gets its response; otherwise the proposal was overwritten and certainly not applied.
  */
 
 import { NotLeaderError } from '../base/errors.ts';
@@ -12,19 +13,18 @@ import type { Call, CallKind, Calls, PendingOptions } from './calls.ts';
 import { type LeaderHint, rejectionError } from './rejection-error.ts';
 
 /**
- * Makes what the caller gets from what became of its proposal, before anything else is applied: it must keep nothing of
- * the response, which may be a part of the state. The caller gets what it throws.
+ * Converts the state machine's response into the caller's result, before the next entry is applied. It must not retain
+ * the response, which may be part of the state. If it throws, the call is rejected with that error.
  */
 export type ResultMapper<T> = (logId: LogId, response: unknown) => T;
 
-/** A request on its way into the log. */
 export class Proposal {
   readonly call: Call;
-  /** The bytes must not change any more. */
+  /** Must not be modified. */
   readonly payload: Uint8Array;
-  /** `null` for another node, which learns the response by itself. */
+  /** `null` if the proposal came from another node, which gets the response by applying the entry itself. */
   readonly answer: ResultMapper<unknown> | null;
-  /** Is told where it stands, before anybody knows whether it stays there. */
+  /** Called with the entry's log ID once it is appended, before it is committed. */
   readonly onAppended: ((at: LogId) => void) | null;
 
   constructor(call: Call, payload: Uint8Array, answer: Proposal['answer'], onAppended: Proposal['onAppended'] = null) {
@@ -35,21 +35,24 @@ export class Proposal {
   }
 }
 
-/** Where a request stands, or why it does not. */
-export type Placement = LogId | { readonly error: unknown };
+/** The log ID of an appended proposal, or the reason why it was not appended. */
+export type AppendResult = LogId | { readonly error: unknown };
 
 export interface ProposalOptions extends PendingOptions {
-  /** It is in the admission already, as one that has waited for another leader. */
+  /**
+   * True if the proposal already holds an admission ticket, for example because it is being retried after a leader
+   * change.
+   */
   readonly isCounted?: boolean;
 }
 
-interface ProposalsParts {
+interface ProposalsDeps {
   readonly calls: Calls;
   readonly hint: () => LeaderHint;
   /** Throws for a request that must not be appended. */
   readonly check: (payload: Uint8Array) => void;
   readonly post: (proposal: Proposal) => void;
-  /** Brings it to the leader, when there is one. */
+  /** Sends the proposal to the leader as soon as one is known. */
   readonly forward: (proposal: Proposal) => void;
 }
 
@@ -58,22 +61,22 @@ const REQUEST: CallKind = Object.freeze({ what: 'the request', countedAs: 'reque
 const ignore = (): void => undefined;
 
 export class Proposals {
-  readonly #parts: ProposalsParts;
-  /** Handed to the core, oldest first; each batch gets one `proposed` effect. */
+  readonly #deps: ProposalsDeps;
+  /** The batches passed to the core, oldest first. The core emits one `proposed` effect for each. */
   readonly #submitted: Proposal[][] = [];
-  /** By their index. */
+  /** Appended proposals, by log index. */
   readonly #appended = new SerialMap<Proposal>();
   readonly #unclaimed = new UnclaimedResults();
   #applied: LogId = NO_LOG_ID;
 
-  constructor(parts: ProposalsParts) {
-    this.#parts = parts;
+  constructor(deps: ProposalsDeps) {
+    this.#deps = deps;
   }
 
-  /** Rejects what must not be appended at once; the rest goes into the log with the next turn. */
+  /** Validates a proposal and queues it for the next step of this node. */
   add<T>(payload: Uint8Array, options: ProposalOptions, answer: ResultMapper<T>): Promise<T> {
     const { signal, timeoutMs, deadlineMs, isCounted } = options;
-    const { calls, check, post } = this.#parts;
+    const { calls, check, post } = this.#deps;
     const waiting = { signal, timeoutMs, deadlineMs, payload: isCounted === true ? null : payload };
     return calls.wait(REQUEST, waiting, (call) => {
       check(payload);
@@ -81,18 +84,18 @@ export class Proposals {
     });
   }
 
-  /** As `add`, into the log of another node, which leads. The response is what the state machine of this node returns. */
+  /** Like `add`, but the leader appends the proposal. The response still comes from this node's state machine. */
   forward<T>(payload: Uint8Array, options: PendingOptions, answer: ResultMapper<T>): Promise<T> {
     const { signal, timeoutMs, deadlineMs } = options;
-    const { calls, forward } = this.#parts;
+    const { calls, forward } = this.#deps;
     return calls.wait(REQUEST, { signal, timeoutMs, deadlineMs, payload }, (call) =>
       forward(new Proposal(call, payload, answer)),
     );
   }
 
-  /** They waited for a leader, and this node has become it. */
+  /** Takes over proposals that were waiting to be forwarded when this node became the leader. */
   adopt(forwarded: readonly Proposal[]): void {
-    const { calls, check, post } = this.#parts;
+    const { calls, check, post } = this.#deps;
     for (const proposal of forwarded.filter(({ call }) => call.isWaiting)) {
       try {
         check(proposal.payload);
@@ -104,31 +107,32 @@ export class Proposals {
   }
 
   /**
-   * For another node, which applies them, too. Resolves with where each stands, which says nothing of whether it stays
-   * there, or why it was not appended. Until they are applied they count as waiting here: others would wait for them.
+   * Appends proposals that a follower forwarded. Resolves with the result for each as soon as all are appended or
+   * rejected, before they are committed. They count towards this node's admission limits until they are applied,
+   * because they delay later proposals.
    */
   appendForPeer(
     payloads: readonly Uint8Array[],
     options: PendingOptions,
     checkSent: (payload: Uint8Array) => void,
-  ): Promise<Placement[]> {
-    const { calls, check, post } = this.#parts;
+  ): Promise<AppendResult[]> {
+    const { calls, check, post } = this.#deps;
     const { timeoutMs, deadlineMs } = options;
-    const { promise, resolve } = Promise.withResolvers<Placement[]>();
-    const places = new Array<Placement>(payloads.length);
+    const { promise, resolve } = Promise.withResolvers<AppendResult[]>();
+    const results = new Array<AppendResult>(payloads.length);
     let missing = payloads.length;
-    let refusal: Placement | null = null;
+    let rejection: AppendResult | null = null;
     for (const [at, payload] of payloads.entries()) {
-      const onAppended = (place: Placement): void => {
-        missing -= places[at] === undefined ? 1 : 0;
-        places[at] ??= place;
+      const onAppended = (result: AppendResult): void => {
+        missing -= results[at] === undefined ? 1 : 0;
+        results[at] ??= result;
         if (missing === 0) {
-          resolve(places);
+          resolve(results);
         }
       };
       let call: Call | null = null;
       try {
-        if (refusal === null) {
+        if (rejection === null) {
           call = calls.open(REQUEST, { timeoutMs, deadlineMs, payload, caller: 'elsewhere' }, ignore, (error) =>
             onAppended({ error }),
           );
@@ -138,31 +142,34 @@ export class Proposals {
         }
       } catch (error) {
         if (call === null) {
-          refusal = { error };
+          rejection = { error };
         } else {
           calls.reject(call.id, error);
         }
       }
-      // Where there is no room for one, there is none for those behind it.
-      if (refusal !== null) {
-        onAppended(refusal);
+      // Once admission control rejects one proposal, the rest of the batch is rejected too.
+      if (rejection !== null) {
+        onAppended(rejection);
       }
     }
     return payloads.length === 0 ? Promise.resolve([]) : promise;
   }
 
-  /** While the leader is asked to place something. Returns what is to be called when it has answered. */
+  /**
+   * Retains the results of applied entries while a forwarded batch is in flight, because its entries may be applied
+   * before the leader's response names their log IDs. Returns a function to call once that response has arrived.
+   */
   expectLogIds(): () => void {
     return this.#unclaimed.keepFrom(this.#applied.index);
   }
 
-  /** The leader has it there; it may be applied here already. */
+  /** The leader appended a forwarded proposal at `at`. This node may already have applied that index. */
   onAppended(proposal: Proposal, at: LogId): void {
     const { call } = proposal;
     call.logId = at;
     if (at.index > this.#applied.index) {
       if (at.term < this.#applied.term) {
-        this.#parts.calls.reject(call.id, this.#lostError());
+        this.#deps.calls.reject(call.id, this.#lostError());
       } else {
         this.#await(proposal, at.index);
       }
@@ -170,15 +177,15 @@ export class Proposals {
     }
     const result = this.#unclaimed.get(at.index);
     if (result === undefined) {
-      this.#parts.calls.abandon(call.id, 'this node learned too late where the request stands');
+      this.#deps.calls.abandon(call.id, 'the log ID of the request arrived after its result was discarded');
     } else {
       this.#answer(proposal, result.logId, result.response);
     }
   }
 
-  /** What goes to the core of a batch: what was given up meanwhile, or is overdue, is left out. */
+  /** Returns the payloads of a batch for the core, omitting proposals that have ended or are overdue. */
   submit(batch: readonly Proposal[], nowMs: number): Uint8Array[] {
-    const { calls } = this.#parts;
+    const { calls } = this.#deps;
     const wanted: Proposal[] = [];
     for (const proposal of batch) {
       if (calls.markSubmitted(proposal.call.id, nowMs)) {
@@ -190,7 +197,7 @@ export class Proposals {
   }
 
   onProposed({ accepted, firstLogId, rejection }: Extract<Effect, { type: 'proposed' }>): void {
-    const { calls, hint } = this.#parts;
+    const { calls, hint } = this.#deps;
     let { index } = firstLogId;
     const endIndex = index + accepted;
     for (const proposal of this.#submitted.shift() ?? []) {
@@ -205,12 +212,12 @@ export class Proposals {
     }
   }
 
-  /** Does anybody want the response to this entry, or may still want it? */
+  /** True if a caller on this node needs the response of the entry at `index`, or may still need it. */
   isAwaited(index: LogIndex): boolean {
     return (this.#appended.get(index)?.answer ?? null) !== null || this.#unclaimed.areKept;
   }
 
-  /** The entry was applied. The caller learns its response if it was its proposal that stands there. */
+  /** Completes the proposal, if any, that is waiting for the index of an applied entry. */
   settle(applied: LogId, response: unknown, nowMs?: number): void {
     if (applied.term !== this.#applied.term) {
       this.#dropOlder(applied);
@@ -224,21 +231,23 @@ export class Proposals {
     this.#answer(proposal, applied, response, nowMs);
   }
 
-  /** Everything up to there is applied. What came with a snapshot has no responses. */
+  /** Abandons the proposals that a snapshot has skipped over. A snapshot does not contain their responses. */
   onApplied(applied: LogId): void {
     if (applied.index === this.#applied.index) {
       return;
     }
     this.#applied = applied;
     for (const { id } of this.#takeAppended(({ index }) => index <= applied.index)) {
-      this.#parts.calls.abandon(id, 'this node got its state from another one meanwhile');
+      this.#deps.calls.abandon(id, "a snapshot replaced this node's state before it applied the request");
     }
   }
 
-  /** There has been no leader for too long: what was appended may be committed when there is one again, or never. */
+  /**
+   * Called when there has been no leader for too long. A future leader may or may not commit the appended proposals.
+   */
   abandonAppended(): void {
     for (const { id } of this.#takeAppended(() => true)) {
-      this.#parts.calls.abandon(id, 'no node leads');
+      this.#deps.calls.abandon(id, 'the cluster has no leader');
     }
   }
 
@@ -253,31 +262,34 @@ export class Proposals {
     return taken;
   }
 
-  /** Another leader may have had one there. It may still come back with that. */
+  /**
+   * An earlier proposal at the same index has an unknown outcome: a node that still has it may be elected and commit
+   * it.
+   */
   #await(proposal: Proposal, index: LogIndex): void {
     const before = this.#appended.set(index, proposal);
     if (before !== undefined) {
-      this.#parts.calls.abandon(before.call.id, 'another leader has its own entry in its place');
+      this.#deps.calls.abandon(before.call.id, 'another leader appended a different entry at the same index');
     }
   }
 
-  /** Terms only grow along the log: what an earlier leader had behind this entry is not committed, and never will be. */
+  /** Terms never decrease along the log, so entries of an earlier term at later indexes can never be committed. */
   #dropOlder(applied: LogId): void {
-    // There may be thousands: they share what they fail with.
+    // There may be thousands of proposals, so they share one error.
     let error: NotLeaderError | null = null;
     for (const { id } of this.#takeAppended(({ index, term }) => index > applied.index && term < applied.term)) {
       error ??= this.#lostError();
-      this.#parts.calls.reject(id, error);
+      this.#deps.calls.reject(id, error);
     }
   }
 
   #answer({ call, answer }: Proposal, applied: LogId, response: unknown, nowMs?: number): void {
-    const { calls } = this.#parts;
+    const { calls } = this.#deps;
     if (!call.isWaiting) {
       return;
     }
     if (call.logId?.term !== applied.term) {
-      this.#parts.calls.reject(call.id, this.#lostError());
+      this.#deps.calls.reject(call.id, this.#lostError());
       return;
     }
     try {
@@ -287,9 +299,9 @@ export class Proposals {
     }
   }
 
-  /** Another entry is committed where it stood: it was not applied, and may be proposed again. */
+  /** The error for a proposal that was overwritten. It was not applied, so it is safe to retry. */
   #lostError(): NotLeaderError {
-    const { nodeId, leaderId, leaderNode } = this.#parts.hint();
+    const { nodeId, leaderId, leaderNode } = this.#deps.hint();
     return new NotLeaderError(nodeId, leaderId, leaderNode);
   }
 }

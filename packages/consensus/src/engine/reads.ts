@@ -1,4 +1,4 @@
-/** Linearizable reads: a position confirmed by the leader, then a wait until it is applied here. */
+/** Linearizable reads (thesis §6.4): obtain a read index from the leader, then wait until this node has applied it. */
 
 import { SerialMap } from '../base/serial-map.ts';
 import type { Effect } from '../core/effect.ts';
@@ -7,18 +7,18 @@ import type { Input, ReadPolicy } from '../core/input.ts';
 import { type CallKind, type Calls, IndexWaiters, type PendingOptions } from './calls.ts';
 import { rejectionError } from './rejection-error.ts';
 
-/** A position from which on reading is linearizable. */
+/** A read is linearizable once the state includes `readLogId`. */
 export interface ReadPosition {
   readonly readLogId: LogId;
-  /** For a lease read: the answer is only good until this monotonic time. `null` for a read index. */
+  /** For a lease read, the monotonic time at which the lease expires; `null` for a ReadIndex read. */
   readonly leaseUntilMs: number | null;
 }
 
-export interface ReadsParts {
+export interface ReadsDeps {
   readonly nodeId: NodeId;
   readonly calls: Calls;
   readonly post: (input: Input) => void;
-  /** Reads may see the state as it is after this entry; `null` while others are being applied. */
+  /** Returns the applied index that reads may observe, or `null` while a batch is partly applied. */
   readonly readableIndex: () => LogIndex | null;
 }
 
@@ -27,40 +27,43 @@ const APPLIED: CallKind = Object.freeze({ what: 'applying the log up to the read
 const READABLE: CallKind = Object.freeze({ ...APPLIED, countedAs: 'read' });
 
 export class Reads {
-  readonly #parts: ReadsParts;
-  /** The calls that wait for an index to be applied. */
+  readonly #deps: ReadsDeps;
   readonly #waiting: IndexWaiters;
-  /** The calls behind each question to the core, by the id of the first. */
-  readonly #asked = new SerialMap<number[]>();
-  /** Those behind a question for a read index that the core has not seen yet. */
-  #gathered: number[] | null = null;
+  /** The calls that share each read input to the core, by the ID of the first call. */
+  readonly #batches = new SerialMap<number[]>();
+  /** The calls of a ReadIndex input that the core has not received yet. New reads join this batch. */
+  #openBatch: number[] | null = null;
 
-  constructor(parts: ReadsParts) {
-    this.#parts = parts;
-    this.#waiting = new IndexWaiters(parts.calls);
+  constructor(deps: ReadsDeps) {
+    this.#deps = deps;
+    this.#waiting = new IndexWaiters(deps.calls);
   }
 
-  /** Asks this node, as leader, for a read position. */
+  /** Obtains a read position from this node's core, which must be the leader. */
   position(policy: ReadPolicy, options: PendingOptions): Promise<ReadPosition> {
-    return this.#parts.calls.wait(POSITION, options, ({ id }) => this.#ask(id, policy));
-  }
-
-  /** The same for a peer that follows this node. What it confirms by asking holds for its own reads only. */
-  positionFor(peer: NodeId, options: PendingOptions): Promise<ReadPosition> {
-    return this.#parts.calls.wait(POSITION, options, ({ id }) => {
-      this.#asked.set(id, [id]);
-      this.#parts.post({ type: 'read', id, policy: 'read-index', requestedBy: peer });
-    });
-  }
-
-  /** To be called before the core is stepped: a read that comes later must not rely on a round that began before it. */
-  onTurn(): void {
-    this.#gathered = null;
+    return this.#deps.calls.wait(POSITION, options, ({ id }) => this.#submit(id, policy));
   }
 
   /**
-   * Resolves when the state machine holds everything up to `index`, and nothing of an entry that is still being applied.
-   * It stays like that for this turn of the event loop. An index of 0 is any state that is whole.
+   * Obtains a read position for a follower. Its request counts as its acknowledgement, so other reads cannot share it.
+   */
+  positionFor(peer: NodeId, options: PendingOptions): Promise<ReadPosition> {
+    return this.#deps.calls.wait(POSITION, options, ({ id }) => {
+      this.#batches.set(id, [id]);
+      this.#deps.post({ type: 'read', id, policy: 'read-index', requestedBy: peer });
+    });
+  }
+
+  /**
+   * Must be called before each step. A later read must not rely on a heartbeat round that started before it arrived.
+   */
+  onTurn(): void {
+    this.#openBatch = null;
+  }
+
+  /**
+   * Resolves when the state machine has applied all entries up to `index` and no batch is partly applied. That remains
+   * true for the current iteration of the event loop. With an index of 0, any consistent state will do.
    */
   async whenApplied(index: LogIndex, options: PendingOptions): Promise<void> {
     if (!this.hasApplied(index)) {
@@ -69,8 +72,8 @@ export class Reads {
   }
 
   /**
-   * As `whenApplied`, for a read: any number may come to a node that is behind.
-   * @throws BusyError when too many wait already
+   * Like `whenApplied`, but counts as a pending read, so that reads cannot pile up on a lagging node.
+   * @throws BusyError if `maxPendingReads` is reached
    */
   async whenReadable(index: LogIndex, options: PendingOptions): Promise<void> {
     if (!this.hasApplied(index)) {
@@ -78,12 +81,12 @@ export class Reads {
     }
   }
 
-  /** Is nothing being applied at this moment? */
+  /** True if no batch is partly applied. */
   get isConsistent(): boolean {
-    return this.#parts.readableIndex() !== null;
+    return this.#deps.readableIndex() !== null;
   }
 
-  /** For a view of the state: `null` when nothing is being applied. Also resolves when the node stops. */
+  /** Resolves when the state is consistent or the node stops. Returns `null` if the state is already consistent. */
   whenConsistent(): Promise<void> | null {
     if (this.isConsistent) {
       return null;
@@ -97,32 +100,32 @@ export class Reads {
 
   onGranted({ id, readLogId, leaseUntilMs }: Extract<Effect, { type: 'read-granted' }>): void {
     const position = { readLogId, leaseUntilMs };
-    for (const each of this.#asked.take(id) ?? []) {
-      this.#parts.calls.resolve(each, position);
+    for (const each of this.#batches.take(id) ?? []) {
+      this.#deps.calls.resolve(each, position);
     }
   }
 
   onRefused({ id, rejection }: Extract<Effect, { type: 'read-rejected' }>): void {
-    const error = rejectionError(rejection, this.#parts.nodeId);
-    for (const each of this.#asked.take(id) ?? []) {
-      this.#parts.calls.reject(each, error);
+    const error = rejectionError(rejection, this.#deps.nodeId);
+    for (const each of this.#batches.take(id) ?? []) {
+      this.#deps.calls.reject(each, error);
     }
   }
 
-  #ask(id: number, policy: ReadPolicy): void {
-    if (policy === 'read-index' && this.#gathered !== null) {
-      this.#gathered.push(id);
+  #submit(id: number, policy: ReadPolicy): void {
+    if (policy === 'read-index' && this.#openBatch !== null) {
+      this.#openBatch.push(id);
       return;
     }
     const ids = [id];
-    this.#gathered = policy === 'read-index' ? ids : this.#gathered;
-    this.#asked.set(id, ids);
-    this.#parts.post({ type: 'read', id, policy });
+    this.#openBatch = policy === 'read-index' ? ids : this.#openBatch;
+    this.#batches.set(id, ids);
+    this.#deps.post({ type: 'read', id, policy });
   }
 
-  /** Would `whenApplied` resolve at once? */
+  /** True if `whenApplied` would resolve immediately. */
   hasApplied(index: LogIndex): boolean {
-    const readableIndex = this.#parts.readableIndex();
+    const readableIndex = this.#deps.readableIndex();
     return readableIndex !== null && readableIndex >= index;
   }
 }

@@ -1,4 +1,4 @@
-/** What the core refused, as the typed error that the caller sees. */
+/** Converts a rejection by the core into the typed error that the caller sees. */
 
 import {
   AlreadyInitializedError,
@@ -16,7 +16,7 @@ import { assertNever } from '../core/invariants.ts';
 import type { BasicNode } from '../core/membership/membership.ts';
 import type { MembershipRejection, ProposalRejection, ReadRejection, TransferRejection } from '../core/rejection.ts';
 
-/** The node to ask instead. */
+/** This node's ID and the leader that it knows of. */
 export interface LeaderHint {
   readonly nodeId: NodeId;
   readonly leaderId: NodeId | null;
@@ -25,74 +25,74 @@ export interface LeaderHint {
 
 type Refusal = ProposalRejection | ReadRejection | MembershipRejection | TransferRejection;
 
-export function rejectionError(refusal: Refusal, nodeId: NodeId): ConsensusError {
-  switch (refusal.code) {
+export function rejectionError(rejection: Refusal, nodeId: NodeId): ConsensusError {
+  switch (rejection.code) {
     case 'not-leader':
-      return new NotLeaderError(nodeId, refusal.leaderId, refusal.leaderNode);
+      return new NotLeaderError(nodeId, rejection.leaderId, rejection.leaderNode);
     case 'transfer-in-progress':
-      return new BusyError('transfer', `leadership is being transferred to node ${refusal.to}; retry in a moment`);
+      return new BusyError('transfer', `leadership is being transferred to node ${rejection.to}; retry in a moment`);
     case 'too-many-uncommitted-bytes':
       return new BusyError(
         'maxUncommittedBytes',
-        `${refusal.uncommittedBytes} bytes wait to be committed, the limit is ${refusal.limitBytes}; retry later, and check that a quorum is up`,
+        `${rejection.uncommittedBytes} bytes are uncommitted, the limit is ${rejection.limitBytes}; retry later, and check that a quorum is up`,
       );
     case 'too-many-reads':
-      return new BusyError('maxPendingReads', `${refusal.limit} reads wait already; retry later`);
+      return new BusyError('maxPendingReads', `overloaded: ${rejection.limit} reads are pending; retry later`);
     case 'quorum-not-enough':
-      return new QuorumNotEnoughError(refusal.voters, refusal.confirmed);
+      return new QuorumNotEnoughError(rejection.voters, rejection.confirmed);
     case 'lease-expired':
       return new LeaseExpiredError(
         'the read lease expired; read with consistency "linearizable", or retry after a heartbeat',
       );
     case 'lease-reads-disabled':
       return new LeaseExpiredError(
-        'lease reads are off; set leaseReads: true, or read with consistency "linearizable"',
+        'lease reads are disabled; set leaseReads: true, or read with consistency "linearizable"',
       );
     default:
-      return changeError(refusal, nodeId);
+      return changeError(rejection, nodeId);
   }
 }
 
 type ChangeRefusal = Exclude<MembershipRejection | TransferRejection, { code: 'not-leader' | 'transfer-in-progress' }>;
 
-function changeError(refusal: ChangeRefusal, nodeId: NodeId): ConsensusError {
-  switch (refusal.code) {
+function changeError(rejection: ChangeRefusal, nodeId: NodeId): ConsensusError {
+  switch (rejection.code) {
     case 'change-in-progress':
-      return new ChangeInProgressError(refusal.committed, refusal.pending);
+      return new ChangeInProgressError(rejection.committed, rejection.pending);
     case 'already-initialized':
-      return new AlreadyInitializedError(nodeId, refusal.lastLogId, refusal.hardState.term);
+      return new AlreadyInitializedError(nodeId, rejection.lastLogId, rejection.hardState.term);
     case 'empty-membership':
       return new MembershipError(
         'empty membership: the last voter cannot be removed; add another voter first',
-        refusal,
+        rejection,
       );
     case 'learner-not-found':
-      return new MembershipError(`learner not found: ${refusal.nodeId}; add it with addLearner first`, refusal);
+      return new MembershipError(`learner not found: ${rejection.nodeId}; add it with addLearner first`, rejection);
     case 'no-majority': {
-      const { voters, responsive } = refusal;
+      const { voters, responsive } = rejection;
       const silent = voters.filter((id) => !responsive.includes(id)).join(', ');
       return new MembershipError(
-        `the voters would be ${voters.join(', ')}, of which only ${responsive.join(', ') || 'none'} answer: without a majority ` +
-          `nothing could be written or changed any more. First remove or repair ${silent}; with 'force' it is done all the same`,
-        refusal,
+        `the voters would be ${voters.join(', ')}, of which only ${responsive.join(', ') || 'none'} are responsive; without a majority, ` +
+          `no writes or further changes would be possible. First remove or repair ${silent}, or override this check with 'force'`,
+        rejection,
       );
     }
     case 'invalid-node':
-      return new MembershipError(`node ${refusal.nodeId} is invalid: ${refusal.reason}`, refusal);
+      return new MembershipError(`node ${rejection.nodeId} is invalid: ${rejection.reason}`, rejection);
     case 'not-in-members':
       return new MembershipError(
-        `node ${refusal.nodeId} is not in the members it was told to form a cluster of (${[...refusal.membership.nodes.keys()].join(', ')})`,
-        refusal,
+        `node ${rejection.nodeId} is not one of the initial members (${[...rejection.membership.nodes.keys()].join(', ')})`,
+        rejection,
       );
     case 'not-a-voter':
-      return new TransferError(`node ${refusal.to} is not a voter; only a voter can lead`);
+      return new TransferError(`node ${rejection.to} is not a voter; only a voter can lead`);
     case 'no-target':
-      return new TransferError('there is no other voter to hand leadership to');
+      return new TransferError('there is no other voter to transfer leadership to');
     case 'transfer-timed-out':
       return new TransferError(
-        `node ${refusal.to} did not take over: it can't be reached, or needed longer than an election timeout`,
+        `node ${rejection.to} did not take over: it is unreachable, or needed longer than an election timeout`,
       );
     default:
-      return assertNever(refusal);
+      return assertNever(rejection);
   }
 }

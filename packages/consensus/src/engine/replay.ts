@@ -81,7 +81,7 @@ export async function replay(deps: ReplayDeps, upTo: LogId, reporter: StartProgr
     new ApplyQueue({ stateMachine, log: { durableIndex: upTo.index } }, first),
   );
   applier.commit(upTo.index);
-  await applier.whenQuiet();
+  await applier.whenIdle();
   await checkpoints.stop();
   if (failures.length > 0) {
     throw failures[0];

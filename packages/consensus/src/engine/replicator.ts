@@ -1,4 +1,4 @@
-/** The line to one peer: turns what the core wants sent into messages with entries in them. */
+/** The connection to one peer. Turns the core's `replicate` effects into append requests that carry the entries. */
 
 import type { ConsensusConfig } from '../config.ts';
 import type { ReplicateEffect } from '../core/effect.ts';
@@ -10,20 +10,20 @@ import type { LogStore } from '../ports/log-store.ts';
 import { MESSAGE_OVERHEAD_BYTES, type Network, type PeerConnection, type PeerEvents } from '../ports/network.ts';
 import type { LogCache } from './log-cache.ts';
 
-export interface ReplicatorParts {
+export interface ReplicatorDeps {
   readonly network: Network;
   readonly logStore: LogStore;
   readonly cache: LogCache;
   readonly config: Pick<ConsensusConfig, 'maxPayloadBytes'>;
-  /** Is this append still worth sending? */
+  /** True if this node is still the leader of the effect's term. */
   readonly isCurrent: (effect: ReplicateEffect) => boolean;
-  /** An append left, perhaps with fewer entries than it was to have. */
+  /** The entries before `toIndex` were sent. That may be fewer than the effect requested. */
   readonly onSent: (effect: ReplicateEffect, toIndex: LogIndex) => void;
-  /** Entries that should be there could not be read from this node's log. */
+  /** Reading from this node's log store failed. */
   readonly onReadFailure: (error: unknown) => void;
-  /** The peer does not take this entry, however it is sent. */
+  /** The entry exceeds the peer's message limit even when it is sent alone. */
   readonly onTooLarge: (index: LogIndex) => void;
-  /** Something was not sent. */
+  /** A message could not be sent. */
   readonly onLost: (peer: NodeId) => void;
 }
 
@@ -31,27 +31,27 @@ export class Replicator {
   readonly peer: NodeId;
   readonly node: BasicNode;
   readonly connection: PeerConnection;
-  readonly #parts: ReplicatorParts;
-  /** Appends that wait for entries from the store; later ones must not overtake them. */
+  readonly #deps: ReplicatorDeps;
+  /** The chain of appends that are waiting for the log store. Later appends must not overtake them. */
   #reading: Promise<void> | null = null;
 
-  constructor(parts: ReplicatorParts, peer: NodeId, node: BasicNode, events: PeerEvents) {
-    this.#parts = parts;
+  constructor(deps: ReplicatorDeps, peer: NodeId, node: BasicNode, events: PeerEvents) {
+    this.#deps = deps;
     this.peer = peer;
     this.node = node;
-    this.connection = parts.network.connect({ nodeId: peer, addr: node.addr, instanceId: node.instanceId }, events);
+    this.connection = deps.network.connect({ nodeId: peer, addr: node.addr, instanceId: node.instanceId }, events);
   }
 
   send(message: Message): void {
     if (!this.connection.send(message)) {
-      this.#parts.onLost(this.peer);
+      this.#deps.onLost(this.peer);
     }
   }
 
   replicate(effect: ReplicateEffect): void {
     const { fromIndex, toIndex } = effect;
-    // Taken now, even if they must wait: the cache lets go of what the core counts as sent.
-    const cached = fromIndex === toIndex ? [] : this.#parts.cache.slice(fromIndex, toIndex);
+    // Take the entries now even if the append must wait, because the cache evicts entries that the core considers sent.
+    const cached = fromIndex === toIndex ? [] : this.#deps.cache.slice(fromIndex, toIndex);
     if (this.#reading === null && cached !== null) {
       this.#sendAppend(effect, cached);
       return;
@@ -64,7 +64,7 @@ export class Replicator {
           this.#reading = null;
         }
       },
-      (error: unknown) => this.#parts.onReadFailure(error),
+      (error: unknown) => this.#deps.onReadFailure(error),
     );
   }
 
@@ -73,7 +73,7 @@ export class Replicator {
   }
 
   async #readAndSend(effect: ReplicateEffect, cached: readonly Entry[] | null): Promise<void> {
-    const { logStore, config, isCurrent, onLost } = this.#parts;
+    const { logStore, config, isCurrent, onLost } = this.#deps;
     if (!isCurrent(effect)) {
       return;
     }
@@ -82,7 +82,7 @@ export class Replicator {
     if (!isCurrent(effect)) {
       return;
     }
-    // Purged or truncated meanwhile: the core finds the position anew.
+    // The entries were purged or truncated in the meantime. The core will probe the peer again.
     if (cached === null && entries[0]?.logId.index !== fromIndex) {
       onLost(this.peer);
     } else {
@@ -93,38 +93,38 @@ export class Replicator {
   #sendAppend(effect: ReplicateEffect, entries: readonly Entry[]): void {
     const { term, epoch, round, commitIndex, fromIndex } = effect;
     let { prevLogId } = effect;
-    const roomBytes = this.#roomBytes;
-    for (const part of this.#fitting(entries, roomBytes)) {
+    const maxBytes = this.#maxEntryBytes;
+    for (const part of this.#fitting(entries, maxBytes)) {
       this.send({ type: 'append-request', term, epoch, round, prevLogId, entries: part, commitIndex });
       prevLogId = part.at(-1)?.logId ?? prevLogId;
-      // Sent all the same: whoever loses it says why, with what to do.
-      if (part.some(({ payload }) => payload.byteLength > roomBytes)) {
-        this.#parts.onTooLarge(prevLogId.index);
+      // The oversized message is sent anyway, so that the network reports an error that names the limit.
+      if (part.some(({ payload }) => payload.byteLength > maxBytes)) {
+        this.#deps.onTooLarge(prevLogId.index);
       }
     }
-    this.#parts.onSent(effect, fromIndex + entries.length);
+    this.#deps.onSent(effect, fromIndex + entries.length);
   }
 
-  get #roomBytes(): number {
+  get #maxEntryBytes(): number {
     return (this.connection.maxMessageBytes ?? Number.POSITIVE_INFINITY) - MESSAGE_OVERHEAD_BYTES;
   }
 
-  /** The peer may take less in one message than this node wants to send. */
+  /** Splits the entries into messages that fit the peer's limit, which may be lower than `maxPayloadBytes`. */
   #fitting(entries: readonly Entry[], maxBytes: number): readonly (readonly Entry[])[] {
-    if (entries.length <= 1 || this.#parts.config.maxPayloadBytes <= maxBytes) {
+    if (entries.length <= 1 || this.#deps.config.maxPayloadBytes <= maxBytes) {
       return [entries];
     }
-    const parts: Entry[][] = [];
+    const batches: Entry[][] = [];
     let freeBytes = 0;
     for (const entry of entries) {
       const bytes = entry.payload.byteLength + ENTRY_OVERHEAD_BYTES;
-      if (parts.length === 0 || bytes > freeBytes) {
-        parts.push([]);
+      if (batches.length === 0 || bytes > freeBytes) {
+        batches.push([]);
         freeBytes = maxBytes;
       }
-      parts.at(-1)?.push(entry);
+      batches.at(-1)?.push(entry);
       freeBytes -= bytes;
     }
-    return parts;
+    return batches;
   }
 }

@@ -1,4 +1,6 @@
-/** The lifecycle of a node: opens the stores, creates the group and its components, and runs until failure or shutdown. */
+/**
+ * The lifecycle of a node: opens the stores, creates the group and its components, and runs until failure or shutdown.
+ */
 
 import { CheckedCodec } from '../apply/checked-codec.ts';
 import { ResultCodec } from '../apply/result-codec.ts';
@@ -49,7 +51,8 @@ export class Runtime {
   #closing: Promise<void> | null = null;
 
   /**
-   * Opens and recovers the stores, then starts the node. Resolves once every entry that is known to be committed has been applied.
+   * Opens and recovers the stores, then starts the node. Resolves once every entry that is known to be committed has
+   * been applied.
    * @throws CorruptionError, IdentityError or StorageError, after closing everything that was opened
    */
   static async start(given: RuntimeParts): Promise<Runtime> {
@@ -141,7 +144,7 @@ export class Runtime {
         check: (payload) => {
           const { diskRoom, peers } = this.#components;
           diskRoom.check();
-          stateMachine.checkTaken(payload);
+          stateMachine.checkVersionAccepted(payload);
           codec.check(peers.requireFitting(payload));
         },
         forward: (proposal) => this.forwarder.place(proposal),
@@ -211,7 +214,8 @@ export class Runtime {
 }
 
 /**
- * Stops the components, then closes the network and the stores. Resolves after `storageTimeoutMs` at the latest, so that a store that hangs cannot block shutdown.
+ * Stops the components, then closes the network and the stores. Resolves after `storageTimeoutMs` at the latest, so
+ * that a store that hangs cannot block shutdown.
  */
 async function closeAll(
   {

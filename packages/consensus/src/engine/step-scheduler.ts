@@ -1,6 +1,5 @@
-/** When a group gets its turn. */
-
-import type { Clock, Timers } from '../ports/clock.ts';
+/** Decides when a group processes its inputs (`StepScheduler`) and when the core's deadlines fire (`Ticker`). */
+import type { Clock, TimerHandle, Timers } from '../ports/clock.ts';
 import type { ExternalEffect, Group } from './group.ts';
 
 export interface StepSchedulerDeps {
@@ -8,23 +7,23 @@ export interface StepSchedulerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly execute: (effect: ExternalEffect) => void;
-  /** After all effects of a turn. */
+  /** Called after all effects of a step have been executed. */
   readonly onTurn: () => void;
-  /** Something threw: the node must not go on. */
+  /** A step threw an error, so the node must stop. */
   readonly onFailure: (error: unknown) => void;
 }
 
 /**
- * A turn is taken after the I/O of the event loop was read, so that the batch is as large as it can be without waiting.
+ * Runs a step after the event loop has read pending I/O, which makes batches as large as possible without adding delay.
  */
 export class StepScheduler {
-  readonly #parts: StepSchedulerDeps;
+  readonly #deps: StepSchedulerDeps;
   #isScheduled = false;
   #isStopped = false;
-  readonly #turn = (): void => this.#take();
+  readonly #callback = (): void => this.#take();
 
-  constructor(parts: StepSchedulerDeps) {
-    this.#parts = parts;
+  constructor(deps: StepSchedulerDeps) {
+    this.#deps = deps;
   }
 
   schedule(): void {
@@ -32,7 +31,7 @@ export class StepScheduler {
       return;
     }
     this.#isScheduled = true;
-    this.#parts.timers.scheduleImmediate(this.#turn);
+    this.#deps.timers.scheduleImmediate(this.#callback);
   }
 
   stop(): void {
@@ -44,7 +43,7 @@ export class StepScheduler {
     if (this.#isStopped) {
       return;
     }
-    const { group, clock, execute, onTurn, onFailure } = this.#parts;
+    const { group, clock, execute, onTurn, onFailure } = this.#deps;
     try {
       group.step({ nowMs: clock.nowMs(), wallMs: clock.wallMs() }, execute);
       if (this.#isStopped) {
@@ -57,5 +56,58 @@ export class StepScheduler {
     } catch (error) {
       onFailure(error);
     }
+  }
+}
+
+/**
+ * One timer for all deadlines of the core. After the event loop has stalled, timers fire before sockets are read, so a
+ * follower would start an election while the leader's heartbeats are waiting in its socket. A due deadline therefore
+ * takes effect only after the next poll for I/O.
+ */
+export class Ticker {
+  readonly #clock: Clock;
+  readonly #timers: Timers;
+  readonly #onDue: () => void;
+  #timer: TimerHandle | null = null;
+  #armedMs = Number.POSITIVE_INFINITY;
+  #isStopped = false;
+
+  constructor(clock: Clock, timers: Timers, onDue: () => void) {
+    this.#clock = clock;
+    this.#timers = timers;
+    this.#onDue = onDue;
+  }
+
+  /**
+   * A timer that is set for an earlier time is left in place. It causes a step in which nothing is due, and is then set
+   * again.
+   */
+  arm(deadlineMs: number): void {
+    if (this.#isStopped || deadlineMs >= this.#armedMs) {
+      return;
+    }
+    this.#timer?.cancel();
+    this.#timer = null;
+    this.#armedMs = deadlineMs;
+    if (deadlineMs === Number.POSITIVE_INFINITY) {
+      return;
+    }
+    this.#timer = this.#timers.setTimer(deadlineMs - this.#clock.nowMs(), () => this.#fire());
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+    this.#timer = null;
+  }
+
+  #fire(): void {
+    this.#timer = null;
+    this.#armedMs = Number.POSITIVE_INFINITY;
+    this.#timers.scheduleImmediate(() => {
+      if (!this.#isStopped) {
+        this.#onDue();
+      }
+    });
   }
 }

@@ -1,4 +1,8 @@
-/** Waits for stores and states that may never answer: a volume hangs, a connection to it is gone. */
+/**
+ * Timeouts for calls to the stores and the state machine, which may never complete if a volume hangs or loses its
+ * connection. Log appends and hard state writes are too frequent for a timer each; the watchdog checks the oldest one
+ * in flight instead, and reports the same error.
+ */
 import { StorageError } from '../base/errors.ts';
 import type { SnapshotMeta } from '../core/message.ts';
 import type { TimerHandle, Timers } from '../ports/clock.ts';
@@ -12,103 +16,103 @@ export interface StorageTimeoutDeps {
   readonly config: { readonly storageTimeoutMs: number };
 }
 
-/** What may look at all of a snapshot or a log gets so many times `storageTimeoutMs`. */
+/** Operations that may process a whole snapshot or log get this many times `storageTimeoutMs`. */
 export const BULK_TIMEOUT_FACTOR = 10;
 
-/** The time is cut in so many parts: a process that stood still for hours, and goes on, has missed only one of them. */
-const PARTS = 10;
+/** A timeout is counted in slices, so that a process that was suspended for hours loses only one slice. */
+const SLICES = 10;
 
-/** @throws StorageError when `work` is not done within `times` the `storageTimeoutMs`; otherwise what it rejects with */
+/** @throws StorageError if `work` does not complete within `times` × `storageTimeoutMs` */
 export async function withStorageTimeout<T>(
-  parts: StorageTimeoutDeps,
+  deps: StorageTimeoutDeps,
   what: string,
   work: Promise<T>,
   times: number = 1,
 ): Promise<T> {
-  return await new Watch(parts, what, times).until(work);
+  return await new StallTimer(deps, what, times).until(work);
 }
 
-/** As long as chunks are taken a state may be restored for hours. */
+/** Restores the state machine. The timeout restarts with every chunk, so a large state may take as long as it needs. */
 export async function restoreWithTimeout(
-  parts: StorageTimeoutDeps & { readonly stateMachine: StateMachine<unknown, unknown> },
+  deps: StorageTimeoutDeps & { readonly stateMachine: StateMachine<unknown, unknown> },
   { meta, codecId }: { readonly meta: SnapshotMeta; readonly codecId: string },
   chunks: AsyncIterable<Uint8Array>,
 ): Promise<void> {
-  const watch = new Watch(parts, 'restore the state', BULK_TIMEOUT_FACTOR);
+  const timer = new StallTimer(deps, 'restore the state', BULK_TIMEOUT_FACTOR);
   const seen = async function* (): AsyncGenerator<Uint8Array, void> {
     for await (const chunk of chunks) {
-      watch.begin();
+      timer.touch();
       yield chunk;
     }
   };
-  await watch.until(parts.stateMachine.restore(meta, codecId, seen()));
+  await timer.until(deps.stateMachine.restore(meta, codecId, seen()));
 }
 
-class Watch {
-  readonly #parts: StorageTimeoutDeps;
+class StallTimer {
+  readonly #deps: StorageTimeoutDeps;
   readonly #what: string;
   readonly #timeoutMs: number;
-  readonly #lost = Promise.withResolvers<never>();
-  #partsLeft = PARTS;
+  readonly #timeout = Promise.withResolvers<never>();
+  #slicesLeft = SLICES;
   #timer: TimerHandle | null = null;
 
-  constructor(parts: StorageTimeoutDeps, what: string, times: number) {
-    this.#parts = parts;
+  constructor(deps: StorageTimeoutDeps, what: string, times: number) {
+    this.#deps = deps;
     this.#what = what;
-    this.#timeoutMs = times * parts.config.storageTimeoutMs;
+    this.#timeoutMs = times * deps.config.storageTimeoutMs;
   }
 
-  /** There was a sign of life. */
-  begin(): void {
-    this.#partsLeft = PARTS;
+  /** Restarts the timeout, because the operation has made progress. */
+  touch(): void {
+    this.#slicesLeft = SLICES;
   }
 
   async until<T>(work: Promise<T>): Promise<T> {
     this.#wait();
     try {
-      return await Promise.race([work, this.#lost.promise]);
+      return await Promise.race([work, this.#timeout.promise]);
     } finally {
       this.#timer?.cancel();
     }
   }
 
   #wait(): void {
-    this.#timer = this.#parts.timers.setTimer(this.#timeoutMs / PARTS, () => {
-      this.#partsLeft -= 1;
-      if (this.#partsLeft > 0) {
+    this.#timer = this.#deps.timers.setTimer(this.#timeoutMs / SLICES, () => {
+      this.#slicesLeft -= 1;
+      if (this.#slicesLeft > 0) {
         this.#wait();
       } else {
-        this.#lost.reject(storageTimeoutError(this.#what, this.#timeoutMs));
+        this.#timeout.reject(storageTimeoutError(this.#what, this.#timeoutMs));
       }
     });
   }
 }
 
 export function storageTimeoutError(what: string, ms: number): StorageError {
-  const cure = 'the volume hangs, or its connection is gone; see to it, then start the process again';
-  return new StorageError(`no answer for ${ms} ms to the call to ${what} (storageTimeoutMs): ${cure}`);
+  const hint = 'check whether the volume hangs or has lost its connection, then restart the process';
+  return new StorageError(`timed out after ${ms} ms trying to ${what} (storageTimeoutMs); ${hint}`);
 }
 
-/** Stores as a node uses them: whatever they don't answer fails in the end. */
+/** Wraps the stores so that a call that never completes eventually fails. */
 
-export function withStoreTimeouts(parts: RuntimeParts): RuntimeParts {
-  const { logStore, snapshotStore } = parts;
-  return { ...parts, logStore: patientLog(logStore, parts), snapshotStore: patientSnapshots(snapshotStore, parts) };
+export function withStoreTimeouts(deps: RuntimeParts): RuntimeParts {
+  const { logStore, snapshotStore } = deps;
+  return { ...deps, logStore: timedLog(logStore, deps), snapshotStore: timedSnapshots(snapshotStore, deps) };
 }
 
-/** Writes that a node waits for are watched together: see `Watchdog`. */
-function patientLog(store: LogStore, parts: StorageTimeoutDeps): LogStore {
+function timedLog(store: LogStore, deps: StorageTimeoutDeps): LogStore {
   return {
     isDurable: store.isDurable,
-    open: (options) => withStorageTimeout(parts, 'open the log', store.open(options)),
-    saveIdentity: (identity) => withStorageTimeout(parts, 'write the log', store.saveIdentity(identity)),
+    open: (options) => withStorageTimeout(deps, 'open the log', store.open(options)),
+    saveIdentity: (identity) => withStorageTimeout(deps, 'write the log', store.saveIdentity(identity)),
     saveHardState: (hardState) => store.saveHardState(hardState),
     saveCommitted: (committed) => store.saveCommitted(committed),
     append: (entries) => store.append(entries),
-    truncate: (fromIndex) => withStorageTimeout(parts, 'cut the log', store.truncate(fromIndex), BULK_TIMEOUT_FACTOR),
-    purge: (upTo) => withStorageTimeout(parts, 'cut the log', store.purge(upTo), BULK_TIMEOUT_FACTOR),
+    truncate: (fromIndex) =>
+      withStorageTimeout(deps, 'truncate the log', store.truncate(fromIndex), BULK_TIMEOUT_FACTOR),
+    purge: (upTo) => withStorageTimeout(deps, 'purge the log', store.purge(upTo), BULK_TIMEOUT_FACTOR),
     read: (fromIndex, toIndex, maxBytes) =>
-      withStorageTimeout(parts, 'read the log', store.read(fromIndex, toIndex, maxBytes)),
+      withStorageTimeout(deps, 'read the log', store.read(fromIndex, toIndex, maxBytes)),
     checkFiles: async () => await store.checkFiles?.(),
     freeBytes: async () => (await store.freeBytes?.()) ?? Number.POSITIVE_INFINITY,
     ...(store.usedBytes !== undefined && { usedBytes: store.usedBytes.bind(store) }),
@@ -116,23 +120,23 @@ function patientLog(store: LogStore, parts: StorageTimeoutDeps): LogStore {
   };
 }
 
-function patientSnapshots(store: SnapshotStore, parts: StorageTimeoutDeps): SnapshotStore {
+function timedSnapshots(store: SnapshotStore, deps: StorageTimeoutDeps): SnapshotStore {
   const { discardLatest } = store;
   return {
     isDurable: store.isDurable,
-    open: (identity, options) => withStorageTimeout(parts, 'open the snapshots', store.open(identity, options)),
+    open: (identity, options) => withStorageTimeout(deps, 'open the snapshots', store.open(identity, options)),
     create: async (meta, codecId) =>
-      // One that was interrupted is read first.
-      patientWriter(
-        await withStorageTimeout(parts, 'begin a snapshot', store.create(meta, codecId), BULK_TIMEOUT_FACTOR),
-        parts,
+      // Resuming an interrupted snapshot reads its existing bytes first.
+      timedWriter(
+        await withStorageTimeout(deps, 'begin a snapshot', store.create(meta, codecId), BULK_TIMEOUT_FACTOR),
+        deps,
       ),
     latest: async () => {
-      const reader = await withStorageTimeout(parts, 'open a snapshot', store.latest());
-      return reader === null ? null : patientReader(reader, parts);
+      const reader = await withStorageTimeout(deps, 'open a snapshot', store.latest());
+      return reader === null ? null : timedReader(reader, deps);
     },
     ...(discardLatest !== undefined && {
-      discardLatest: (reason) => withStorageTimeout(parts, 'set a snapshot aside', discardLatest.call(store, reason)),
+      discardLatest: (reason) => withStorageTimeout(deps, 'discard a snapshot', discardLatest.call(store, reason)),
     }),
     listCorrupt: () => store.listCorrupt?.() ?? [],
     checkFiles: async () => await store.checkFiles?.(),
@@ -142,7 +146,7 @@ function patientSnapshots(store: SnapshotStore, parts: StorageTimeoutDeps): Snap
   };
 }
 
-function patientWriter(writer: SnapshotWriter, parts: StorageTimeoutDeps): SnapshotWriter {
+function timedWriter(writer: SnapshotWriter, deps: StorageTimeoutDeps): SnapshotWriter {
   return {
     get offsetBytes() {
       return writer.offsetBytes;
@@ -150,31 +154,31 @@ function patientWriter(writer: SnapshotWriter, parts: StorageTimeoutDeps): Snaps
     get checksum() {
       return writer.checksum;
     },
-    write: (chunk) => withStorageTimeout(parts, 'write a snapshot', writer.write(chunk)),
-    chunks: () => patientChunks(writer.chunks(), parts),
-    publish: () => withStorageTimeout(parts, 'publish a snapshot', writer.publish(), BULK_TIMEOUT_FACTOR),
-    close: (options) => withStorageTimeout(parts, 'close a snapshot', writer.close(options)),
+    write: (chunk) => withStorageTimeout(deps, 'write a snapshot', writer.write(chunk)),
+    chunks: () => timedChunks(writer.chunks(), deps),
+    publish: () => withStorageTimeout(deps, 'publish a snapshot', writer.publish(), BULK_TIMEOUT_FACTOR),
+    close: (options) => withStorageTimeout(deps, 'close a snapshot', writer.close(options)),
   };
 }
 
-function patientReader(reader: SnapshotReader, parts: StorageTimeoutDeps): SnapshotReader {
+function timedReader(reader: SnapshotReader, deps: StorageTimeoutDeps): SnapshotReader {
   return {
     snapshot: reader.snapshot,
-    chunks: (fromOffset) => patientChunks(reader.chunks(fromOffset), parts),
-    close: () => withStorageTimeout(parts, 'close a snapshot', reader.close()),
+    chunks: (fromOffset) => timedChunks(reader.chunks(fromOffset), deps),
+    close: () => withStorageTimeout(deps, 'close a snapshot', reader.close()),
   };
 }
 
-async function* patientChunks(
+async function* timedChunks(
   chunks: AsyncIterable<Uint8Array>,
-  parts: StorageTimeoutDeps,
+  deps: StorageTimeoutDeps,
 ): AsyncGenerator<Uint8Array, void> {
   const iterator = chunks[Symbol.asyncIterator]();
   let isReading = true;
   try {
     for (;;) {
       isReading = true;
-      const next = await withStorageTimeout(parts, 'read a snapshot', iterator.next());
+      const next = await withStorageTimeout(deps, 'read a snapshot', iterator.next());
       isReading = false;
       if (next.done === true) {
         return;
@@ -182,7 +186,7 @@ async function* patientChunks(
       yield next.value;
     }
   } finally {
-    // A store that failed has ended, and one that did not answer would not do so now.
+    // After a failed read the iterator has already ended, and after a timeout `return` would hang too.
     if (!isReading) {
       await iterator.return?.();
     }

@@ -1,4 +1,4 @@
-/** What a node may do by itself: the user's switches, and reasons for which it must not lead. */
+/** Combines the user's switches for ticks, heartbeats and elections with the health problems that forbid leading. */
 
 import type { ConsensusConfig } from '../config.ts';
 import type { Input } from '../core/input.ts';
@@ -9,16 +9,16 @@ export type SwitchName = 'tick' | 'heartbeat' | 'elect';
 export class Switches {
   readonly #post: (input: Input) => void;
   readonly #wanted: Record<SwitchName, boolean>;
-  readonly #objections = new Set<HealthCode>();
+  readonly #blockers = new Set<HealthCode>();
 
-  /** The core starts with the same configuration. */
+  /** Posts nothing initially, because the core starts with the same configuration. */
   constructor(post: (input: Input) => void, { enableTick, enableHeartbeat, enableElect }: ConsensusConfig) {
     this.#post = post;
     this.#wanted = { tick: enableTick, heartbeat: enableHeartbeat, elect: enableElect };
   }
 
   get mayLead(): boolean {
-    return this.#wanted.elect && this.#objections.size === 0;
+    return this.#wanted.elect && this.#blockers.size === 0;
   }
 
   set(name: SwitchName, isOn: boolean): void {
@@ -26,18 +26,18 @@ export class Switches {
     this.#apply();
   }
 
-  /** The node gives up its leadership, and does not campaign until `allowLeading`. It still votes. */
+  /** Makes the node step down and not start elections until `allowLeading` is called. It still votes. */
   forbidLeading(reason: HealthCode): void {
-    if (this.#objections.has(reason)) {
+    if (this.#blockers.has(reason)) {
       return;
     }
-    this.#objections.add(reason);
+    this.#blockers.add(reason);
     this.#apply();
     this.#post({ type: 'step-down' });
   }
 
   allowLeading(reason: HealthCode): void {
-    if (this.#objections.delete(reason)) {
+    if (this.#blockers.delete(reason)) {
       this.#apply();
     }
   }

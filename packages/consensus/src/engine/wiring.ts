@@ -47,9 +47,8 @@ import type { NodeContext } from './context.ts';
 import { EffectRouter } from './effect-router.ts';
 import { Peers } from './peers.ts';
 import { Persister } from './persister.ts';
-import { StepScheduler } from './step-scheduler.ts';
+import { StepScheduler, Ticker } from './step-scheduler.ts';
 import { storageTimeoutError } from './storage-timeout.ts';
-import { Ticker } from './ticker.ts';
 
 export interface Components {
   // Per process: connections, the log writer, disk space and timers.
@@ -177,7 +176,8 @@ function createPeers(context: NodeContext, movedMembers: MovedMembers, snapshots
     locate: (id, node) => movedMembers.locate(id, node),
     onMessage: (from, message) => post({ type: 'message', from, message, replyId: 0 }),
     onSent: ({ to, epoch, fromIndex, isUnsized }, toIndex) => {
-      // The core does not know the sizes of entries written before it started, so it needs to learn where the append ended.
+      // The core does not know the sizes of entries written before it started, so it needs to learn where the append
+      // ended.
       if (isUnsized) {
         post({ type: 'replicated', to, epoch, fromIndex, toIndex });
       }

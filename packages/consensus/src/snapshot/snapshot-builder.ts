@@ -79,7 +79,9 @@ export class SnapshotBuilder {
     this.#intervalIndex = lastSnapshot.index;
   }
 
-  /** The index that ends the current interval. The applier ends a batch there, so that all nodes capture the same state. */
+  /**
+   * The index that ends the current interval. The applier ends a batch there, so that all nodes capture the same state.
+   */
   get nextIndex(): LogIndex {
     const { policy, isStateWrong } = this.#deps;
     if (policy.logsSinceLast === 0 || this.#building !== null || isStateWrong()) {
@@ -136,8 +138,10 @@ export class SnapshotBuilder {
   }
 
   /**
-   * Builds a snapshot now, or joins the build in progress. Resolves with `null` if nothing was applied since the last snapshot, or if a snapshot from the leader takes precedence.
-   * @throws the state machine's error, after which the node continues with its log; or the store's, which stops the node
+   * Builds a snapshot now, or joins the build in progress. Resolves with `null` if nothing was applied since the last
+   * snapshot, or if a snapshot from the leader takes precedence.
+   * @throws the state machine's error, after which the node continues with its log; or the store's, which stops the
+   * node
    */
   build(): Promise<StoredSnapshot | null> {
     this.#building ??= this.#build()
@@ -153,7 +157,8 @@ export class SnapshotBuilder {
   }
 
   /**
-   * Like `build`, for callers that retry on their own, such as a peer that needs a snapshot and is sent one after every heartbeat. During the backoff after a failure, rejects with that failure instead of trying again.
+   * Like `build`, for callers that retry on their own, such as a peer that needs a snapshot and is sent one after every
+   * heartbeat. During the backoff after a failure, rejects with that failure instead of trying again.
    */
   async buildWithBackoff(): Promise<StoredSnapshot | null> {
     if (this.#building !== null) {
@@ -330,7 +335,8 @@ export class SnapshotBuilder {
 }
 
 /**
- * A state that is synced in place is rarely copied, so the operator may not have reserved space for a copy. Without this check, a peer that needs a snapshot would fill the disk of one leader after another.
+ * A state that is synced in place is rarely copied, so the operator may not have reserved space for a copy. Without
+ * this check, a peer that needs a snapshot would fill the disk of one leader after another.
  */
 async function requireSpace({ sync, availableBytes }: InPlace): Promise<void> {
   const neededBytes = await sync();

@@ -1,7 +1,10 @@
 /**
  * Decides when a node takes a snapshot in order to compact its log (§7).
  *
- * There are two triggers. The size trigger fires when the log has grown by `logBytesSinceLast`, so that large requests cannot fill the disk. The interval trigger fires after every entry whose index is a multiple of `logsSinceLast`. All nodes reach the same multiples, which lets them compare the checksums of their states. The rules that skip intervals therefore depend on values that are the same, or nearly the same, on every node.
+ * There are two triggers. The size trigger fires when the log has grown by `logBytesSinceLast`, so that large requests
+ * cannot fill the disk. The interval trigger fires after every entry whose index is a multiple of `logsSinceLast`. All
+ * nodes reach the same multiples, which lets them compare the checksums of their states. The rules that skip intervals
+ * therefore depend on values that are the same, or nearly the same, on every node.
  */
 
 export interface SnapshotPolicy {
@@ -72,14 +75,18 @@ export function shouldSnapshot(policy: SnapshotPolicy, stats: SnapshotStats): bo
 }
 
 /**
- * A peer or a backup that requested a snapshot continues with the log that follows it. Syncing in place would compact that log and force another snapshot, so the log is retained until it is large. Entries applied during the build do not count, and neither does the same amount again, which arrives while the snapshot is being copied.
+ * A peer or a backup that requested a snapshot continues with the log that follows it. Syncing in place would compact
+ * that log and force another snapshot, so the log is retained until it is large. Entries applied during the build do
+ * not count, and neither does the same amount again, which arrives while the snapshot is being copied.
  */
 function isStillNeeded({ entries, bytes, bytesDuringBuild }: LogSinceSnapshot, thresholdBytes: number): boolean {
   return entries < RETAINED_ENTRIES_MAX && bytes < thresholdBytes + 2 * bytesDuringBuild;
 }
 
 /**
- * A large state is written only when the log has grown to about the same size. The number of intervals between two snapshots is rounded up to a power of two, so that nodes with slightly different size estimates still choose common indexes.
+ * A large state is written only when the log has grown to about the same size. The number of intervals between two
+ * snapshots is rounded up to a power of two, so that nodes with slightly different size estimates still choose common
+ * indexes.
  */
 function isWorthWriting(interval: EndedInterval, snapshotBytes: number): boolean {
   if (snapshotBytes <= SMALL_SNAPSHOT_BYTES) {
@@ -93,7 +100,9 @@ function isWorthWriting(interval: EndedInterval, snapshotBytes: number): boolean
 }
 
 /**
- * Even a small snapshot costs a few milliseconds and several disk flushes, and a busy node ends many intervals per second. Only the first interval that ends in each second of log time counts. Entry timestamps are replicated, so all nodes choose the same interval.
+ * Even a small snapshot costs a few milliseconds and several disk flushes, and a busy node ends many intervals per
+ * second. Only the first interval that ends in each second of log time counts. Entry timestamps are replicated, so all
+ * nodes choose the same interval.
  */
 function isRateLimited(policy: SnapshotPolicy, { number, timeMs, previousTimeMs }: EndedInterval): boolean {
   return (

@@ -1,5 +1,6 @@
 /**
- * Receives a snapshot from the leader (§7): writes it to the store as an unfinished snapshot, verifies it, and then replaces the state and the log with it. A snapshot that this node cannot use never replaces a good one.
+ * Receives a snapshot from the leader (§7): writes it to the store as an unfinished snapshot, verifies it, and then
+ * replaces the state and the log with it. A snapshot that this node cannot use never replaces a good one.
  */
 
 import type { Applier } from '../apply/applier.ts';
@@ -73,7 +74,9 @@ export class SnapshotReceiver {
     await this.#inbox.stop();
   }
 
-  /** Decides whether to accept a transfer, before any data is sent. The core rejects stale leaders and stale snapshots. */
+  /**
+   * Decides whether to accept a transfer, before any data is sent. The core rejects stale leaders and stale snapshots.
+   */
   async receive(from: NodeId, header: SnapshotHeader): Promise<SnapshotReception> {
     const { purpose, offer } = header;
     if (purpose === 'repair') {
@@ -109,7 +112,7 @@ export class SnapshotReceiver {
     }
     this.#received = null;
     const { logStore, applier, onInstalled } = this.#deps;
-    await applier.whenQuiet();
+    await applier.whenIdle();
     const snapshot = await this.#restoreAndPublish(transfer);
     if (discardLog) {
       await logStore.truncate(meta.lastLogId.index + 1);
@@ -169,7 +172,7 @@ export class SnapshotReceiver {
       throw error;
     }
     applier.hold();
-    await applier.whenQuiet();
+    await applier.whenIdle();
     let applied = applier.queue.applied;
     try {
       const snapshot = await this.#restoreAndPublish(transfer);
@@ -183,7 +186,9 @@ export class SnapshotReceiver {
   }
 
   /**
-   * An in-memory state is restored before the snapshot is published, so that a snapshot that cannot be restored leaves the stored one intact. A durable state is restored afterwards: if the node crashes in between, the next start finds a state that is older than the snapshot and restores it again.
+   * An in-memory state is restored before the snapshot is published, so that a snapshot that cannot be restored leaves
+   * the stored one intact. A durable state is restored afterwards: if the node crashes in between, the next start finds
+   * a state that is older than the snapshot and restores it again.
    */
   async #restoreAndPublish({ header, writer }: Transfer): Promise<StoredSnapshot> {
     const { stateMachine } = this.#deps;

@@ -21,7 +21,7 @@ import { SnapshotReceiver } from './snapshot-receiver.ts';
 import { SnapshotSender } from './snapshot-sender.ts';
 import { failStop, StoreLock } from './store-access.ts';
 
-export interface SnapshotsParts {
+export interface SnapshotsDeps {
   readonly nodeId: NodeId;
   readonly config: ConsensusConfig;
   readonly clock: Clock;
@@ -53,17 +53,16 @@ export class Snapshots {
   readonly sender: SnapshotSender;
   readonly receiver: SnapshotReceiver;
   readonly stateCheck: StateCheck;
-  readonly #parts: SnapshotsParts;
+  readonly #deps: SnapshotsDeps;
   /** The number of consecutive failed builds and syncs. */
   #failures = 0;
   /** The last index of a snapshot that this node needs but had to reject. */
   #rejectedIndex: LogIndex = Number.POSITIVE_INFINITY;
 
-  constructor(parts: SnapshotsParts, found: FoundSnapshot) {
-    const { nodeId, config, timers, events, health, stopSignal, group, stateMachine, snapshotStore, connection } =
-      parts;
+  constructor(deps: SnapshotsDeps, found: FoundSnapshot) {
+    const { nodeId, config, timers, events, health, stopSignal, group, stateMachine, snapshotStore, connection } = deps;
     const lock = new StoreLock();
-    this.#parts = parts;
+    this.#deps = deps;
     this.builder = this.#createBuilder(lock, found);
     this.receiver = this.#createReceiver(lock);
     this.sender = this.#createSender();
@@ -88,10 +87,12 @@ export class Snapshots {
   }
 
   /**
-   * Handles an entry that is too large for a peer's message limit, and would otherwise block that peer forever. Once a snapshot covers the entry and the log is purged past it, the peer receives the snapshot in chunks instead. Each call advances this by one step; the replicator calls again whenever it resends the entry.
+   * Handles an entry that is too large for a peer's message limit, and would otherwise block that peer forever. Once a
+   * snapshot covers the entry and the log is purged past it, the peer receives the snapshot in chunks instead. Each
+   * call advances this by one step; the replicator calls again whenever it resends the entry.
    */
   replaceEntry(index: LogIndex): void {
-    const { group } = this.#parts;
+    const { group } = this.#deps;
     if (group.status.snapshot.index >= index) {
       group.post({ type: 'purge', upToIndex: index });
     } else if (group.applyQueue.applied.index >= index) {
@@ -107,7 +108,7 @@ export class Snapshots {
   }
 
   #createBuilder(lock: StoreLock, { snapshot, snapshotBytes, applied, replayedBytes }: FoundSnapshot): SnapshotBuilder {
-    const { config, clock, timers, random, fail, group, stateMachine, snapshotStore, logStore } = this.#parts;
+    const { config, clock, timers, random, fail, group, stateMachine, snapshotStore, logStore } = this.#deps;
     const sync = stateMachine.syncInPlace?.bind(stateMachine);
     return new SnapshotBuilder(
       {
@@ -143,7 +144,7 @@ export class Snapshots {
   }
 
   #createSender(): SnapshotSender {
-    const { config, clock, timers, group, snapshotStore, connection } = this.#parts;
+    const { config, clock, timers, group, snapshotStore, connection } = this.#deps;
     return new SnapshotSender({
       config,
       clock,
@@ -159,7 +160,7 @@ export class Snapshots {
   }
 
   #createReceiver(lock: StoreLock): SnapshotReceiver {
-    const { config, timers, fail, group, stateMachine, snapshotStore, logStore, cache, applier } = this.#parts;
+    const { config, timers, fail, group, stateMachine, snapshotStore, logStore, cache, applier } = this.#deps;
     return new SnapshotReceiver({
       config,
       timers,
@@ -184,12 +185,12 @@ export class Snapshots {
   }
 
   async #availableBytes(): Promise<number> {
-    const { snapshotStore, config } = this.#parts;
+    const { snapshotStore, config } = this.#deps;
     return ((await snapshotStore.freeBytes?.()) ?? Number.POSITIVE_INFINITY) - config.minFreeDiskBytes;
   }
 
   #onSynced(meta: SnapshotMeta): void {
-    this.#parts.group.post({ type: 'snapshot-built', meta });
+    this.#deps.group.post({ type: 'snapshot-built', meta });
     // A successful sync does not help a peer for which builds keep failing.
     if (!this.builder.isFailing) {
       this.#clearFailures();
@@ -197,7 +198,7 @@ export class Snapshots {
   }
 
   #onBuilt({ meta, sizeBytes }: StoredSnapshot, checksum: ContentChecksum | null): void {
-    const { config, events, group, stateMachine } = this.#parts;
+    const { config, events, group, stateMachine } = this.#deps;
     const { lastLogId } = meta;
     group.post({ type: 'snapshot-built', meta });
     this.#clearFailures();
@@ -211,7 +212,7 @@ export class Snapshots {
 
   /** The log must contain the entries after `lastLogId`, even once it is purged up to the newest snapshot. */
   #mayRepair(lastLogId: LogId): boolean {
-    const { group } = this.#parts;
+    const { group } = this.#deps;
     const isWithin =
       lastLogId.index >= group.status.snapshot.index && lastLogId.index <= group.applyQueue.applied.index;
     return group.applyQueue.isStateWrong && isWithin && group.core.hasEntry(lastLogId);
@@ -222,12 +223,12 @@ export class Snapshots {
     this.#clearRejection(meta.lastLogId.index);
     this.stateCheck.onReplaced();
     this.#clearFailures();
-    this.#parts.events.emit({ type: 'snapshot-installed', lastLogId: meta.lastLogId, from });
+    this.#deps.events.emit({ type: 'snapshot-installed', lastLogId: meta.lastLogId, from });
   }
 
   /** The leader offers a snapshot only when it no longer has the entries that this node needs. */
   #onRejected({ offer: { meta } }: SnapshotHeader, error: SnapshotError): void {
-    const { health, nodeId } = this.#parts;
+    const { health, nodeId } = this.#deps;
     this.#rejectedIndex = meta.lastLogId.index;
     health.state('SNAPSHOT_REFUSED', `node ${nodeId} cannot catch up: ${error.message}`);
   }
@@ -235,13 +236,13 @@ export class Snapshots {
   #clearRejection(appliedIndex: LogIndex): void {
     if (appliedIndex >= this.#rejectedIndex) {
       this.#rejectedIndex = Number.POSITIVE_INFINITY;
-      this.#parts.health.withdraw('SNAPSHOT_REFUSED');
+      this.#deps.health.withdraw('SNAPSHOT_REFUSED');
     }
   }
 
   /** One failure may be transient. Repeated failures block compaction, so they are reported as a health warning. */
   #onBuildFailed(error: unknown): void {
-    const { health, nodeId } = this.#parts;
+    const { health, nodeId } = this.#deps;
     this.#emitFailure(null, error);
     this.#failures += 1;
     if (this.#failures >= 2) {
@@ -253,11 +254,11 @@ export class Snapshots {
 
   #clearFailures(): void {
     this.#failures = 0;
-    this.#parts.health.withdraw('SNAPSHOTS_FAIL');
+    this.#deps.health.withdraw('SNAPSHOTS_FAIL');
   }
 
   #emitFailure(peer: NodeId | null, cause: unknown): void {
     const error = cause instanceof Error ? cause : new Error(String(cause));
-    this.#parts.events.emit({ type: 'snapshot-failed', peer, error });
+    this.#deps.events.emit({ type: 'snapshot-failed', peer, error });
   }
 }

@@ -15,7 +15,10 @@ export interface StoreLease {
 }
 
 /**
- * A store holds one unfinished snapshot, and creating another one discards it. This lock tracks which writer owns that slot. A new writer normally preempts the previous one, because an incoming transfer may stall forever and a local build can be repeated. The exception is a snapshot that has been received completely: the core may already have decided to install it, so its lease is pinned until it is installed or discarded.
+ * A store holds one unfinished snapshot, and creating another one discards it. This lock tracks which writer owns that
+ * slot. A new writer normally preempts the previous one, because an incoming transfer may stall forever and a local
+ * build can be repeated. The exception is a snapshot that has been received completely: the core may already have
+ * decided to install it, so its lease is pinned until it is installed or discarded.
  */
 export class StoreLock {
   #holder: { isPinned: boolean } | null = null;
@@ -40,7 +43,9 @@ export class StoreLock {
 }
 
 /**
- * Wraps a store so that a failed write stops the node. A disk that has failed a write or a sync is not trusted again, because the log and the state may be on it too. The caller also receives the error. A `SnapshotError` is exempt: it means that another snapshot preempted this one.
+ * Wraps a store so that a failed write stops the node. A disk that has failed a write or a sync is not trusted again,
+ * because the log and the state may be on it too. The caller also receives the error. A `SnapshotError` is exempt: it
+ * means that another snapshot preempted this one.
  */
 export function failStop(store: WritableSnapshotStore, fail: (error: unknown) => void): WritableSnapshotStore {
   const guard = async <T>(work: Promise<T>): Promise<T> => {

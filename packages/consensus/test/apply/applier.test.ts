@@ -64,7 +64,7 @@ function upTo(last: number): number[] {
   return Array.from({ length: last }, (_, index) => index + 1);
 }
 
-test('applies in order, each entry once, and at once when everything is at hand', async () => {
+test('applies each cached entry once, in order and synchronously', async () => {
   const { applier, machine, results, applied } = await makeKit(5);
   applier.commit(3);
   assert.deepEqual([journal(machine), applied.at(-1)], [upTo(3), 3]);
@@ -76,7 +76,7 @@ test('applies in order, each entry once, and at once when everything is at hand'
   assert.equal(applier.queue.applied.index, 5);
 });
 
-test('after about 2 ms of work it lets the loop have a turn, whatever an entry costs', async () => {
+test('yields to the event loop after about 2 ms, regardless of the cost per entry', async () => {
   for (const costMs of [0.01, 0.3, 4]) {
     const { time, applier, machine, applied } = await makeKit(3000);
     machine.onApply = () => time.spend(costMs);
@@ -89,7 +89,7 @@ test('after about 2 ms of work it lets the loop have a turn, whatever an entry c
   }
 });
 
-test('beside long turns of others it works for longer, but not for more than 10 ms', async () => {
+test('extends its time slice up to 10 ms when other work occupies the event loop', async () => {
   const { time, applier, machine } = await makeKit(100);
   machine.onApply = () => time.spend(1);
   applier.commit(100);
@@ -98,7 +98,7 @@ test('beside long turns of others it works for longer, but not for more than 10 
   assert.equal(applier.queue.applied.index, 2 + 10);
 });
 
-test('entries that suddenly cost a thousand times as much hold the loop once, and not for long', async () => {
+test('blocks the event loop only once, and briefly, when entries become a thousand times as expensive', async () => {
   const { time, applier, machine } = await makeKit(3000);
   machine.onApply = ({ logId }) => time.spend(logId.index > 1000 ? 4 : 0.004);
   let longestMs = 0;
@@ -106,10 +106,10 @@ test('entries that suddenly cost a thousand times as much hold the loop once, an
   for (let beforeMs = 0; applier.queue.applied.index < 3000; beforeMs = time.nowMs(), await time.runTurn()) {
     longestMs = Math.max(longestMs, time.nowMs() - beforeMs);
   }
-  assert.ok(longestMs < 300, `the loop stood still for ${longestMs} ms`);
+  assert.ok(longestMs < 300, `the event loop was blocked for ${longestMs} ms`);
 });
 
-test('entries from the log are applied in slices too', async () => {
+test('applies entries from the log store in time slices too', async () => {
   const { time, applier, cache, machine, store } = await makeKit(100, 1);
   cache.evictTo(100);
   machine.onApply = () => time.spend(4);
@@ -120,7 +120,7 @@ test('entries from the log are applied in slices too', async () => {
   assert.deepEqual([journal(machine), store.gate.count('read')], [upTo(100), 1]);
 });
 
-test('entries that left the cache come from the store', async () => {
+test('reads evicted entries from the log store', async () => {
   const { applier, cache, machine, store } = await makeKit(10, 1);
   cache.evictTo(6);
   applier.commit(10);
@@ -129,7 +129,7 @@ test('entries that left the cache come from the store', async () => {
   assert.equal(store.gate.count('read'), 1);
 });
 
-test('commits during a read from the store neither reorder nor repeat', async () => {
+test('neither reorders nor repeats entries that are committed during a read from the store', async () => {
   const { applier, cache, machine, store } = await makeKit(10, 1);
   cache.evictTo(6);
   store.gate.hold('read');
@@ -142,7 +142,7 @@ test('commits during a read from the store neither reorder nor repeat', async ()
   assert.deepEqual(journal(machine), upTo(8));
 });
 
-test('an asynchronous state machine is called with one slice at a time', async () => {
+test('passes one batch at a time to an asynchronous state machine', async () => {
   const { time, applier, machine, results } = await makeKit(600);
   machine.gate.hold('apply');
   applier.commit(1);
@@ -152,7 +152,7 @@ test('an asynchronous state machine is called with one slice at a time', async (
   assert.equal(applier.queue.startedMs, 0);
   machine.gate.releaseOne();
   await settle();
-  // Those who waited for a whole state have this turn for themselves.
+  // Readers that were waiting for a consistent state run in this iteration.
   assert.deepEqual([machine.batches, applier.queue.readableIndex], [[1], 1]);
   await time.runTurn();
   assert.equal(applier.queue.readableIndex, null);
@@ -163,7 +163,7 @@ test('an asynchronous state machine is called with one slice at a time', async (
   assert.equal(applier.queue.startedMs, null);
 });
 
-test('the age of the call under way is known', async () => {
+test('exposes the start time of the apply call in progress', async () => {
   const { time, applier, machine } = await makeKit(5);
   machine.gate.hold('apply');
   time.spend(20);
@@ -172,15 +172,15 @@ test('the age of the call under way is known', async () => {
   assert.equal(applier.queue.startedMs, 20);
 });
 
-test('a wrong number of results is a failure, and nobody gets an answer', async () => {
+test('fails without reporting results when apply returns the wrong number of them', async () => {
   const { applier, machine, results, failures } = await makeKit(5);
   machine.answer = (all) => all.slice(1);
   applier.commit(5);
-  assert.match(String(failures[0]), /answered 0 results for 1 entries/);
+  assert.match(String(failures[0]), /returned 0 results for 1 entries/);
   assert.deepEqual([results, failures.length], [[], 1]);
 });
 
-test('after a throw nothing is applied any more', async () => {
+test('stops applying after apply throws', async () => {
   const { applier, machine, results, failures } = await makeKit(5);
   const broken = new Error('no');
   machine.gate.failNext('apply', broken);
@@ -190,7 +190,7 @@ test('after a throw nothing is applied any more', async () => {
   assert.deepEqual([failures, results, journal(machine)], [[broken], [], []]);
 });
 
-test('a rejected call is a failure too', async () => {
+test('fails when apply rejects', async () => {
   const { applier, machine, results, failures } = await makeKit(5);
   machine.gate.hold('apply');
   applier.commit(3);
@@ -202,20 +202,20 @@ test('a rejected call is a failure too', async () => {
   assert.deepEqual([failures, results, machine.batches], [[broken], [], [1]]);
 });
 
-test('a committed entry that the log does not have is a failure', async () => {
+test('fails when a committed entry is missing from the log', async () => {
   const { applier, failures } = await makeKit(5);
   applier.commit(6);
   await settle();
   assert.match(String(failures[0]), /the log has no entry 1|the log has no entry 6/);
 });
 
-test('while it is held nothing is applied; what was being applied ends first', async () => {
+test('finishes the current batch and then pauses while it is held', async () => {
   const { applier, machine } = await makeKit(10);
   machine.gate.hold('apply');
   applier.commit(1);
   applier.hold();
   applier.commit(4);
-  const quiet = watch(applier.whenQuiet());
+  const quiet = watch(applier.whenIdle());
   await settle();
   assert.equal(quiet.status(), 'pending');
   machine.gate.release();
@@ -224,12 +224,12 @@ test('while it is held nothing is applied; what was being applied ends first', a
   assert.deepEqual(journal(machine), [1]);
 });
 
-test('after a snapshot took the place of the state it goes on behind it', async () => {
+test('resumes after the snapshot that replaced the state', async () => {
   const { applier, machine, applied } = await makeKit(10);
   applier.commit(2);
   applier.hold();
   applier.commit(9);
-  await applier.whenQuiet();
+  await applier.whenIdle();
   const lastApplied = { term: 1, index: 7 };
   machine.setApplied({ ...machine.applied(), lastApplied });
   applier.resume(lastApplied);
@@ -237,7 +237,7 @@ test('after a snapshot took the place of the state it goes on behind it', async 
   assert.deepEqual(applied, [1, 2, 7, 9]);
 });
 
-test('stop lets the call under way end, and applies nothing after it', async () => {
+test('finishes the current batch and applies nothing more after stop', async () => {
   const { applier, machine } = await makeKit(600);
   machine.gate.hold('apply');
   applier.commit(600);

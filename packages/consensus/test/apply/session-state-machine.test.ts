@@ -1,9 +1,9 @@
-/** What a state machine is given of requests in client sessions, and what their callers are told (thesis §6.3). */
+/** Deduplication of requests in client sessions (thesis §6.3). */
 import assert from 'node:assert/strict';
 import { buffer } from 'node:stream/consumers';
 import { describe, test } from 'node:test';
 import { CheckedCodec } from '../../src/apply/checked-codec.ts';
-import { KeptResponse, Refusal } from '../../src/apply/result-codec.ts';
+import { EncodedResponse, RejectedResult } from '../../src/apply/result-codec.ts';
 import { encodeForSession, encodeRegistration, putSessionHeader } from '../../src/apply/session-bytes.ts';
 import { SessionStateMachine } from '../../src/apply/session-state-machine.ts';
 import { ConsensusError } from '../../src/base/errors.ts';
@@ -15,7 +15,7 @@ import { MemStateMachine } from '../../src/storage/memory/mem-state-machine.ts';
 const IDENTITY = { nodeId: 1, clusterName: 'test', clusterId: null, instanceId: 'a' };
 const plainCodec = msgpackCodec<unknown, unknown>();
 
-/** A node's state machine, which notes what is applied, and a log that is written by hand. */
+/** A state machine that records the applied requests, and a log that the test writes directly. */
 class Applied {
   readonly requests: unknown[] = [];
   readonly codec = new CheckedCodec(plainCodec, {}, 1_000_000);
@@ -38,13 +38,13 @@ class Applied {
     return this;
   }
 
-  /** The results as a caller gets them. */
+  /** Returns the results as a caller would receive them. */
   async apply(...entries: readonly Entry[]): Promise<readonly unknown[]> {
     return (await this.machine.apply(entries)).map((result) => {
-      if (result instanceof Refusal) {
+      if (result instanceof RejectedResult) {
         return result.error.code;
       }
-      return result instanceof KeptResponse ? plainCodec.decodeResponse(result.bytes ?? new Uint8Array(0)) : result;
+      return result instanceof EncodedResponse ? plainCodec.decodeResponse(result.bytes ?? new Uint8Array(0)) : result;
     });
   }
 }
@@ -70,7 +70,7 @@ function sent(
 }
 
 describe('requests in client sessions', () => {
-  test('are applied once, and answered with the first response, in one call of apply or in several', async () => {
+  test('are applied once and return the first response, within one apply call or across several', async () => {
     const entries = [
       registration(1),
       sent(2, { session: 1, number: 1 }),
@@ -94,7 +94,7 @@ describe('requests in client sessions', () => {
     }
   });
 
-  test('may come in any order: one that is missing between others is still applied', async () => {
+  test('are applied even when they arrive out of order', async () => {
     const applied = await new Applied().open();
     const results = await applied.apply(
       registration(1),
@@ -106,25 +106,25 @@ describe('requests in client sessions', () => {
     assert.deepEqual(results, [undefined, { count: 1 }, { count: 2 }, { count: 3 }, { count: 1 }]);
   });
 
-  test('have numbers of their own in each session', async () => {
+  test('are numbered separately in each session', async () => {
     const applied = await new Applied().open();
     await applied.apply(registration(1), registration(2));
     const results = await applied.apply(sent(3, { session: 1, number: 1 }), sent(4, { session: 2, number: 1 }));
     assert.deepEqual(results, [{ count: 1 }, { count: 2 }]);
   });
 
-  test('are never applied once their caller has given them up', async () => {
+  test('are not applied once the client has acknowledged their number', async () => {
     const applied = await new Applied().open();
     await applied.apply(registration(1), sent(2, { session: 1, number: 2, acknowledgedUpTo: 1 }));
     assert.deepEqual(await applied.apply(sent(3, { session: 1, number: 1 })), ['SESSION_EXPIRED']);
     assert.deepEqual(applied.requests, ['r2']);
   });
 
-  test('that failed fail again in the same way, with what the application threw', async () => {
+  test('fail with the original error when a failed request is retried', async () => {
     const applied = await new Applied().open();
     await applied.apply(registration(1), sent(2, { session: 1, number: 1, request: 'fail' }));
     const [repeated] = await applied.machine.apply([sent(3, { session: 1, number: 1, request: 'fail' })]);
-    assert.ok(repeated instanceof Refusal && repeated.error.code === 'APPLY_FAILED');
+    assert.ok(repeated instanceof RejectedResult && repeated.error.code === 'APPLY_FAILED');
     assert.deepEqual(
       { ...repeated.error },
       {
@@ -136,19 +136,19 @@ describe('requests in client sessions', () => {
     );
   });
 
-  test('are refused when the session has expired by the time of the log, and only then', async () => {
+  test('are rejected only when the session has expired according to log time', async () => {
     const applied = await new Applied().open();
     await applied.apply(
       registration(1, 1000, 0),
       sent(2, { session: 1, number: 1, timeMs: 900 }),
-      // In one call with the entry that renews the session.
+      // In the same apply call as the entry that refreshes the session.
       sent(3, { session: 1, number: 2, timeMs: 1800 }),
     );
     assert.deepEqual(await applied.apply(sent(4, { session: 1, number: 3, timeMs: 2801 })), ['SESSION_EXPIRED']);
     assert.deepEqual(applied.requests, ['r1', 'r2']);
   });
 
-  test('of a session that there never was are refused', async () => {
+  test('are rejected when the session does not exist', async () => {
     const applied = await new Applied().open();
     assert.deepEqual(await applied.apply(sent(1, { session: 9, number: 1 })), ['SESSION_EXPIRED']);
   });
@@ -184,7 +184,7 @@ describe('a snapshot', () => {
     yield bytes;
   }
 
-  test('holds the sessions, so that what is repeated after it is applied once', async () => {
+  test('includes the sessions, so that a retry after a restore is not applied again', async () => {
     const first = await new Applied().open();
     await first.apply(
       registration(1),
@@ -198,7 +198,7 @@ describe('a snapshot', () => {
     assert.deepEqual(second.requests, []);
   });
 
-  test('has the same checksum on all nodes, and another one when the sessions differ', async () => {
+  test('has the same checksum on all nodes, and a different one when the sessions differ', async () => {
     const checksumOf = async ({ machine }: Applied): Promise<unknown> => {
       const snapshot = await machine.snapshot();
       const bytes = await buffer(snapshot.chunks());

@@ -11,7 +11,7 @@ function takeAll(queue: IndexQueue, index: number): readonly number[] {
   return ids;
 }
 
-test('hands out the calls that wait for an index that was reached, by index, then in the order of the calls', () => {
+test('returns the calls whose index was reached, ordered by index and then by ID', () => {
   for (let seed = 0; seed < 50; seed += 1) {
     const random = new Random(seed);
     const queue = new IndexQueue(() => true);
@@ -32,7 +32,7 @@ test('hands out the calls that wait for an index that was reached, by index, the
   }
 });
 
-test('forgets calls that gave up, even while no index is reached', () => {
+test('removes ended calls even when no index is reached', () => {
   let firstWaiting = 0;
   const queue = new IndexQueue((id) => id >= firstWaiting);
   for (let id = 1; id <= 100_000; id += 1) {

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { SerialMap } from '../../src/base/serial-map.ts';
 
-test('a SerialMap holds what a Map does, also for keys that share a slot', () => {
+test('behaves like a Map, also for keys that share a slot', () => {
   const keys = fc.tuple(fc.nat(3), fc.constantFrom(0, 2048, 4096, 2 ** 40)).map(([low, high]) => low + high);
   const property = fc.property(fc.array(fc.tuple(keys, fc.boolean()), { minLength: 40 }), (steps) => {
     const [map, model] = [new SerialMap<object>(), new Map<number, object>()];

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { BusyError } from '../../src/base/errors.ts';
 import { AdmissionControl } from '../../src/engine/admission.ts';
-import { Pace } from '../../src/engine/throughput-estimator.ts';
+import { ThroughputEstimator } from '../../src/engine/load-estimators.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
 const SMALL = new Uint8Array(72);
@@ -21,7 +21,7 @@ function busy(limit: string, retryAfterMs?: number): (error: BusyError) => boole
   return (error) => error.limit === limit && (retryAfterMs === undefined || error.retryAfterMs === retryAfterMs);
 }
 
-test('requests are counted from the call to the answer', () => {
+test('counts a proposal from its admission to its response', () => {
   const { time, admission } = makeKit();
   const waiting = Array.from({ length: 5 }, () => admission.enter(SMALL, TIMEOUT_MS));
   assert.throws(() => admission.enter(SMALL, TIMEOUT_MS), busy('maxUncommittedBytes'));
@@ -36,7 +36,7 @@ test('requests are counted from the call to the answer', () => {
   assert.throws(() => admission.enter(SMALL, TIMEOUT_MS), busy('maxUncommittedBytes'));
 });
 
-test('what is in the log and not applied takes room, though nobody waits for it', () => {
+test('counts unapplied entries even when no caller waits for them', () => {
   const kit = makeKit();
   kit.unappliedBytes = 900;
   assert.throws(() => kit.admission.enter(SMALL, TIMEOUT_MS), busy('maxUncommittedBytes'));
@@ -44,12 +44,12 @@ test('what is in the log and not applied takes room, though nobody waits for it'
   kit.admission.enter(SMALL, TIMEOUT_MS);
 });
 
-test('a single request may be larger than the limit', () => {
+test('admits a single proposal that exceeds the byte limit', () => {
   const { time, admission } = makeKit();
   admission.leave(admission.enter(new Uint8Array(5000), TIMEOUT_MS), time.nowMs());
 });
 
-test('a call with less time than the queue takes is refused sooner', async () => {
+test('rejects a proposal whose timeout is shorter than the queue delay', async () => {
   const { time, admission } = makeKit();
   const waiting = [1, 2, 3, 4, 5].map(() => admission.enter(SMALL, TIMEOUT_MS));
   for (const each of waiting.slice(0, 4)) {
@@ -62,7 +62,7 @@ test('a call with less time than the queue takes is refused sooner', async () =>
   assert.throws(() => admission.enter(SMALL, 400), busy('maxQueueDelayMs', 600));
 });
 
-test('small entries are limited by their number, and sooner when the oldest waits for long', () => {
+test('limits the number of lagging entries, with a lower limit once the oldest is late', () => {
   const { time, admission, log } = makeKit();
   log.lastIndex = 5000;
   admission.enter(SMALL, TIMEOUT_MS);
@@ -73,7 +73,7 @@ test('small entries are limited by their number, and sooner when the oldest wait
   assert.throws(() => admission.enter(SMALL, TIMEOUT_MS), busy('LATE_ENTRIES_MAX'));
 });
 
-test('a crowd is refused before any answer is late when the node falls behind what is committed', () => {
+test('rejects a burst before any response is late when apply falls behind the commit index', () => {
   const { time, admission } = makeKit(Number.MAX_SAFE_INTEGER);
   for (let ms = 1; ms <= 60; ms += 1) {
     time.spend(1);
@@ -87,7 +87,7 @@ test('a crowd is refused before any answer is late when the node falls behind wh
   admission.enter(SMALL, TIMEOUT_MS);
 });
 
-test('a leader that falls behind refuses for other nodes, too, and counts what is not committed yet', () => {
+test('rejects forwarded proposals too, and counts uncommitted entries, when the leader lags', () => {
   const { time, admission, log } = makeKit(Number.MAX_SAFE_INTEGER);
   for (let ms = 1; ms <= 60; ms += 1) {
     time.spend(1);
@@ -99,7 +99,7 @@ test('a leader that falls behind refuses for other nodes, too, and counts what i
   assert.throws(enter, busy('maxQueueDelayMs', 600));
 });
 
-test('a disk that stays behind gets no new allowance whenever its oldest entry is written', () => {
+test('keeps rejecting while the disk lags, even when its oldest entry is written', () => {
   const kit = makeKit();
   const { time, admission, log } = kit;
   const enter = (): void => admission.leave(admission.enter(SMALL, TIMEOUT_MS), null);
@@ -112,7 +112,7 @@ test('a disk that stays behind gets no new allowance whenever its oldest entry i
   enter();
 });
 
-/** Refuses for 600 ms, while the first of a crowd waits. */
+/** Causes rejections for 600 ms while the first proposal of a burst is pending. */
 function overload() {
   const { time, admission } = makeKit(100_000);
   const first = admission.enter(SMALL, TIMEOUT_MS);
@@ -125,13 +125,13 @@ function overload() {
   return { time, admission, first, others };
 }
 
-test('what has waited for too long is not sent on, but only under an overload that lasts', () => {
+test('drops an overdue proposal only under a sustained overload', () => {
   const { time, admission, first } = overload();
   assert.equal(admission.overdue(first, time.nowMs())?.code, 'BUSY');
   assert.equal(admission.overdue(admission.enter(SMALL, TIMEOUT_MS), time.nowMs()), null);
 });
 
-test('what waits here while the leader refuses is not sent on after a quarter of the time', () => {
+test('drops a queued proposal after a quarter of maxQueueDelayMs when the leader rejects', () => {
   const { time, admission } = makeKit(1_000_000);
   const [early] = Array.from({ length: 300 }, () => admission.enter(SMALL, TIMEOUT_MS));
   const refusal = new BusyError('maxQueueDelayMs', 'the leader is busy', 600);
@@ -143,7 +143,7 @@ test('what waits here while the leader refuses is not sent on after a quarter of
   assert.deepEqual([admission.overdue(early, time.nowMs()), admission.overdue(late, time.nowMs())], [refusal, null]);
 });
 
-test('under an overload, a node that stays behind takes no request that waits for its own state', () => {
+test('rejects proposals that wait for the local apply when the node lags under overload', () => {
   const { time, admission } = makeKit();
   const enter = (caller: 'here' | 'passing'): void =>
     admission.leave(admission.enter(SMALL, TIMEOUT_MS, time.nowMs(), caller), null);
@@ -162,7 +162,7 @@ test('under an overload, a node that stays behind takes no request that waits fo
   enter('here');
 });
 
-test('an overload is not over because the queue was short for a moment', () => {
+test('stays in overload when the queue is short only briefly', () => {
   const { time, admission, first, others } = overload();
   for (const each of others) {
     admission.leave(each, time.nowMs());
@@ -172,7 +172,7 @@ test('an overload is not over because the queue was short for a moment', () => {
   assert.equal(admission.overdue(first, time.nowMs())?.code, 'BUSY');
 });
 
-test('after late answers under an overload only few are taken, until one is answered in time', () => {
+test('admits only a few proposals after late responses, until one completes in time', () => {
   const { time, admission, others } = overload();
   for (const each of others) {
     admission.leave(each, time.nowMs());
@@ -184,7 +184,7 @@ test('after late answers under an overload only few are taken, until one is answ
   assert.doesNotThrow(() => Array.from({ length: 100 }, () => admission.enter(SMALL, TIMEOUT_MS)));
 });
 
-test('one costly request does not make those behind it count as costly', () => {
+test('does not overestimate the queue delay after one expensive request', () => {
   const { time, admission } = makeKit(Number.MAX_SAFE_INTEGER);
   admission.onApplied(1, 5000);
   time.spend(400);
@@ -192,41 +192,41 @@ test('one costly request does not make those behind it count as costly', () => {
   assert.doesNotThrow(() => Array.from({ length: 100 }, () => admission.enter(SMALL, TIMEOUT_MS)));
 });
 
-test('requests that wait for a leader are limited by their number', () => {
+test('limits the number of proposals that wait for a leader', () => {
   const { admission } = makeKit(Number.MAX_SAFE_INTEGER);
   Array.from({ length: 131_072 }, () => admission.enter(SMALL, TIMEOUT_MS));
   assert.throws(() => admission.enter(SMALL, TIMEOUT_MS), busy('WAITING_REQUESTS_MAX'));
 });
 
-test('a refusal stands for those that follow, until a request leaves or a moment has passed', () => {
+test('reuses a rejection until a proposal completes or the rejection expires', () => {
   const { time, admission } = makeKit();
   const large = admission.enter(new Uint8Array(1000), TIMEOUT_MS);
   for (const end of [() => time.spend(10), () => admission.leave(large, null)]) {
     assert.throws(
       () => admission.enter(SMALL, TIMEOUT_MS),
-      (error) => error === admission.refusal,
+      (error) => error === admission.rejection,
     );
     end();
-    assert.equal(admission.refusal, null);
+    assert.equal(admission.rejection, null);
   }
 });
 
-test('a node with many callers refuses for a while in the place of a busy leader', () => {
+test('rejects on behalf of a busy leader for a short time when many proposals are pending', () => {
   const { time, admission } = makeKit(Number.MAX_SAFE_INTEGER);
   const error = new BusyError('maxQueueDelayMs', 'too many wait', 400);
   admission.onLeaderBusy(error);
-  assert.equal(admission.refusal, null);
+  assert.equal(admission.rejection, null);
   const waiting = Array.from({ length: 256 }, () => admission.enter(SMALL, TIMEOUT_MS));
   admission.onLeaderBusy(error);
   for (const each of waiting) {
     admission.leave(each, null);
   }
-  assert.equal(admission.refusal, error);
+  assert.equal(admission.rejection, error);
   time.spend(100);
-  assert.equal(admission.refusal, null);
+  assert.equal(admission.rejection, null);
 });
 
-test('a queue that ends before its pace was counted does not make the next one endless', () => {
+test('still limits a queue when the previous one drained before its throughput was measured', () => {
   const { time, admission } = makeKit(Number.MAX_SAFE_INTEGER);
   const enterMany = () => Array.from({ length: 300 }, () => admission.enter(SMALL, TIMEOUT_MS));
   admission.leave(admission.enter(SMALL, TIMEOUT_MS), time.nowMs());
@@ -239,18 +239,18 @@ test('a queue that ends before its pace was counted does not make the next one e
   assert.doesNotThrow(enterMany);
 });
 
-test('crowds that are answered together do not make a longer queue count as short', () => {
-  const pace = new Pace(500);
-  pace.onAnswer(1, { sinceMs: 1, ahead: 0 }, false);
+test('does not raise the baseline latency for bursts that complete together', () => {
+  const pace = new ThroughputEstimator(500);
+  pace.onResponse(1, { sinceMs: 1, ahead: 0 }, false);
   for (let sinceMs = 1000; sinceMs < 3000; sinceMs += 200) {
     pace.onCall(sinceMs, 0);
-    pace.onAnswer(sinceMs + 190, { sinceMs, ahead: 0 }, true);
-    pace.onAnswer(sinceMs + 195, { sinceMs, ahead: 5000 }, false);
+    pace.onResponse(sinceMs + 190, { sinceMs, ahead: 0 }, true);
+    pace.onResponse(sinceMs + 195, { sinceMs, ahead: 5000 }, false);
   }
   assert.equal(pace.shortQueueMs, 50);
 });
 
-test('slow answers to the few that get in beside a full log do not make a longer queue count as short', () => {
+test('does not raise the baseline latency for the few proposals admitted while the log is full', () => {
   const kit = makeKit(2 ** 25);
   const { time, admission } = kit;
   const large = new Uint8Array(2 ** 20);
@@ -270,7 +270,7 @@ test('slow answers to the few that get in beside a full log do not make a longer
   for (const ms of [150, 150, 150, 150, 150]) {
     serveOne(ms);
   }
-  // The node can answer one in 10 ms, and the last answers came 150 ms apart.
+  // The node completes one proposal per 10 ms, and the last responses were 150 ms apart.
   enter(15);
   assert.throws(() => enter(2), busy('maxQueueDelayMs'));
 });

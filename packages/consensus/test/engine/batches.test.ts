@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Message } from '../../src/core/message.ts';
+import { drive, FakeCluster } from '../support/fake-node.ts';
 import { encodeText } from '../support/fake-state-machine.ts';
 import { ScriptedPeers } from '../support/scripted-peers.ts';
 
@@ -10,7 +11,7 @@ function appendsIn(messages: readonly Message[]): number[][] {
   );
 }
 
-test('rule 1 all requests of one turn are one step, one write and one message for each peer', async () => {
+test('handles the proposals of one event loop iteration in one step, one write and one message per peer', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node } = peers;
   const steps: number[] = [];
@@ -32,7 +33,7 @@ test('rule 1 all requests of one turn are one step, one write and one message fo
   assert.equal((await Promise.all(answers)).length, 10);
 });
 
-test('rule 1 messages, requests and reads of one turn share a step', async () => {
+test('handles the messages, proposals and reads of one iteration in one step', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node } = peers;
   const steps: number[] = [];
@@ -46,7 +47,7 @@ test('rule 1 messages, requests and reads of one turn share a step', async () =>
   assert.ok((steps[0] ?? 0) >= 3, `${steps[0]} inputs in the step`);
 });
 
-test('rule 1 while the disk is busy the following turns gather in one write', async () => {
+test('merges later steps into one write while the disk is busy', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node } = peers;
   node.logStore.holdWrites();
@@ -62,7 +63,7 @@ test('rule 1 while the disk is busy the following turns gather in one write', as
   assert.deepEqual(appends, ['append 3-3', 'append 4-4', 'append 5-5', 'append 6-6', 'append 7-10']);
 });
 
-test('rule 1 a follower writes and acknowledges all appends of one turn together', async () => {
+test('writes and acknowledges the appends of one iteration together on a follower', async () => {
   const peers = await new ScriptedPeers().follow();
   const { time, node } = peers;
   const replies: Message[] = [];
@@ -83,7 +84,7 @@ test('rule 1 a follower writes and acknowledges all appends of one turn together
   assert.ok(replies.some((reply) => reply.type === 'append-response' && reply.success && reply.matchIndex === 4));
 });
 
-test('rule 7 one copy of a request serves disk, network and state machine', async () => {
+test('shares one copy of a payload between disk, network and state machine', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node } = peers;
   const payload = encodeText('once');
@@ -96,4 +97,31 @@ test('rule 7 one copy of a request serves disk, network and state machine', asyn
   const [stored] = await node.logStore.read(3, 4, 1e6);
   assert.equal(stored?.payload, payload);
   assert.equal(node.stateMachine.journal.at(-1)?.payload, payload);
+});
+
+test('evicts applied and replicated entries long before the cache is full', async () => {
+  const cluster = await new FakeCluster().form();
+  for (let round = 0; round < 20; round += 1) {
+    await drive(cluster.time, Promise.all(Array.from({ length: 50 }, () => cluster.leader.propose('x'.repeat(1000)))));
+  }
+  for (const { runtime } of cluster.nodes.values()) {
+    assert.ok(runtime.metrics().logCacheBytes < 400_000);
+  }
+  await cluster.close();
+});
+
+test('appends large proposals in order, one megabyte per step', async (t) => {
+  const cluster = await new FakeCluster().form();
+  const { time, leader } = cluster;
+  const append = t.mock.method(leader.logStore, 'append');
+  const written = await drive(time, Promise.all([...'abcde'].map((text) => leader.propose(text.repeat(600_000)))));
+  assert.deepEqual(
+    append.mock.calls.map(({ arguments: [entries] }) => entries.length),
+    [2, 2, 1],
+  );
+  assert.deepEqual(
+    written.map(({ logId }) => logId.index),
+    [3, 4, 5, 6, 7],
+  );
+  await cluster.close();
 });

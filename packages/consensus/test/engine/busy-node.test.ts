@@ -9,7 +9,7 @@ function countHeartbeats(messages: readonly Message[]): number {
   return messages.filter(({ type }) => type === 'heartbeat-request').length;
 }
 
-test('rule 3 heartbeats go out on time while the disk hangs and appends are unanswered', async () => {
+test('sends heartbeats on time while the disk hangs and appends are unacknowledged', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node } = peers;
   node.logStore.holdWrites();
@@ -22,7 +22,7 @@ test('rule 3 heartbeats go out on time while the disk hangs and appends are unan
   }
 });
 
-test('rule 3 heartbeats go out on time while an apply takes its time', async () => {
+test('sends heartbeats on time during a slow asynchronous apply', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node } = peers;
   node.stateMachine.gate.hold('apply');
@@ -32,7 +32,7 @@ test('rule 3 heartbeats go out on time while an apply takes its time', async () 
   assert.ok(countHeartbeats(peers.takeSent(2)) >= 3);
 });
 
-test('rule 3 heartbeats go out on time while a burst of requests holds the event loop', async () => {
+test('sends heartbeats on time during a burst of proposals', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node } = peers;
   node.stateMachine.onApply = () => time.spend(8);
@@ -52,7 +52,7 @@ test('rule 3 heartbeats go out on time while a burst of requests holds the event
   assert.ok(longestMs < 100, `no heartbeat for ${longestMs} ms`);
 });
 
-test('rule 3 heartbeats go out on time while a snapshot is built and another is being streamed', async () => {
+test('sends heartbeats on time while one snapshot is built and another is streamed', async () => {
   const peers = await new ScriptedPeers({ snapshotLogsSinceLast: 4, maxInSnapshotLogToKeep: 0 }).lead();
   const { time, node, network } = peers;
   peers.silent.add(3);
@@ -80,7 +80,7 @@ test('rule 3 heartbeats go out on time while a snapshot is built and another is 
   }
 });
 
-test('rule 3 a follower answers heartbeats while its disk hangs, and promises nothing', async () => {
+test("responds to heartbeats without acknowledging entries while a follower's disk hangs", async () => {
   const peers = await new ScriptedPeers().follow();
   const { time, node } = peers;
   await time.runTurns();
@@ -105,7 +105,7 @@ test('rule 3 a follower answers heartbeats while its disk hangs, and promises no
   );
 });
 
-test('rule 4 a long apply lets heartbeats through', async () => {
+test('sends heartbeats during a long synchronous apply', async () => {
   const peers = await new ScriptedPeers({ maxPayloadEntries: 10_000 }).lead();
   const { time, node } = peers;
   let worstMs = 0;
@@ -123,11 +123,11 @@ test('rule 4 a long apply lets heartbeats through', async () => {
     await time.runTurn();
     heartbeats.push(countHeartbeats(peers.takeSent(2)));
   }
-  assert.ok(worstMs < 60, `a turn took ${worstMs} ms`);
+  assert.ok(worstMs < 60, `an iteration took ${worstMs} ms`);
   assert.ok(heartbeats.filter((count) => count > 0).length >= 5, 'hardly any heartbeat while applying');
 });
 
-test('rule 4 a leader whose disk hangs for an election timeout steps down, and says what was slow', async () => {
+test("steps down and reports a slow disk when the leader's disk hangs for an election timeout", async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node } = peers;
   node.logStore.holdWrites();
@@ -137,11 +137,11 @@ test('rule 4 a leader whose disk hangs for an election timeout steps down, and s
   await time.advance(150);
   assert.equal(node.isLeader, false);
   assert.ok(node.eventsOf('slow').some(({ what, ms }) => what === 'disk' && ms > 50));
-  // A quorum without this disk committed it.
+  // A quorum committed the entry without this disk.
   assert.equal(answer.status(), 'fulfilled');
 });
 
-test('rule 4 a slow state machine and a blocked loop are reported', async () => {
+test('reports a slow state machine and a blocked event loop', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node } = peers;
   node.stateMachine.gate.hold('apply');
@@ -153,7 +153,7 @@ test('rule 4 a slow state machine and a blocked loop are reported', async () => 
   assert.ok(node.eventsOf('slow').some(({ what, ms }) => what === 'event-loop' && ms >= 900));
 });
 
-test('rule 4 writes that wait for a snapshot are not blamed on apply', async () => {
+test('attributes a delay to the snapshot, not to apply, while a snapshot is being built', async () => {
   const { time, node } = await new ScriptedPeers().lead();
   node.stateMachine.gate.hold('snapshot');
   watch(node.runtime.snapshots.builder.build());
@@ -163,7 +163,7 @@ test('rule 4 writes that wait for a snapshot are not blamed on apply', async () 
   assert.deepEqual(new Set(node.eventsOf('slow').map(({ what }) => what)), new Set(['snapshot']));
 });
 
-test('rule 5 without a quorum requests are refused once the limit is reached, and memory stays bounded', async () => {
+test('rejects proposals at the limit and bounds memory use without a quorum', async () => {
   const maxUncommittedBytes = 10_000;
   const peers = await new ScriptedPeers({ maxUncommittedBytes, maxRequestBytes: 1000, checkQuorum: false }).lead();
   const { time, node } = peers;
@@ -174,7 +174,7 @@ test('rule 5 without a quorum requests are refused once the limit is reached, an
     await time.runTurn();
   }
   const refused = answers.filter(({ result }) => result !== null);
-  assert.ok(refused.length > 25, `only ${refused.length} were refused`);
+  assert.ok(refused.length > 25, `only ${refused.length} were rejected`);
   for (const { result } of refused) {
     assert.ok(result?.status === 'rejected' && result.reason instanceof BusyError);
     assert.equal(result.reason.limit, 'maxUncommittedBytes');
@@ -189,18 +189,18 @@ test('rule 5 without a quorum requests are refused once the limit is reached, an
   assert.equal((await later).response, 'done later');
 });
 
-test('rule 5 requests of one turn are bounded too', async () => {
+test('limits proposals that arrive within one iteration too', async () => {
   const peers = await new ScriptedPeers({ maxUncommittedBytes: 10_000, maxRequestBytes: 1000 }).lead();
   const { time, node } = peers;
   const answers = Array.from({ length: 50 }, () => watch(node.propose('x'.repeat(500))));
   await time.runTurns();
   const refused = answers.filter(({ result }) => result?.status === 'rejected');
-  assert.ok(refused.length > 25 && refused.length < 45, `${refused.length} were refused`);
+  assert.ok(refused.length > 25 && refused.length < 45, `${refused.length} were rejected`);
   assert.ok(refused.every(({ result }) => result?.status === 'rejected' && result.reason instanceof BusyError));
   assert.ok(answers.every(({ result }) => result !== null));
 });
 
-test('rule 5 a peer whose queue is full is paused, and caught up with later', async () => {
+test('pauses replication to a peer whose send queue is full, and catches it up later', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node, network } = peers;
   network.to(3).isFull = true;
@@ -214,7 +214,7 @@ test('rule 5 a peer whose queue is full is paused, and caught up with later', as
   assert.equal(replication?.get(3)?.matchIndex, 22);
 });
 
-test('rule 4 what a leader with a hanging disk had not committed is unknown to its callers', async () => {
+test('leaves uncommitted proposals undecided when a leader with a hanging disk steps down', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node } = peers;
   node.logStore.holdWrites();

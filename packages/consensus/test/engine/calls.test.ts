@@ -20,7 +20,7 @@ function makeKit() {
   return { time, calls, ids, wait };
 }
 
-test('a call settles once: what comes after its answer is ignored', async () => {
+test('settles a call once and ignores later results', async () => {
   const { time, calls, ids, wait } = makeKit();
   const abort = new AbortController();
   const answer = wait(LOOK, { timeoutMs: 100, signal: abort.signal });
@@ -35,7 +35,7 @@ test('a call settles once: what comes after its answer is ignored', async () => 
   assert.equal(calls.isWaiting(id), false);
 });
 
-test('the deadline rejects, and each call has its own', async () => {
+test('rejects each call at its own deadline', async () => {
   const { time, wait } = makeKit();
   const late = wait({ ...LOOK, outcome: 'all is as it was' }, { timeoutMs: 300 });
   const early = wait(LOOK, { timeoutMs: 100 });
@@ -52,7 +52,7 @@ test('the deadline rejects, and each call has its own', async () => {
   assert.equal(time.timerCount, 0);
 });
 
-test('a call that stops waiting for what may be done has an unknown outcome', async () => {
+test('reports an unknown outcome when a call that may have taken effect ends without a result', async () => {
   const { time, calls, ids, wait } = makeKit();
   const abort = new AbortController();
   const aborted = wait(CHANGE, { timeoutMs: 100, signal: abort.signal });
@@ -71,14 +71,14 @@ test('a call that stops waiting for what may be done has an unknown outcome', as
   assert.equal(calls.markSubmitted(ids[2] ?? 0, 100), false);
 });
 
-test('a signal that is aborted already rejects with its own reason, and nothing is started', async () => {
+test('rejects with the reason and starts nothing when the signal is already aborted', async () => {
   const { ids, wait } = makeKit();
   const reason = new Error('before');
   await assert.rejects(wait(CHANGE, { timeoutMs: 100, signal: AbortSignal.abort(reason) }), reason);
   assert.deepEqual(ids, []);
 });
 
-test('no listener stays on the signal, however a call ends', async () => {
+test('removes the abort listener however a call ends', async () => {
   const { time, calls, ids, wait } = makeKit();
   const { signal } = new AbortController();
   const all = [1, 2, 3, 4].map(() => watch(wait(LOOK, { timeoutMs: 100, signal })));
@@ -92,7 +92,7 @@ test('no listener stays on the signal, however a call ends', async () => {
   assert.ok(all.every(({ result }) => result !== null));
 });
 
-test('after the end every call, waiting or new, is rejected at once', async () => {
+test('rejects pending and new calls immediately after stop', async () => {
   const { time, calls, ids, wait } = makeKit();
   const [look, change] = [wait(LOOK, { timeoutMs: 100 }), wait(CHANGE, { timeoutMs: 100 })];
   const end = new Error('stopped');
@@ -105,7 +105,7 @@ test('after the end every call, waiting or new, is rejected at once', async () =
   assert.deepEqual([ids.length, time.timerCount], [2, 0]);
 });
 
-test('only so many reads may wait, and one that ended makes room', async () => {
+test('limits pending reads, and admits another when one ends', async () => {
   const { calls, ids, wait } = makeKit();
   const read: CallKind = { ...LOOK, countedAs: 'read' };
   for (const awaited of [read, read, LOOK]) {
@@ -116,7 +116,7 @@ test('only so many reads may wait, and one that ended makes room', async () => {
   watch(wait(read, { timeoutMs: 100 }));
 });
 
-test('each answer finds the question of a peer once', () => {
+test('delivers each response to its peer request once', () => {
   const { calls } = makeKit();
   const answers: string[] = [];
   const [first, second] = ['first', 'second'].map((name) => calls.registerPeerRequest(() => answers.push(name)));
@@ -127,7 +127,7 @@ test('each answer finds the question of a peer once', () => {
   assert.deepEqual(answers, ['second', 'first']);
 });
 
-test('rule 5 questions that are never answered are forgotten, oldest first', () => {
+test('forgets the oldest peer requests that never get a response', () => {
   const { calls } = makeKit();
   const ids = Array.from({ length: 16_384 + 10 }, () => calls.registerPeerRequest(() => undefined));
   const known = ids.map((id) => calls.respond(id, ANSWER));
@@ -135,7 +135,7 @@ test('rule 5 questions that are never answered are forgotten, oldest first', () 
   assert.equal(known.filter(Boolean).length, 16_384);
 });
 
-test('thousands of deadlines are looked at together, none early and none much later', async () => {
+test('expires thousands of calls in batches, never early and only slightly late', async () => {
   const { time, wait } = makeKit();
   const startMs = time.nowMs();
   const ends = Array.from({ length: 5000 }, (_, at) =>

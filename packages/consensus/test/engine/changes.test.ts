@@ -30,14 +30,14 @@ function makeKit() {
   return { time, posted, calls, changes, lastId };
 }
 
-test('there is a limit to the changes that wait', async () => {
+test('limits the number of pending changes', async () => {
   const { changes, posted } = makeKit();
   Array.from({ length: 1024 }, () => changes.changeMembership(CHANGE, {}, OPTIONS));
   await assert.rejects(changes.transfer(2, OPTIONS), { code: 'BUSY', limit: 'CHANGES_MAX' });
   assert.equal(posted.length, 1024);
 });
 
-test('a change resolves with the membership, a transfer with nothing', async () => {
+test('resolves a change with the membership, and a transfer with undefined', async () => {
   const { changes, posted, lastId } = makeKit();
   const change = changes.changeMembership(CHANGE, { retain: true }, OPTIONS);
   assert.deepEqual(posted[0], {
@@ -54,7 +54,7 @@ test('a change resolves with the membership, a transfer with nothing', async () 
   assert.equal(await transfer, undefined);
 });
 
-test('refusals are typed errors', async () => {
+test('converts rejections to typed errors', async () => {
   const { changes, lastId } = makeKit();
   const change = changes.changeMembership(CHANGE, {}, OPTIONS);
   const rejection = { code: 'change-in-progress', committed: logId(1, 1), pending: logId(1, 2) } as const;
@@ -65,7 +65,7 @@ test('refusals are typed errors', async () => {
   await assert.rejects(transfer, TransferError);
 });
 
-test('once posted, a caller that stops waiting does not know the outcome', async () => {
+test('reports an unknown outcome when the caller stops waiting for a posted change', async () => {
   const { time, changes } = makeKit();
   const abort = new AbortController();
   const aborted = watch(changes.changeMembership(CHANGE, {}, { ...OPTIONS, signal: abort.signal }));
@@ -78,14 +78,14 @@ test('once posted, a caller that stops waiting does not know the outcome', async
   assert.ok(late.result?.status === 'rejected' && late.result.reason instanceof IndeterminateError);
 });
 
-test('an aborted signal posts nothing', async () => {
+test('posts nothing when the signal is already aborted', async () => {
   const { changes, posted } = makeKit();
   const reason = new Error('before');
   await assert.rejects(changes.transfer(2, { ...OPTIONS, signal: AbortSignal.abort(reason) }), reason);
   assert.deepEqual(posted, []);
 });
 
-test('lost leadership leaves changes unknown; a transfer goes on, for it may be what it wanted', async () => {
+test('abandons membership changes but not a transfer when leadership is lost', async () => {
   const { changes, lastId } = makeKit();
   const change = watch(changes.changeMembership(CHANGE, {}, OPTIONS));
   const transfer = watch(changes.transfer(2, OPTIONS));
@@ -100,7 +100,7 @@ test('lost leadership leaves changes unknown; a transfer goes on, for it may be 
   assert.equal(transfer.status(), 'fulfilled');
 });
 
-test('at the end nothing waits any more, and later calls are refused', async () => {
+test('ends pending calls and rejects later ones after stop', async () => {
   const { time, calls, changes } = makeKit();
   const waiting = [changes.changeMembership(CHANGE, {}, OPTIONS), changes.transfer(2, OPTIONS)].map((call) =>
     watch<unknown>(call),

@@ -9,14 +9,14 @@ function makeKit() {
   const kit = { pictures: 0, failures: [] as unknown[] };
   const metrics = (): RaftMetrics => {
     kit.pictures += 1;
-    // Nobody looks at what is in it.
+    // The tests never read the contents.
     return {} as RaftMetrics;
   };
   const onFailure = (error: unknown): void => void kit.failures.push(error);
   return { time, kit, waiters: new ConditionWaiters({ clock: time, timers: time, metrics, onFailure }) };
 }
 
-test('one picture of the node is made for all watchers, and none without any', () => {
+test('computes the metrics once per pass, and not at all without listeners', () => {
   const { kit, waiters } = makeKit();
   waiters.onChange();
   assert.equal(kit.pictures, 0);
@@ -31,7 +31,7 @@ test('one picture of the node is made for all watchers, and none without any', (
   assert.equal(kit.pictures, 1);
 });
 
-test('there is a limit on waiting calls, but none on those whose condition holds', async () => {
+test('limits the number of waits, except those whose condition already holds', async () => {
   const { waiters } = makeKit();
   Array.from({ length: 65_536 }, () => waiters.add(() => undefined));
   await assert.rejects(
@@ -41,7 +41,7 @@ test('there is a limit on waiting calls, but none on those whose condition holds
   assert.equal(await waiters.until(() => true, 1000), true);
 });
 
-test('many slow conditions take a small part of the time, and miss no last change', async () => {
+test('bounds the time spent on many slow predicates without missing the last change', async () => {
   const { time, waiters } = makeKit();
   const looks: number[] = [];
   let change = 0;
@@ -66,7 +66,7 @@ test('many slow conditions take a small part of the time, and miss no last chang
   );
 });
 
-test('all learn at once that the node stopped', () => {
+test('notifies all waiters immediately when the node stops', () => {
   const { time, waiters } = makeKit();
   let looks = 0;
   waiters.add(() => {
@@ -79,7 +79,7 @@ test('all learn at once that the node stopped', () => {
   assert.deepEqual([looks, time.timerCount], [2, 0]);
 });
 
-test('a look that throws after a pause stops the node', async () => {
+test('stops the node when a listener throws in a deferred pass', async () => {
   const { time, kit, waiters } = makeKit();
   waiters.add(() => time.spend(1));
   waiters.onChange();
@@ -91,7 +91,7 @@ test('a look that throws after a pause stops the node', async () => {
   assert.equal(kit.failures.length, 1);
 });
 
-test('one look during which the process stood still does not hold back the next change', async () => {
+test('does not delay the next pass after a single pass was hit by a stall', async () => {
   const { time, waiters } = makeKit();
   const costsMs = [1, 200, 1];
   const looks: number[] = [];

@@ -4,7 +4,7 @@ import { FakeCluster, type Watched, watch } from '../support/fake-node.ts';
 import { SeededRandom } from '../support/fake-ports.ts';
 import { steppedCore } from '../support/open-core.ts';
 
-/** Everything that three nodes do in a troubled life: each input, each effect and each message, as text. */
+/** Runs three nodes with faults, and records every input, effect and message as a string. */
 async function trace(seed: number): Promise<{ readonly lines: string[]; readonly answered: number }> {
   const lines: string[] = [];
   const config = { snapshotLogsSinceLast: 20, maxInSnapshotLogToKeep: 5, maxPayloadEntries: 8 };
@@ -62,7 +62,7 @@ function text(value: unknown): string {
   return JSON.stringify(value, (_key, part: unknown) => (part instanceof Map ? [...part] : part));
 }
 
-test('rule 8 one seed gives one trace, byte by byte', async () => {
+test('produces an identical trace from the same seed', async () => {
   const first = await trace(7);
   const second = await trace(7);
   assert.ok(first.lines.length > 1000 && first.answered > 20, `${first.lines.length} lines, ${first.answered} answers`);
@@ -71,7 +71,7 @@ test('rule 8 one seed gives one trace, byte by byte', async () => {
   assert.equal(difference, -1, `line ${difference} differs: ${first.lines[difference]} / ${second.lines[difference]}`);
 });
 
-test('rule 8 another seed gives another trace', async () => {
+test('produces a different trace from a different seed', async () => {
   const first = await trace(7);
   const other = await trace(8);
   assert.notDeepEqual(other.lines, first.lines);

@@ -35,7 +35,7 @@ function applierOf(machine: StateMachine<unknown, unknown>, log: { durableIndex:
   const cache = new LogCache(0, 1_000_000);
   cache.append(ENTRIES);
   const onFailure = (error: unknown): void => assert.fail(String(error));
-  // On a real clock, a busy machine ends the slice before all is applied.
+  // With a real clock, a busy machine could end the time slice before all entries are applied.
   const time = new FakeTime();
   const parts = {
     logStore: new MemLogStore(),
@@ -52,8 +52,8 @@ function applierOf(machine: StateMachine<unknown, unknown>, log: { durableIndex:
   );
 }
 
-describe('what survives a restart by itself does not get ahead of the log', () => {
-  test('a durable state applies committed entries only once they are on the disk', () => {
+describe('a durable state does not get ahead of the log', () => {
+  test('applies committed entries to a durable state only once they are on disk', () => {
     const log = { durableIndex: 1 };
     const { machine, applied } = counting(true);
     const applier = applierOf(machine, log);
@@ -66,7 +66,7 @@ describe('what survives a restart by itself does not get ahead of the log', () =
     assert.equal(applier.queue.isHeldBack, false);
   });
 
-  test('a state that is rebuilt at every start need not wait: a slow disk delays no answer', () => {
+  test('applies committed entries to an in-memory state without waiting for the disk', () => {
     const { machine, applied } = counting(false);
     const applier = applierOf(machine, { durableIndex: 0 });
     applier.commit(3);

@@ -9,7 +9,7 @@ import { ScriptedPeers } from '../support/scripted-peers.ts';
 
 const BROKEN = new Error('unexpected');
 
-/** Each breaks the node at another place; `then` is what brings it there. */
+/** Each case breaks a different component; `then` makes the node use that component. */
 const PLACES: readonly (readonly [string, (peers: ScriptedPeers) => void])[] = [
   [
     'the state machine',
@@ -37,7 +37,7 @@ const PLACES: readonly (readonly [string, (peers: ScriptedPeers) => void])[] = [
     },
   ],
   [
-    'a listener of events',
+    'an event listener',
     ({ node }) => {
       node.runtime.context.waiters.add(() => {
         throw BROKEN;
@@ -47,7 +47,7 @@ const PLACES: readonly (readonly [string, (peers: ScriptedPeers) => void])[] = [
 ];
 
 for (const [where, breakAt] of PLACES) {
-  test(`rule 6 an unexpected throw in ${where} stops the node for good, and everybody learns it`, async () => {
+  test(`stops the node and notifies all callers when ${where} throws unexpectedly`, async () => {
     const peers = await new ScriptedPeers().lead();
     const { time, node, network } = peers;
     peers.silent.add(2).add(3);
@@ -94,7 +94,7 @@ function count(gate: { readonly calls: readonly string[] }): number {
   return gate.calls.filter((call) => call === 'close').length;
 }
 
-test('rule 6 after the end nothing is written or sent, whatever still arrives', async () => {
+test('writes and sends nothing after a fatal error, whatever still arrives', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node, network } = peers;
   node.runtime.fail(BROKEN);
@@ -119,7 +119,7 @@ test('rule 6 after the end nothing is written or sent, whatever still arrives', 
   assert.equal(node.runtime.status.term, 1);
 });
 
-test('rule 6 the first failure is the one that is told; a shutdown after it joins', async () => {
+test('reports the first failure, and lets a later shutdown join it', async () => {
   const peers = await new ScriptedPeers().lead();
   const { node } = peers;
   node.runtime.fail(BROKEN);
@@ -132,7 +132,7 @@ test('rule 6 the first failure is the one that is told; a shutdown after it join
   assert.equal(node.logStore.gate.count('close'), 1);
 });
 
-test('rule 6 stores that fail to close do not keep the node from ending', async () => {
+test('completes a shutdown when the stores fail to close', async () => {
   const peers = await new ScriptedPeers().lead();
   const { node } = peers;
   node.stateMachine.gate.failNext('close');
@@ -141,18 +141,18 @@ test('rule 6 stores that fail to close do not keep the node from ending', async 
   assert.equal(node.logStore.gate.count('close'), 1);
 });
 
-test('a write that the store never answers stops the node, and a shutdown comes back all the same', async () => {
+test('stops the node and completes a shutdown when a write never completes', async () => {
   const peers = await new ScriptedPeers({ storageTimeoutMs: 5000 }).lead();
   const { node, time } = peers;
   node.logStore.holdWrites();
-  // Its peers commit it: only this node has nothing of it.
+  // The peers commit the entry without this node's disk.
   watch(node.propose('a', { timeoutMs: 60_000 }));
   await time.advance(4900);
   assert.equal(node.runtime.metrics().stopped, null);
   await time.advance(200);
   const { stopped } = node.runtime;
   assert.ok(stopped instanceof FatalError);
-  assert.match(stopped.message, /no answer for \d+ ms to the call to write the log .*the volume hangs/);
+  assert.match(stopped.message, /timed out after \d+ ms trying to write the log .*the volume hangs/);
   const shutdown = watch(node.runtime.shutdown());
   await time.advance(4800);
   assert.equal(shutdown.status(), 'pending');
@@ -160,7 +160,7 @@ test('a write that the store never answers stops the node, and a shutdown comes 
   assert.equal(shutdown.status(), 'fulfilled');
 });
 
-test('rule 6 calls made after the end are refused at once', async () => {
+test('rejects calls immediately after the node has stopped', async () => {
   const peers = await new ScriptedPeers().lead();
   const { node } = peers;
   node.runtime.fail(BROKEN);
@@ -172,7 +172,7 @@ test('rule 6 calls made after the end are refused at once', async () => {
   );
 });
 
-test('rule 6 a start that fails closes what it opened', async () => {
+test('closes everything that was opened when the start fails', async () => {
   for (const place of ['logStore', 'snapshotStore', 'stateMachine'] as const) {
     const { node, network } = new ScriptedPeers();
     const broken = new Error(`no ${place}`);

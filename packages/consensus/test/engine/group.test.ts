@@ -64,16 +64,18 @@ async function makeKit(found: Partial<InitialState> = {}) {
   return { ...kit, kit, time, control, group, turns };
 }
 
-test('stores that contradict each other are called damaged, whatever it is that does not fit', async () => {
+test('reports corruption when the stores contradict each other', async () => {
   const last = { term: 3, index: 1 };
   for (const found of [{ last }, { last, boundaries: [last] }, { applied: last }]) {
     await assert.rejects(makeKit(found), (error) => {
-      return error instanceof CorruptionError && /log, state and snapshot do not fit together/.test(error.message);
+      return (
+        error instanceof CorruptionError && /the log, the state and the snapshot are inconsistent/.test(error.message)
+      );
     });
   }
 });
 
-test('rule 1 what comes in one turn is one batch, in its order; requests beside each other are one', async () => {
+test('steps the inputs of one iteration in order, and merges consecutive proposals', async () => {
   const { time, group, batches, kit } = await makeKit();
   const ask = (signal?: AbortSignal): Promise<unknown> =>
     group.proposals.add(encodeText('a'), { timeoutMs: 1000, signal }, () => null);
@@ -89,7 +91,7 @@ test('rule 1 what comes in one turn is one batch, in its order; requests beside 
   assert.deepEqual([batches, kit.turns], [[['tick', 'propose', 'transfer', 'step-down', 'propose']], 1]);
 });
 
-test('news passes large requests and reads that are left for later turns, and no other call does', async () => {
+test('lets protocol events, but no calls, bypass deferred proposals and reads', async () => {
   const { time, group, batches } = await makeKit();
   for (let count = 0; count < 3; count += 1) {
     void group.proposals.add(new Uint8Array(2 ** 20), { timeoutMs: 1000 }, () => null);
@@ -103,7 +105,7 @@ test('news passes large requests and reads that are left for later turns, and no
   assert.deepEqual(batches, [['propose', 'tick', 'persisted'], ['propose'], ['propose', 'read', 'step-down', 'tick']]);
 });
 
-test('news of the disk that nobody awaits waits for whatever comes next', async () => {
+test('defers a completed write to the next step when nothing waits for it', async () => {
   const { time, group, batches } = await makeKit();
   group.onPersisted(1);
   await time.runTurns();
@@ -113,7 +115,7 @@ test('news of the disk that nobody awaits waits for whatever comes next', async 
   assert.deepEqual(batches, [['persisted', 'tick']]);
 });
 
-test('what an effect posts is stepped in the next turn', async () => {
+test('handles an input that an effect posts in the next step', async () => {
   const { time, group, control, batches } = await makeKit();
   control.answer = () => {
     control.answer = () => [];
@@ -127,7 +129,7 @@ test('what an effect posts is stepped in the next turn', async () => {
   assert.deepEqual(batches, [['tick'], ['heartbeat']]);
 });
 
-test('rule 6 an effect that stops the node is the last one', async () => {
+test('executes no further effects after one stops the node', async () => {
   const { time, group, turns, control, effects, kit } = await makeKit();
   control.answer = () => [COMMIT, COMMIT, COMMIT];
   control.onEffect = () => {
@@ -160,7 +162,7 @@ for (const [what, breakIt] of [
     },
   ],
 ] as const) {
-  test(`rule 6 ${what} that throws is a failure, and no turn`, async () => {
+  test(`reports a failure and does not complete the step when ${what} throws`, async () => {
     const { time, group, control, failures, kit } = await makeKit();
     const broken = new Error('no');
     breakIt(control, broken);

@@ -12,13 +12,13 @@ import { FakeTime } from '../support/fake-time.ts';
 
 const TIMEOUT_MS = 1000;
 const CONFIG = { storageTimeoutMs: TIMEOUT_MS, snapshotLogsSinceLast: 5, maxInSnapshotLogToKeep: 0 };
-/** What may look at all data gets ten times as long; and then the stores are not closed either. */
+/** Bulk operations get ten times the timeout, and closing the stores times out once more. */
 const LONGEST_MS = 12 * TIMEOUT_MS;
 
-/** It ended, said why, and a shutdown comes back although the store still does not. */
+/** Asserts that the node stopped with a timeout error, and that a shutdown completes although the store still hangs. */
 async function assertEnded(cluster: FakeCluster, { runtime }: FakeNode): Promise<void> {
   assert.ok(runtime.stopped instanceof FatalError, 'the node still runs');
-  assert.match(runtime.stopped.message, /no answer for \d+ ms to the call to .*: the volume hangs/);
+  assert.match(runtime.stopped.message, /timed out after \d+ ms trying to .* the volume hangs/);
   const closed = watch(runtime.shutdown());
   await cluster.time.advance(2 * TIMEOUT_MS);
   assert.equal(closed.status(), 'fulfilled');
@@ -29,7 +29,7 @@ for (const [call, hold] of [
   ['the state', ({ stateMachine }: FakeNode) => stateMachine.gate.hold('restore')],
   ['the log', ({ logStore }: FakeNode) => logStore.gate.hold('purge')],
 ] as const) {
-  test(`a follower ends when ${call} never answers while a snapshot is installed`, async () => {
+  test(`stops a follower when ${call} hangs during a snapshot installation`, async () => {
     const cluster = await new FakeCluster({ config: CONFIG }).form();
     const [node] = cluster.followers;
     assert.ok(node !== undefined);
@@ -45,7 +45,7 @@ for (const [call, hold] of [
   });
 }
 
-test('a leader without other voters waits for its disk, and then does what it was asked', async () => {
+test('completes a proposal after a slow write when the leader is the only voter', async () => {
   const cluster = await new FakeCluster({ ids: [1] }).form();
   const { leader } = cluster;
   const { term } = leader.runtime.status;
@@ -57,7 +57,7 @@ test('a leader without other voters waits for its disk, and then does what it wa
   assert.deepEqual([proposed.status(), leader.runtime.status.term], ['fulfilled', term]);
 });
 
-test('a node ends when its disk never answers while it builds a snapshot', async () => {
+test('stops the node when the disk hangs during a snapshot build', async () => {
   const cluster = await new FakeCluster({ config: CONFIG }).form();
   const [node] = cluster.followers;
   assert.ok(node !== undefined);
@@ -69,7 +69,7 @@ test('a node ends when its disk never answers while it builds a snapshot', async
   await assertEnded(cluster, node);
 });
 
-test('a start on stores that never answer fails', async () => {
+test('fails the start when the stores hang', async () => {
   const open = {
     log: ({ logStore }: Parts) => logStore.gate.hold('open', 'close'),
     snapshots: ({ snapshotStore }: Parts) => snapshotStore.gate.hold('open', 'close'),
@@ -96,7 +96,7 @@ class Parts {
   readonly stateMachine = new FakeStateMachine();
 }
 
-test('a process that stood still for hours still gets its answer', async () => {
+test('does not time out after the process was suspended for hours', async () => {
   const time = new FakeTime();
   const { promise, resolve } = Promise.withResolvers<string>();
   const answer = watch(

@@ -17,7 +17,7 @@ function cacheOf(fromIndex: number, toIndex: number, maxBytes: number = 1_000_00
   return cache;
 }
 
-test('a slice holds exactly the range, and only a range that is cached as a whole', () => {
+test('returns exactly the requested range, and null unless all of it is cached', () => {
   const cache = cacheOf(11, 21);
   assert.deepEqual(indexes(cache.slice(11, 21)), [11, 12, 13, 14, 15, 16, 17, 18, 19, 20]);
   assert.deepEqual(indexes(cache.slice(13, 15)), [13, 14]);
@@ -26,7 +26,7 @@ test('a slice holds exactly the range, and only a range that is cached as a whol
   assert.deepEqual([cache.firstIndex, cache.lastIndex], [11, 20]);
 });
 
-test('a read of the same range gets the same array, first of all the one that was appended', () => {
+test('returns the same array for the same range, preferring the appended one', () => {
   const cache = new LogCache(0, 1_000_000);
   const appended = entries(1, 1, 4);
   cache.append(appended);
@@ -36,7 +36,7 @@ test('a read of the same range gets the same array, first of all the one that wa
   assert.equal(cache.slice(2, 4), part);
 });
 
-test('peers get the array that was appended although the applier has asked for older entries meanwhile', () => {
+test('returns the appended array after the applier has requested older entries', () => {
   const cache = cacheOf(10, 21);
   const appended = entries(1, 21, 24);
   cache.append(appended);
@@ -50,7 +50,7 @@ test('peers get the array that was appended although the applier has asked for o
   );
 });
 
-test('eviction follows the bytes, oldest first, and spares what lies after the given index', () => {
+test('evicts the oldest entries by size, but none after the given index', () => {
   const cache = cacheOf(10, 20, 4 * ENTRY_BYTES);
   assert.equal(cache.bytes, 10 * ENTRY_BYTES);
   cache.evictTo(12);
@@ -61,7 +61,7 @@ test('eviction follows the bytes, oldest first, and spares what lies after the g
   assert.deepEqual(indexes(cache.slice(16, 20)), [16, 17, 18, 19]);
 });
 
-test('what the log was purged of goes, however small the cache is', () => {
+test('evicts purged entries even below the limit', () => {
   const cache = new LogCache(9, 1_000_000);
   cache.append(entries(1, 10, 20));
   cache.purgeTo(14);
@@ -72,13 +72,13 @@ test('what the log was purged of goes, however small the cache is', () => {
   assert.deepEqual([cache.bytes, cache.lastIndex], [0, 19]);
 });
 
-test('nothing is evicted while the cache is within its limit', () => {
+test('evicts nothing while the cache is within its limit', () => {
   const cache = cacheOf(10, 20, 10 * ENTRY_BYTES);
   cache.evictTo(19);
   assert.equal(cache.firstIndex, 10);
 });
 
-test('evicted slots are given back and the cache goes on', () => {
+test('keeps working after it compacts the evicted slots', () => {
   const cache = new LogCache(0, 4 * ENTRY_BYTES);
   for (let index = 1; index <= 20_000; index += 1) {
     cache.append(entries(1, index, index + 1));
@@ -89,7 +89,7 @@ test('evicted slots are given back and the cache goes on', () => {
   assert.deepEqual(indexes(cache.slice(20_000, 20_001)), [20_000]);
 });
 
-test('truncation removes a suffix and its bytes; another suffix takes its place', () => {
+test('replaces a truncated suffix and updates the size', () => {
   const cache = cacheOf(11, 21);
   const before = cache.slice(14, 17);
   cache.truncate(15);
@@ -103,7 +103,7 @@ test('truncation removes a suffix and its bytes; another suffix takes its place'
   assert.notEqual(after, before);
 });
 
-test('truncation before everything cached empties the cache; the next entry follows it', () => {
+test('empties the cache when a truncation starts before the first cached entry', () => {
   const cache = cacheOf(11, 21, 1);
   cache.evictTo(15);
   cache.truncate(12);
@@ -112,7 +112,7 @@ test('truncation before everything cached empties the cache; the next entry foll
   assert.deepEqual(indexes(cache.slice(12, 13)), [12]);
 });
 
-test('a reset forgets everything and goes on after the given index', () => {
+test('continues after the given index after a reset', () => {
   const cache = cacheOf(11, 21);
   cache.reset(99);
   assert.deepEqual([cache.firstIndex, cache.lastIndex, cache.bytes], [100, 99, 0]);
@@ -121,7 +121,7 @@ test('a reset forgets everything and goes on after the given index', () => {
   assert.deepEqual(indexes(cache.slice(100, 102)), [100, 101]);
 });
 
-test('counts what small entries take in memory', () => {
+test('accounts for the memory overhead of small entries', () => {
   setFlagsFromString('--expose-gc');
   const gc: () => void = runInNewContext('gc');
   const usedBytes = (): number => {

@@ -60,12 +60,12 @@ function members(...ids: NodeId[]): Map<NodeId, BasicNode> {
   return new Map(ids.map((id) => [id, basicNode(id)]));
 }
 
-const nobody = (): boolean => false;
+const keepNone = (): boolean => false;
 
-test('there is a line to each member but oneself', () => {
+test('connects to every member except itself', () => {
   const { network, peers } = makeKit();
-  peers.sync(members(1, 2, 3), nobody);
-  peers.sync(members(1, 2, 3), nobody);
+  peers.sync(members(1, 2, 3), keepNone);
+  peers.sync(members(1, 2, 3), keepNone);
   assert.deepEqual(
     network.connections.map(({ peer }) => peer),
     [2, 3].map((nodeId) => ({ nodeId, addr: `n${nodeId}:1`, instanceId: `store-${nodeId}` })),
@@ -74,9 +74,9 @@ test('there is a line to each member but oneself', () => {
   assert.equal(peers.connection(9), null);
 });
 
-test('a lost peer that does not come back for another reason is reported with that, a few times at most', () => {
+test('reports each new error of an unreachable peer, up to a limit', () => {
   const { network, peers, seen } = makeKit();
-  peers.sync(members(1, 2), nobody);
+  peers.sync(members(1, 2), keepNone);
   const { events } = network.to(2);
   const expired = new UnreachableError('n2:1', 'its certificate has expired');
   for (const error of [GONE, expired, GONE, expired]) {
@@ -92,9 +92,9 @@ test('a lost peer that does not come back for another reason is reported with th
   assert.equal(seen.length, 8);
 });
 
-test('a lost peer is told to the core each time, and as an event once', () => {
+test('reports every connection failure to the core but emits only one event', () => {
   const { network, peers, seen, lost, messages } = makeKit();
-  peers.sync(members(1, 2), nobody);
+  peers.sync(members(1, 2), keepNone);
   const { events } = network.to(2);
   events.onUnreachable(GONE);
   events.onUnreachable(GONE);
@@ -109,17 +109,17 @@ test('a lost peer is told to the core each time, and as an event once', () => {
   assert.equal(seen.length, 3);
 });
 
-test('a refusal is another event than a lost peer', () => {
+test('emits different events for a rejection and for an unreachable peer', () => {
   const { network, peers, seen } = makeKit();
-  peers.sync(members(1, 2), nobody);
+  peers.sync(members(1, 2), keepNone);
   const error = new PeerRefusedError('instance', 'another store');
   network.to(2).events.onUnreachable(error);
   assert.deepEqual(seen, [{ type: 'peer-refused', peer: 2, error }]);
 });
 
-test('a member that went on in another cluster speaks against this node until it is removed', () => {
+test('reports SUPERSEDED until the member that moved to another cluster is removed', () => {
   const { network, peers, reasons } = makeKit();
-  peers.sync(members(1, 2, 3), nobody);
+  peers.sync(members(1, 2, 3), keepNone);
   for (const peer of [2, 3]) {
     network.to(peer).events.onUnreachable(new PeerRefusedError('superseded', `says ${peer}`));
   }
@@ -132,9 +132,9 @@ test('a member that went on in another cluster speaks against this node until it
   assert.deepEqual([...reasons], []);
 });
 
-test('a peer that was lost and then refuses is told of as both', () => {
+test('emits both events when an unreachable peer later rejects the connection', () => {
   const { network, peers, seen } = makeKit();
-  peers.sync(members(1, 2), nobody);
+  peers.sync(members(1, 2), keepNone);
   const { events } = network.to(2);
   const refused = new PeerRefusedError('instance', 'another store');
   events.onUnreachable(GONE);
@@ -146,58 +146,58 @@ test('a peer that was lost and then refuses is told of as both', () => {
   );
 });
 
-test('a new address or store gets a new line, and a clean record', () => {
+test("reconnects and clears the error history when a member's address or instance ID changes", () => {
   const { network, peers } = makeKit();
-  peers.sync(members(1, 2, 3), nobody);
+  peers.sync(members(1, 2, 3), keepNone);
   const old = network.to(2);
   old.events.onUnreachable(GONE);
   const moved = new Map(members(1, 2, 3)).set(2, { ...basicNode(2), addr: 'n2:9' });
-  peers.sync(moved, nobody);
+  peers.sync(moved, keepNone);
   assert.deepEqual([old.isClosed, network.to(2).peer.addr, network.connections.length], [true, 'n2:9', 3]);
   assert.equal(peers.isUnreachable(2), false);
-  peers.sync(new Map(moved).set(3, { ...basicNode(3), instanceId: 'new' }), nobody);
+  peers.sync(new Map(moved).set(3, { ...basicNode(3), instanceId: 'new' }), keepNone);
   assert.deepEqual([network.to(3).peer.instanceId, network.connections.length], ['new', 4]);
 });
 
-test('a removed member keeps its line while the leader has something to tell it', () => {
+test('keeps the connection to a removed member while the leader still replicates to it', () => {
   const { network, peers } = makeKit();
-  peers.sync(members(1, 2, 3), nobody);
+  peers.sync(members(1, 2, 3), keepNone);
   peers.sync(members(1, 2), (peer) => peer === 3);
   assert.equal(network.to(3).isClosed, false);
   peers.send(3, { type: 'timeout-now', term: 1 });
   assert.equal(network.to(3).sent.length, 1);
-  peers.sync(members(1, 2), nobody);
+  peers.sync(members(1, 2), keepNone);
   assert.equal(network.to(3).isClosed, true);
   assert.equal(peers.connection(3), null);
 });
 
-test('what is for nobody is dropped', () => {
+test('drops messages to unknown peers', () => {
   const { network, peers } = makeKit();
-  peers.sync(members(1, 2), nobody);
+  peers.sync(members(1, 2), keepNone);
   peers.send(7, { type: 'timeout-now', term: 1 });
   assert.deepEqual(network.to(2).sent, []);
 });
 
-test('an old line that still reports something after its end does not mark the new one', () => {
+test('ignores errors from a connection that was replaced', () => {
   const { network, peers } = makeKit();
-  peers.sync(members(1, 2), nobody);
+  peers.sync(members(1, 2), keepNone);
   const old = network.to(2);
-  peers.sync(new Map(members(1, 2)).set(2, { ...basicNode(2), addr: 'n2:9' }), nobody);
+  peers.sync(new Map(members(1, 2)).set(2, { ...basicNode(2), addr: 'n2:9' }), keepNone);
   old.events.onUnreachable(GONE);
   assert.equal(peers.isUnreachable(2), false);
 });
 
-test('close ends all lines', () => {
+test('closes all connections', () => {
   const { network, peers } = makeKit();
-  peers.sync(members(1, 2, 3), nobody);
+  peers.sync(members(1, 2, 3), keepNone);
   peers.close();
   assert.ok(network.connections.every(({ isClosed }) => isClosed));
   assert.equal(peers.connection(2), null);
 });
 
-test('the round trip to a peer is measured from the first heartbeat of a round to the first answer', async () => {
+test('measures the round trip from the first heartbeat of a round to the first response', async () => {
   const { network, peers, observer, time } = makeKit();
-  peers.sync(members(1, 2), nobody);
+  peers.sync(members(1, 2), keepNone);
   const ask = (round: number): void =>
     peers.send(2, {
       type: 'heartbeat-request',

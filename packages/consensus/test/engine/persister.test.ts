@@ -13,7 +13,7 @@ interface Kit {
   readonly time: FakeTime;
   readonly store: FakeLogStore;
   readonly persister: Persister;
-  /** What was reported as durable, in order: `seq: messages`. */
+  /** The batches reported as durable, in order, as `seq: messages`. */
   readonly durable: string[];
   readonly failures: unknown[];
   readonly installs: number[];
@@ -48,7 +48,7 @@ async function makeKit(): Promise<Kit> {
   return Object.assign(kit, { persister });
 }
 
-/** A message that is told apart by its target. */
+/** Creates a message that is identified by its target. */
 function messageTo(to: number): OutgoingMessage {
   return { to, replyId: 0, message: { type: 'timeout-now', term: 1 } };
 }
@@ -63,7 +63,7 @@ function install(seq: number): InstallSnapshotEffect {
   return { type: 'install-snapshot', seq, meta, discardLog: true, afterDurable: [messageTo(100 + seq)] };
 }
 
-test('messages leave only after what they promise is durable', async () => {
+test('releases messages only after their write is durable', async () => {
   const { store, persister, durable } = await makeKit();
   store.holdWrites();
   persister.enqueue(persist(1, { entries: entries(1, 1, 3) }));
@@ -74,7 +74,7 @@ test('messages leave only after what they promise is durable', async () => {
   assert.deepEqual(durable, ['1: 101']);
 });
 
-test('the term is written before the entries of it', async () => {
+test('writes a term before the entries of that term', async () => {
   const { store, persister } = await makeKit();
   persister.enqueue(
     persist(1, { entries: entries(2, 1, 2), hardState: { term: 2, votedFor: 3, promiseMs: 0, lostUpTo: null } }),
@@ -83,7 +83,7 @@ test('the term is written before the entries of it', async () => {
   assert.deepEqual(store.writes, ['hard-state 2/3', 'append 1-1']);
 });
 
-test('while four groups are under way the next writes become one group, messages in order', async () => {
+test('merges further writes, in order, while four batches are in flight', async () => {
   const { store, persister, durable } = await makeKit();
   store.holdWrites();
   for (let seq = 1; seq <= 9; seq += 1) {
@@ -100,7 +100,7 @@ test('while four groups are under way the next writes become one group, messages
   assert.deepEqual(durable, ['1: 101', '2: 102', '3: 103', '4: 104', '9: 105 106 107 108 109']);
 });
 
-test('a group writes the newest hard state once, and first', async () => {
+test('writes only the newest hard state of a batch, before its entries', async () => {
   const { store, persister } = await makeKit();
   store.holdWrites();
   for (let seq = 1; seq <= 4; seq += 1) {
@@ -114,7 +114,7 @@ test('a group writes the newest hard state once, and first', async () => {
   assert.deepEqual(store.writes.slice(4), ['hard-state 3/2', 'append 5-5']);
 });
 
-test('groups that the store finishes out of order are reported in order', async () => {
+test('reports batches in order when the store completes them out of order', async () => {
   const { store, persister, durable } = await makeKit();
   store.holdWrites();
   for (let seq = 1; seq <= 3; seq += 1) {
@@ -130,7 +130,7 @@ test('groups that the store finishes out of order are reported in order', async 
   assert.deepEqual(durable, ['1: 101', '2: 102', '3: 103']);
 });
 
-test('a truncation between two appends of a group keeps its place', async () => {
+test('keeps a truncation in order between two appends of a batch', async () => {
   const { store, persister, durable } = await makeKit();
   store.holdWrites();
   for (let seq = 1; seq <= 4; seq += 1) {
@@ -147,7 +147,7 @@ test('a truncation between two appends of a group keeps its place', async () => 
   assert.deepEqual(terms, [1, 1, 1, 1, 1, 1, 2, 2, 2]);
 });
 
-test('a write without content is a barrier: it waits for those before it', async () => {
+test('reports an empty write only after all earlier writes', async () => {
   const { store, persister, durable } = await makeKit();
   store.holdWrites();
   persister.enqueue(persist(1, { entries: entries(1, 1, 2) }));
@@ -159,7 +159,7 @@ test('a write without content is a barrier: it waits for those before it', async
   assert.deepEqual(durable, ['1: 101', '2: 102']);
 });
 
-test('an installation waits for the writes before it, and those after it wait for the installation', async () => {
+test('runs a snapshot installation after earlier writes and before later ones', async () => {
   const kit = await makeKit();
   const { store, persister, durable, installs } = kit;
   store.holdWrites();
@@ -177,7 +177,7 @@ test('an installation waits for the writes before it, and those after it wait fo
   assert.deepEqual(durable, ['1: 101', '2: 102', '3: 103']);
 });
 
-test('a purge never overtakes appends that still wait for the disk', async () => {
+test('never lets a purge overtake queued appends', async () => {
   const { store, persister, failures } = await makeKit();
   store.holdWrites();
   for (let seq = 1; seq <= 5; seq += 1) {
@@ -194,7 +194,7 @@ test('a purge never overtakes appends that still wait for the disk', async () =>
   assert.deepEqual([failures, store.writes.at(-1)], [[], 'append 6-6']);
 });
 
-test('after a failed write nothing is written or sent any more, and the failure is reported once', async () => {
+test('reports a failed write once, and then writes and sends nothing', async () => {
   const { store, persister, durable, failures } = await makeKit();
   const broken = new Error('disk full');
   store.holdWrites();
@@ -214,7 +214,7 @@ test('after a failed write nothing is written or sent any more, and the failure 
   assert.deepEqual(store.writes, ['append 1-1', 'append 2-2', 'append 3-3', 'append 4-4']);
 });
 
-test('several failures at once are one failure', async () => {
+test('reports simultaneous failures once', async () => {
   const { store, persister, failures } = await makeKit();
   store.holdWrites();
   for (let seq = 1; seq <= 3; seq += 1) {
@@ -234,7 +234,7 @@ for (const [name, write] of [
   ['purge', (persister: Persister) => persister.purge(logId(1, 1))],
   ['saveCommitted', (persister: Persister) => persister.saveCommitted(logId(1, 1))],
 ] as const) {
-  test(`a failed ${name}, for which nobody waits, stops the writing too`, async () => {
+  test(`stops writing when a background ${name} fails`, async () => {
     const { store, persister, failures, durable } = await makeKit();
     store.gate.failNext(name);
     write(persister);
@@ -246,7 +246,7 @@ for (const [name, write] of [
   });
 }
 
-test('the age of the oldest write under way is known', async () => {
+test('exposes the start time of the oldest write in flight', async () => {
   const { time, store, persister } = await makeKit();
   assert.equal(persister.oldestWriteMs, null);
   store.holdWrites();
@@ -263,7 +263,7 @@ test('the age of the oldest write under way is known', async () => {
   assert.equal(persister.oldestWriteMs, null);
 });
 
-test('stop waits for the writes under way, reports nothing more and drops what is queued', async () => {
+test('waits for writes in flight, drops queued ones and reports nothing after stop', async () => {
   const { store, persister, durable } = await makeKit();
   store.holdWrites();
   for (let seq = 1; seq <= 5; seq += 1) {
@@ -280,7 +280,7 @@ test('stop waits for the writes under way, reports nothing more and drops what i
   assert.deepEqual([durable, store.writes.length], [[], 4]);
 });
 
-test('a disk that gets on with a large write does not hang, and nothing is promised before its end', async () => {
+test('tracks the progress of a large write, and acknowledges it only when it is complete', async () => {
   const { time, store, persister, durable } = await makeKit();
   store.holdWrites();
   const payload = new Uint8Array(2 * 1024 * 1024);

@@ -17,7 +17,7 @@ function makeKit(maxUncommittedBytes: number = 100_000) {
   return { time, calls, waiting, proposals: waiting.proposals };
 }
 
-/** The whole batch is appended from `firstIndex` on in term 3. */
+/** Appends the whole batch in term 3, starting at `firstIndex`. */
 function appended(waiting: WaitingRequests, firstIndex: number): string[] {
   const texts = waiting.submit().map(decodeText);
   waiting.proposals.onProposed({
@@ -29,7 +29,7 @@ function appended(waiting: WaitingRequests, firstIndex: number): string[] {
   return texts;
 }
 
-test('a batch keeps the order of the calls, and each caller gets the answer to its own request', async () => {
+test('keeps the order of a batch, and gives each caller its own response', async () => {
   const { calls, waiting, proposals } = makeKit();
   const answers = ['a', 'b', 'c'].map((text) => waiting.add(encodeText(text), OPTIONS));
   assert.deepEqual(appended(waiting, 7), ['a', 'b', 'c']);
@@ -45,7 +45,7 @@ test('a batch keeps the order of the calls, and each caller gets the answer to i
   assert.equal(calls.requestCount, 0);
 });
 
-test('what the core refuses of a batch was not applied, the rest goes on', async () => {
+test('rejects only the part of a batch that the core did not accept', async () => {
   const { waiting, proposals } = makeKit();
   const [first, second] = ['a', 'b'].map((text) => waiting.add(encodeText(text), OPTIONS));
   waiting.submit();
@@ -60,7 +60,7 @@ test('what the core refuses of a batch was not applied, the rest goes on', async
   assert.deepEqual(await first, { logId: logId(3, 7), response: 'done' });
 });
 
-test('a deadline in the queue is safe to retry: the request is never handed to the core', async () => {
+test('times out safely, without reaching the core, while a proposal is queued', async () => {
   const { time, waiting } = makeKit();
   const call = watch(waiting.add(encodeText('a'), { timeoutMs: 100 }));
   await time.advance(100);
@@ -68,7 +68,7 @@ test('a deadline in the queue is safe to retry: the request is never handed to t
   assert.deepEqual(waiting.submit(), []);
 });
 
-test('a deadline after the append leaves the outcome unknown, at a known LogId', async () => {
+test('reports an unknown outcome with the log ID when a proposal times out after the append', async () => {
   const { time, calls, waiting, proposals } = makeKit();
   const call = watch(waiting.add(encodeText('a'), { timeoutMs: 100 }));
   appended(waiting, 7);
@@ -79,7 +79,7 @@ test('a deadline after the append leaves the outcome unknown, at a known LogId',
   assert.equal(calls.requestCount, 0);
 });
 
-test('an abort in the queue rejects with its reason, after the append with an unknown outcome', async () => {
+test('rejects with the abort reason while queued, and with an unknown outcome after the append', async () => {
   const { waiting } = makeKit();
   const abort = new AbortController();
   const { signal } = abort;
@@ -96,14 +96,14 @@ test('an abort in the queue rejects with its reason, after the append with an un
   assert.equal(getEventListeners(signal, 'abort').length, 0);
 });
 
-test('an aborted signal is refused before anything is queued', async () => {
+test('queues nothing when the signal is already aborted', async () => {
   const { waiting } = makeKit();
   const reason = new Error('before');
   await assert.rejects(waiting.add(encodeText('a'), { ...OPTIONS, signal: AbortSignal.abort(reason) }), reason);
   assert.deepEqual(waiting.submit(), []);
 });
 
-test('no listener stays on the signal after the answer', async () => {
+test('removes the abort listener after the response', async () => {
   const { waiting, proposals } = makeKit();
   const { signal } = new AbortController();
   const call = waiting.add(encodeText('a'), { ...OPTIONS, signal });
@@ -113,7 +113,7 @@ test('no listener stays on the signal after the answer', async () => {
   assert.equal(getEventListeners(signal, 'abort').length, 0);
 });
 
-test('the queue is bounded in bytes; a full one refuses, and takes again after an answer', async () => {
+test('rejects proposals at the byte limit, and admits them again after a response', async () => {
   const { waiting, proposals } = makeKit(1000);
   const first = watch(waiting.add(new Uint8Array(600), OPTIONS));
   await assert.rejects(waiting.add(new Uint8Array(600), OPTIONS), (error) => {
@@ -129,7 +129,7 @@ test('the queue is bounded in bytes; a full one refuses, and takes again after a
   assert.equal(next.result, null);
 });
 
-test('what an overload has kept from the log for too long is refused, and what came later is not', async () => {
+test('drops overdue proposals under overload, but not later ones', async () => {
   const { time, waiting } = makeKit(1000);
   const early = waiting.add(encodeText('early'), OPTIONS);
   for (let count = 0; count < 7; count += 1) {
@@ -141,14 +141,14 @@ test('what an overload has kept from the log for too long is refused, and what c
   await assert.rejects(early, { code: 'BUSY', retry: 'safe' });
 });
 
-test('a single request larger than the queue still passes, alone', () => {
+test('admits a single proposal that exceeds the byte limit', () => {
   const { waiting } = makeKit(1000);
   const call = watch(waiting.add(new Uint8Array(5000), OPTIONS));
   assert.equal(waiting.submit().length, 1);
   assert.equal(call.result, null);
 });
 
-test("another term's entry at the index means that the proposal is gone, not that it was applied", async () => {
+test('rejects a proposal when an entry of another term is applied at its index', async () => {
   const { waiting, proposals } = makeKit();
   const call = waiting.add(encodeText('a'), OPTIONS);
   appended(waiting, 7);
@@ -156,7 +156,7 @@ test("another term's entry at the index means that the proposal is gone, not tha
   await assert.rejects(call, { code: 'NOT_LEADER', retry: 'safe' });
 });
 
-test('without a leader for long what was appended is unknown, and what is queued is left', async () => {
+test('abandons appended proposals but keeps queued ones when there is no leader for too long', async () => {
   const { waiting, proposals } = makeKit();
   const sent = waiting.add(encodeText('a'), OPTIONS);
   appended(waiting, 7);
@@ -171,7 +171,7 @@ test('without a leader for long what was appended is unknown, and what is queued
   assert.deepEqual(waiting.submit().map(decodeText), ['b']);
 });
 
-test('at the end the queued ones fail with the error itself, the appended ones with an unknown outcome', async () => {
+test('rejects queued proposals with the stop error, and appended ones with an unknown outcome', async () => {
   const { time, calls, waiting } = makeKit();
   const sent = watch(waiting.add(encodeText('a'), OPTIONS));
   appended(waiting, 7);
@@ -185,7 +185,7 @@ test('at the end the queued ones fail with the error itself, the appended ones w
   assert.equal(time.timerCount, 0);
 });
 
-test('a proposal that nobody waits for any more is not counted as pending', async () => {
+test('does not count a proposal as pending after its caller stops waiting', async () => {
   const { time, calls, waiting } = makeKit();
   watch(waiting.add(encodeText('a'), { timeoutMs: 100 }));
   watch(waiting.add(encodeText('b'), { timeoutMs: 1000 }));
@@ -195,7 +195,7 @@ test('a proposal that nobody waits for any more is not counted as pending', asyn
   assert.equal(calls.requestCount, 1);
 });
 
-/** One that was asked for here, and that the leader has at `at`. */
+/** Creates a local proposal that the leader has appended at `at`. */
 function placed({ waiting }: ReturnType<typeof makeKit>, text: string, at: LogId) {
   const answer = waiting.proposals.forward(encodeText(text), OPTIONS, (logId, response) => ({ logId, response }));
   const [proposal] = waiting.forwarded.splice(0);
@@ -203,7 +203,7 @@ function placed({ waiting }: ReturnType<typeof makeKit>, text: string, at: LogId
   return { call: watch(answer), learn: () => waiting.proposals.onAppended(proposal, at) };
 }
 
-test('a request that another node leads through its log has the response of this node', async () => {
+test('resolves a forwarded proposal with the response of the local state machine', async () => {
   const kit = makeKit();
   const { proposals } = kit.waiting;
   const first = placed(kit, 'a', logId(3, 7));
@@ -211,7 +211,7 @@ test('a request that another node leads through its log has the response of this
   first.learn();
   assert.ok(proposals.isAwaited(7));
   proposals.settle(logId(3, 7), 'done a');
-  // The entry may be here before the word of the leader.
+  // The entry may be applied before the leader's response arrives.
   const second = placed(kit, 'b', logId(3, 8));
   assert.ok(proposals.isAwaited(8));
   proposals.settle(logId(3, 8), 'done b');
@@ -225,10 +225,10 @@ test('a request that another node leads through its log has the response of this
     ],
   );
   onAnswered();
-  assert.ok(!proposals.isAwaited(9), 'nothing is kept when nobody asks');
+  assert.ok(!proposals.isAwaited(9), 'no results are retained without a forwarded batch');
 });
 
-test('what a leader lost that was replaced was not applied, and may be proposed again', async () => {
+test('rejects with NOT_LEADER when a new leader overwrites the proposal', async () => {
   const kit = makeKit();
   const { proposals } = kit.waiting;
   const [behind, at, late] = [9, 7, 10].map((index) => placed(kit, 'a', logId(3, index)));
@@ -242,7 +242,7 @@ test('what a leader lost that was replaced was not applied, and may be proposed 
   }
 });
 
-test('what a snapshot covers has no response: its outcome is unknown', async () => {
+test('reports an unknown outcome when a snapshot covers the proposal', async () => {
   const kit = makeKit();
   const { proposals } = kit.waiting;
   const [before, after, late] = [7, 9, 8].map((index) => placed(kit, 'a', logId(3, index)));
@@ -257,13 +257,13 @@ test('what a snapshot covers has no response: its outcome is unknown', async () 
   assert.equal(after?.call.result, null);
 });
 
-test('another node learns where its request stands as soon as it stands there', async () => {
+test("returns the log ID of a peer's proposal as soon as it is appended", async () => {
   const { waiting, proposals, calls } = makeKit();
   const place = proposals.appendForPeer([encodeText('a')], OPTIONS, () => undefined);
   appended(waiting, 7);
   assert.deepEqual(await place, [logId(3, 7)]);
-  assert.ok(!proposals.isAwaited(7), 'nobody here wants the response');
-  assert.equal(calls.requestCount, 1, 'others wait for it');
+  assert.ok(!proposals.isAwaited(7), 'no local caller needs the response');
+  assert.equal(calls.requestCount, 1, 'it still counts as pending');
   proposals.settle(logId(3, 7), undefined);
   assert.equal(calls.requestCount, 0);
 });

@@ -1,8 +1,8 @@
-/** When a node takes requests, and when it refuses them because others wait: on a node that answers at a given pace. */
+/** Admission control against a model of a node with a fixed throughput. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { BusyError } from '../../src/base/errors.ts';
-import { AdmissionControl, type Waiting } from '../../src/engine/admission.ts';
+import { AdmissionControl, type Ticket } from '../../src/engine/admission.ts';
 import { FakeTime } from '../support/fake-time.ts';
 import { SETTLED_LOG } from '../support/waiting-calls.ts';
 
@@ -12,15 +12,15 @@ const PER_MS = 10;
 interface Load {
   readonly durationMs: number;
   readonly request?: Uint8Array;
-  /** How many the node can answer in a ms. Default `PER_MS`. */
+  /** The node's throughput per millisecond. Default: `PER_MS`. */
   readonly perMs?: number;
-  /** How many requests come in this ms. */
+  /** The number of requests that arrive in this millisecond. */
   readonly arrivals: (ms: number) => number;
-  /** Answers come together, this long after those before them. Default 1. */
+  /** The gap between two batches of responses. Default: 1. */
   readonly turnMs?: (ms: number) => number;
-  /** None comes sooner. Default 1. */
+  /** The minimum latency. Default: 1. */
   readonly latencyMs?: number;
-  /** Is nothing done in this ms? Default: never. */
+  /** True if the node is stalled in this millisecond. Default: never. */
   readonly isStill?: (ms: number) => boolean;
 }
 
@@ -29,7 +29,7 @@ function serve({ durationMs, arrivals, turnMs = () => 1, latencyMs = 1, isStill 
   const time = new FakeTime();
   const config = { maxUncommittedBytes: Number.MAX_SAFE_INTEGER, maxQueueDelayMs: 500 };
   const admission = new AdmissionControl({ clock: time, config, ...SETTLED_LOG });
-  const taken: Waiting[] = [];
+  const taken: Ticket[] = [];
   const seen = { refused: 0, done: 0, longestMs: 0, lastMs: 0, refusedAtMs: 0 };
   let [room, nextMs] = [0, 0];
   const answer = (nowMs: number): void => {
@@ -67,22 +67,26 @@ function serve({ durationMs, arrivals, turnMs = () => 1, latencyMs = 1, isStill 
 
 const once = (ms: number, lengthMs: number) => (nowMs: number) => (nowMs === ms ? lengthMs : 1);
 
-describe('a node takes', () => {
+describe('admits', () => {
   const few = (ms: number): number => (ms % 5 === 0 ? 1 : 0);
   const bursts = (ms: number): number => (ms % 1000 === 500 ? 2500 : few(ms));
   const most = (): number => 0.9 * PER_MS;
   const healthy: Readonly<Record<string, Omit<Load, 'durationMs'>>> = {
-    'nearly as many as it can do': { arrivals: most },
-    'seven tenths of that, though it stands still for 400 ms': {
+    'a load just below its capacity': { arrivals: most },
+    '70 % of that load, despite a stall of 400 ms': {
       arrivals: () => 0.7 * PER_MS,
       latencyMs: 3,
       isStill: (ms) => ms % 2000 >= 1600,
     },
-    'thousands at once, after few': { arrivals: bursts },
-    'thousands at once, in long turns': { arrivals: bursts, turnMs: () => 90 },
-    'thousands at once, far away from its leader': { arrivals: bursts, latencyMs: 150 },
-    'all that come during an election, and after it': { arrivals: () => 2, turnMs: once(2000, 3000) },
-    'all that come during an election, far away': { arrivals: () => 2, latencyMs: 150, turnMs: once(2000, 3000) },
+    'a burst of thousands after a light load': { arrivals: bursts },
+    'a burst of thousands when responses come in large batches': { arrivals: bursts, turnMs: () => 90 },
+    'a burst of thousands with a high latency to the leader': { arrivals: bursts, latencyMs: 150 },
+    'all requests during and after an election': { arrivals: () => 2, turnMs: once(2000, 3000) },
+    'all requests during an election, with a high latency': {
+      arrivals: () => 2,
+      latencyMs: 150,
+      turnMs: once(2000, 3000),
+    },
   };
   for (const [what, load] of Object.entries(healthy)) {
     test(what, () => {
@@ -92,45 +96,45 @@ describe('a node takes', () => {
   }
 });
 
-describe('of more than it can do, a node refuses the excess before those that were taken wait for long', () => {
+describe('rejects the load above its capacity before admitted requests wait too long', () => {
   for (const { times, turnMs, withinMs } of [
     { times: 2, turnMs: 1, withinMs: 600 },
     { times: 10, turnMs: 1, withinMs: 1200 },
     { times: 10, turnMs: 100, withinMs: 2500 },
   ]) {
-    test(`${times} times as much, in turns of ${turnMs} ms`, () => {
+    test(`at ${times} times the capacity, with a batch every ${turnMs} ms`, () => {
       const arrivals = (ms: number): number => (ms < 1300 ? Number(ms % 600 === 0) : times * PER_MS);
       const turns = (ms: number): number => (ms < 1300 ? 1 : turnMs);
       const { refused, done, longestMs } = serve({ durationMs: 3300, arrivals, turnMs: turns });
       const capacity = PER_MS * 2000;
-      assert.ok(refused > (times - 2.2) * capacity, `${refused} were refused`);
+      assert.ok(refused > (times - 2.2) * capacity, `${refused} were rejected`);
       assert.ok(done > 0.9 * capacity, `only ${done} were done`);
-      assert.ok(longestMs < withinMs, `somebody waited for ${longestMs} ms`);
+      assert.ok(longestMs < withinMs, `a caller waited for ${longestMs} ms`);
     });
   }
 });
 
-describe('under an overload that lasts', () => {
+describe('under a sustained overload', () => {
   const arrivals = (): number => 2 * PER_MS;
 
-  test('the queue is short, and the node as busy as with a long one', () => {
+  test('keeps the queue short without losing throughput', () => {
     const { done, lastMs } = serve({ durationMs: 3000, arrivals });
     assert.ok(done > 0.99 * 3000 * PER_MS && lastMs < 60, `${done} were done, the last in ${lastMs} ms`);
   });
 
-  test('fewer large requests are enough for that', () => {
+  test('keeps fewer requests queued when they are large', () => {
     assert.ok(serve({ durationMs: 3000, arrivals: () => 2, perMs: 1, request: new Uint8Array(1 << 20) }).lastMs < 60);
   });
 
-  test('a node far away from its leader keeps enough under way', () => {
+  test('keeps enough requests in flight when the latency to the leader is high', () => {
     assert.ok(serve({ durationMs: 4000, arrivals, latencyMs: 150 }).done > 0.95 * 4000 * PER_MS);
   });
 
-  test('no flood gets in while nothing is answered', () => {
+  test('keeps rejecting during a stall', () => {
     assert.ok(serve({ durationMs: 3300, arrivals, isStill: (ms) => ms >= 2000 && ms < 3000 }).lastMs < 60);
   });
 
-  test('bursts are taken whole again when it is over', () => {
+  test('admits whole bursts again after the overload ends', () => {
     const bursts = (ms: number): number => (ms % 500 === 499 ? 2500 : 0);
     assert.ok(serve({ durationMs: 4000, arrivals: (ms) => (ms < 2000 ? arrivals() : bursts(ms)) }).refusedAtMs < 2000);
   });

@@ -31,7 +31,7 @@ function makeKit() {
   return Object.assign(kit, { calls, reads, apply, lastId });
 }
 
-test('each read gets the position that was granted to it', async () => {
+test('resolves each read with the position that was granted to it', async () => {
   const { reads, posted, lastId } = makeKit();
   const first = reads.position('read-index', OPTIONS);
   const firstId = lastId();
@@ -46,7 +46,7 @@ test('each read gets the position that was granted to it', async () => {
   assert.deepEqual(await second, { readLogId: logId(2, 8), leaseUntilMs: 400 });
 });
 
-test('the reads of a turn are one question, even if the first gives up, and later ones are another', async () => {
+test('shares one ReadIndex request among the reads of a step, even if the first is aborted', async () => {
   const { reads, posted, lastId } = makeKit();
   const abort = new AbortController();
   const first = reads.position('read-index', { ...OPTIONS, signal: abort.signal });
@@ -63,7 +63,7 @@ test('the reads of a turn are one question, even if the first gives up, and late
   assert.equal(later.status(), 'pending');
 });
 
-test('a rejection is a typed error', async () => {
+test('converts a rejection to a typed error', async () => {
   const { reads, lastId } = makeKit();
   const first = reads.position('read-index', OPTIONS);
   const rejection = { code: 'quorum-not-enough', voters: [1, 2, 3], confirmed: [1] } as const;
@@ -76,14 +76,14 @@ test('a rejection is a typed error', async () => {
   await assert.rejects(second, NotLeaderError);
 });
 
-test('a read that is not granted in time changed nothing', async () => {
+test('times out safely when a read is not granted', async () => {
   const { time, reads } = makeKit();
   const read = watch(reads.position('read-index', { timeoutMs: 100 }));
   await time.advance(100);
   assert.ok(read.result?.status === 'rejected' && read.result.reason instanceof TimeoutError);
 });
 
-test('an abort rejects with its reason', async () => {
+test('rejects with the abort reason', async () => {
   const { reads } = makeKit();
   const abort = new AbortController();
   const read = reads.position('read-index', { ...OPTIONS, signal: abort.signal });
@@ -92,7 +92,7 @@ test('an abort rejects with its reason', async () => {
   await assert.rejects(read, reason);
 });
 
-test('what is applied already is not waited for, the rest until it is applied', async () => {
+test('waits for an index only until it is applied', async () => {
   const { reads, apply } = makeKit();
   await reads.whenApplied(5, OPTIONS);
   const [six, eight] = [watch(reads.whenApplied(6, OPTIONS)), watch(reads.whenApplied(8, OPTIONS))];
@@ -107,7 +107,7 @@ test('what is applied already is not waited for, the rest until it is applied', 
   assert.equal(eight.status(), 'fulfilled');
 });
 
-test('a wait for an apply has a deadline, and does not disturb the others', async () => {
+test('times out one wait for an index without affecting the others', async () => {
   const { time, reads, apply } = makeKit();
   const short = watch(reads.whenApplied(6, { timeoutMs: 100 }));
   const long = watch(reads.whenApplied(6, { timeoutMs: 1000 }));
@@ -118,7 +118,7 @@ test('a wait for an apply has a deadline, and does not disturb the others', asyn
   assert.equal(long.status(), 'fulfilled');
 });
 
-/** An index that counts how often it is compared with another one. */
+/** An index that counts how often it is compared. */
 function countedIndex(index: number) {
   const counted = {
     looks: 0,
@@ -130,10 +130,10 @@ function countedIndex(index: number) {
   return counted;
 }
 
-test('a read that waits for a later entry is not looked at when others are applied', async () => {
+test('does not examine a read for a later index when earlier entries are applied', async () => {
   const { reads, apply } = makeKit();
   const far = countedIndex(1e6);
-  // A cast: JavaScript compares and subtracts it as the number that it stands for.
+  // Safe: JavaScript converts the object to a number in comparisons and subtractions.
   const farIndex = far as unknown as number;
   const reading = Array.from({ length: 2000 }, () => watch(reads.whenApplied(farIndex, OPTIONS)));
   far.looks = 0;
@@ -149,7 +149,7 @@ test('a read that waits for a later entry is not looked at when others are appli
   assert.ok(reading.every((read) => read.status() === 'fulfilled'));
 });
 
-test('there is a limit to the reads that wait on a node that is behind', async () => {
+test('limits the pending reads on a lagging node', async () => {
   const { reads, apply } = makeKit();
   const waiting = Array.from({ length: 5000 }, () => watch(reads.whenReadable(7, OPTIONS)));
   await assert.rejects(reads.whenReadable(7, OPTIONS), BusyError);
@@ -159,7 +159,7 @@ test('there is a limit to the reads that wait on a node that is behind', async (
   assert.ok(waiting.every((read) => read.status() === 'fulfilled'));
 });
 
-test('at the end all that waits is rejected, and so is what comes later', async () => {
+test('rejects pending and later reads after stop', async () => {
   const { time, calls, reads } = makeKit();
   const waiting = [reads.position('read-index', OPTIONS), reads.whenApplied(9, OPTIONS)].map((read) =>
     watch<unknown>(read),

@@ -10,7 +10,7 @@ import { basicNode, entries } from '../support/fake-node.ts';
 import { FakeLogStore } from '../support/fake-stores.ts';
 import { settle } from '../support/fake-time.ts';
 
-/** A log of 1 to 20, of which 11 to 20 are cached. */
+/** A log with entries 1 to 20, of which 11 to 20 are cached. */
 async function makeKit() {
   const store = new FakeLogStore();
   await store.open({ nodeId: 1, clusterName: 'test', newInstanceId: 'i' });
@@ -53,7 +53,7 @@ function ranges(messages: readonly Message[]): string[] {
   );
 }
 
-test('cached entries are sent at once, as the array that was appended', async () => {
+test('sends cached entries synchronously, as the array that was appended', async () => {
   const { replicator, connection, cached } = await makeKit();
   replicator.replicate(replicate(11, 21));
   const [message] = connection.take();
@@ -66,7 +66,7 @@ test('cached entries are sent at once, as the array that was appended', async ()
   );
 });
 
-test('entries from the store keep their order among themselves and before cached ones', async () => {
+test('keeps appends in order when some entries come from the store', async () => {
   const { replicator, connection, store } = await makeKit();
   store.gate.hold('read');
   replicator.replicate(replicate(1, 6));
@@ -81,7 +81,7 @@ test('entries from the store keep their order among themselves and before cached
   assert.deepEqual(ranges(connection.take()), ['16-20']);
 });
 
-test('an append without entries is not lost behind a read, wherever it stands in the log', async () => {
+test('sends an empty append that is queued behind a read, at any log position', async () => {
   const kit = await makeKit();
   for (const [fromIndex, toIndex] of [
     [1, 6],
@@ -94,7 +94,7 @@ test('an append without entries is not lost behind a read, wherever it stands in
   assert.deepEqual([kit.connection.take().length, kit.lost], [3, []]);
 });
 
-test('what was cached when its append began to wait is not read, though the cache lets go of it', async () => {
+test('does not read entries that were cached when the append was queued', async () => {
   const { replicator, connection, store, cache } = await makeKit();
   replicator.replicate(replicate(6, 11));
   replicator.replicate(replicate(11, 21));
@@ -103,7 +103,7 @@ test('what was cached when its append began to wait is not read, though the cach
   assert.deepEqual([ranges(connection.take()), store.gate.count('read')], [['6-10', '11-20'], 1]);
 });
 
-test('small messages do not wait for entries from the store', async () => {
+test('does not delay other messages while it reads from the store', async () => {
   const { replicator, connection, store } = await makeKit();
   store.gate.hold('read');
   replicator.replicate(replicate(1, 6));
@@ -112,7 +112,7 @@ test('small messages do not wait for entries from the store', async () => {
   assert.deepEqual(ranges(connection.take()), ['timeout-now']);
 });
 
-test('an append of a term that is over is dropped, before or after its entries were read', async () => {
+test('drops an append of an earlier term, before or after reading its entries', async () => {
   const kit = await makeKit();
   kit.store.gate.hold('read');
   kit.replicator.replicate(replicate(1, 6));
@@ -125,7 +125,7 @@ test('an append of a term that is over is dropped, before or after its entries w
   assert.equal(kit.store.gate.count('read'), 1);
 });
 
-test('entries that were purged meanwhile count as lost: the core looks for the position anew', async () => {
+test('reports a lost message when the entries were purged in the meantime', async () => {
   const kit = await makeKit();
   await kit.store.purge(logId(1, 5));
   kit.replicator.replicate(replicate(1, 6));
@@ -133,7 +133,7 @@ test('entries that were purged meanwhile count as lost: the core looks for the p
   assert.deepEqual([kit.connection.sent, kit.lost, kit.failures], [[], [2], []]);
 });
 
-test('a log that can not be read is a failure of the node', async () => {
+test('reports a failure when the log cannot be read', async () => {
   const kit = await makeKit();
   const broken = new Error('bad sector');
   kit.store.gate.failNext('read', broken);
@@ -142,16 +142,16 @@ test('a log that can not be read is a failure of the node', async () => {
   assert.deepEqual([kit.connection.sent, kit.failures], [[], [broken]]);
 });
 
-test('what a full queue drops is reported as lost', async () => {
+test('reports a lost message when the send queue is full', async () => {
   const kit = await makeKit();
   kit.connection.isFull = true;
   kit.replicator.replicate(replicate(11, 16));
   assert.deepEqual(kit.lost, [2]);
 });
 
-test('a peer that takes less at once gets the same entries in more messages', async () => {
+test('splits an append for a peer with a lower message limit', async () => {
   const { replicator, connection } = await makeKit();
-  // One entry has some bytes of payload and 48 around it.
+  // Each entry has a few bytes of payload and 48 bytes of overhead.
   connection.maxMessageBytes = 256 + 200;
   replicator.replicate(replicate(11, 21));
   const messages = connection.take();

@@ -5,13 +5,13 @@ import type { FakeTime } from '../support/fake-time.ts';
 
 const SLOW_ID = 3;
 const SLOW_MS = 200;
-/** Of entries that are durable, and of those that are not: the leader sends no more before it hears of them. */
+/** The leader sends no more than this before it receives an acknowledgement, for durable and for pending entries. */
 const LIMIT_BYTES = 64 * 1024;
 const REQUEST = 'x'.repeat(1000);
 
 const after = (time: FakeTime): Promise<void> => new Promise((resolve) => time.setTimer(SLOW_MS, resolve));
 
-/** Each makes node 3 slow, and returns what ends that. */
+/** Each function slows node 3 down, and returns a function that undoes it. */
 const SLOW: { readonly [what: string]: (node: FakeNode, cluster: FakeCluster) => () => void } = {
   'a slow disk': ({ logStore }, { time }) => {
     const append = logStore.append.bind(logStore);
@@ -20,11 +20,11 @@ const SLOW: { readonly [what: string]: (node: FakeNode, cluster: FakeCluster) =>
       logStore.append = append;
     };
   },
-  'a thin line': ({ runtime }, { time }) => {
+  'a slow connection': ({ runtime }, { time }) => {
     const { inbound } = runtime;
     const receive = inbound.receive.bind(inbound);
     let freeMs = 0;
-    // A quarter of what is written gets through, and heartbeats wait behind it.
+    // The connection carries a quarter of the written data, and heartbeats queue behind it.
     inbound.receive = (from, message, reply) => {
       freeMs = Math.max(freeMs, time.nowMs()) + (message.type === 'append-request' ? 4 * message.entries.length : 0);
       time.setTimer(freeMs - time.nowMs(), () => receive(from, message, reply));
@@ -43,7 +43,7 @@ const SLOW: { readonly [what: string]: (node: FakeNode, cluster: FakeCluster) =>
 };
 
 for (const [what, slowDown] of Object.entries(SLOW)) {
-  test(`a follower with ${what} slows nobody, and catches up`, async () => {
+  test(`a follower with ${what} catches up without slowing the others down`, async () => {
     const cluster = await new FakeCluster({
       config: { logCacheBytes: LIMIT_BYTES, maxInflightBytes: LIMIT_BYTES, maxPayloadBytes: LIMIT_BYTES },
     }).form();
@@ -67,7 +67,7 @@ for (const [what, slowDown] of Object.entries(SLOW)) {
     }
     await Promise.all(calls);
     assert.equal(answered, 2000);
-    assert.ok(slowestMs < SLOW_MS, `somebody waited ${slowestMs} ms for node ${SLOW_ID}`);
+    assert.ok(slowestMs < SLOW_MS, `a caller waited ${slowestMs} ms for node ${SLOW_ID}`);
     speedUp();
     await time.until(() => slow.runtime.appliedLogId.index === leader.runtime.appliedLogId.index);
     await cluster.close();
@@ -78,7 +78,7 @@ for (const [tails, isKept] of [
   [10, true],
   [80, false],
 ] as const) {
-  test(`for a follower that is ${tails} tails behind the log is ${isKept ? 'kept' : 'cut'}`, async () => {
+  test(`${isKept ? 'retains' : 'purges'} the log for a follower that is ${tails} times the retained tail behind`, async () => {
     const config = { snapshotLogsSinceLast: 500, maxInSnapshotLogToKeep: 101, maxInflightAppends: 4 };
     const cluster = await new FakeCluster({ config }).form();
     const { time, leader } = cluster;

@@ -1,9 +1,9 @@
-/** State machines that work asynchronously: their state may be ahead of what they have answered. */
+/** An asynchronous state machine, whose state can be ahead of the results that it has returned. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { FakeCluster, type FakeNode, watch } from '../support/fake-node.ts';
 
-/** From now on what is applied takes effect at once, and is answered when the returned function was called. */
+/** From now on, `apply` changes the state immediately but resolves only after the returned function is called. */
 function holdAnswers({ stateMachine }: FakeNode): () => void {
   const { promise, resolve } = Promise.withResolvers<void>();
   const apply = stateMachine.apply.bind(stateMachine);
@@ -15,7 +15,7 @@ function holdAnswers({ stateMachine }: FakeNode): () => void {
   return resolve;
 }
 
-test('a snapshot of more than has been answered is published once it is, and the node goes on', async () => {
+test('delays publishing a snapshot until the apply call that it covers has resolved', async () => {
   const cluster = await new FakeCluster({ ids: [1], config: { snapshotLogsSinceLast: 0 } }).form();
   const { leader, time } = cluster;
   const { runtime, stateMachine } = leader;

@@ -8,7 +8,7 @@ function types(messages: readonly Message[]): string[] {
   return [...new Set(messages.map(({ type }) => type))].sort();
 }
 
-test('rule 2 after a stall a heartbeat that waits in a socket prevents the election', async () => {
+test('starts no election after a stall when a heartbeat is waiting in a socket', async () => {
   const peers = await new ScriptedPeers().follow();
   const { time, node } = peers;
   time.spend(10_000);
@@ -19,7 +19,7 @@ test('rule 2 after a stall a heartbeat that waits in a socket prevents the elect
   assert.deepEqual([node.runtime.status.role, node.runtime.status.term], ['follower', 5]);
 });
 
-test('rule 2 after a stall with nothing in the sockets the node campaigns', async () => {
+test('starts an election after a stall when no heartbeat is waiting', async () => {
   const peers = await new ScriptedPeers().follow();
   peers.time.spend(10_000);
   await peers.time.runTurn();
@@ -27,7 +27,7 @@ test('rule 2 after a stall with nothing in the sockets the node campaigns', asyn
   assert.deepEqual(types(peers.takeSent()), ['pre-vote-request']);
 });
 
-test('rule 2 a leader that stalled counts the acknowledgements that wait before it gives up', async () => {
+test('processes waiting acknowledgements before a stalled leader checks its quorum', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node } = peers;
   await time.advance(49);
@@ -52,7 +52,7 @@ test('rule 2 a leader that stalled counts the acknowledgements that wait before 
   assert.equal(node.isLeader, true);
 });
 
-test('rule 2 a stalled leader finds its lease expired, however quickly it is asked', async () => {
+test('treats the lease as expired immediately after the leader stalls', async () => {
   const peers = await new ScriptedPeers({ leaseReads: true }).lead();
   const { time, node } = peers;
   await time.advance(100);
@@ -72,7 +72,7 @@ async function ask({ time, node }: ScriptedPeers) {
   return await position;
 }
 
-test('rule 2 jumps of the wall clock change nothing but the time on entries', async () => {
+test('changes only entry timestamps when the wall clock jumps', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node } = peers;
   const { term } = node.runtime.status;

@@ -9,7 +9,7 @@ async function formed(config: object = {}): Promise<FakeCluster> {
   return await new FakeCluster({ config }).form();
 }
 
-/** Writes through the leader and runs until it is applied by all who still run. */
+/** Writes through the leader, and runs until all running nodes have applied the entry. */
 async function write(cluster: FakeCluster, text: string): Promise<void> {
   const { leader } = cluster;
   const answer = leader.propose(text);
@@ -24,13 +24,13 @@ function running(cluster: FakeCluster): FakeNode[] {
 function assertFatal({ runtime, logStore }: FakeNode): void {
   assert.ok(runtime.stopped instanceof FatalError, 'the node still runs');
   const { cause } = runtime.stopped;
-  // A later write may be the first to say that an earlier one failed.
+  // An earlier failure may first be reported by a later write.
   assert.ok(cause === BROKEN || (cause instanceof Error && cause.cause === BROKEN), String(cause));
   assert.equal(logStore.gate.count('close'), 1);
 }
 
-/** The two others carry on, and lose nothing. */
-async function assertOthersGoOn(cluster: FakeCluster, failed: FakeNode, before: readonly string[]): Promise<void> {
+/** Asserts that the other two nodes continue and lose no writes. */
+async function assertOthersContinue(cluster: FakeCluster, failed: FakeNode, before: readonly string[]): Promise<void> {
   const others = [...cluster.nodes.keys()].filter((id) => id !== failed.id);
   await cluster.elected(others);
   await write(cluster, 'after');
@@ -43,19 +43,19 @@ async function assertOthersGoOn(cluster: FakeCluster, failed: FakeNode, before: 
   await cluster.close();
 }
 
-test('a write that fails when nobody waits for it stops the node at once', async () => {
+test('stops the node immediately when a background write fails', async () => {
   const cluster = await formed();
   await write(cluster, 'before');
   const { leader } = cluster;
   leader.logStore.onFailure(BROKEN);
   await cluster.time.advance(200);
   assertFatal(leader);
-  await assertOthersGoOn(cluster, leader, ['before']);
+  await assertOthersContinue(cluster, leader, ['before']);
 });
 
 for (const role of ['leader', 'follower'] as const) {
   for (const call of ['append', 'saveCommitted'] as const) {
-    test(`a failed ${call} on a ${role} stops it; nothing that is missing was acknowledged, the others carry on`, async () => {
+    test(`stops a ${role} whose ${call} fails, without losing acknowledged writes`, async () => {
       const cluster = await formed();
       await write(cluster, 'before');
       const [follower] = cluster.followers;
@@ -65,12 +65,12 @@ for (const role of ['leader', 'follower'] as const) {
       const answer = watch(cluster.leader.propose('during'));
       await cluster.time.advance(200);
       assertFatal(node);
-      await assertOthersGoOn(cluster, node, answer.status() === 'fulfilled' ? ['before', 'during'] : ['before']);
+      await assertOthersContinue(cluster, node, answer.status() === 'fulfilled' ? ['before', 'during'] : ['before']);
     });
   }
 }
 
-test('a failed hard state means no vote: the node stops before it grants one', async () => {
+test('stops before granting a vote when the hard state cannot be written', async () => {
   const cluster = await formed();
   await write(cluster, 'before');
   const { leader, followers } = cluster;
@@ -82,10 +82,10 @@ test('a failed hard state means no vote: the node stops before it grants one', a
   assertFatal(voter);
   assert.equal(candidate.isLeader, false);
   cluster.hub.heal();
-  await assertOthersGoOn(cluster, voter, ['before']);
+  await assertOthersContinue(cluster, voter, ['before']);
 });
 
-test('a candidate that cannot write its own vote never leads', async () => {
+test('never elects a candidate that cannot write its own vote', async () => {
   const cluster = await formed();
   const { leader, followers } = cluster;
   const [candidate, voter] = followers;
@@ -98,10 +98,10 @@ test('a candidate that cannot write its own vote never leads', async () => {
   assert.equal(candidate.eventsOf('role-changed').filter(({ role }) => role === 'leader').length, 0);
   voter.runtime.group.post({ type: 'switch', tick: true, heartbeat: true, elect: true });
   cluster.hub.heal();
-  await assertOthersGoOn(cluster, candidate, []);
+  await assertOthersContinue(cluster, candidate, []);
 });
 
-test('a failed truncation stops the follower before it acknowledges what should take its place', async () => {
+test('stops a follower whose truncation fails before it acknowledges the new entries', async () => {
   const cluster = await formed();
   await write(cluster, 'before');
   const old = cluster.leader;
@@ -118,10 +118,10 @@ test('a failed truncation stops the follower before it acknowledges what should 
   for (const { stateMachine } of running(cluster)) {
     assert.ok(!stateMachine.state.includes('uncommitted'));
   }
-  await assertOthersGoOn(cluster, old, ['before']);
+  await assertOthersContinue(cluster, old, ['before']);
 });
 
-test('a failed purge stops the node', async () => {
+test('stops the node when a purge fails', async () => {
   const cluster = await formed({ snapshotLogsSinceLast: 5, maxInSnapshotLogToKeep: 0 });
   const [node] = cluster.followers;
   assert.ok(node !== undefined);
@@ -130,10 +130,10 @@ test('a failed purge stops the node', async () => {
     await write(cluster, `r${request}`);
   }
   assertFatal(node);
-  await assertOthersGoOn(cluster, node, ['r0', 'r7']);
+  await assertOthersContinue(cluster, node, ['r0', 'r7']);
 });
 
-test('a failed identity stops the node that joins before it promises anything', async () => {
+test('stops a joining node before it acknowledges anything when its identity cannot be written', async () => {
   const cluster = await formed();
   const joiner = await cluster.add(4);
   joiner.logStore.gate.failNext('saveIdentity', BROKEN);
@@ -154,7 +154,7 @@ test('a failed identity stops the node that joins before it promises anything', 
   await cluster.close();
 });
 
-test('a failed identity stops the node that forms a cluster too, and the caller learns it', async () => {
+test('stops a bootstrapping node and rejects the call when its identity cannot be written', async () => {
   const cluster = new FakeCluster();
   const node = await cluster.add(1);
   node.logStore.gate.failNext('saveIdentity', BROKEN);
@@ -164,7 +164,7 @@ test('a failed identity stops the node that forms a cluster too, and the caller 
 });
 
 for (const call of ['create', 'write', 'publish'] as const) {
-  test(`a snapshot store that fails at ${call} stops that node alone`, async () => {
+  test(`stops only the node whose snapshot store fails at ${call}`, async () => {
     const cluster = await formed({ snapshotLogsSinceLast: 5, maxInSnapshotLogToKeep: 0 });
     const [node] = cluster.followers;
     assert.ok(node !== undefined);
@@ -177,12 +177,12 @@ for (const call of ['create', 'write', 'publish'] as const) {
     assertFatal(node);
     assert.deepEqual(node.eventsOf('snapshot-built'), []);
     assert.equal(node.snapshotStore.openWriters, 0);
-    await assertOthersGoOn(cluster, node, requests);
+    await assertOthersContinue(cluster, node, requests);
   });
 }
 
 for (const call of ['snapshot', 'chunk'] as const) {
-  test(`a state machine that fails at ${call} costs the snapshot, not the node`, async () => {
+  test(`keeps the node running when a snapshot fails in the state machine at ${call}`, async () => {
     const cluster = await formed({ snapshotLogsSinceLast: 5 });
     const { leader } = cluster;
     leader.stateMachine.gate.failNext(call, BROKEN);
@@ -200,7 +200,7 @@ for (const call of ['snapshot', 'chunk'] as const) {
   });
 }
 
-test('an apply that throws on one node stops that node alone', async () => {
+test('stops only the node whose apply throws', async () => {
   const cluster = await formed();
   const [node] = cluster.followers;
   assert.ok(node !== undefined);
@@ -211,10 +211,10 @@ test('an apply that throws on one node stops that node alone', async () => {
   assert.equal((await answer).response, 'done during');
   assertFatal(node);
   assert.ok(!node.stateMachine.state.includes('during'));
-  await assertOthersGoOn(cluster, node, ['before', 'during']);
+  await assertOthersContinue(cluster, node, ['before', 'during']);
 });
 
-test('a leader whose apply throws answers nobody', async () => {
+test("returns no response when the leader's apply throws", async () => {
   const cluster = await formed();
   const { leader } = cluster;
   leader.stateMachine.gate.failNext('apply', BROKEN);
@@ -222,10 +222,10 @@ test('a leader whose apply throws answers nobody', async () => {
   await cluster.time.advance(200);
   assertFatal(leader);
   assert.equal(answer.status(), 'rejected');
-  await assertOthersGoOn(cluster, leader, ['during']);
+  await assertOthersContinue(cluster, leader, ['during']);
 });
 
-/** A follower that only a snapshot can help: it was away while the log was cut. */
+/** Returns a follower that needs a snapshot, because the log was purged while it was disconnected. */
 async function lagging(): Promise<{ readonly cluster: FakeCluster; readonly node: FakeNode }> {
   const cluster = await formed({ snapshotLogsSinceLast: 5, maxInSnapshotLogToKeep: 0 });
   const [node] = cluster.followers;
@@ -243,7 +243,7 @@ for (const [call, breakNext] of [
   ['restore', (node: FakeNode) => node.stateMachine.gate.failNext('restore', BROKEN)],
   ['purge', (node: FakeNode) => node.logStore.gate.failNext('purge', BROKEN)],
 ] as const) {
-  test(`a failed ${call} while a snapshot is installed stops the follower, and it acknowledges nothing`, async () => {
+  test(`stops a follower without an acknowledgement when ${call} fails during a snapshot installation`, async () => {
     const { cluster, node } = await lagging();
     breakNext(node);
     const { leader } = cluster;
@@ -252,11 +252,11 @@ for (const [call, breakNext] of [
     assertFatal(node);
     const matchIndex = leader.runtime.metrics().replication?.get(node.id)?.matchIndex ?? 0;
     assert.ok(matchIndex < 10, `the leader believes that it holds ${matchIndex}`);
-    await assertOthersGoOn(cluster, node, ['r0', 'r11']);
+    await assertOthersContinue(cluster, node, ['r0', 'r11']);
   });
 }
 
-test('a follower that died while it installed a snapshot comes back from its stores', async () => {
+test('restarts a follower that failed during a snapshot installation', async () => {
   const { cluster, node } = await lagging();
   node.stateMachine.gate.failNext('restore', BROKEN);
   cluster.hub.heal();
@@ -270,7 +270,7 @@ test('a follower that died while it installed a snapshot comes back from its sto
   await cluster.close();
 });
 
-test('appends that come during a slow installation are kept, and applied after it', async () => {
+test('applies entries that arrive during a slow snapshot installation afterwards', async () => {
   const { cluster, node } = await lagging();
   node.stateMachine.gate.hold('restore');
   cluster.hub.heal();
@@ -287,7 +287,7 @@ test('appends that come during a slow installation are kept, and applied after i
   await cluster.close();
 });
 
-test('a local snapshot that becomes due while one of the leader waits to be installed stays out of its way', async () => {
+test('does not let a local snapshot preempt one from the leader that is waiting to be installed', async () => {
   const { cluster, node } = await lagging();
   node.stateMachine.gate.hold('restore');
   cluster.hub.heal();

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Ticker } from '../../src/engine/ticker.ts';
+import { Ticker } from '../../src/engine/step-scheduler.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
 function makeTicker(): { readonly time: FakeTime; readonly ticker: Ticker; readonly due: number[] } {
@@ -9,7 +9,7 @@ function makeTicker(): { readonly time: FakeTime; readonly ticker: Ticker; reado
   return { time, ticker: new Ticker(time, time, () => due.push(time.nowMs())), due };
 }
 
-test('the deadline is acted on once, when it is due', async () => {
+test('fires once when the deadline is due', async () => {
   const { time, ticker, due } = makeTicker();
   ticker.arm(100);
   await time.advance(99);
@@ -18,7 +18,7 @@ test('the deadline is acted on once, when it is due', async () => {
   assert.deepEqual(due, [100]);
 });
 
-test('an earlier deadline replaces the one that is armed, a later one leaves it', async () => {
+test('moves the timer for an earlier deadline but not for a later one', async () => {
   const { time, ticker, due } = makeTicker();
   ticker.arm(100);
   ticker.arm(200);
@@ -28,7 +28,7 @@ test('an earlier deadline replaces the one that is armed, a later one leaves it'
   assert.deepEqual(due, [50]);
 });
 
-test('rule 2 after a stall the I/O that waits is read before the deadline is acted on', async () => {
+test('reads pending I/O before it fires after a stall', async () => {
   const { time, ticker } = makeTicker();
   const order: string[] = [];
   const stalled = new Ticker(time, time, () => order.push('deadline'));
@@ -40,13 +40,13 @@ test('rule 2 after a stall the I/O that waits is read before the deadline is act
   ticker.stop();
 });
 
-test('no deadline means no timer', () => {
+test('sets no timer without a deadline', () => {
   const { time, ticker } = makeTicker();
   ticker.arm(Number.POSITIVE_INFINITY);
   assert.equal(time.timerCount, 0);
 });
 
-test('after stop nothing is due any more, not even what had fired already', async () => {
+test('does not fire after stop, even if the timer had already expired', async () => {
   const { time, ticker, due } = makeTicker();
   ticker.arm(100);
   time.spend(100);

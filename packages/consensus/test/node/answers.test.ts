@@ -146,7 +146,7 @@ test('a response that can not travel is refused by every node, also by the one t
   );
   for (const { node } of nodes) {
     const message =
-      "the outcome is unknown: the request was applied, but its response can't be carried to whoever asked: " +
+      'the outcome is unknown: the request was applied, but its response cannot be encoded or decoded: ' +
       "response.callback can't be encoded: a function; use plain data";
     await assert.rejects(node.propose(1), { code: 'INDETERMINATE', message });
   }

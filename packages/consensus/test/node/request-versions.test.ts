@@ -74,9 +74,12 @@ test('a new version holds from one entry on, on all nodes, once the last of them
   const follower = [1, 2, 3].find((id) => id !== leader.nodeId) ?? 0;
   await cluster.stop(follower);
   releases.versions.set(follower, { min: 1, max: 1 });
-  await assert.rejects(cluster.startNode(follower), /up to 1: start a release that has 2/);
+  await assert.rejects(cluster.startNode(follower), /up to 1; start a release that supports version 2/);
   releases.versions.set(follower, { min: 2, max: 2 });
-  await assert.rejects(cluster.startNode(follower), /has requests of version 1, and this release begins with 2/);
+  await assert.rejects(
+    cluster.startNode(follower),
+    /has requests of version 1, but this release supports only 2 and later/,
+  );
 
   // With a snapshot behind the last request of version 1 that release needs nothing of it.
   releases.versions.set(follower, { min: 1, max: 2 });

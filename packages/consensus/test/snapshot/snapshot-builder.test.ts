@@ -62,7 +62,7 @@ function builtIndexes({ built }: { readonly built: readonly StoredSnapshot[] }):
   return built.map(({ meta }) => meta.lastLogId.index);
 }
 
-test('a snapshot is built after every so many entries, the same on all nodes', async () => {
+test('builds a snapshot at every multiple of the interval', async () => {
   const kit = await makeKit();
   for (let index = 1; index <= 35; index += 1) {
     kit.apply(index);
@@ -73,7 +73,7 @@ test('a snapshot is built after every so many entries, the same on all nodes', a
   assert.equal(latest?.snapshot.meta.lastLogId.index, 30);
 });
 
-test('also after a restart, and after a snapshot of the leader', async () => {
+test('keeps to the multiples after a restart and after an installed snapshot', async () => {
   const kit = await makeKit({ lastSnapshot: 11 });
   kit.machine.setApplied({ ...kit.machine.applied(), lastApplied: logId(1, 11) });
   kit.apply(19);
@@ -150,7 +150,7 @@ test('reports builds as failing until one succeeds or the retries stop', async (
   assert.deepEqual([kit.builder.isFailing, builtIndexes(kit)], [false, [5]]);
 });
 
-test('one is also built when the log has grown by so many bytes, and by no fewer than the last one has', async () => {
+test('builds a snapshot when the log reaches both the size threshold and the size of the last snapshot', async () => {
   const kit = await makeKit({ logsSinceLast: 1000, logBytesSinceLast: 200, lastBytes: 300 });
   const applyUpTo = async (last: number): Promise<void> => {
     for (let index = kit.machine.applied().lastApplied.index + 1; index <= last; index += 1) {
@@ -162,7 +162,7 @@ test('one is also built when the log has grown by so many bytes, and by no fewer
   assert.deepEqual(builtIndexes(kit), []);
   await applyUpTo(49);
   assert.deepEqual(builtIndexes(kit), [30]);
-  // One of 500 bytes came from the leader.
+  // A snapshot of 500 bytes arrives from the leader.
   kit.builder.onInstalled(49, 500);
   await applyUpTo(98);
   assert.deepEqual(builtIndexes(kit), [30]);
@@ -170,7 +170,7 @@ test('one is also built when the log has grown by so many bytes, and by no fewer
   assert.deepEqual(builtIndexes(kit), [30, 99]);
 });
 
-test('a large state is not built for a short log: when both are as large, after entries that all nodes choose', async () => {
+test('skips intervals until the log is as large as the state', async () => {
   // 400 kB of log in each interval.
   const kit = await makeKit({ logsSinceLast: 40_000, lastBytes: 1_500_000 });
   const applyTo = async (...indexes: readonly number[]): Promise<void> => {
@@ -186,10 +186,10 @@ test('a large state is not built for a short log: when both are as large, after 
   assert.deepEqual([builtIndexes(kit), kit.failures.length], [[], 1]);
   await kit.time.advance(BACKOFF_MS);
   await applyTo(164_000);
-  assert.deepEqual(builtIndexes(kit), [164_000], 'what failed is tried again soon');
+  assert.deepEqual(builtIndexes(kit), [164_000], 'the failed build is retried after the backoff');
 });
 
-/** Which of the intervals from `first` on end with a snapshot, when they end at these times of the log. */
+/** Returns the intervals, numbered from `first`, that end with a snapshot when they end at the given log times. */
 async function pacedOf(timesMs: readonly number[], options: KitOptions = {}, first = 1): Promise<number[]> {
   const { logsSinceLast = 10_000 } = options;
   const kit = await makeKit({ logsSinceLast, lastSnapshot: (first - 1) * logsSinceLast, ...options });
@@ -204,21 +204,21 @@ async function pacedOf(timesMs: readonly number[], options: KitOptions = {}, fir
 
 const BUSY_MS = [100, 400, 900, 1100, 1500, 1999, 2000, 9000];
 
-test('a busy node builds one in each second of the log, and so does one that has started meanwhile', async () => {
+test('builds one snapshot per second of log time, at the same indexes after a restart', async () => {
   assert.deepEqual(await pacedOf(BUSY_MS), [1, 4, 7, 8]);
   assert.deepEqual(await pacedOf(BUSY_MS.slice(2), {}, 3), [3, 4, 7, 8]);
 });
 
-test('none is left out of short intervals, nor for a log in memory', async () => {
+test('does not limit the rate for short intervals or an in-memory log', async () => {
   assert.deepEqual(await pacedOf(BUSY_MS, { logsSinceLast: 9999 }), [1, 2, 3, 4, 5, 6, 7, 8]);
   assert.deepEqual(await pacedOf(BUSY_MS, { isLogDurable: false }), [1, 2, 3, 4, 5, 6, 7, 8]);
 });
 
-test('some are built while the time of the log stands still', async () => {
+test('still builds snapshots while log time stalls', async () => {
   assert.deepEqual(await pacedOf(new Array(70).fill(5000)), [1, 32, 64]);
 });
 
-test('0 means only on demand', async () => {
+test('builds only on demand when the interval is 0', async () => {
   const kit = await makeKit({ logsSinceLast: 0 });
   kit.apply(100);
   await kit.time.runTurns();
@@ -228,7 +228,7 @@ test('0 means only on demand', async () => {
   assert.equal(await drive(kit.time, kit.builder.build()), null);
 });
 
-test('one is built at a time; a call made meanwhile joins', async () => {
+test('lets a second call join the build in progress', async () => {
   const kit = await makeKit();
   kit.machine.gate.hold('chunk');
   kit.apply(10);
@@ -242,7 +242,7 @@ test('one is built at a time; a call made meanwhile joins', async () => {
   assert.deepEqual(builtIndexes(kit), [10]);
 });
 
-test('the loop gets a turn between two chunks', async () => {
+test('yields to the event loop between chunks', async () => {
   const kit = await makeKit();
   kit.apply(40);
   let turns = 0;
@@ -256,7 +256,7 @@ test('the loop gets a turn between two chunks', async () => {
 });
 
 for (const call of ['create', 'write', 'publish'] as const) {
-  test(`a store that fails at ${call}: view and writer are closed, the failure is told, the next one succeeds`, async () => {
+  test(`cleans up, reports the failure and retries when the store fails at ${call}`, async () => {
     const kit = await makeKit();
     const broken = new Error('full');
     kit.store.gate.failNext(call, broken);
@@ -273,7 +273,7 @@ for (const call of ['create', 'write', 'publish'] as const) {
 }
 
 for (const call of ['snapshot', 'chunk'] as const) {
-  test(`a state machine that fails at ${call}: view and writer are closed, the failure is told`, async () => {
+  test(`cleans up and reports the failure when the state machine fails at ${call}`, async () => {
     const kit = await makeKit();
     kit.machine.gate.failNext(call);
     kit.apply(10);
@@ -287,7 +287,7 @@ for (const call of ['snapshot', 'chunk'] as const) {
   });
 }
 
-test('stop ends the one being built at its next chunk; nothing is published, everything is closed', async () => {
+test('abandons the build at its next chunk and cleans up after stop', async () => {
   const kit = await makeKit();
   kit.machine.gate.hold('chunk');
   kit.apply(40);
@@ -302,7 +302,7 @@ test('stop ends the one being built at its next chunk; nothing is published, eve
   assert.deepEqual([kit.machine.openViews, kit.store.openWriters], [0, 0]);
 });
 
-test("nothing is written while a leader's snapshot waits to be installed", async () => {
+test('writes nothing while a snapshot from the leader is waiting to be installed', async () => {
   const kit = await makeKit();
   kit.lock.tryAcquire()?.pin();
   kit.apply(10);
@@ -311,7 +311,7 @@ test("nothing is written while a leader's snapshot waits to be installed", async
   assert.deepEqual([kit.machine.openViews, kit.failures], [0, []]);
 });
 
-test("one whose place in the store a leader's snapshot takes has not failed", async () => {
+test('reports no failure when a snapshot from the leader preempts the build', async () => {
   const kit = await makeKit();
   kit.machine.gate.hold('chunk');
   kit.apply(10);
@@ -326,7 +326,7 @@ test("one whose place in the store a leader's snapshot takes has not failed", as
   assert.deepEqual([kit.machine.openViews, kit.store.openWriters], [0, 0]);
 });
 
-test('two snapshots of one position have different ids', async () => {
+test('gives two snapshots at the same index different IDs', async () => {
   const first = await makeKit();
   first.store.gate.failNext('publish');
   first.apply(10);
@@ -338,7 +338,7 @@ test('two snapshots of one position have different ids', async () => {
   );
 });
 
-test('one that can not be used is built anew, although nothing was applied since', async () => {
+test('rebuilds an unusable snapshot although nothing was applied since', async () => {
   const kit = await makeKit();
   kit.apply(5);
   await drive(kit.time, kit.builder.build());

@@ -94,7 +94,7 @@ async function makeKit(inner?: SnapshotStore) {
 
 type Kit = Awaited<ReturnType<typeof makeKit>>;
 
-/** The checksum is that of `BYTES` unless a test says otherwise. */
+/** The checksum defaults to that of `BYTES`. */
 async function headerOf(id: string, index: number, checksum?: number): Promise<SnapshotHeader> {
   const store = new FakeSnapshotStore();
   await store.open();
@@ -125,7 +125,7 @@ function installEffect({ offer }: SnapshotHeader, discardLog: boolean): InstallS
   return { type: 'install-snapshot', seq: 1, meta: offer.meta, discardLog, afterDurable: [] };
 }
 
-/** Streams everything; `finish` is under way when it returns. */
+/** Writes all bytes, and returns while `finish` is pending. */
 async function streamed(kit: Kit, header: SnapshotHeader) {
   const sink = await accepted(kit, header);
   await sink.write(BYTES);
@@ -136,7 +136,7 @@ async function streamed(kit: Kit, header: SnapshotHeader) {
   return { finished, replyId: input.replyId, sink };
 }
 
-test('the core is asked before the first byte; what it refuses opens nothing', async () => {
+test('consults the core before the first byte, and opens no writer for a rejected offer', async () => {
   const kit = await makeKit();
   const header = await headerOf('s', 20);
   const reception = kit.receiver.receive(2, header);
@@ -152,7 +152,7 @@ for (const [what, header, chunk] of [
   ['a checksum', headerOf('s', 20, 12345), BYTES],
   ['a size', headerOf('s', 20), BYTES.subarray(1)],
 ] as const) {
-  test(`${what} that does not match is refused: the bytes are removed and the core never hears of them`, async () => {
+  test(`discards a snapshot without notifying the core when ${what} does not match`, async () => {
     const kit = await makeKit();
     const sink = await accepted(kit, await header);
     await sink.write(chunk);
@@ -168,7 +168,7 @@ for (const [what, header, chunk] of [
   });
 }
 
-test('a stream that broke goes on where it was', async () => {
+test('resumes an interrupted transfer at its offset', async () => {
   const kit = await makeKit();
   const header = await headerOf('s', 20);
   const sink = await accepted(kit, header);
@@ -182,7 +182,7 @@ test('a stream that broke goes on where it was', async () => {
   assert.equal(kit.posted.at(-1)?.type, 'snapshot-received');
 });
 
-test('it is published before a state on the disk is replaced, and the log is cut after both', async () => {
+test('publishes the snapshot, then restores a durable state, then purges the log', async () => {
   const kit = await makeKit();
   kit.machine.isDurable = true;
   const header = await headerOf('s', 20);
@@ -204,7 +204,7 @@ test('it is published before a state on the disk is replaced, and the log is cut
   assert.deepEqual([kit.cache.firstIndex, kit.snapshots.openWriters], [21, 0]);
 });
 
-test("a state in memory is replaced first: what it can not be made of takes nobody's place", async () => {
+test('restores an in-memory state first, and publishes nothing if that fails', async () => {
   const kit = await makeKit();
   const header = await headerOf('s', 20);
   await streamed(kit, header);
@@ -213,7 +213,7 @@ test("a state in memory is replaced first: what it can not be made of takes nobo
   assert.deepEqual([kit.snapshots.gate.count('publish'), kit.logStore.writes], [0, []]);
 });
 
-test('a log that agrees with the snapshot keeps what follows it', async () => {
+test('keeps the entries after the snapshot when the log matches it', async () => {
   const kit = await makeKit();
   await kit.logStore.append(entries(2, 1, 26));
   kit.cache.append(entries(2, 1, 26));
@@ -230,7 +230,7 @@ test('a log that agrees with the snapshot keeps what follows it', async () => {
   );
 });
 
-test('what is being applied ends before the state is replaced', async () => {
+test('waits for the apply call in progress before it replaces the state', async () => {
   const kit = await makeKit();
   kit.cache.append(entries(1, 1, 6));
   kit.machine.gate.hold('apply');
@@ -248,7 +248,7 @@ test('what is being applied ends before the state is replaced', async () => {
   assert.deepEqual(kit.machine.state, ['x', 'y']);
 });
 
-test('a line that breaks while the snapshot is installed takes nothing away from it', async () => {
+test('completes an installation when the connection is lost during it', async () => {
   const kit = await makeKit(new FileSnapshotStore({ directory: '/snapshots', fileSystem: new MemFileSystem() }));
   const header = await headerOf('s', 20);
   const { sink } = await streamed(kit, header);
@@ -261,7 +261,7 @@ test('a line that breaks while the snapshot is installed takes nothing away from
   assert.deepEqual([kit.installed, kit.machine.state], [[20], ['x', 'y']]);
 });
 
-test('what broke off with its last byte is not installed, and can be resumed', async () => {
+test('does not install a transfer that is aborted with its last byte, but can resume it', async () => {
   const kit = await makeKit(new FileSnapshotStore({ directory: '/snapshots', fileSystem: new MemFileSystem() }));
   const header = await headerOf('s', 20);
   const sink = await accepted(kit, header);
@@ -274,7 +274,7 @@ test('what broke off with its last byte is not installed, and can be resumed', a
   assert.equal(again.offsetBytes, BYTES.byteLength);
 });
 
-test('a snapshot that the core does not want any more is not installed, and removed', async () => {
+test('discards a snapshot that the core no longer needs', async () => {
   const kit = await makeKit();
   const header = await headerOf('s', 20);
   const { finished, replyId } = await streamed(kit, header);
@@ -285,7 +285,7 @@ test('a snapshot that the core does not want any more is not installed, and remo
   assert.equal(await kit.snapshots.inner.latest(), null);
 });
 
-test('while one waits to be installed no other stream, and no own snapshot, takes its place in the store', async () => {
+test('locks the store against transfers and local builds until a received snapshot is installed', async () => {
   const kit = await makeKit();
   const header = await headerOf('s', 20);
   await streamed(kit, header);
@@ -322,7 +322,7 @@ test('discards a repair snapshot and releases the store if the repair is no long
   assert.deepEqual([kit.posted, kit.snapshots.openWriters, kit.lock.tryAcquire() !== null], [[], 0, true]);
 });
 
-test('a stream whose place in the store was taken is refused at its end, instead of failing the installation', async () => {
+test('rejects a preempted transfer at its end, instead of failing the installation', async () => {
   const kit = await makeKit();
   const header = await headerOf('s', 20);
   const sink = await accepted(kit, header);
@@ -338,13 +338,13 @@ test('a stream whose place in the store was taken is refused at its end, instead
   assert.deepEqual(kit.machine.state, ['x', 'y']);
 });
 
-describe('a snapshot that this node can not read', () => {
-  /** Offers it; the core takes whatever comes from its leader. */
+describe('a snapshot that this node cannot use', () => {
+  /** Offers a snapshot, which the core accepts. Resolves with the sink or the error. */
   async function offer(kit: Kit, header: SnapshotHeader): Promise<unknown> {
     return await accepted(kit, header).catch((error: unknown) => error);
   }
 
-  test('is refused before its first byte: another format, no membership, two descriptions', async () => {
+  test('is rejected before its first byte for an unknown format, an invalid membership or conflicting IDs', async () => {
     const good = await headerOf('s', 20);
     const { offer: given, snapshot } = good;
     const membership = { logId: logId(0, 1), membership: membershipOf([[1], []]) };
@@ -364,7 +364,7 @@ describe('a snapshot that this node can not read', () => {
     }
   });
 
-  test('is refused when it turns out at its end, and then at once', async () => {
+  test('is rejected when verification fails, and immediately when it is offered again', async () => {
     const kit = await makeKit();
     const verify = (): Promise<void> => Promise.reject(new Error('a field of the next release'));
     Object.assign(kit.machine, { verify });
@@ -378,7 +378,7 @@ describe('a snapshot that this node can not read', () => {
     assert.deepEqual([kit.snapshots.gate.count('create'), kit.refused.length], [1, 1]);
   });
 
-  test('is refused while there is no room for the rest of it', async () => {
+  test('is rejected while the disk has no space for its remaining bytes', async () => {
     const kit = await makeKit();
     const header = await headerOf('s', 20);
     const sink = await accepted(kit, header);
@@ -393,7 +393,7 @@ describe('a snapshot that this node can not read', () => {
     assert.equal((await accepted(kit, header)).offsetBytes, 4);
   });
 
-  test('keeps its place while it is read, and has no more bytes than were announced', async () => {
+  test('holds the store lock during verification, and cannot exceed its announced size', async () => {
     const kit = await makeKit();
     const reading = Promise.withResolvers<void>();
     Object.assign(kit.machine, { verify: () => reading.promise });

@@ -65,7 +65,7 @@ async function makeKit({ isStored = true, canBuild = true } = {}) {
 
 const FAILED: Input = { type: 'snapshot-send-failed', to: 2, epoch: 9 };
 
-test('streams the newest snapshot under term and epoch, and brings the answer to the core', async () => {
+test('streams the newest snapshot with its term and epoch, and passes the response to the core', async () => {
   const { time, sender, connection, posted, failures, snapshots } = await makeKit();
   const bytes: number[] = [];
   connection.onSnapshot = async ({ header, offsetBytes, bytes: piece }) => {
@@ -84,7 +84,7 @@ test('streams the newest snapshot under term and epoch, and brings the answer to
   assert.deepEqual([failures, snapshots.openReaders, time.timerCount], [[], 0, 0]);
 });
 
-test('BUG-1 a snapshot is built when none is stored yet', async () => {
+test('builds a snapshot when none is stored', async () => {
   const kit = await makeKit({ isStored: false });
   kit.connection.onSnapshot = async ({ header }) => {
     assert.equal(header.offer.meta.id, 's30');
@@ -96,7 +96,7 @@ test('BUG-1 a snapshot is built when none is stored yet', async () => {
   assert.deepEqual(kit.posted, [{ type: 'message', from: 2, message: ANSWER, replyId: 0 }]);
 });
 
-test('BUG-1 when none can be built the core learns it, and the node goes on', async () => {
+test('notifies the core and keeps running when no snapshot can be built', async () => {
   const kit = await makeKit({ isStored: false, canBuild: false });
   kit.sender.send(2, 3, 9);
   await kit.time.runTurns();
@@ -104,7 +104,7 @@ test('BUG-1 when none can be built the core learns it, and the node goes on', as
   assert.match(String(kit.failures[0]), /none could be built/);
 });
 
-test('a snapshot that ends before what was purged helps nobody: another one is built and sent', async () => {
+test('builds a new snapshot when the stored one ends before the purged index', async () => {
   const kit = await makeKit();
   kit.purgedIndex = 21;
   const sent: string[] = [];
@@ -118,7 +118,7 @@ test('a snapshot that ends before what was purged helps nobody: another one is b
   assert.equal(kit.snapshots.openReaders, 0);
 });
 
-test('a state that a peer refuses, since its own snapshot is newer, is made anew for the next time', async () => {
+test('builds a new snapshot for the next repair when the peer rejects the stored one', async () => {
   const kit = await makeKit();
   const sent: string[] = [];
   kit.connection.onSnapshot = async ({ header }) => {
@@ -138,7 +138,7 @@ test('a state that a peer refuses, since its own snapshot is newer, is made anew
   assert.deepEqual([sent.length, kit.builds], [3, 1]);
 });
 
-test('a transfer may take longer than the timeout as long as the peer answers', async () => {
+test('lets a transfer exceed the timeout as long as the peer responds', async () => {
   const { time, sender, connection, posted, failures } = await makeKit();
   let answers = 0;
   connection.onSnapshot = () =>
@@ -151,7 +151,7 @@ test('a transfer may take longer than the timeout as long as the peer answers', 
   assert.deepEqual([posted.length, answers, failures], [1, 6, []]);
 });
 
-test('a transfer without an answer is given up after the timeout, and the snapshot is let go', async () => {
+test('aborts a transfer and closes the snapshot when the peer stops responding', async () => {
   const { time, sender, connection, posted, failures, snapshots } = await makeKit();
   connection.onSnapshot = ({ bytes }, { signal }) =>
     new Promise((resolve, reject) => {
@@ -171,7 +171,7 @@ test('a transfer without an answer is given up after the timeout, and the snapsh
   assert.deepEqual([snapshots.openReaders, time.timerCount], [0, 0]);
 });
 
-test('a line that breaks ends no transfer as long as it brings something, whatever is built meanwhile', async () => {
+test('resumes the same snapshot after a connection failure as long as the transfer makes progress', async () => {
   const { time, sender, connection, posted, failures, snapshots } = await makeKit();
   let arrivedBytes = 0;
   const offers: string[] = [];
@@ -180,7 +180,7 @@ test('a line that breaks ends no transfer as long as it brings something, whatev
       offers.push(`${header.offer.meta.id} from ${arrivedBytes}`);
       return arrivedBytes === 5 ? SETTLED : { type: 'snapshot-arrived', offsetBytes: arrivedBytes };
     }
-    // The second piece is lost, and the one after the line came back.
+    // The second chunk is lost, and so is the first one after the reconnection.
     if (arrivedBytes === 3 && offers.length === 1) {
       throw new IndeterminateError('the line broke');
     }
@@ -195,7 +195,7 @@ test('a line that breaks ends no transfer as long as it brings something, whatev
   assert.deepEqual([posted.length, failures, time.timerCount], [1, [], 0]);
 });
 
-test('a line that brings nothing is left to the core, which asks again after a while', async () => {
+test('leaves the retry to the core when a connection fails without progress', async () => {
   const { time, sender, connection, posted } = await makeKit();
   connection.onSnapshot = async () => {
     throw new UnreachableError('n2:1', 'nobody is there');
@@ -205,13 +205,13 @@ test('a line that brings nothing is left to the core, which asks again after a w
   assert.deepEqual(posted, [FAILED]);
 });
 
-test('the pieces are no larger than what the peer takes in one message', async () => {
+test("limits chunks to the peer's message size", async () => {
   const { time, sender, connection } = await makeKit();
   const sizes: number[] = [];
   let headerBytes = 0;
   connection.onSnapshot = async ({ header, offsetBytes, bytes }) => {
     headerBytes = encodeSnapshotHeader(header).byteLength;
-    // It is known once the line is open.
+    // The limit is known only once the connection is open.
     connection.maxMessageBytes = headerBytes + MESSAGE_OVERHEAD_BYTES + 2;
     if (bytes.byteLength > 0) {
       sizes.push(bytes.byteLength);
@@ -223,7 +223,7 @@ test('the pieces are no larger than what the peer takes in one message', async (
   assert.deepEqual(sizes, [2, 2, 1]);
 });
 
-test('lost leadership ends all transfers', async () => {
+test('aborts all transfers when leadership is lost', async () => {
   const { time, sender, connection, posted } = await makeKit();
   const reasons: unknown[] = [];
   connection.onSnapshot = (_piece, { signal }) =>
@@ -241,7 +241,7 @@ test('lost leadership ends all transfers', async () => {
   assert.deepEqual(posted, [FAILED]);
 });
 
-test('a newer transfer replaces the one under way, whose end the core must not take for its own', async () => {
+test('does not report the failure of a transfer that a newer one replaced', async () => {
   const { time, sender, connection, posted, failures } = await makeKit();
   const epochs: number[] = [];
   connection.onSnapshot = ({ header }, { signal }) => {
@@ -263,7 +263,7 @@ test('a newer transfer replaces the one under way, whose end the core must not t
   assert.deepEqual(failures, []);
 });
 
-test('a transfer that fails closes what it opened and tells the core its epoch', async () => {
+test('closes the snapshot and reports the epoch to the core when a transfer fails', async () => {
   const { time, sender, posted, failures, snapshots } = await makeKit();
   sender.send(2, 3, 9);
   sender.send(7, 3, 11);

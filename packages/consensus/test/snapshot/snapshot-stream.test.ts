@@ -1,4 +1,4 @@
-/** A snapshot on its way: what sends it and what takes it, together. */
+/** `streamSnapshot` and `SnapshotInbox`, connected to each other. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { SnapshotError, StorageError } from '../../src/base/errors.ts';
@@ -22,19 +22,19 @@ function headerOf(id: string, sizeBytes: number, epoch = 5): SnapshotHeader {
   };
 }
 
-/** Bytes that differ from their neighbours, so that a piece in the wrong place is noticed. */
+/** Adjacent bytes differ, so that a chunk at the wrong offset is detected. */
 function bytesOf(sizeBytes: number): Uint8Array {
   return Uint8Array.from({ length: sizeBytes }, (_, offset) => offset * 31 + (offset >> 8));
 }
 
 const INSTALLED: Message = { type: 'snapshot-response', term: 3, epoch: 5, matchIndex: 9 };
 
-/** A receiver that keeps unfinished snapshots by their id, as a store does. */
+/** A receiver that retains unfinished snapshots by ID, as a store does. */
 class Receiver {
   readonly time = new FakeTime();
   readonly stored = new Map<string, number[]>();
   readonly installed: string[] = [];
-  /** Writers that are open now. */
+  /** The number of open writers. */
   open = 0;
   refusal: Message | null = null;
   beforeWrite: () => Promise<void> = async () => undefined;
@@ -72,7 +72,7 @@ class Receiver {
   }
 }
 
-/** Reads a snapshot, and notes from where it was asked to and how far it got. */
+/** A snapshot source that records the requested offsets and how far it has read. */
 class Source {
   readonly startedAt: number[] = [];
   readBytes = 0;
@@ -94,9 +94,9 @@ class Source {
 
 const PIECES = { maxPieceBytes: (): number => 100 };
 
-describe('a snapshot on its way', () => {
+describe('a snapshot transfer', () => {
   for (const sizeBytes of [0, 1, 100, 10_001]) {
-    test(`arrives whole, ${sizeBytes} bytes`, async () => {
+    test(`delivers all ${sizeBytes} bytes`, async () => {
       const receiver = new Receiver();
       const source = new Source(bytesOf(sizeBytes));
       const header = headerOf('s', sizeBytes);
@@ -109,7 +109,7 @@ describe('a snapshot on its way', () => {
     });
   }
 
-  test('is not read when it is not wanted', async () => {
+  test('reads nothing when the receiver declines', async () => {
     const receiver = new Receiver();
     receiver.refusal = { ...INSTALLED, matchIndex: 0 };
     const source = new Source(bytesOf(500));
@@ -118,7 +118,7 @@ describe('a snapshot on its way', () => {
     assert.deepEqual(source.startedAt, []);
   });
 
-  test('goes no faster than it is written', async () => {
+  test('reads no faster than the receiver writes', async () => {
     const receiver = new Receiver();
     const source = new Source(bytesOf(5000));
     let furthestAhead = 0;
@@ -130,7 +130,7 @@ describe('a snapshot on its way', () => {
     assert.ok(furthestAhead <= PIECES_UNDER_WAY * 100 + 250, `${furthestAhead} bytes were read ahead`);
   });
 
-  test('goes on where it broke; another one begins with its first byte', async () => {
+  test('resumes at the offset of a failure, while a different snapshot starts at 0', async () => {
     const receiver = new Receiver();
     const source = new Source(bytesOf(1000));
     let pieces = 0;
@@ -150,7 +150,7 @@ describe('a snapshot on its way', () => {
     assert.deepEqual(source.startedAt, [0, 400, 0]);
   });
 
-  test('survives pieces that overtake each other or come twice', async () => {
+  test('tolerates reordered and duplicated chunks', async () => {
     const receiver = new Receiver();
     const source = new Source(bytesOf(2000));
     let held: (() => void) | null = null;
@@ -173,7 +173,7 @@ describe('a snapshot on its way', () => {
     assert.ok(source.startedAt.length > 1, 'some did overtake others');
   });
 
-  test('may take long to install: the sender hears again and again that it is not forgotten', async () => {
+  test('keeps responding to the sender during a long installation', async () => {
     const receiver = new Receiver();
     const installing = Promise.withResolvers<void>();
     receiver.beforeInstalled = () => installing.promise;
@@ -194,7 +194,7 @@ describe('a snapshot on its way', () => {
     assert.deepEqual([sent.status(), receiver.installed], ['fulfilled', ['s']]);
   });
 
-  test('fails with what the receiver fails with, which keeps what it has and lets go of it', async () => {
+  test("fails with the receiver's error, and the receiver retains the data and closes its writer", async () => {
     const receiver = new Receiver();
     receiver.beforeWrite = async () => {
       if (receiver.stored.get('s')?.length === 200) {
@@ -211,7 +211,7 @@ describe('a snapshot on its way', () => {
     assert.equal(receiver.open, 0);
   });
 
-  test('that is shorter than announced is an error, and not asked for without end', async () => {
+  test('fails instead of retrying forever when the snapshot is shorter than announced', async () => {
     const receiver = new Receiver();
     const source = new Source(bytesOf(300));
     const sent = streamSnapshot({ ...PIECES, header: headerOf('s', 301), chunks: source.from, send: receiver.send });
@@ -220,14 +220,14 @@ describe('a snapshot on its way', () => {
   });
 });
 
-describe('a receiver of snapshots', () => {
+describe('the snapshot inbox', () => {
   const first = (header: SnapshotHeader, bytes: Uint8Array = new Uint8Array(0)): SnapshotChunk => ({
     header,
     offsetBytes: 0,
     bytes,
   });
 
-  test('has one writer at a time: a new leader ends what the one before began, also of the same snapshot', async () => {
+  test('closes the previous writer when a new leader starts a transfer, even of the same snapshot', async () => {
     const receiver = new Receiver();
     await receiver.send(first(headerOf('s', 1000), bytesOf(100)), 1);
     assert.equal(receiver.open, 1);
@@ -237,7 +237,7 @@ describe('a receiver of snapshots', () => {
     assert.equal(receiver.open, 0);
   });
 
-  test('takes a bounded number of pieces that wait', async () => {
+  test('limits the number of queued chunks', async () => {
     const receiver = new Receiver();
     const disk = Promise.withResolvers<void>();
     receiver.beforeWrite = () => disk.promise;
@@ -251,7 +251,7 @@ describe('a receiver of snapshots', () => {
     assert.equal(receiver.stored.get('s')?.length, 100);
   });
 
-  test('takes a bounded number of bytes that wait, and a single larger piece', async () => {
+  test('limits the queued bytes, but accepts a single larger chunk', async () => {
     const receiver = new Receiver();
     const disk = Promise.withResolvers<void>();
     receiver.beforeWrite = () => disk.promise;

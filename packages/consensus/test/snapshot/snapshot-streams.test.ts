@@ -5,11 +5,11 @@ import { ScriptedPeers } from '../support/scripted-peers.ts';
 
 interface Streaming {
   readonly peers: ScriptedPeers;
-  /** Why the stream to node 3 was aborted. */
+  /** The reasons with which the transfer to node 3 was aborted. */
   readonly reasons: unknown[];
 }
 
-/** A leader that streams a snapshot to node 3, which takes its time. */
+/** Creates a leader that is streaming a snapshot to node 3, which does not respond. */
 async function streaming(): Promise<Streaming> {
   const peers = await new ScriptedPeers({ snapshotLogsSinceLast: 4, maxInSnapshotLogToKeep: 0 }).lead();
   const { time, node, network } = peers;
@@ -34,7 +34,7 @@ async function streaming(): Promise<Streaming> {
   return { peers, reasons };
 }
 
-test('rule 6 lost leadership ends the streams to peers, and lets go of the snapshot', async () => {
+test('aborts transfers and closes the snapshot when leadership is lost', async () => {
   const { peers, reasons } = await streaming();
   const { time, node } = peers;
   assert.equal(node.snapshotStore.openReaders, 1);
@@ -44,7 +44,7 @@ test('rule 6 lost leadership ends the streams to peers, and lets go of the snaps
   assert.equal(node.snapshotStore.openReaders, 0);
 });
 
-test('rule 6 a shutdown ends the streams to peers and the snapshot being built', async () => {
+test('aborts transfers and the build in progress on shutdown', async () => {
   const { peers, reasons } = await streaming();
   const { time, node } = peers;
   node.stateMachine.gate.hold('chunk');

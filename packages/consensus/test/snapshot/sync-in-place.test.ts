@@ -1,4 +1,4 @@
-/** The builder with a state that is only synced when a snapshot is due. */
+/** The builder with a state that is synced in place, instead of being copied, when a snapshot is due. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CheckedCodec } from '../../src/apply/checked-codec.ts';
@@ -14,10 +14,10 @@ import { FakeStateMachine } from '../support/fake-state-machine.ts';
 import { FakeSnapshotStore } from '../support/fake-stores.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
-/** So many of the newest entries are known by their size, as in the core. */
+/** Like the core, the test knows the sizes of only this many recent entries. */
 const KNOWN_ENTRIES = 65_536;
 
-/** One is due after every 10 entries. */
+/** A snapshot is due after every 10 entries. */
 async function makeKit({ logBytesSinceLast = 0, startIndex = 0 } = {}) {
   const time = new FakeTime();
   const machine = new FakeStateMachine();
@@ -68,14 +68,14 @@ async function makeKit({ logBytesSinceLast = 0, startIndex = 0 } = {}) {
   return Object.assign(kit, { builder, machine, jumpTo, applyTo });
 }
 
-test('when a snapshot is due the state is synced, and neither viewed nor copied', async () => {
+test('syncs the state without copying it when a snapshot is due', async () => {
   const kit = await makeKit();
   await kit.applyTo(35);
   assert.deepEqual([kit.synced, kit.built, kit.machine.gate.calls], [[10, 20, 30], [], []]);
 });
 
 for (const call of ['sync', 'log'] as const) {
-  test(`nothing is covered before the ${call} is done, and then not what was applied meanwhile`, async () => {
+  test(`waits for the ${call}, and does not cover entries that were applied in the meantime`, async () => {
     const kit = await makeKit();
     kit.gate.hold(call);
     await kit.applyTo(25);
@@ -86,7 +86,7 @@ for (const call of ['sync', 'log'] as const) {
   });
 }
 
-test('a sync that fails covers nothing, is reported, and is tried again', async () => {
+test('reports a failed sync, and syncs again after the next interval', async () => {
   const kit = await makeKit();
   const error = new Error('the disk failed');
   kit.gate.failNext('sync', error);
@@ -94,7 +94,7 @@ test('a sync that fails covers nothing, is reported, and is tried again', async 
   assert.deepEqual([kit.synced, kit.failures], [[20], [error]]);
 });
 
-test('a node that stops waits for the sync, which then covers nothing', async () => {
+test('waits for the sync on stop, and does not report it', async () => {
   const kit = await makeKit();
   kit.gate.hold('sync');
   await kit.applyTo(10);
@@ -106,7 +106,7 @@ test('a node that stops waits for the sync, which then covers nothing', async ()
   assert.deepEqual([stopped.status(), kit.synced], ['fulfilled', []]);
 });
 
-test('the log of a large state is cut no more often than with snapshots, so that peers find it', async () => {
+test('compacts the log of a large state no more often than snapshots would', async () => {
   const kit = await makeKit();
   kit.entryBytes = 100_000;
   kit.stateBytes = 4_000_000;
@@ -114,7 +114,7 @@ test('the log of a large state is cut no more often than with snapshots, so that
   assert.deepEqual(kit.synced, [10, 40, 80]);
 });
 
-test('a snapshot is built on request where the state was synced, also while that goes on', async () => {
+test('builds an on-demand snapshot at the synced index, even during the sync', async () => {
   const kit = await makeKit();
   kit.gate.hold('log');
   await kit.applyTo(10);
@@ -124,12 +124,12 @@ test('a snapshot is built on request where the state was synced, also while that
   assert.equal(await drive(kit.time, kit.builder.build()), null);
 });
 
-test('and after a start with a log that begins where the state is, and no snapshot', async () => {
+test('builds an on-demand snapshot after a restart with a compacted log and no snapshot', async () => {
   const kit = await makeKit({ startIndex: 12 });
   assert.equal((await drive(kit.time, kit.builder.build()))?.meta.lastLogId.index, 12);
 });
 
-test('the log behind a snapshot that was asked for stays until it is large', async () => {
+test('retains the log after an on-demand snapshot until it is large', async () => {
   const kit = await makeKit({ logBytesSinceLast: 500 });
   await kit.applyTo(19);
   await drive(kit.time, kit.builder.build());
@@ -139,7 +139,7 @@ test('the log behind a snapshot that was asked for stays until it is large', asy
   assert.deepEqual(kit.synced, [10, 69, 70, 80]);
 });
 
-test('what came during the build does not count for that, nor as much again: a backup copies it afterwards', async () => {
+test('delays compaction by twice the log written during an on-demand snapshot', async () => {
   const kit = await makeKit({ logBytesSinceLast: 500 });
   await kit.applyTo(9);
   kit.gate.hold('log');
@@ -148,7 +148,7 @@ test('what came during the build does not count for that, nor as much again: a b
   await kit.applyTo(100);
   kit.gate.release();
   assert.equal((await drive(kit.time, building))?.meta.lastLogId.index, 9);
-  // 91 entries twice, and the 50 of the limit.
+  // Twice the 91 entries of the build, plus the 50 of the threshold.
   await kit.applyTo(240);
   assert.deepEqual(kit.synced, []);
   await kit.applyTo(241);
@@ -159,7 +159,7 @@ for (const [what, entryBytes, lastIndex] of [
   ['too many to know the size of each', 10, 200_010],
   ['of unknown size', 0, 10_240_010],
 ] as const) {
-  test(`it does not stay for good when its entries are ${what}`, async () => {
+  test(`eventually compacts the retained log when its entries are ${what}`, async () => {
     const kit = await makeKit({ logBytesSinceLast: 2_000_000 });
     kit.entryBytes = entryBytes;
     await kit.applyTo(5);
@@ -170,7 +170,7 @@ for (const [what, entryBytes, lastIndex] of [
   });
 }
 
-test('a snapshot that would fill the disk is refused before a byte is written, and the log is cut as before', async () => {
+test('rejects a snapshot that would fill the disk before writing, and still compacts the log', async () => {
   const kit = await makeKit({ logBytesSinceLast: 500 });
   kit.availableBytes = kit.stateBytes - 1;
   await kit.applyTo(5);
@@ -191,7 +191,7 @@ test('keeps syncing during the backoff after a failed build for a peer', async (
   assert.deepEqual([kit.synced, kit.builder.isFailing], [[10, 20], true]);
 });
 
-test('a state that does not survive a restart gets its snapshots, whatever it says of syncing', () => {
+test('ignores syncInPlace for a state that is not durable', () => {
   const codec = new CheckedCodec(msgpackCodec<unknown, unknown>(), {}, 1000);
   const isSynced = (isDurable: boolean): boolean => {
     const inner = Object.assign(new FakeStateMachine(), { isDurable, syncInPlace: async () => 0 });

@@ -1,4 +1,4 @@
-/** Makes calls fail or wait, as a disk, a network or an application may. */
+/** Injects failures and delays into the calls of a fake disk, network or state machine. */
 
 interface HeldCall {
   readonly name: string;
@@ -7,18 +7,18 @@ interface HeldCall {
 }
 
 export class Gate<Name extends string> {
-  /** Every call, in order. */
+  /** The names of all calls, in order. */
   readonly calls: Name[] = [];
   readonly #failures = new Map<Name, Error>();
   readonly #held: HeldCall[] = [];
   #holding: ReadonlySet<Name> = new Set();
 
-  /** The next call of this name fails. */
+  /** Makes the next call with this name fail. */
   failNext(name: Name, error: Error = new Error(`injected: ${name}`)): void {
     this.#failures.set(name, error);
   }
 
-  /** Calls of these names wait until `release`. */
+  /** Holds calls with these names until `release`. */
   hold(...names: readonly Name[]): void {
     this.#holding = new Set(names);
   }
@@ -27,7 +27,7 @@ export class Gate<Name extends string> {
     return this.#held.length;
   }
 
-  /** Lets the `index`-th of the waiting calls go. */
+  /** Releases the held call at `index`. */
   releaseOne(index: number = 0): void {
     this.#held.splice(index, 1)[0]?.open();
   }
@@ -36,7 +36,7 @@ export class Gate<Name extends string> {
     this.#held.splice(index, 1)[0]?.fail(error);
   }
 
-  /** Lets all calls go, and further ones pass. */
+  /** Releases all held calls and stops holding new ones. */
   release(): void {
     this.#holding = new Set();
     for (const { open } of this.#held.splice(0)) {
@@ -49,8 +49,8 @@ export class Gate<Name extends string> {
   }
 
   /**
-   * `null` when the call may pass at once.
-   * @throws what `failNext` said
+   * Returns `null` if the call may proceed immediately.
+   * @throws the error that was passed to `failNext`
    */
   enter(name: Name): Promise<void> | null {
     this.calls.push(name);

@@ -1,4 +1,4 @@
-/** A network port that records what is sent and answers as a test wants. */
+/** A network port that records outgoing messages and returns scripted responses. */
 
 import { UnreachableError } from '../../src/base/errors.ts';
 import type { Message } from '../../src/core/message.ts';
@@ -17,7 +17,7 @@ import type {
 
 type Options = { readonly signal: AbortSignal };
 
-/** A line that leads nowhere. */
+/** A connection without a remote end. */
 export class FakeConnection implements PeerConnection {
   readonly peer: Peer;
   readonly events: PeerEvents;
@@ -60,14 +60,14 @@ export class FakeConnection implements PeerConnection {
     this.isClosed = true;
   }
 
-  /** What was sent since the last call. */
+  /** Returns the messages sent since the last call. */
   take(): Message[] {
     return this.sent.splice(0);
   }
 }
 
 export class FakeNetwork implements Network {
-  /** All lines that were ever opened, in order. */
+  /** All connections that were ever opened, in order. */
   readonly connections: FakeConnection[] = [];
   isClosed = false;
   onHandshake: (addr: string) => Promise<LocalIdentity> = async (addr) => {
@@ -105,11 +105,11 @@ export class FakeNetwork implements Network {
     return this.#inbound;
   }
 
-  /** The newest line to a node. */
+  /** Returns the newest connection to a node. */
   to(nodeId: number): FakeConnection {
     const connection = this.connections.findLast(({ peer }) => peer.nodeId === nodeId);
     if (connection === undefined) {
-      throw new Error(`there is no line to node ${nodeId}`);
+      throw new Error(`there is no connection to node ${nodeId}`);
     }
     return connection;
   }

@@ -1,4 +1,4 @@
-/** Whole runtimes over fake ports: one with scripted peers, or a cluster in virtual time. */
+/** Complete runtimes on fake ports: a single node with scripted peers, or a cluster in virtual time. */
 
 import { type ConsensusConfig, resolveConfig } from '../../src/config.ts';
 import { type Entry, normalEntry } from '../../src/core/entry.ts';
@@ -29,7 +29,7 @@ export interface FakeNodeOptions {
   readonly seed?: number;
 }
 
-/** One node and all that it stands on. The stores outlive a restart. */
+/** A node with its fake ports. The stores survive a restart. */
 export class FakeNode {
   readonly id: NodeId;
   readonly options: FakeNodeOptions;
@@ -84,7 +84,7 @@ export class FakeNode {
     return runtime;
   }
 
-  /** Queues a request for the next turn. */
+  /** Queues a proposal for the next step. */
   propose(
     text: string,
     options: { readonly signal?: AbortSignal; readonly timeoutMs?: number } = {},
@@ -102,7 +102,7 @@ export class FakeNode {
   }
 }
 
-/** Runs the loop, without letting time pass, until the promise settles. */
+/** Runs the event loop, without advancing time, until the promise settles. */
 export async function drive<T>(time: FakeTime, promise: Promise<T>): Promise<T> {
   let isSettled = false;
   const note = (): void => {
@@ -123,7 +123,7 @@ export interface Watched<T> {
   status(): string;
 }
 
-/** How a promise stands, without waiting for it: `null` while it is pending. */
+/** Exposes the state of a promise without awaiting it. `result` is `null` while it is pending. */
 export function watch<T>(promise: Promise<T>): Watched<T> {
   const watched: { result: PromiseSettledResult<T> | null; status(): string } = {
     result: null,
@@ -144,7 +144,7 @@ export interface FakeClusterOptions {
   readonly ids?: readonly NodeId[];
   readonly config?: Partial<ConsensusConfig>;
   readonly seed?: number;
-  /** Puts something around a node's network. */
+  /** Wraps a node's network. */
   readonly wrap?: (network: Network, id: NodeId) => Network;
 }
 
@@ -172,7 +172,7 @@ export class FakeCluster {
     const leaders = [...this.nodes.values()].filter(({ isLeader }) => isLeader);
     const [leader] = leaders.sort((a, b) => b.runtime.status.term - a.runtime.status.term);
     if (leader === undefined) {
-      throw new Error('nobody leads');
+      throw new Error('there is no leader');
     }
     return leader;
   }
@@ -197,7 +197,7 @@ export class FakeCluster {
     return node;
   }
 
-  /** Starts all nodes, forms the cluster and lets node 1 be elected. */
+  /** Starts all nodes, initializes the cluster and elects node 1. */
   async form(): Promise<this> {
     const ids = this.#options.ids ?? [1, 2, 3];
     for (const id of ids) {
@@ -214,13 +214,13 @@ export class FakeCluster {
     return this;
   }
 
-  /** Lets time pass until somebody leads among these. */
+  /** Advances time until one of these nodes is the leader. */
   async elected(ids: readonly NodeId[] = [...this.nodes.keys()]): Promise<FakeNode> {
     const leaderOf = (): FakeNode | undefined => ids.map((id) => this.node(id)).find(({ isLeader }) => isLeader);
     await this.time.until(() => leaderOf() !== undefined);
     const leader = leaderOf();
     if (leader === undefined) {
-      throw new Error('nobody leads');
+      throw new Error('there is no leader');
     }
     return leader;
   }
@@ -249,7 +249,7 @@ export function basicNode(id: NodeId): BasicNode {
   return { addr: addressOf(id), instanceId: `store-${id}`, metadata: null };
 }
 
-/** Entries of one term, with their index as text. */
+/** Creates entries of one term whose payloads contain their index. */
 export function entries(term: number, fromIndex: number, toIndex: number): Entry[] {
   const made: Entry[] = [];
   for (let index = fromIndex; index < toIndex; index += 1) {

@@ -1,4 +1,4 @@
-/** The small ports: randomness from a seed, and what a node says about itself. */
+/** Fakes of the small ports: seeded randomness, a recording logger and observer, and a string codec. */
 
 import { seededRandom } from '../../../../test/support/random.ts';
 import { DEFAULT_CONFIG } from '../../src/config.ts';
@@ -9,7 +9,7 @@ import type { Logger, Observer } from '../../src/ports/telemetry.ts';
 import { systemClock, systemTimers } from '../../src/system/system-ports.ts';
 import { decodeText, encodeText } from './fake-state-machine.ts';
 
-/** Equal seeds give equal numbers. */
+/** The same seed produces the same sequence. */
 export class SeededRandom implements Random {
   readonly next: () => number;
   #lastId = 0;
@@ -70,7 +70,7 @@ type StartPorts = Pick<
   'nodeId' | 'config' | 'clock' | 'timers' | 'random' | 'logger' | 'onStartProgress'
 >;
 
-/** What a start needs besides stores and state, with real time. */
+/** The ports that a start needs in addition to the stores and the state machine. They use real time. */
 export const START_PORTS: StartPorts = {
   nodeId: 1,
   config: DEFAULT_CONFIG,
@@ -81,7 +81,7 @@ export const START_PORTS: StartPorts = {
   onStartProgress: () => undefined,
 };
 
-/** Requests and responses are text. */
+/** A codec for string requests and responses. */
 export const textCodec: Codec<unknown, unknown> = {
   id: 'text/1',
   encodeRequest: (request) => encodeText(String(request)),

@@ -1,4 +1,4 @@
-/** A state machine whose state is the list of what was applied, and whose calls fail or wait when a test says so. */
+/** A state machine whose state is the list of applied requests, with injectable failures and delays. */
 import { text as textOf } from 'node:stream/consumers';
 import type { Entry } from '../../src/core/entry.ts';
 import { NO_LOG_ID } from '../../src/core/ids.ts';
@@ -15,20 +15,20 @@ const INITIAL: AppliedState = { lastApplied: NO_LOG_ID, lastTimeMs: 0, membershi
 
 export class FakeStateMachine implements StateMachine<unknown, unknown> {
   readonly gate: Gate<StateMachineCall> = new Gate<StateMachineCall>();
-  /** The texts of all requests that make up the state. */
+  /** The applied requests. */
   state: string[] = [];
-  /** Every entry that `apply` was called with, in order, over all restarts. */
+  /** Every entry that was passed to `apply`, in order and across restarts. */
   readonly journal: Entry[] = [];
-  /** The sizes of the calls of `apply`. */
+  /** The number of entries in each `apply` call. */
   readonly batches: number[] = [];
   openViews = 0;
-  /** Called before each entry is applied; may throw or let time pass. */
+  /** Called before each entry is applied. It may throw or advance time. */
   onApply: (entry: Entry) => void = () => undefined;
-  /** What `apply` returns instead of the results. */
+  /** Overrides the return value of `apply`. */
   answer: ((results: readonly unknown[]) => readonly unknown[]) | null = null;
-  /** How a snapshot's bytes are cut. */
+  /** The chunk size of snapshots. */
   chunkBytes = 16;
-  /** Keeps its state over `close`, like one on disk. */
+  /** If true, the state survives `close`, like a state on disk. */
   isDurable = false;
   #applied: AppliedState = INITIAL;
 
@@ -45,7 +45,7 @@ export class FakeStateMachine implements StateMachine<unknown, unknown> {
     return this.#applied;
   }
 
-  /** A state that somebody else made. */
+  /** Overwrites the applied position. */
   setApplied(applied: AppliedState, state: readonly string[] = []): void {
     this.#applied = applied;
     this.state = [...state];

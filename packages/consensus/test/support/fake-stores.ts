@@ -1,4 +1,4 @@
-/** Memory stores whose calls fail or wait when a test says so. */
+/** In-memory stores with injectable failures and delays. */
 
 import { LOG_IDENTITY } from '../../../testing/src/conformance/place.ts';
 import { StorageError } from '../../src/base/errors.ts';
@@ -15,28 +15,28 @@ import { override } from './override.ts';
 export type LogStoreWrite = 'append' | 'saveHardState' | 'saveCommitted' | 'truncate' | 'purge' | 'saveIdentity';
 export type LogStoreCall = LogStoreWrite | 'open' | 'read' | 'close';
 
-/** Writes take effect at the call, in order, and are durable when they are let go. After a failure none succeeds. */
+/** Writes take effect immediately and in order, and become durable when released. After a failure, all writes fail. */
 export class FakeLogStore implements LogStore {
   readonly isDurable: boolean;
   readonly inner: LogStore;
   readonly gate: Gate<LogStoreCall> = new Gate<LogStoreCall>();
-  /** What each write did, e.g. `append 3-5`. */
+  /** A description of each write, such as `append 3-5`. */
   readonly writes: string[] = [];
   freeBytes: () => Promise<number> = async () => Number.POSITIVE_INFINITY;
   usedBytes: () => Promise<number> = async () => 7;
-  /** Tells the node of a write that nobody waits for. */
+  /** Reports the failure of a background write to the node. */
   onFailure: (error: unknown) => void = () => undefined;
   readonly #instanceId: string | null;
   #failure: unknown = null;
 
-  /** `instanceId`: the name of the store, instead of one that is drawn. */
+  /** `instanceId` replaces the store's random instance ID. */
   constructor(inner: LogStore = new MemLogStore(), instanceId: string | null = null) {
     this.inner = inner;
     this.isDurable = inner.isDurable;
     this.#instanceId = instanceId;
   }
 
-  /** Writes are started but not finished until `gate.release`. */
+  /** Holds writes until `gate.release`. */
   holdWrites(): void {
     this.gate.hold('append', 'saveHardState', 'truncate', 'purge', 'saveIdentity', 'saveCommitted');
   }
@@ -89,7 +89,7 @@ export class FakeLogStore implements LogStore {
       throw new StorageError('an earlier write failed', this.#failure);
     }
     try {
-      // A write that is to fail leaves nothing behind; one that waits is done, but not known to be durable.
+      // A failing write changes nothing. A held write has taken effect, but is not yet reported as durable.
       const held = this.gate.enter(name);
       this.writes.push(what);
       await Promise.all([write(), held]);

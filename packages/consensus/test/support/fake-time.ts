@@ -1,6 +1,6 @@
 /**
- * An event loop with virtual time: timers, then I/O, then what was put off to the end of the turn, as in Node.js. Time
- * stands still while code runs, unless `spend` says otherwise.
+ * An event loop with virtual time. Like that of Node.js, each iteration runs timers, then I/O, then immediates. Running
+ * code takes no time unless it calls `spend`.
  */
 import type { Clock, TimerHandle, Timers } from '../../src/ports/clock.ts';
 
@@ -12,13 +12,13 @@ interface FakeTimer {
 /** The wall clock when virtual time starts. */
 const WALL_START_MS = 1_700_000_000_000;
 
-/** More turns than any test needs: something schedules itself for ever. */
+/** Reaching this many iterations means that a callback reschedules itself forever. */
 const TURNS_MAX = 100_000;
 
 export class FakeTime implements Clock, Timers {
   #nowMs = 0;
   #wallOffsetMs = WALL_START_MS;
-  /** By due time, then in the order of the calls. */
+  /** Ordered by due time, then by creation. */
   #timers: FakeTimer[] = [];
   readonly #io: (() => void)[] = [];
   readonly #turns: (() => void)[] = [];
@@ -32,7 +32,7 @@ export class FakeTime implements Clock, Timers {
   }
 
   setTimer(delayMs: number, callback: () => void): TimerHandle {
-    // Like the real one: never in the turn that set it.
+    // Like a real timer, it never fires in the iteration that set it.
     const timer: FakeTimer = { dueMs: this.#nowMs + Math.max(1, delayMs), callback };
     const index = this.#timers.findIndex(({ dueMs }) => dueMs > timer.dueMs);
     this.#timers.splice(index === -1 ? this.#timers.length : index, 0, timer);
@@ -47,22 +47,22 @@ export class FakeTime implements Clock, Timers {
     this.#turns.push(callback);
   }
 
-  /** Something waits in a socket: it is read in the next I/O phase. */
+  /** Simulates data that is waiting in a socket. The callback runs in the next I/O phase. */
   io(callback: () => void): void {
     this.#io.push(callback);
   }
 
-  /** How many timers are set. */
+  /** The number of pending timers. */
   get timerCount(): number {
     return this.#timers.length;
   }
 
-  /** When the next timer is due, `Infinity` when none is set. */
+  /** The due time of the next timer; `Infinity` if there is none. */
   get nextTimerMs(): number {
     return this.#timers[0]?.dueMs ?? Number.POSITIVE_INFINITY;
   }
 
-  /** The running code takes this long, or the loop stalls: time passes and nothing else happens. */
+  /** Advances time without running any callback, as slow code or a stall does. */
   spend(ms: number): void {
     this.#nowMs += ms;
   }
@@ -71,7 +71,7 @@ export class FakeTime implements Clock, Timers {
     this.#wallOffsetMs += ms;
   }
 
-  /** One turn of the loop: the timers that are due, the I/O that waits, then the rest. */
+  /** Runs one iteration: due timers, pending I/O, then immediates. */
   async runTurn(): Promise<void> {
     await settle();
     while (this.nextTimerMs <= this.#nowMs) {
@@ -85,7 +85,7 @@ export class FakeTime implements Clock, Timers {
     }
   }
 
-  /** Turns until nothing is left to do at this time. */
+  /** Runs iterations until nothing is left to do at the current time. */
   async runTurns(): Promise<void> {
     await settle();
     for (let turn = 0; this.#isBusy(); turn += 1) {
@@ -96,7 +96,7 @@ export class FakeTime implements Clock, Timers {
     }
   }
 
-  /** Lets time pass, each timer firing when it is due. */
+  /** Advances time, firing each timer when it is due. */
   async advance(ms: number): Promise<void> {
     const untilMs = this.#nowMs + ms;
     await this.runTurns();
@@ -107,7 +107,7 @@ export class FakeTime implements Clock, Timers {
     this.#nowMs = Math.max(this.#nowMs, untilMs);
   }
 
-  /** Lets time pass until `condition` holds. */
+  /** Advances time until `condition` holds. */
   async until(condition: () => boolean, limitMs: number = 60_000): Promise<void> {
     const untilMs = this.#nowMs + limitMs;
     await this.runTurns();
@@ -130,7 +130,7 @@ export class FakeTime implements Clock, Timers {
   }
 }
 
-/** Resolves when all promises that can go on without I/O or timers have done so. */
+/** Resolves when all pending microtasks have run. */
 export function settle(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }

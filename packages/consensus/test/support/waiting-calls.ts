@@ -1,4 +1,4 @@
-/** Calls that wait as on a node, and requests that wait for their turn. */
+/** `Calls` and `Proposals` with their dependencies, for tests without a whole node. */
 
 import { type ConsensusConfig, resolveConfig } from '../../src/config.ts';
 import type { LogId } from '../../src/core/ids.ts';
@@ -25,7 +25,7 @@ export function makeCalls(
 export class WaitingRequests {
   readonly proposals: Proposals;
   readonly #queued: Proposal[] = [];
-  /** For the leader. */
+  /** The proposals that were forwarded to the leader. */
   readonly forwarded: Proposal[] = [];
 
   constructor(calls: Calls) {
@@ -42,13 +42,13 @@ export class WaitingRequests {
     return this.proposals.add(payload, options, (logId, response) => ({ logId, response }));
   }
 
-  /** The turn comes: what the core gets. */
+  /** Simulates a step, and returns the payloads that the core would receive. */
   submit(nowMs: number = 0): Uint8Array[] {
     return this.proposals.submit(this.#queued.splice(0), nowMs);
   }
 }
 
-/** A log of which everything is applied and durable. */
+/** A log whose entries are all applied and durable. */
 export const SETTLED_LOG: Pick<AdmissionControlDeps, 'log' | 'settledIndex'> = {
   log: { lastIndex: 0, logBytesBetween: () => 0 },
   settledIndex: () => 0,

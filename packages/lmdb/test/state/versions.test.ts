@@ -32,7 +32,7 @@ test('remembers the active request version across a restart', async (t) => {
   await second.wait().metrics(() => second.requestVersion() === 2, 'version 2');
   assert.equal(await second.propose('b'), 'b 2');
   await second.shutdown();
-  await assert.rejects(start(1), /up to 1: start a release that has 2/);
+  await assert.rejects(start(1), /up to 1; start a release that supports version 2/);
   const third = await start(3);
   assert.ok(third.requestVersion() >= 2);
   await third.shutdown();

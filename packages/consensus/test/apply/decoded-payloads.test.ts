@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { FoundPayloads } from '../../src/apply/found-payloads.ts';
+import { DecodedPayloads } from '../../src/apply/decoded-payloads.ts';
 
 const payload = (bytes = 1): Uint8Array => new Uint8Array(bytes);
 
-test('a value is found once, and those that did not get into the log are passed over', () => {
-  const found = new FoundPayloads<string>();
+test('returns each value once, and skips payloads that were never appended', () => {
+  const found = new DecodedPayloads<string>();
   const [refused, applied, later] = [payload(), payload(), payload()];
   found.add(refused, 'refused');
   found.add(applied, 'applied');
@@ -15,21 +15,21 @@ test('a value is found once, and those that did not get into the log are passed 
   assert.equal(found.take(later), undefined);
 });
 
-test('an entry of another leader has no value, nor have those that were to come before it', () => {
-  const found = new FoundPayloads<string>();
+test('empties the cache when an entry from another leader is applied', () => {
+  const found = new DecodedPayloads<string>();
   const own = payload();
   found.add(own, 'own');
   assert.equal(found.take(payload()), undefined);
   assert.equal(found.take(own), undefined);
 });
 
-test('what is refused again and again while nothing is applied is not kept for ever', () => {
+test('stays bounded when payloads are checked repeatedly but never applied', () => {
   const filled = (): {
-    readonly found: FoundPayloads<string>;
+    readonly found: DecodedPayloads<string>;
     readonly first: Uint8Array;
     readonly last: Uint8Array;
   } => {
-    const found = new FoundPayloads<string>();
+    const found = new DecodedPayloads<string>();
     const [first, last] = [payload(), payload()];
     found.add(first, 'first');
     for (let count = 0; count < 20; count += 1) {
@@ -44,9 +44,11 @@ test('what is refused again and again while nothing is applied is not kept for e
   assert.equal(other.found.take(other.last)?.value, 'last');
 });
 
-/** Applies each of 100 payloads when so many more were checked. Returns those that had to be read again. */
+/**
+ * Applies each of 100 payloads after a given number of later ones were checked. Returns those that missed the cache.
+ */
 function missedOf(ahead: (count: number) => number): number[] {
-  const found = new FoundPayloads<number>();
+  const found = new DecodedPayloads<number>();
   const waiting: Uint8Array[] = [];
   const missed: number[] = [];
   for (let count = 0; count < 100; count += 1) {
@@ -61,14 +63,14 @@ function missedOf(ahead: (count: number) => number): number[] {
   return missed;
 }
 
-test('a load without a pause is read once, however long it lasts', () => {
+test('never misses under a continuous load', () => {
   assert.deepEqual(
     missedOf(() => 3),
     [],
   );
 });
 
-test('after too many have waited, only those that were forgotten are read again', () => {
+test('misses only the evicted payloads after an overflow', () => {
   assert.deepEqual(
     missedOf((count) => (count < 10 ? 10 : 3)),
     [0, 1, 2, 3, 4, 5, 6, 7],
