@@ -39,6 +39,7 @@ export {
 export { LogView } from './storage/wal/log-view.ts';
 export type { DirectoryLock } from './system/directory-lock.ts';
 export { LOCK_OPTIONS, lockDirectory } from './system/directory-lock.ts';
+export { guardLogger } from './system/logging.ts';
 export { releaseBuffer } from './system/release-buffer.ts';
 export type { Retry } from './system/system-file-system.ts';
 export { fileId, retryTransient, systemFileSystem, systemFileSystemWith } from './system/system-file-system.ts';

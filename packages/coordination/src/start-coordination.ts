@@ -34,7 +34,7 @@ export async function startCoordination(options: StartOptions): Promise<Coordina
       ? memoryStateMachine()
       : diskStateMachine({ directory: join(directory, 'state'), lockTimeoutMs, allowUnlocked });
   const node = await startNode({ ...nodeOptions, stateMachine: state });
-  const keys = coordinate(node, state, { retainedRevisions });
+  const keys = coordinate(node, state, { retainedRevisions, logger: options.logger });
   if (isStoppedBySignals) {
     // Shut down through `keys`, not the node, so that locks and leases are released first.
     const forget = stopOnSignals(() => keys.shutdown());

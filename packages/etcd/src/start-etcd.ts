@@ -54,7 +54,7 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
     await node.shutdown();
     throw error;
   }
-  const keys = coordinate(node, state, { retainedRevisions: Number.POSITIVE_INFINITY });
+  const keys = coordinate(node, state, { retainedRevisions: Number.POSITIVE_INFINITY, logger });
   const member = new Member({ keys, state, stateDirectory, times, logger });
   if (options.retentionMs !== undefined) {
     node.raft.shutdownSignal.addEventListener('abort', compactPeriodically(member, options.retentionMs));

@@ -8,6 +8,8 @@ export interface BatcherDeps<Request, Response> {
    */
   readonly send: (requests: readonly Request[], signal: AbortSignal | undefined) => Promise<readonly Response[]>;
   readonly requestsMax: number;
+  /** Returns the number of key and value bytes in a request. */
+  readonly sizeOf: (request: Request) => number;
   readonly timers: Timers;
   /**
    * If set, the next batch keeps collecting requests while this many batches are in flight, or while more requests are
@@ -19,6 +21,12 @@ export interface BatcherDeps<Request, Response> {
 /** Bounds the delay behind batches that get no response. A request's timeout starts only when it is sent. */
 const LINGER_MS = 50;
 
+/**
+ * A request that would take a batch beyond this size starts the next one. Without a bound, large values would be
+ * combined into an entry that delays all other writes, or that is encoded only to be rejected as too large.
+ */
+const BATCH_BYTES_MAX = 1024 * 1024;
+
 interface Waiting<Request, Response> extends PromiseWithResolvers<Response> {
   readonly request: Request;
   readonly signal: AbortSignal | undefined;
@@ -27,6 +35,7 @@ interface Waiting<Request, Response> extends PromiseWithResolvers<Response> {
 export class Batcher<Request, Response> {
   readonly #deps: BatcherDeps<Request, Response>;
   readonly #waiting: Waiting<Request, Response>[] = [];
+  #waitingBytes = 0;
   #batchesInFlight = 0;
   #requestsInFlight = 0;
   #lingerTimer: TimerHandle | null = null;
@@ -38,6 +47,11 @@ export class Batcher<Request, Response> {
   /** Adds a request to the next batch. It is dropped if its signal aborts before the batch is sent. */
   add(request: Request, signal?: AbortSignal): Promise<Response> {
     const { promise, resolve, reject } = Promise.withResolvers<Response>();
+    const bytes = this.#deps.sizeOf(request);
+    if (this.#waitingBytes + bytes > BATCH_BYTES_MAX) {
+      this.flush();
+    }
+    this.#waitingBytes += bytes;
     const count = this.#waiting.push({ request, signal, promise, resolve, reject });
     if (count === this.#deps.requestsMax) {
       this.flush();
@@ -50,6 +64,7 @@ export class Batcher<Request, Response> {
   flush(): void {
     this.#lingerTimer?.cancel();
     this.#lingerTimer = null;
+    this.#waitingBytes = 0;
     const batch = this.#waiting.splice(0).filter(({ signal, reject }) => {
       if (signal?.aborted === true) {
         reject(signal.reason);

@@ -33,7 +33,7 @@ export class ChangeQueue {
       );
       return response.type === 'batch' ? response.responses : [response];
     };
-    this.#batches = new Batcher({ send, requestsMax: REQUESTS_MAX, inFlightMax: IN_FLIGHT_MAX, timers });
+    this.#batches = new Batcher({ send, sizeOf, requestsMax: REQUESTS_MAX, inFlightMax: IN_FLIGHT_MAX, timers });
   }
 
   /**
@@ -76,4 +76,29 @@ function hasSmallResponse(request: SingleRequest): boolean {
     default:
       return true;
   }
+}
+
+/** Returns the number of key and value bytes in a request, which dominate its encoded size. */
+function sizeOf(request: SingleRequest): number {
+  switch (request.type) {
+    case 'put':
+      return bytesIn(request.key, request.value);
+    case 'range':
+    case 'delete':
+      return bytesIn(request.key, request.end);
+    case 'grant':
+      return bytesIn(request.put?.key, request.put?.value);
+    case 'transaction':
+      return [
+        ...request.compare.map(({ key, end, operand }) => bytesIn(key, end, operand)),
+        ...request.success.map(sizeOf),
+        ...request.failure.map(sizeOf),
+      ].reduce((sum, bytes) => sum + bytes, 0);
+    default:
+      return 0;
+  }
+}
+
+function bytesIn(...fields: readonly unknown[]): number {
+  return fields.reduce<number>((sum, field) => sum + (field instanceof Uint8Array ? field.byteLength : 0), 0);
 }

@@ -1,5 +1,7 @@
 /** Compacts old revisions periodically on the leader, so that the history does not grow without bound. */
+import type { Logger } from 'zlayer-consensus';
 import type { LeaseNode } from '../lease/lease-clock.ts';
+import { FailureLog } from '../retry.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
 import type { Ports } from '../system/system-ports.ts';
 
@@ -7,6 +9,7 @@ export interface CompactorDeps extends Pick<Ports, 'timers'> {
   readonly node: Pick<LeaseNode, 'metrics' | 'propose'>;
   readonly state: CoordinationStateMachine;
   readonly retainedRevisions: number;
+  readonly logger: Pick<Logger, 'warn'>;
 }
 
 const CHECK_INTERVAL_MS = 500;
@@ -14,17 +17,21 @@ const CHECK_INTERVAL_MS = 500;
 const STEP = 0.1;
 
 /** Retains at least `retainedRevisions` revisions and at most about 10% more. Runs until the node stops. */
-export function startCompactor(deps: CompactorDeps): void {
-  const { node, state, timers, retainedRevisions } = deps;
-  const { stopped, state: role } = node.metrics();
-  if (stopped !== null) {
-    return;
-  }
-  timers.setTimer(CHECK_INTERVAL_MS, () => startCompactor(deps));
-  const { newest, oldest } = state.revisions;
-  if (role !== 'leader' || newest - oldest < (1 + STEP) * retainedRevisions) {
-    return;
-  }
-  // If it does not get through, there will be a next time.
-  node.propose({ type: 'compact', revision: newest - retainedRevisions }, { forward: false }).catch(() => undefined);
+export function startCompactor({ node, state, timers, retainedRevisions, logger }: CompactorDeps): void {
+  const failures = new FailureLog(logger, 'compaction');
+  const tick = (): void => {
+    const { stopped, state: role } = node.metrics();
+    if (stopped !== null) {
+      return;
+    }
+    timers.setTimer(CHECK_INTERVAL_MS, tick);
+    const { newest, oldest } = state.revisions;
+    if (role === 'leader' && newest - oldest >= (1 + STEP) * retainedRevisions) {
+      node.propose({ type: 'compact', revision: newest - retainedRevisions }, { forward: false }).then(
+        () => failures.succeeded(),
+        (error: unknown) => failures.failed(error),
+      );
+    }
+  };
+  tick();
 }

@@ -2,11 +2,14 @@
 import {
   type CallOptions,
   type ConsensusNode,
+  consoleLogger,
   HEALTH_WARNINGS,
+  type Logger,
   type NodePorts,
   type ReadOptions,
 } from 'zlayer-consensus';
 import type { Freshness } from 'zlayer-consensus/client';
+import { guardLogger } from 'zlayer-consensus/internal';
 import type { RangeRequest, Request, Response } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import { LeaseClock } from '../lease/lease-clock.ts';
@@ -27,6 +30,8 @@ export interface CoordinateOptions extends NodePorts {
    * disables automatic compaction. Use the same value on all nodes.
    */
   readonly retainedRevisions?: number | undefined;
+  /** Receives a warning when a compaction or the revocation of an expired lease fails. Default: standard error. */
+  readonly logger?: Logger | undefined;
 }
 
 const RETAINED_REVISIONS = 10_000;
@@ -49,8 +54,10 @@ export function coordinate(
   options: CoordinateOptions = {},
 ): Coordination {
   const { clock = SYSTEM_PORTS.clock, timers = SYSTEM_PORTS.timers, random = SYSTEM_PORTS.random } = options;
-  startCompactor({ node, state, timers, retainedRevisions: options.retainedRevisions ?? RETAINED_REVISIONS });
-  return new Coordination(node, state, { clock, timers, random });
+  const { retainedRevisions = RETAINED_REVISIONS } = options;
+  const logger = guardLogger(options.logger ?? consoleLogger);
+  startCompactor({ node, state, timers, retainedRevisions, logger });
+  return new Coordination(node, state, { clock, timers, random }, logger);
 }
 
 /** Keys, locks, elections and leases on a cluster node. Returned by `startCoordination` and `coordinate`. */
@@ -62,8 +69,8 @@ export class Coordination extends Keys {
   readonly #renewals: Renewals;
 
   /** @internal Use `coordinate`. */
-  constructor(node: ConsensusNode<Request, Response>, state: CoordinationStateMachine, ports: Ports) {
-    const leaseClock = new LeaseClock({ ...ports, node, state });
+  constructor(node: ConsensusNode<Request, Response>, state: CoordinationStateMachine, ports: Ports, logger: Logger) {
+    const leaseClock = new LeaseClock({ ...ports, node, state, logger });
     const queues = new LockQueues(state);
     const access = {
       renewals: new Renewals({ ...ports, node, leaseClock: leaderRenewer({ node, leaseClock }) }),
@@ -84,8 +91,8 @@ export class Coordination extends Keys {
 
   /**
    * Releases all locks and leases, so that other nodes can take over immediately, and then shuts the node down. Running
-   * tasks are aborted and get 10 seconds to finish. After `node.shutdown()` alone, other nodes must wait for the leases
-   * to expire.
+   * tasks are aborted and get 10 seconds to finish. If the cluster is unavailable, the release is abandoned after a few
+   * seconds and the leases expire instead, as they do after `node.shutdown()` alone.
    */
   async shutdown(): Promise<void> {
     await this.resources.end(this.#ports);

@@ -11,9 +11,15 @@ export class HeldResources {
   readonly #tasks = new Set<Promise<unknown>>();
   readonly #leases = new Set<Lease>();
 
-  add(lease: Lease): void {
+  /** Tracks a lease until it is lost or its revocation has finished. */
+  async track(lease: Lease): Promise<void> {
+    const { signal } = lease;
     this.#leases.add(lease);
-    lease.signal.addEventListener('abort', () => this.#leases.delete(lease), { once: true });
+    if (!signal.aborted) {
+      await new Promise((resolve) => signal.addEventListener('abort', resolve, { once: true }));
+    }
+    await lease.revocation;
+    this.#leases.delete(lease);
   }
 
   /** Runs a task that releases its own leases. Its signal aborts with `signal` and at shutdown. */
@@ -28,6 +34,7 @@ export class HeldResources {
     }
   }
 
+  /** Aborts all tasks, waits for them, and ends all leases. Both waits are bounded, regardless of any TTL. */
   async end({ timers }: Pick<Ports, 'timers'>): Promise<void> {
     this.#stop.abort(new CoordinationError('CLOSED', 'this node or client is shutting down'));
     await new Promise<void>((resolve) => {

@@ -1,11 +1,12 @@
 /** The key-value API for processes that are not cluster nodes. */
 
-import { BusyError, type CallOptions, ConsensusError, type ReadOptions, type Timers } from 'zlayer-consensus';
+import { BusyError, type CallOptions, type ReadOptions, type Timers } from 'zlayer-consensus';
 import { type ClientOptions, ConsensusClient } from 'zlayer-consensus/client';
 import { checkRequest } from '../core/check-request.ts';
 import type { RangeRequest, RangeResponse, Request, Response, TransactionResponse } from '../core/requests.ts';
 import { CoordinationError, type CoordinationErrorCode, RevisionCompactedError } from '../errors.ts';
 import { Renewals } from '../lease/renewals.ts';
+import { isTransient, REQUEST_RETRY_MS, RESTART_MS, retry } from '../retry.ts';
 import { CLIENT_PORTS, type Ports } from '../system/system-ports.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
 import type { WatchedRevision, WatchRequest } from '../watch/watcher.ts';
@@ -15,21 +16,7 @@ import { ChangeQueue } from './change-queue.ts';
 import { Config, type ConfigSchema, parserOf } from './config.ts';
 import { Keys } from './keys.ts';
 import type { Contender } from './lock-queue.ts';
-import { pause, RETRY_MS } from './persist.ts';
 import type { ClientCall, WatchBatch } from './serve-clients.ts';
-
-/** Nobody could response a question, or take it, but somebody may later. */
-const PASSING: ReadonlySet<string> = new Set([
-  'TIMEOUT',
-  'UNREACHABLE',
-  'NOT_LEADER',
-  'NO_CLUSTER',
-  'QUORUM_NOT_ENOUGH',
-  'INDETERMINATE',
-  'BUSY',
-]);
-
-const PAUSE_MS = 100;
 
 /** The timeout of a long poll. The node sends an empty response after half of this time. */
 const POLL_TIMEOUT_MS = 20_000;
@@ -88,11 +75,10 @@ export class KeysClient extends Keys {
       freshness: () =>
         failure === null ? this.freshness() : { staleMs: clock.nowMs() - failure.currentAtMs, error: failure.error },
     });
-    // Retries every failure until the client is closed: even a rejected credential may be replaced.
     const follow = async (): Promise<void> => {
-      for (let isCurrent = true; !signal.aborted; isCurrent = false) {
+      while (!signal.aborted) {
         try {
-          if (!isCurrent) {
+          if (failure !== null) {
             newest = await this.access.readMonotonic(request, signal);
             failure = null;
             config.refresh();
@@ -106,12 +92,13 @@ export class KeysClient extends Keys {
           const currentAtMs: number = clock.nowMs() - config.staleMs;
           failure = { error: error instanceof Error ? error : new Error(String(error)), currentAtMs };
           if (!(error instanceof RevisionCompactedError)) {
-            await pause({ signal, timers }, RETRY_MS);
+            throw error;
           }
         }
       }
     };
-    void follow();
+    // Retry every failure until the client is closed: even a rejected credential may be replaced. `error` reports it.
+    retry({ timers, signal, pauseMs: RESTART_MS, shouldRetry: () => true }, follow).catch(() => undefined);
     return config;
   }
 
@@ -138,13 +125,13 @@ function accessOf(client: ConsensusClient<Request, Response>, ports: Ports): Key
     changes.flush();
     return restoreErrors(client.propose(request, options));
   };
-  const ask = <T>(call: ClientCall, options: CallOptions): Promise<T> =>
+  const callNode = <T>(call: ClientCall, options: CallOptions): Promise<T> =>
     restoreErrors(client.call<T>(call, { ...options, isLongPoll: call.type === 'watch' }));
   const range = (request: RangeRequest, options?: ReadOptions): Promise<RangeResponse> =>
     restoreErrors(ranges(request, options));
   const renew = (leases: readonly bigint[], options: CallOptions): Promise<readonly bigint[] | null> =>
-    ask({ type: 'renew', leases }, options);
-  const wait: Wait = (call, signal) => lasting(ports, signal, (options) => ask(call, options));
+    callNode({ type: 'renew', leases }, options);
+  const wait: Wait = (call, signal) => retryUntilAborted(ports, signal, (options) => callNode(call, options));
   const watches = { count: 0 };
   return {
     renewals: new Renewals({ ...ports, node: { propose }, leaseClock: { renew } }),
@@ -153,7 +140,7 @@ function accessOf(client: ConsensusClient<Request, Response>, ports: Ports): Key
     propose,
     range,
     // Use a linearizable read. After a reconnect, a stale read on a lagging node could go back in time.
-    readMonotonic: (request, signal) => lasting(ports, signal, (options) => range(request, options)),
+    readMonotonic: (request, signal) => retryUntilAborted(ports, signal, (options) => range(request, options)),
     watch: (request, options) => {
       // Request the start revision now, not at the first `next()`.
       const from =
@@ -184,7 +171,7 @@ function clientRanges(
     });
     return responses.filter((response) => response.type === 'range');
   };
-  const batches = new Batcher({ send, requestsMax: KEYS_MAX, timers });
+  const batches = new Batcher({ send, requestsMax: KEYS_MAX, sizeOf: ({ key }) => key.byteLength, timers });
   return async (request, options) => {
     if (options !== undefined || request.end !== undefined || request.revision !== undefined) {
       return await client.query<RangeResponse>(request, options);
@@ -244,24 +231,19 @@ async function* watch(
   }
 }
 
-/** Goes on until the signal while nobody answers: there may be no leader, or no way to the nodes, for a while. */
-async function lasting<T>(
+/** Retries a read or a long poll through outages, until the signal aborts. */
+async function retryUntilAborted<T>(
   { timers }: Ports,
   signal: AbortSignal | undefined,
   attempt: (options: CallOptions) => Promise<T>,
 ): Promise<T> {
-  for (;;) {
+  try {
+    return await retry({ timers, signal, pauseMs: REQUEST_RETRY_MS, shouldRetry: isTransient }, () =>
+      attempt({ signal, timeoutMs: POLL_TIMEOUT_MS }),
+    );
+  } catch (error) {
     signal?.throwIfAborted();
-    try {
-      return await attempt({ signal, timeoutMs: POLL_TIMEOUT_MS });
-    } catch (error) {
-      const isStopping = error instanceof CoordinationError && error.code === 'CLOSED';
-      const mayPass = ConsensusError.is(error) ? PASSING.has(error.code) : isStopping;
-      if (!mayPass) {
-        throw error;
-      }
-    }
-    await pause({ timers, signal }, PAUSE_MS);
+    throw error;
   }
 }
 

@@ -16,6 +16,7 @@ import type {
 } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import { grantLease, Lease } from '../lease/lease.ts';
+import { isTransient, RESTART_MS, retry } from '../retry.ts';
 import type { Ports } from '../system/system-ports.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
 import type { WatchRequest } from '../watch/watcher.ts';
@@ -34,7 +35,6 @@ import {
   type LockOptions,
 } from './lock.ts';
 import { abortableGenerator, nextChange, readCurrent } from './observe.ts';
-import { persist } from './persist.ts';
 
 /** Options of `Keys.put`. */
 export interface PutOptions extends ChangeOptions {
@@ -240,9 +240,7 @@ export abstract class Keys {
     options: HeldLockOptions,
     task: (held: HeldLock) => void | Promise<void>,
   ): Promise<void> {
-    await this.resources.run(options.signal, (signal) =>
-      persist({ ...this.#ports, signal }, () => this.#hold(name, options, task)),
-    );
+    await this.#supervise(options.signal, () => this.#hold(name, options, task));
   }
 
   /**
@@ -272,7 +270,22 @@ export abstract class Keys {
         await lease.end();
       }
     };
-    await this.resources.run(options.signal, (signal) => persist({ ...this.#ports, signal }, () => attempt(signal)));
+    await this.#supervise(options.signal, attempt);
+  }
+
+  /** Restarts `attempt` after a lost lease or a transient error. After the signal or a shutdown, it resolves instead. */
+  async #supervise(given: AbortSignal | undefined, attempt: (signal: AbortSignal) => Promise<void>): Promise<void> {
+    const shouldRetry = (error: unknown): boolean =>
+      isTransient(error) || (error instanceof CoordinationError && error.code === 'LEASE_ENDED');
+    await this.resources.run(given, async (signal) => {
+      try {
+        await retry({ timers: this.#ports.timers, signal, pauseMs: RESTART_MS, shouldRetry }, () => attempt(signal));
+      } catch (error) {
+        if (!signal.aborted) {
+          throw error;
+        }
+      }
+    });
   }
 
   /** Runs a task under a lock. Calls `onResult` when the task has finished, and resolves after the release. */
@@ -298,7 +311,7 @@ export abstract class Keys {
   async #grant({ ttlMs = TTL_MS, ...options }: LeaseOptions, put?: GrantRequest['put']): Promise<Lease> {
     const deps = { ...this.#ports, node: this.access, renewals: this.access.renewals };
     const lease = await grantLease(deps, { ttlMs, ...(put && { put }) }, options);
-    this.resources.add(lease);
+    void this.resources.track(lease);
     return lease;
   }
 

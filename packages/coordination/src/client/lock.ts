@@ -6,13 +6,13 @@ import { type CallOptions, ConsensusError } from 'zlayer-consensus';
 import type { Comparison, GrantRequest } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import type { Lease } from '../lease/lease.ts';
+import { isTransient, RESTART_MS, retry } from '../retry.ts';
 import type { Ports } from '../system/system-ports.ts';
 import type { KeysAccess } from './access.ts';
 import { bytesOf, checkOptionNames, type Names } from './check-arguments.ts';
 import { INTERNAL_PREFIX } from './items.ts';
 import type { LockQueues } from './lock-queue.ts';
 import { nextChange, readCurrent } from './observe.ts';
-import { pause, RETRY_MS } from './persist.ts';
 
 /** Options of `Keys.register`, shared by locks and elections. */
 export interface LockOptions {
@@ -121,8 +121,8 @@ export interface HeldKey {
 export async function abortOnDeletion({ access, timers }: HeldKeyDeps, lease: Lease, held: HeldKey): Promise<void> {
   const { key, createRevision } = held;
   const { signal } = lease;
-  while (!signal.aborted) {
-    try {
+  const watch = async (): Promise<void> => {
+    for (;;) {
       const seen = await readCurrent(access, { type: 'range', key, isKeysOnly: true }, { signal });
       if (seen === null) {
         return;
@@ -132,22 +132,13 @@ export async function abortOnDeletion({ access, timers }: HeldKeyDeps, lease: Le
         throw new CoordinationError('LEASE_ENDED', `the key ${JSON.stringify(String(Buffer.from(key)))} was deleted`);
       }
       await nextChange(access, { key, only: 'delete', fromRevision: seen.revision + 1 }, { signal });
-    } catch (error) {
-      if (isRetried(error)) {
-        await pause({ signal, timers }, RETRY_MS);
-      } else {
-        lease.abort(error);
-      }
     }
-  }
-}
-
-/**
- * A client with too many watches polls the key instead. A stopped node or a rejected credential also fails the renewals,
- * so the lease runs out unless the cause goes away.
- */
-function isRetried(error: unknown): boolean {
-  return error instanceof CoordinationError
-    ? error.code === 'CLOSED'
-    : ConsensusError.is(error) && (error.code === 'BUSY' || error.code === 'UNAUTHENTICATED');
+  };
+  // Through these retries, a client with too many watches polls the key. A rejected credential may be replaced; if it
+  // is not, the renewals fail as well and the lease expires.
+  const shouldRetry = (error: unknown): boolean =>
+    isTransient(error) || (ConsensusError.is(error) && error.code === 'UNAUTHENTICATED');
+  await retry({ timers, signal, pauseMs: RESTART_MS, shouldRetry }, watch).catch((error: unknown) =>
+    lease.abort(error),
+  );
 }

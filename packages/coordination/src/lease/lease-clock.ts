@@ -5,9 +5,10 @@
  * renewal with a quorum, which means that the holder requested it before the new leader was elected. A lease therefore
  * never expires earlier than its holder expects.
  */
-import type { CallOptions, ProposeOptions, RaftMetrics } from 'zlayer-consensus';
+import type { CallOptions, Logger, ProposeOptions, RaftMetrics } from 'zlayer-consensus';
 import type { Request, Response } from '../core/requests.ts';
 import type { LeaseState } from '../core/state.ts';
+import { FailureLog } from '../retry.ts';
 import type { CoordinationStateMachine, LeaseTracker } from '../state-machine/coordination-state-machine.ts';
 import type { Ports } from '../system/system-ports.ts';
 
@@ -21,6 +22,7 @@ export interface LeaseNode {
 export interface LeaseClockDeps extends Pick<Ports, 'clock' | 'timers'> {
   readonly node: LeaseNode;
   readonly state: CoordinationStateMachine;
+  readonly logger: Pick<Logger, 'warn'>;
 }
 
 interface TrackedLease {
@@ -42,6 +44,7 @@ const REVOCATIONS_MAX = 256;
 
 export class LeaseClock implements LeaseTracker {
   readonly #deps: LeaseClockDeps;
+  readonly #failures: FailureLog;
   /** The term in which this node is the leader; otherwise `null`. */
   #term: number | null = null;
   /** All leases. Every node tracks them, but only the leader's expiry times are used. */
@@ -53,6 +56,7 @@ export class LeaseClock implements LeaseTracker {
   /** Starts the expiry checks, which run until the node stops. */
   constructor(deps: LeaseClockDeps) {
     this.#deps = deps;
+    this.#failures = new FailureLog(deps.logger, 'revoking an expired lease');
     deps.state.trackLeases(this);
     this.#tick();
   }
@@ -154,8 +158,10 @@ export class LeaseClock implements LeaseTracker {
     try {
       // Never forward this: another leader has restarted the TTL.
       await this.#deps.node.propose({ type: 'revoke', lease, period: tracked.period }, { forward: false });
-    } catch {
-      // Proposed again with the next look, as long as the lease is there and this node leads.
+      this.#failures.succeeded();
+    } catch (error) {
+      // The next check proposes it again, if the lease still exists and this node is still the leader.
+      this.#failures.failed(error);
       this.#isBehind = false;
     }
     tracked.isProposed = false;

@@ -4,8 +4,8 @@ import { type CallOptions, ConsensusError, type TimerHandle } from 'zlayer-conse
 import { checkRequest } from '../core/check-request.ts';
 import type { GrantRequest, Response } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
+import { isTransient, REQUEST_RETRY_MS, retry } from '../retry.ts';
 import type { Ports } from '../system/system-ports.ts';
-import { insist, isIndeterminate } from './insist.ts';
 import type { LeaseNode } from './lease-clock.ts';
 import type { Renewals } from './renewals.ts';
 
@@ -17,20 +17,30 @@ export interface LeaseDeps extends Pick<Ports, 'clock' | 'timers'> {
 /** The holder gives up this fraction of the TTL early, because clocks run at different rates and timers fire late. */
 const TTL_SAFETY_MARGIN = 0.1;
 
-const BUSY_PAUSE_MS = 100;
+/**
+ * How long `end` waits for the revocation. It normally commits within milliseconds, but without a quorum it would take the
+ * whole TTL, and aborted calls and shutdown must not wait for that.
+ */
+const RELEASE_WAIT_MS = 2000;
+
+/** The default time limit of a grant, unless the TTL is shorter. */
+const GRANT_TIMEOUT_MS = 10_000;
 
 export interface GrantDeps extends LeaseDeps, Pick<Ports, 'random'> {}
 
-/** Its holder renews it three times in that time, with an answer of the leader each. */
+/** A holder renews three times per TTL, and each renewal needs a response from the leader. */
 const TTL_MS_MIN = 1000;
 
-/** @throws CoordinationError, or what `propose` throws */
+/**
+ * Grants a lease, retrying after transient errors. The grant is idempotent because the caller chooses the lease ID.
+ * @throws CoordinationError for invalid terms; otherwise the error of the last attempt
+ */
 export async function grantLease(
   deps: GrantDeps,
   terms: Pick<GrantRequest, 'ttlMs' | 'put'>,
   options: CallOptions,
 ): Promise<Lease> {
-  const { clock, random, node } = deps;
+  const { clock, timers, random, node } = deps;
   const { ttlMs } = terms;
   const id = BigInt(1 + Math.floor(random.next() * Number.MAX_SAFE_INTEGER));
   const request: GrantRequest = { type: 'grant', lease: id, ...terms };
@@ -39,25 +49,25 @@ export async function grantLease(
     const message = `a lease of ${ttlMs} ms is too short to be renewed in time; 'ttlMs' must be at least ${TTL_MS_MIN}`;
     throw new CoordinationError('MALFORMED', message);
   }
-  const requestedAtMs = clock.nowMs();
-  const isOfUse = (): boolean => options.signal?.aborted !== true && clock.nowMs() - requestedAtMs < ttlMs;
+  let requestedAtMs = clock.nowMs();
+  const deadlineMs = requestedAtMs + (options.timeoutMs ?? Math.min(ttlMs, GRANT_TIMEOUT_MS));
+  // True once an attempt may have been applied. The TTL must then be counted from that attempt.
   let mayExist = false;
-  const ask = async (): Promise<Response> => {
-    try {
-      return await node.propose(request, options);
-    } catch (error) {
-      mayExist ||= isIndeterminate(error);
+  const attempt = (): Promise<Response> => {
+    requestedAtMs = mayExist ? requestedAtMs : clock.nowMs();
+    return node.propose(request, options).catch((error: unknown) => {
+      mayExist ||= ConsensusError.is(error) && error.code === 'INDETERMINATE';
       throw error;
-    }
+    });
   };
   try {
-    const response = await insist(isOfUse, ask);
-    // It exists when an attempt before came through.
+    const shouldRetry = (error: unknown): boolean => isTransient(error) && clock.nowMs() < deadlineMs;
+    const response = await retry({ timers, signal: options.signal, pauseMs: REQUEST_RETRY_MS, shouldRetry }, attempt);
     if (response.type === 'rejected' && !(mayExist && response.code === 'LEASE_EXISTS')) {
       throw new CoordinationError(response.code, response.message);
     }
   } catch (error) {
-    // Nobody holds it: others should not wait until its time is over.
+    // Revoke a lease that has no holder, so that other contenders do not have to wait for its TTL.
     if (mayExist) {
       void new Lease(id, { ttlMs, requestedAtMs }, deps).end();
     }
@@ -73,10 +83,11 @@ export class Lease {
   readonly #deps: LeaseDeps;
   readonly #abort = new AbortController();
   #expiresAtMs = 0;
-  #end: TimerHandle | null = null;
+  #expiry: TimerHandle | null = null;
   #renewal: TimerHandle | null = null;
   /** The error of the last renewal, reported as the cause if the lease is lost. */
   #failure: unknown;
+  #revocation: Promise<void> | null = null;
 
   /** @internal Use `Keys.lease`. `requestedAtMs` is the monotonic time at which the grant was first requested. */
   constructor(
@@ -108,20 +119,39 @@ export class Lease {
 
   /** @internal Stops the renewals and aborts the signal with `reason`. */
   abort(reason: unknown): void {
-    this.#end?.cancel();
+    this.#expiry?.cancel();
     this.#renewal?.cancel();
     this.#abort.abort(reason);
   }
 
-  /** Ends it, and deletes its keys. If nobody can be told, the time of the lease will run out. */
+  /** @internal Settles when the revocation has succeeded or was given up; `null` before `end` is called. */
+  get revocation(): Promise<void> | null {
+    return this.#revocation;
+  }
+
+  /**
+   * Aborts the signal and revokes the lease, which deletes its keys. Never rejects.
+   * @returns Resolves when the lease is revoked, or after 2 seconds if the cluster is unavailable. The revocation is then
+   *   retried in the background until the lease expires or the node or client shuts down.
+   */
   async end(): Promise<void> {
     this.#finish('its holder ended it');
-    const revoke = () => this.#deps.node.propose({ type: 'revoke', lease: this.id }, { timeoutMs: this.ttlMs });
-    const isOfUse = (): boolean => this.#leftMs > 0;
-    const isBusy = (error: unknown): boolean => ConsensusError.is(error) && error.code === 'BUSY';
-    // A moment of overload must not keep all who wait for a lock waiting for its TTL.
-    while ((await insist(isOfUse, revoke).then(() => false, isBusy)) && isOfUse()) {
-      await new Promise<void>((resolve) => this.#deps.timers.setTimer(BUSY_PAUSE_MS, resolve));
+    this.#revocation ??= this.#revoke();
+    const timeout = Promise.withResolvers<void>();
+    const timer = this.#deps.timers.setTimer(RELEASE_WAIT_MS, timeout.resolve);
+    await Promise.race([this.#revocation, timeout.promise]);
+    timer.cancel();
+  }
+
+  async #revoke(): Promise<void> {
+    const { node, timers } = this.#deps;
+    const shouldRetry = (error: unknown): boolean => isTransient(error) && this.#leftMs > 0;
+    try {
+      await retry({ timers, pauseMs: REQUEST_RETRY_MS, shouldRetry }, () =>
+        node.propose({ type: 'revoke', lease: this.id }, { timeoutMs: this.ttlMs }),
+      );
+    } catch {
+      // The leader revokes the lease when it expires.
     }
   }
 
@@ -129,20 +159,21 @@ export class Lease {
   #extend(requestedAtMs: number): void {
     this.#expiresAtMs = requestedAtMs + this.ttlMs * (1 - TTL_SAFETY_MARGIN);
     this.#failure = undefined;
-    this.#end?.cancel();
-    this.#waitForEnd();
-    this.#renewIn(this.ttlMs / 3);
+    this.#expiry?.cancel();
+    this.#scheduleExpiry();
+    // Count from the request here too: after a slow response, a full third of the TTL could be past the deadline.
+    this.#renewIn(Math.max(0, requestedAtMs + this.ttlMs / 3 - this.#deps.clock.nowMs()));
   }
 
   get #leftMs(): number {
     return this.#expiresAtMs - this.#deps.clock.nowMs();
   }
 
-  #waitForEnd(): void {
-    this.#end = this.#deps.timers.setTimer(this.#leftMs, () => {
+  #scheduleExpiry(): void {
+    this.#expiry = this.#deps.timers.setTimer(this.#leftMs, () => {
       // A timer may fire a little early.
       if (!this.signal.aborted) {
-        this.#waitForEnd();
+        this.#scheduleExpiry();
       }
     });
   }
@@ -181,5 +212,3 @@ export class Lease {
     }
   }
 }
-
-/** Asks for a lease until it is certain that there is one, or that it would be of no use any more. */

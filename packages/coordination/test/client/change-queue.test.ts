@@ -121,6 +121,15 @@ describe('ChangeQueue', () => {
     assert.deepEqual(counts, [1, 1, 3, 1]);
   });
 
+  test('starts a new entry before a batch would exceed 1 MiB', async () => {
+    const { queue, counts } = queueWith();
+    const put = (kib: number) => ({ type: 'put', key: Buffer.from('a'), value: Buffer.alloc(kib * 1024) }) as const;
+    const transaction = { type: 'transaction', compare: [], success: [put(400)], failure: [] } as const;
+    const requests = [put(400), transaction, put(400), put(2000), put(1), put(1)];
+    await Promise.all(requests.map((request) => queue.propose(request)));
+    assert.deepEqual(counts, [2, 1, 1, 2]);
+  });
+
   test('sends requests individually when their batch is too large', async () => {
     const { queue, counts } = queueWith((count) => {
       if (count > 1) {

@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { NoSpaceError, NotLeaderError } from 'zlayer-consensus';
 import { startCompactor } from '../../src/client/compactor.ts';
 import type { Request } from '../../src/core/requests.ts';
 import { put } from '../support/bytes.ts';
@@ -19,7 +21,13 @@ test('compacts on the leader when the history exceeds retainedRevisions by 10%',
       return response;
     },
   };
-  startCompactor({ node, state: machine.state, timers: time, retainedRevisions: 20 });
+  startCompactor({
+    node,
+    state: machine.state,
+    timers: time,
+    retainedRevisions: 20,
+    logger: { warn: () => assert.fail('unexpected warning') },
+  });
   const write = async (count: number): Promise<object> => {
     for (let written = 0; written < count; written += 1) {
       await machine.apply(put('a', ''));
@@ -32,4 +40,23 @@ test('compacts on the leader when the history exceeds retainedRevisions by 10%',
   assert.deepEqual(await write(0), { newest: 101, oldest: 81 });
   assert.deepEqual(await write(1), { newest: 102, oldest: 81 });
   assert.deepEqual(await write(1), { newest: 103, oldest: 83 });
+});
+
+test('logs a failing compaction once, and a leader change not at all', async (t) => {
+  const machine = await Machine.open(backends.memory());
+  t.after(() => machine.end());
+  await machine.apply(put('a', ''), put('a', ''), put('a', ''));
+  const time = new ManualClock();
+  const errors = [new NotLeaderError(1, null, null), new NoSpaceError([1], 100), new NoSpaceError([1], 100)];
+  const node = {
+    metrics: () => ({ stopped: null, state: 'leader', currentTerm: 1 }) as const,
+    propose: () => Promise.reject(errors.shift()),
+  };
+  const warnings: string[] = [];
+  const logger = { warn: (_: object, message: string) => void warnings.push(message) };
+  startCompactor({ node, state: machine.state, timers: time, retainedRevisions: 1, logger });
+  time.advance(1000);
+  await setImmediate();
+  assert.deepEqual([errors.length, warnings.length], [0, 1]);
+  assert.match(warnings.join(), /compaction failed.*NoSpaceError/);
 });

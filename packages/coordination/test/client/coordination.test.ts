@@ -265,6 +265,40 @@ describe('shutdown', () => {
   });
 });
 
+describe('on a node without a quorum', () => {
+  const HOUR = { ttlMs: 3_600_000 };
+  const RELEASE_WAIT_MS = 2000;
+
+  test('an aborted lock() rejects without waiting for its TTL, and leaves the queue after the outage', {
+    timeout: 30_000,
+  }, async (t) => {
+    const cluster = await Cluster.start(t);
+    const [leader, second] = await cluster.roles();
+    await hold(leader, HOUR);
+    const abort = new AbortController();
+    const waiting = second.keys.lock('lock', { ...HOUR, signal: abort.signal }, () => assert.fail('the lock is held'));
+    await whenWanted(second, 2);
+    await second.keys.put('granted', '');
+    cluster.hub.isolate(second.node.address);
+    void second.time.whenSet(RELEASE_WAIT_MS).then(() => second.time.advance(RELEASE_WAIT_MS));
+    abort.abort();
+    await assert.rejects(waiting, { name: 'AbortError' });
+    void second.time.whenSet(100).then(() => second.time.advance(100));
+    cluster.hub.heal();
+    await whenWanted(leader, 1);
+  });
+
+  test('shutdown() resolves without waiting for the TTL of its leases', { timeout: 30_000 }, async (t) => {
+    const cluster = await Cluster.start(t);
+    const [, { keys, node, time }] = await cluster.roles();
+    await keys.lease(HOUR);
+    cluster.hub.isolate(node.address);
+    void time.whenSet(RELEASE_WAIT_MS).then(() => time.advance(RELEASE_WAIT_MS));
+    await keys.shutdown();
+    assert.notEqual(node.metrics().stopped, null);
+  });
+});
+
 describe('a write guarded by a lock', () => {
   test('is applied only while the lock is held', async (t) => {
     const cluster = await Cluster.start(t);

@@ -1,14 +1,13 @@
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
-import { IndeterminateError, NotLeaderError, type ProposeOptions } from 'zlayer-consensus';
+import { BusyError, IndeterminateError, NoSpaceError, NotLeaderError, type ProposeOptions } from 'zlayer-consensus';
 import type { Request, Response } from '../../src/core/requests.ts';
-import { grantLease, Lease } from '../../src/lease/lease.ts';
+import { type GrantDeps, grantLease, Lease } from '../../src/lease/lease.ts';
 import { LeaseClock, type LeaseNode } from '../../src/lease/lease-clock.ts';
 import { Renewals } from '../../src/lease/renewals.ts';
 import { backends, Machine } from '../support/machines.ts';
 import { ManualClock } from '../support/manual-clock.ts';
 
-/** The state that all fake nodes share. */
 const LEASE = 7n;
 const TTL_MS = 3000;
 
@@ -22,16 +21,17 @@ class FakeNode implements LeaseNode {
   #term = 1;
   #isLeader = false;
   #failure: Error | null = null;
-  #isAnswerLost = false;
-  #answering: Promise<void> = Promise.resolve();
+  #isResponseLost = false;
+  #responding: Promise<void> = Promise.resolve();
   #faster: readonly Request[] = [];
   entries = 0;
+  readonly warnings: string[] = [];
 
   constructor(...machines: readonly [Machine, ...Machine[]]) {
     this.#machines = machines;
-    const parts = { node: this, state: machines[0].state, clock: this.time, timers: this.time };
-    this.clock = new LeaseClock(parts);
-    this.renewals = new Renewals({ ...parts, leaseClock: this.clock });
+    const deps = { node: this, state: machines[0].state, clock: this.time, timers: this.time };
+    this.clock = new LeaseClock({ ...deps, logger: { warn: (_, message) => void this.warnings.push(message) } });
+    this.renewals = new Renewals({ ...deps, leaseClock: this.clock });
   }
 
   lead(isLeader: boolean): void {
@@ -39,19 +39,19 @@ class FakeNode implements LeaseNode {
     this.#term += 1;
   }
 
-  /** Makes all further calls hang. */
+  /** Makes all further calls fail with this error, or succeed again after `null`. */
   cutOff(failure: Error | null): void {
     this.#failure = failure;
   }
 
   /** Applies the next request but loses its response. */
-  loseAnswer(): void {
-    this.#isAnswerLost = true;
+  loseResponse(): void {
+    this.#isResponseLost = true;
   }
 
   /** Applies requests but delays their responses. */
-  answerAfter(answering: Promise<void>): void {
-    this.#answering = answering;
+  respondAfter(responding: Promise<void>): void {
+    this.#responding = responding;
   }
 
   /** Applies another request, which was already in flight, before the next one. */
@@ -82,9 +82,9 @@ class FakeNode implements LeaseNode {
     const [responses = []] = await Promise.all(this.#machines.map((machine) => machine.apply(...requests)));
     const response = responses.at(-1);
     assert.ok(response !== undefined);
-    await this.#answering;
-    if (this.#isAnswerLost) {
-      this.#isAnswerLost = false;
+    await this.#responding;
+    if (this.#isResponseLost) {
+      this.#isResponseLost = false;
       throw new IndeterminateError('the answer was lost');
     }
     return response;
@@ -104,7 +104,7 @@ const settle = (): Promise<void> => new Promise((resolve) => setImmediate(resolv
 async function start(t: TestContext): Promise<{
   leader: FakeNode;
   follower: FakeNode;
-  isThere(lease?: bigint): boolean;
+  exists(lease?: bigint): boolean;
   leased(): readonly Uint8Array[];
 }> {
   const machines = [await Machine.open(backends.memory()), await Machine.open(backends.memory())] as const;
@@ -118,7 +118,7 @@ async function start(t: TestContext): Promise<{
   return {
     leader,
     follower,
-    isThere: (lease = LEASE) => state.lease(lease) !== undefined,
+    exists: (lease = LEASE) => state.lease(lease) !== undefined,
     leased: () => state.leasedKeys(LEASE),
   };
 }
@@ -130,28 +130,33 @@ const hold = (node: FakeNode): Lease =>
     { clock: node.time, timers: node.time, node, renewals: node.renewals },
   );
 
+function grantDepsOf(node: FakeNode): GrantDeps {
+  const random = { next: () => 0.5, uniqueId: () => '' };
+  return { node, clock: node.time, timers: node.time, random, renewals: node.renewals };
+}
+
 describe('a lease', () => {
   test("expires after its TTL without a renewal, by the leader's clock", async (t) => {
-    const { leader, follower, isThere } = await start(t);
+    const { leader, follower, exists } = await start(t);
     await follower.advance(100_000);
     await leader.advance(TTL_MS);
-    assert.ok(isThere());
+    assert.ok(exists());
     await leader.advance(1000);
-    assert.ok(!isThere());
+    assert.ok(!exists());
   });
 
   test('expires in bounded batches, without waiting for the next check, when thousands expire together', async (t) => {
-    const { leader, isThere } = await start(t);
+    const { leader, exists } = await start(t);
     const leases = Array.from({ length: 2000 }, (_, index) => BigInt(100 + index));
     const requests = leases.map((lease) => ({ type: 'grant', lease, ttlMs: TTL_MS }) as const);
     await Promise.all(requests.map((request) => leader.propose(request, {})));
-    const answering = Promise.withResolvers<void>();
-    leader.answerAfter(answering.promise);
+    const responding = Promise.withResolvers<void>();
+    leader.respondAfter(responding.promise);
     leader.entries = 0;
     await leader.advance(TTL_MS + 2000);
     assert.equal(leader.entries, 256);
-    answering.resolve();
-    while (leases.some((lease) => isThere(lease))) {
+    responding.resolve();
+    while (leases.some((lease) => exists(lease))) {
       await settle();
     }
     assert.equal(leader.entries, leases.length + 1);
@@ -173,45 +178,45 @@ describe('a lease', () => {
   });
 
   test('gets its full TTL again in each new term', async (t) => {
-    const { leader, follower, isThere } = await start(t);
+    const { leader, follower, exists } = await start(t);
     await leader.advance(TTL_MS);
     leader.lead(false);
     follower.lead(true);
     await leader.advance(TTL_MS);
     await follower.advance(TTL_MS);
-    assert.ok(isThere());
+    assert.ok(exists());
     follower.lead(true);
     await follower.advance(TTL_MS);
-    assert.ok(isThere());
+    assert.ok(exists());
     await follower.advance(1000);
-    assert.ok(!isThere());
+    assert.ok(!exists());
   });
 
   test('is renewed without a log entry by a holder on the leader', async (t) => {
-    const { leader, isThere } = await start(t);
+    const { leader, exists } = await start(t);
     const lease = hold(leader);
     await leader.advance(10 * TTL_MS);
-    assert.ok(isThere() && !lease.signal.aborted);
+    assert.ok(exists() && !lease.signal.aborted);
     assert.equal(leader.entries, 0);
     await lease.end();
-    assert.ok(!isThere() && lease.signal.aborted);
+    assert.ok(!exists() && lease.signal.aborted);
   });
 
   test('is renewed by a holder on a follower', async (t) => {
-    const { leader, follower, isThere } = await start(t);
+    const { leader, follower, exists } = await start(t);
     const lease = hold(follower);
     for (let count = 0; count < 100; count += 1) {
       await Promise.all([follower.advance(300), leader.advance(300)]);
     }
-    assert.ok(isThere() && !lease.signal.aborted);
+    assert.ok(exists() && !lease.signal.aborted);
   });
 
   test('aborts its signal before it can expire when renewals get no response', async (t) => {
-    const { leader, follower, isThere } = await start(t);
+    const { leader, follower, exists } = await start(t);
     const lease = hold(follower);
     follower.cutOff(new NotLeaderError(2, null, null));
     await Promise.all([follower.advance(TTL_MS - 300), leader.advance(TTL_MS - 300)]);
-    assert.ok(isThere());
+    assert.ok(exists());
     assert.equal(lease.signal.reason?.code, 'LEASE_ENDED');
   });
 
@@ -219,7 +224,7 @@ describe('a lease', () => {
     const { follower } = await start(t);
     const { signal } = hold(follower);
     const { promise, resolve } = Promise.withResolvers<void>();
-    follower.answerAfter(promise);
+    follower.respondAfter(promise);
     await follower.advance(2500);
     resolve();
     await settle();
@@ -232,11 +237,11 @@ describe('a lease', () => {
   });
 
   test('aborts the signal of a paused holder as soon as it is read', async (t) => {
-    const { leader, follower, isThere } = await start(t);
+    const { leader, follower, exists } = await start(t);
     const lease = hold(follower);
     const { signal } = lease;
     await leader.advance(TTL_MS + 1000);
-    assert.ok(!isThere());
+    assert.ok(!exists());
     follower.time.stall(TTL_MS);
     assert.ok(!signal.aborted);
     assert.ok(lease.signal.aborted && signal.aborted);
@@ -260,11 +265,11 @@ describe('a lease', () => {
   });
 
   test('cannot be renewed without a log entry once its revocation was proposed', async (t) => {
-    const { leader, isThere } = await start(t);
+    const { leader, exists } = await start(t);
     leader.cutOff(new NotLeaderError(1, null, null));
     await leader.advance(TTL_MS + 1000);
     leader.cutOff(null);
-    assert.ok(isThere());
+    assert.ok(exists());
     assert.deepEqual(await leader.clock.renew([LEASE], {}), []);
     // A renewal through the log starts a new period, to which the proposed revocation does not apply.
     await leader.propose({ type: 'renew', leases: [LEASE] }, {});
@@ -272,15 +277,15 @@ describe('a lease', () => {
   });
 
   test('is not revoked by a leader that has not applied its renewal yet', async (t) => {
-    const { leader, isThere } = await start(t);
+    const { leader, exists } = await start(t);
     leader.overtakeWith({ type: 'renew', leases: [LEASE] });
     await leader.advance(TTL_MS + 1000);
     assert.equal(leader.entries, 1);
-    assert.ok(isThere());
+    assert.ok(exists());
     await leader.advance(TTL_MS - 1000);
-    assert.ok(isThere());
+    assert.ok(exists());
     await leader.advance(2000);
-    assert.ok(!isThere());
+    assert.ok(!exists());
   });
 
   test('is not renewed by a node that lost leadership during the call', async (t) => {
@@ -291,21 +296,63 @@ describe('a lease', () => {
   });
 
   test('is granted once if the first response is lost, and revoked if the caller has aborted', async (t) => {
-    const { leader, isThere } = await start(t);
-    const { time, renewals } = leader;
-    const random = { next: () => 0.5, uniqueId: () => '' };
-    const parts = { node: leader, clock: time, timers: time, random, renewals };
-    leader.loseAnswer();
-    const lease = await grantLease(parts, { ttlMs: TTL_MS }, {});
-    assert.ok(isThere(lease.id));
-    await assert.rejects(grantLease(parts, { ttlMs: TTL_MS }, {}), { code: 'LEASE_EXISTS' });
+    const { leader, exists } = await start(t);
+    const deps = grantDepsOf(leader);
+    leader.loseResponse();
+    const granting = grantLease(deps, { ttlMs: TTL_MS }, {});
+    await leader.advance(500);
+    const lease = await granting;
+    assert.ok(exists(lease.id));
+    await assert.rejects(grantLease(deps, { ttlMs: TTL_MS }, {}), { code: 'LEASE_EXISTS' });
     await lease.end();
-    leader.loseAnswer();
-    await assert.rejects(grantLease(parts, { ttlMs: TTL_MS }, { signal: AbortSignal.abort() }), {
-      code: 'INDETERMINATE',
-    });
+    leader.loseResponse();
+    const abort = new AbortController();
+    const aborted = grantLease(deps, { ttlMs: TTL_MS }, { signal: abort.signal });
+    abort.abort();
+    await assert.rejects(aborted, { code: 'INDETERMINATE' });
     await settle();
-    assert.ok(!isThere(lease.id));
+    assert.ok(!exists(lease.id));
+  });
+
+  test('is renewed in time when its grant took most of the TTL', async (t) => {
+    const { leader } = await start(t);
+    const response = Promise.withResolvers<void>();
+    leader.respondAfter(response.promise);
+    const granting = grantLease(grantDepsOf(leader), { ttlMs: TTL_MS }, {});
+    await leader.advance(0.7 * TTL_MS);
+    response.resolve();
+    const { signal } = await granting;
+    await leader.advance(2 * TTL_MS);
+    assert.ok(!signal.aborted);
+  });
+
+  test('is granted and revoked after transient errors', async (t) => {
+    const { leader, exists } = await start(t);
+    const afterOutage = async <T>(error: Error, call: () => Promise<T>): Promise<T> => {
+      leader.cutOff(error);
+      const result = call();
+      await leader.advance(300);
+      leader.cutOff(null);
+      await leader.advance(300);
+      return await result;
+    };
+    for (const error of [new BusyError('session', 'later'), new NotLeaderError(1, null, null)]) {
+      const lease = await afterOutage(error, () => grantLease(grantDepsOf(leader), { ttlMs: TTL_MS }, {}));
+      assert.ok(exists(lease.id));
+      await afterOutage(error, () => lease.end());
+      assert.ok(!exists(lease.id));
+    }
+  });
+
+  test('logs one warning while its revocation after expiry keeps failing', async (t) => {
+    const { leader, exists } = await start(t);
+    leader.cutOff(new NoSpaceError([1], 100));
+    await leader.advance(3 * TTL_MS);
+    assert.equal(leader.warnings.length, 1);
+    assert.match(leader.warnings.join(), /expired lease failed.*NoSpaceError/);
+    leader.cutOff(null);
+    await leader.advance(1000);
+    assert.ok(!exists());
   });
 
   test('can have only one tracker per node', async (t) => {

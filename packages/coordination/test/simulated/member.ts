@@ -1,5 +1,6 @@
 /** A simulated machine: a disk and, unless it has crashed, a process with a node and its workloads. */
 import { ConsensusNodeBuilder, type Entry, type NodeId } from 'zlayer-consensus';
+import { guardLogger } from 'zlayer-consensus/internal';
 import type { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { SimDisk } from '../../../testing/src/simulated/disk/sim-disk.ts';
 import { addressOf } from '../../../testing/src/simulated/network/addresses.ts';
@@ -36,6 +37,7 @@ const CONFIG = {
   snapshotLogsSinceLast: 200,
   maxInSnapshotLogToKeep: 20,
 };
+const SILENT = guardLogger(undefined);
 const RETAINED_REVISIONS = 100;
 
 export class Member {
@@ -89,7 +91,12 @@ export class Member {
       .withPorts(ports)
       .buildWith(this.#disk.openStores(process), state, network);
     await node.bootstrapIfNeeded({ peers });
-    onUp({ id, process, state, keys: coordinate(node, state, { ...ports, retainedRevisions: RETAINED_REVISIONS }) });
+    onUp({
+      id,
+      process,
+      state,
+      keys: coordinate(node, state, { ...ports, retainedRevisions: RETAINED_REVISIONS, logger: SILENT }),
+    });
   }
 
   #watched(state: CoordinationStateMachine, process: SimProcess): CoordinationStateMachine {
