@@ -1,6 +1,6 @@
 import { test } from 'node:test';
 import { logStoreSuite, runSuite } from 'zlayer-consensus-testing';
-import { OwnStorePlace } from './own-store-place.ts';
+import { OwnStoreFixture } from './own-store-fixture.ts';
 
-const create = () => new OwnStorePlace();
-runSuite(logStoreSuite({ create, persistent: true, capabilities: ['crash', 'damage', 'lock'] }), test);
+const create = () => new OwnStoreFixture();
+runSuite(logStoreSuite({ create, persistent: true, capabilities: ['crash', 'corruption', 'lock'] }), test);

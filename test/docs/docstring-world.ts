@@ -15,7 +15,7 @@ declare const client: { write(value: number): Promise<void> };
 declare const wasCertainlyNotDone: (error: unknown) => boolean;
 declare const recorder: HistoryRecorder<KeyValueInput, KeyValueOutput>;
 declare class MyLogStore extends MemLogStore { constructor(directory: string) }
-declare const createMyPlace: () => LogStorePlace;
+declare const createMyFixture: () => LogStoreFixture;
 declare const createMyWorld: () => Promise<NetworkWorld>;
 declare const raft: RaftService;
 declare const app: {

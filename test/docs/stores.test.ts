@@ -3,17 +3,17 @@ import { describe, test } from 'node:test';
 import { logStoreSuite } from 'zlayer-consensus-testing';
 // Runs the conformance suite on the example store.
 import '../../examples/own-store/own-log-store.test.ts';
-import { OwnStorePlace } from '../../examples/own-store/own-store-place.ts';
+import { OwnStoreFixture } from '../../examples/own-store/own-store-fixture.ts';
 import { readRepositoryFile } from './markdown.ts';
 
-const create = () => new OwnStorePlace();
+const create = () => new OwnStoreFixture();
 const page = readRepositoryFile('docs/guide/custom-log-store.md');
 
 describe('docs/guide/custom-log-store.md', () => {
   test('lists every capability', () => {
     const { notCovered } = logStoreSuite({ create, persistent: true });
     const listed = [...page.matchAll(/^\| `([a-z-]+)` \|/gm)].flatMap(([, name]) => name ?? []);
-    assert.deepEqual(listed, ['crash', 'crash-points', 'faults', 'damage', 'lock']);
+    assert.deepEqual(listed, ['crash', 'crash-points', 'faults', 'corruption', 'lock']);
     for (const { reason } of notCovered) {
       assert.ok(
         listed.some((name) => reason.includes(`'${name}'`)),
@@ -23,7 +23,7 @@ describe('docs/guide/custom-log-store.md', () => {
   });
 
   test('names the capabilities that the example does not cover', () => {
-    const capabilities = ['crash', 'damage', 'lock'] as const;
+    const capabilities = ['crash', 'corruption', 'lock'] as const;
     const example = readRepositoryFile('examples/own-store/own-log-store.test.ts');
     assert.ok(example.includes(`capabilities: [${capabilities.map((name) => `'${name}'`).join(', ')}]`));
     const { notCovered } = logStoreSuite({ create, persistent: true, capabilities });

@@ -1,6 +1,6 @@
 import { deepStrictEqual } from 'node:assert/strict';
 
-/** What a person should see of two values that ought to be equal; `null` when they are. */
+/** Returns a readable diff of two values, or `null` if they are deeply equal. */
 export function differenceOf(actual: unknown, expected: unknown): string | null {
   try {
     deepStrictEqual(actual, expected);

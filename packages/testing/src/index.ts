@@ -6,25 +6,24 @@
  */
 export type { TestCluster, TestClusterOptions } from './cluster/test-cluster.ts';
 export { startTestCluster } from './cluster/test-cluster.ts';
-export type { CapabilityOptions, PlaceCapability } from './conformance/capabilities.ts';
 export type { ConformanceCase, ConformanceSuite, NotCovered } from './conformance/conformance-suite.ts';
 export { runSuite } from './conformance/conformance-suite.ts';
-export type { LogStoreDamage, LogStorePlace, LogStoreSuiteOptions } from './conformance/log-store-place.ts';
-export { logStoreSuite } from './conformance/log-store-suite.ts';
+export type { CapabilityOptions, Fixture, FixtureCapability, FixtureFault } from './conformance/fixture.ts';
+export type { LogStoreCorruption, LogStoreFixture, LogStoreSuiteOptions } from './conformance/log-store/context.ts';
+export { logStoreSuite } from './conformance/log-store/suite.ts';
 export type { ReceivedMessage, ReceivedRequest } from './conformance/network-handler.ts';
 export { RecordingHandler } from './conformance/network-handler.ts';
 export type { Journal } from './conformance/network-journal.ts';
 export { networkSuite } from './conformance/network-suite.ts';
 export type { NetworkEndpoint, NetworkSuiteOptions, NetworkWorld } from './conformance/network-world.ts';
-export type { Place, PlaceFault } from './conformance/place.ts';
-export { snapshotStoreSuite } from './conformance/snapshot-store-suite.ts';
 export type {
-  SnapshotStoreDamage,
-  SnapshotStorePlace,
+  SnapshotStoreCorruption,
+  SnapshotStoreFixture,
   SnapshotStoreSuiteOptions,
-} from './conformance/snapshot-store-world.ts';
-export { stateMachineSuite } from './conformance/state-machine-suite.ts';
-export type { StateMachinePlace, StateMachineSuiteOptions } from './conformance/state-machine-world.ts';
+} from './conformance/snapshot-store/context.ts';
+export { snapshotStoreSuite } from './conformance/snapshot-store/suite.ts';
+export type { StateMachineFixture, StateMachineSuiteOptions } from './conformance/state-machine/context.ts';
+export { stateMachineSuite } from './conformance/state-machine/suite.ts';
 export type { CheckLimits } from './linearizability/check-linearizability.ts';
 export { checkLinearizability, DEFAULT_CHECK_LIMITS } from './linearizability/check-linearizability.ts';
 export type {

@@ -1,9 +1,9 @@
-/** Randomness from a seed, split by purpose: whoever draws more of one kind does not shift what the others draw. */
+/** Seeded random numbers in independent streams, so that extra draws for one purpose do not affect any other. */
 import type { Random } from 'zlayer-consensus';
 
 const TWO_TO_32 = 4_294_967_296;
 
-/** The generator sfc32: fast, small, and good enough to choose faults with. */
+/** The sfc32 generator: fast, small and good enough for choosing faults. It is not cryptographically secure. */
 export class SeededRandom implements Random {
   readonly #seed: string;
   #a: number;
@@ -11,7 +11,7 @@ export class SeededRandom implements Random {
   #c: number;
   #counter: number;
 
-  /** The same seed gives the same numbers. */
+  /** The same seed always produces the same sequence. */
   constructor(seed: string | number) {
     this.#seed = String(seed);
     const word = wordsOf(this.#seed);
@@ -24,7 +24,7 @@ export class SeededRandom implements Random {
     }
   }
 
-  /** One of its own for a purpose. Depends on the seed and the purpose, not on what was drawn so far. */
+  /** Returns an independent generator that depends only on the seed and `purpose`, not on earlier draws. */
   fork(purpose: string | number): SeededRandom {
     return new SeededRandom(`${this.#seed}/${purpose}`);
   }
@@ -43,12 +43,12 @@ export class SeededRandom implements Random {
     return Math.floor(this.next() * limit);
   }
 
-  /** An integer from `min` to `max`, both included. */
+  /** An integer in `[min, max]`. */
   integer(min: number, max: number): number {
     return min + this.below(max - min + 1);
   }
 
-  /** In `[min, max)`, in steps of 1/1024, so that times are short in a trace. */
+  /** A number in `[min, max)`, in steps of 1/1024 so that times stay short in a trace. */
   between(min: number, max: number): number {
     return Math.floor((min + this.next() * (max - min)) * 1024) / 1024;
   }
@@ -60,14 +60,14 @@ export class SeededRandom implements Random {
   pick<Item>(items: readonly Item[]): Item {
     const item = items[this.below(items.length)];
     if (item === undefined) {
-      throw new RangeError('there is nothing to pick from');
+      throw new RangeError('cannot pick from an empty list');
     }
     return item;
   }
 
-  /** One of the choices, each as likely as its weight says. */
+  /** Picks a key with a probability proportional to its weight. */
   weighted<Choice extends string>(weights: Readonly<Record<Choice, number>>): Choice {
-    // A cast, because the keys of a record of choices are these choices.
+    // Safe: the keys of the record are the choices.
     const choices = Object.entries(weights) as [Choice, number][];
     let rest = this.next() * choices.reduce((sum, [, weight]) => sum + weight, 0);
     for (const [choice, weight] of choices) {
@@ -76,10 +76,10 @@ export class SeededRandom implements Random {
         return choice;
       }
     }
-    throw new RangeError('no choice has a weight');
+    throw new RangeError('at least one weight must be positive');
   }
 
-  /** Some of the items, in their order. */
+  /** Selects each item with the given probability, preserving order. */
   subset<Item>(items: readonly Item[], probability: number): Item[] {
     return items.filter(() => this.chance(probability));
   }
@@ -103,7 +103,7 @@ export class SeededRandom implements Random {
   }
 }
 
-/** 32-bit words that depend on every character of a text. */
+/** Returns a generator of 32-bit words that depend on every character of `text`. */
 function wordsOf(text: string): () => number {
   let hash = 1_779_033_703 ^ text.length;
   for (let position = 0; position < text.length; position += 1) {

@@ -1,6 +1,6 @@
 /** What a killed process must have left of a log. */
 import assert from 'node:assert/strict';
-import { describeFound, type LogModel } from '../../../packages/testing/src/conformance/log-model.ts';
+import { describeFound, type LogModel } from '../../../packages/testing/src/conformance/log-store/log-model.ts';
 import type { Checked, CrashChecker, CrashWorkload, KilledProcess } from '../support/crash-run.ts';
 import type { KillTargets } from '../support/kill-point.ts';
 import type { Report } from '../support/victim.ts';

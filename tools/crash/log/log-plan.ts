@@ -2,8 +2,8 @@
 import { normalEntry } from '../../../packages/consensus/src/core/entry.ts';
 import { logId } from '../../../packages/consensus/src/core/ids.ts';
 import { sampleBytes } from '../../../packages/testing/src/conformance/expect.ts';
-import type { LogModel, LogWrite } from '../../../packages/testing/src/conformance/log-model.ts';
-import { LogWriteGenerator } from '../../../packages/testing/src/conformance/log-write-generator.ts';
+import type { LogModel, LogWrite } from '../../../packages/testing/src/conformance/log-store/log-model.ts';
+import { LogWriteGenerator } from '../../../packages/testing/src/conformance/log-store/log-write-generator.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 
 type MakeWrite = (model: LogModel) => LogWrite;

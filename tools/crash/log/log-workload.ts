@@ -1,5 +1,5 @@
 /** Writes to a durable log until the process is killed. */
-import { issueWrite, type OpenedLog } from '../../../packages/testing/src/conformance/log-model.ts';
+import { issueWrite, type OpenedLog } from '../../../packages/testing/src/conformance/log-store/log-model.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { Reporter } from '../support/reporter.ts';
 import { FINISHED, type VictimTask } from '../support/victim.ts';

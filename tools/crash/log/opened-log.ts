@@ -1,6 +1,10 @@
 /** A durable log on real files, and what is in it. */
 import { FileLogStore } from '../../../packages/consensus/src/storage/wal/file-log-store.ts';
-import { type FoundLog, LogModel, type OpenedLog } from '../../../packages/testing/src/conformance/log-model.ts';
+import {
+  type FoundLog,
+  LogModel,
+  type OpenedLog,
+} from '../../../packages/testing/src/conformance/log-store/log-model.ts';
 
 /** Small, so that many are begun and given back. */
 const SEGMENT_BYTES: number = 256 * 1024;

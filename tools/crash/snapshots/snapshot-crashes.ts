@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
 import type { SnapshotStore } from '../../../packages/consensus/src/ports/snapshot-store.ts';
 import { openDurableStorage } from '../../../packages/consensus/src/storage/data-directory.ts';
-import { LOG_IDENTITY } from '../../../packages/testing/src/conformance/place.ts';
+import { LOG_IDENTITY } from '../../../packages/testing/src/conformance/fixture.ts';
 import type { Checked, CrashChecker, CrashWorkload, KilledProcess } from '../support/crash-run.ts';
 import type { KillTargets } from '../support/kill-point.ts';
 import { CRASH_CODEC_ID, crashBytes, crashMeta } from './crash-snapshot.ts';

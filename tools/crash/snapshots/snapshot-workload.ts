@@ -7,7 +7,7 @@ import type {
 } from '../../../packages/consensus/src/ports/snapshot-store.ts';
 import { openDurableStorage } from '../../../packages/consensus/src/storage/data-directory.ts';
 import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshots/file-snapshot-store.ts';
-import { LOG_IDENTITY } from '../../../packages/testing/src/conformance/place.ts';
+import { LOG_IDENTITY } from '../../../packages/testing/src/conformance/fixture.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { Reporter } from '../support/reporter.ts';
 import { reportingFileSystem } from '../support/reporting-file-system.ts';

@@ -7,7 +7,7 @@ import type { Network } from '../../../packages/consensus/src/ports/network.ts';
 import { MemStateMachine } from '../../../packages/consensus/src/storage/memory/mem-state-machine.ts';
 import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshots/file-snapshot-store.ts';
 import { FileLogStore } from '../../../packages/consensus/src/storage/wal/file-log-store.ts';
-import { HandMovedTime } from '../../../packages/testing/src/cluster/hand-moved-time.ts';
+import { VirtualTime } from '../../../packages/testing/src/cluster/virtual-time.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-file-system.ts';
 import { addressOf } from '../../../packages/testing/src/simulated/network/addresses.ts';
@@ -32,7 +32,7 @@ const PATIENCE_MS = 60_000;
 
 /** What lies between nodes: time and a network. */
 export class VirtualWorld {
-  readonly time: HandMovedTime = new HandMovedTime();
+  readonly time: VirtualTime = new VirtualTime();
   readonly fabric: SimFabric;
   readonly #random: SeededRandom;
 
@@ -58,7 +58,7 @@ export class VirtualWorld {
   ): Promise<SomeNode> {
     const addr = addressOf(nodeId);
     const { timeline } = this.time;
-    const onSettled = (): void => this.time.look();
+    const onSettled = (): void => this.time.checkWaits();
     const process = new SimProcess({ timeline, onSettled, startMs: 0, rate: 1, wallOffsetMs: 0 });
     const logStore = new FileLogStore({
       directory: LOG_DIRECTORY,
@@ -94,7 +94,7 @@ export class VirtualWorld {
     let isSettled = false;
     const settle = (): void => {
       isSettled = true;
-      this.time.look();
+      this.time.checkWaits();
     };
     work.then(settle, settle);
     if (!(await this.time.wait(PATIENCE_MS, () => isSettled))) {

@@ -1,11 +1,12 @@
 /** The disk of one node, which can be made to fail in every way a disk can. It outlives the node's processes. */
+
 import type { Random, Timers } from '../../../packages/consensus/src/ports/clock.ts';
 import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshots/file-snapshot-store.ts';
 import { FileLogStore } from '../../../packages/consensus/src/storage/wal/file-log-store.ts';
 import { PREALLOCATED_NAME } from '../../../packages/consensus/src/storage/wal/log-format.ts';
 import { LogRecovery } from '../../../packages/consensus/src/storage/wal/recover-log.ts';
 import { corruptSegment } from '../../../packages/consensus/test/storage/wal/segment-file.ts';
-import type { LogStoreDamage } from '../../../packages/testing/src/conformance/log-store-place.ts';
+import type { LogStoreCorruption } from '../../../packages/testing/src/conformance/log-store/context.ts';
 import {
   type DiskFault,
   type DiskFaults,
@@ -92,7 +93,7 @@ export class FaultDisk implements DiskFaults {
   }
 
   /** `index`: of the entry, counted from the end of the log. */
-  async damageLog(part: LogStoreDamage['part'], type: LogStoreDamage['type'], index = -2): Promise<void> {
+  async damageLog(part: LogStoreCorruption['part'], type: LogStoreCorruption['type'], index = -2): Promise<void> {
     this.#heldIndex = await this.heldIndex();
     const path = this.fileSystem.filePaths().findLast((each) => each.endsWith('.log')) ?? '';
     const bytes = this.fileSystem.fileBytes(path);

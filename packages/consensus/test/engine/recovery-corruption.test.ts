@@ -1,7 +1,7 @@
 /** Starts of nodes whose snapshots are damaged: on a real store over a simulated disk. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { LOG_IDENTITY } from '../../../testing/src/conformance/place.ts';
+import { LOG_IDENTITY } from '../../../testing/src/conformance/fixture.ts';
 import { MemFileSystem } from '../../../testing/src/simulated/disk/mem-file-system.ts';
 import { CorruptionError } from '../../src/base/errors.ts';
 import { type LogId, logId, NO_LOG_ID } from '../../src/core/ids.ts';

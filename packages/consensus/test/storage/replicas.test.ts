@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { LmdbStateMachine } from '../../../lmdb/src/lmdb-state-machine.ts';
-import { LOG_IDENTITY } from '../../../testing/src/conformance/place.ts';
+import { LOG_IDENTITY } from '../../../testing/src/conformance/fixture.ts';
 import { differenceOf } from '../../../testing/src/conformance/same-value.ts';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';

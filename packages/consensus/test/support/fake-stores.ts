@@ -1,6 +1,6 @@
 /** In-memory stores with injectable failures and delays. */
 
-import { LOG_IDENTITY } from '../../../testing/src/conformance/place.ts';
+import { LOG_IDENTITY } from '../../../testing/src/conformance/fixture.ts';
 import { StorageError } from '../../src/base/errors.ts';
 import type { Entry } from '../../src/core/entry.ts';
 import type { HardState } from '../../src/core/hard-state.ts';

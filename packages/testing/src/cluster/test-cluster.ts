@@ -1,6 +1,6 @@
 /**
- * A cluster for tests of an application's own `apply`: whole nodes in one process, over the simulator's network, disks
- * and time.
+ * A cluster for testing an application's `apply` function: complete nodes in one process, on a simulated network,
+ * simulated disks and a virtual clock.
  */
 import type { ConsensusConfig, ConsensusNode, NodeId } from 'zlayer-consensus';
 import { checkOptionNames, describeValue, type OptionNames } from 'zlayer-consensus/internal';
@@ -8,17 +8,17 @@ import type { MemStateMachineOptions } from 'zlayer-consensus/storage/memory';
 import { differenceOf } from '../difference.ts';
 import { SeededRandom } from '../seeded-random.ts';
 import { SimFabric } from '../simulated/network/sim-fabric.ts';
-import { HandMovedTime } from './hand-moved-time.ts';
 import { TestMachine } from './test-machine.ts';
+import { VirtualTime } from './virtual-time.ts';
 
-/** `initialState`, `apply` and `validate` are those that `startNode` gets. */
+/** Options of {@link startTestCluster}. `initialState`, `apply` and `validate` are the same as for `startNode`. */
 export interface TestClusterOptions<State, Request, Response>
   extends Pick<MemStateMachineOptions<State, Request, Response>, 'initialState' | 'apply' | 'validate'> {
-  /** How many nodes there are, all of them voters; their ids are 1, 2, and so on. Default 3. */
+  /** Number of nodes. All are voters, with IDs 1, 2, and so on. Default 3. */
   readonly nodes?: number | undefined;
-  /** Fields that differ from `DEFAULT_CONFIG`. */
+  /** Overrides of `DEFAULT_CONFIG`. */
   readonly config?: Partial<ConsensusConfig> | undefined;
-  /** Decides who is elected, how long messages take, and which unsynced writes survive a crash. Default 1. */
+  /** Determines election results, message latencies, and which unsynced writes survive a crash. Default 1. */
   readonly seed?: number | undefined;
 }
 
@@ -31,15 +31,15 @@ const OPTIONS: OptionNames<TestClusterOptions<unknown, unknown, unknown>> = {
   seed: 'count?',
 };
 
-/** Longer than any election, and than any call that is given the usual time. */
-const PATIENCE_MS = 60_000;
+/** Limit on each wait, in virtual time. It is longer than any election and any default call timeout. */
+const WAIT_TIMEOUT_MS = 60_000;
 
 const LATENCY_MAX_MS = 1;
 const DETECTION_MAX_MS = 100;
 
 /**
- * Starts a cluster in this process and forms it. It has no sockets, files or timers: there is nothing to close. The same
- * test with the same `seed` runs the same way every time.
+ * Starts and bootstraps a cluster in this process. The cluster uses no sockets, files or real timers, so it does not
+ * need to be closed. A test runs identically every time for the same `seed`.
  *
  * ```ts
  * const cluster = await startTestCluster({ initialState: () => new Map<string, number>(), apply });
@@ -50,7 +50,8 @@ const DETECTION_MAX_MS = 100;
  * const value = await cluster.run(second.read((state) => state.get('a')));
  * ```
  *
- * @throws TypeError, ConfigError when an option is wrong
+ * @returns The cluster, once every node has joined.
+ * @throws TypeError or ConfigError if an option is invalid.
  */
 export async function startTestCluster<State, Request, Response>(
   options: TestClusterOptions<State, Request, Response>,
@@ -62,12 +63,14 @@ export async function startTestCluster<State, Request, Response>(
 }
 
 /**
- * Made by `startTestCluster`. Its time stands still, and with it all calls of its nodes, except while one of `run`,
- * `until`, `advance`, `leader`, `restart` and `agreedState` is awaited. They reject when a minute of that time was not
- * enough, and say how the nodes are.
+ * A simulated cluster, created by {@link startTestCluster}.
+ *
+ * Virtual time advances, and calls on the nodes make progress, only while `run`, `until`, `advance`, `leader`,
+ * `restart` or `agreedState` is being awaited. A method that is still waiting after one minute of virtual time rejects
+ * with an error that describes the state of each node.
  */
 export class TestCluster<State, Request, Response> {
-  readonly #time = new HandMovedTime();
+  readonly #time = new VirtualTime();
   readonly #fabric: SimFabric;
   readonly #machines: ReadonlyMap<NodeId, TestMachine<State, Request, Response>>;
 
@@ -85,74 +88,91 @@ export class TestCluster<State, Request, Response> {
       onArrive: ignore,
       onNews: ignore,
     });
-    const parts = {
+    const deps = {
       fabric: this.#fabric,
       config,
       stateMachine: { initialState, apply, ...(validate && { validate }) },
-      onSettled: () => this.#time.look(),
+      onSettled: () => this.#time.checkWaits(),
     };
     const ids = Array.from({ length: nodes }, (_, position) => position + 1);
     this.#machines = new Map(
-      ids.map((id) => [id, new TestMachine(id, { ...parts, random: random.fork(`node-${id}`) })]),
+      ids.map((id) => [id, new TestMachine(id, { ...deps, random: random.fork(`node-${id}`) })]),
     );
   }
 
+  /** The IDs of all nodes, including crashed ones. */
   get ids(): readonly NodeId[] {
     return [...this.#machines.keys()];
   }
 
-  /** @throws Error when the node does not run */
+  /**
+   * Returns a running node. A restart creates a new node object.
+   *
+   * @throws Error if the node is not running.
+   */
   node(id: NodeId): ConsensusNode<Request, Response, State> {
     const { node } = this.#machine(id);
     if (node === null) {
-      throw new Error(`node ${id} does not run`);
+      throw new Error(`node ${id} is not running`);
     }
     return node;
   }
 
-  /** What the node has applied so far, as it is: to look at, not to change. */
+  /**
+   * Returns the node's current state. This is the live object, so do not modify it.
+   *
+   * @throws Error if the node is not running.
+   */
   state(id: NodeId): State {
     const { stateMachine } = this.#machine(id);
     if (stateMachine === null) {
-      throw new Error(`node ${id} does not run`);
+      throw new Error(`node ${id} is not running`);
     }
     return stateMachine.state;
   }
 
-  /** Moves time until a node leads that reaches a majority, and resolves with it. */
+  /** Advances time until there is a leader that can reach a majority, and resolves with that node. */
   async leader(): Promise<ConsensusNode<Request, Response, State>> {
     await this.until(() => this.#leader() !== undefined);
-    // A cast: that is what was waited for, and time stands still.
+    // Safe: the wait ended because there is a leader, and time has not advanced since.
     return this.#leader() as ConsensusNode<Request, Response, State>;
   }
 
   /**
-   * Moves time until the promise is settled, and passes on what it resolves or rejects with. It must wait for nothing but
-   * this cluster: time here does not pass as it does outside.
+   * Advances time until a promise settles.
+   *
+   * @param work A promise that depends only on this cluster. Virtual time does not wait for real timers or I/O.
+   * @returns The result of `work`. Rejects if `work` rejects.
    */
   async run<T>(work: Promise<T>): Promise<T> {
     let isSettled = false;
     const onSettled = (): void => {
       isSettled = true;
-      this.#time.look();
+      this.#time.checkWaits();
     };
     work.then(onSettled, onSettled);
-    await this.#wait(() => isSettled, 'the promise is not settled');
+    await this.#wait(() => isSettled, 'the promise did not settle');
     return await work;
   }
 
-  /** Moves time until the condition holds. It is asked often. */
+  /** Advances time until `condition` returns true. The condition is evaluated often, so keep it cheap. */
   async until(condition: () => boolean): Promise<void> {
-    await this.#wait(condition, 'the condition does not hold');
+    await this.#wait(condition, 'the condition was not met');
   }
 
-  /** Moves time by so much: for what expires, by `timeMs` of the context of `apply`. Months take no longer than minutes. */
+  /**
+   * Advances time, including the `timeMs` that `apply` receives. Use it to test expiry. Advancing by months takes no
+   * longer than advancing by a minute.
+   *
+   * @param ms The duration in milliseconds.
+   * @throws RangeError if `ms` is negative or not finite.
+   */
   async advance(ms: number): Promise<void> {
     if (!(ms >= 0 && ms < Number.POSITIVE_INFINITY)) {
-      throw new RangeError(`time can't be moved by ${describeValue(ms)} ms`);
+      throw new RangeError(`cannot advance time by ${describeValue(ms)} ms; pass a finite number that is not negative`);
     }
-    // Left alone, nodes do the same again and again. What is skipped of that shows on their wall clocks only.
-    const skippedMs = Math.max(0, ms - PATIENCE_MS);
+    // Idle nodes only exchange heartbeats, so simulate at most one minute and add the rest to their wall clocks.
+    const skippedMs = Math.max(0, ms - WAIT_TIMEOUT_MS);
     for (const machine of this.#machines.values()) {
       machine.skip(skippedMs);
     }
@@ -160,8 +180,10 @@ export class TestCluster<State, Request, Response> {
   }
 
   /**
-   * The process of the node is gone at once, as after `kill -9` or a power cut: calls of it are never answered. Its disk
-   * keeps what was acknowledged. With `losesData` it keeps nothing, as with `startNode` without a `directory`.
+   * Kills a node immediately, like `kill -9` or a power failure. Its pending calls never settle, and its disk retains
+   * everything that was acknowledged.
+   *
+   * @param options With `losesData`, the disk is wiped, as if `startNode` had been called without a `directory`.
    */
   crash(id: NodeId, options: { readonly losesData?: boolean } = {}): void {
     checkOptionNames('crash', options, { losesData: 'flag?' });
@@ -173,13 +195,15 @@ export class TestCluster<State, Request, Response> {
   }
 
   /**
-   * Starts a node that crashed, and resolves when it is back in the cluster. One that lost its data is replaced, as an
-   * operator would do it: removed, and added as a new member.
+   * Restarts a crashed node, and resolves once it has rejoined the cluster. A node that lost its data is replaced as an
+   * operator would replace it: it is removed and then added as a new member.
+   *
+   * @throws Error if the node is already running.
    */
   async restart(id: NodeId): Promise<ConsensusNode<Request, Response, State>> {
     const machine = this.#machine(id);
     if (machine.hasProcess) {
-      throw new Error(`node ${id} runs; crash it first`);
+      throw new Error(`node ${id} is already running; crash it first`);
     }
     if (machine.hasLostData) {
       const leader = await this.leader();
@@ -193,21 +217,24 @@ export class TestCluster<State, Request, Response> {
     return this.node(id);
   }
 
-  /** Cuts these nodes off from all others; among each other they are connected. Adds to earlier partitions. */
+  /**
+   * Disconnects the nodes in `side` from all other nodes, but not from each other. Earlier partitions stay in effect.
+   */
   partition(side: readonly NodeId[]): void {
     const inside = new Set(side.map((id) => this.#machine(id).id));
     const applies = (from: NodeId, to: NodeId): boolean => inside.has(from) !== inside.has(to);
     this.#fabric.add({ applies, condition: { isCut: true } });
   }
 
-  /** Ends all partitions. */
+  /** Removes all partitions. */
   heal(): void {
     this.#fabric.heal();
   }
 
   /**
-   * Moves time until all running nodes have applied everything that is committed, and resolves with their state.
-   * @throws Error showing the difference when their states are not equal: then `apply` uses more than its arguments
+   * Advances time until all running nodes have applied every committed entry, and resolves with their common state.
+   *
+   * @throws Error with a diff if the states differ, which means that `apply` is not deterministic.
    */
   async agreedState(): Promise<State> {
     const leader = await this.leader();
@@ -221,28 +248,28 @@ export class TestCluster<State, Request, Response> {
       if (difference === null) {
         continue;
       }
-      throw new Error(`nodes ${id} and ${leader.nodeId} applied the same requests to different states: ${difference}`);
+      throw new Error(
+        `nodes ${id} and ${leader.nodeId} have different states after applying the same requests: ${difference}`,
+      );
     }
     return state;
   }
 
-  async #wait(isOver: () => boolean, complaint: string): Promise<void> {
-    if (await this.#time.wait(PATIENCE_MS, isOver)) {
+  async #wait(isOver: () => boolean, problem: string): Promise<void> {
+    if (await this.#time.wait(WAIT_TIMEOUT_MS, isOver)) {
       return;
     }
     const nodes = [...this.#machines.values()].map(({ id, node }) => {
       if (node === null) {
-        return `${id} does not run`;
+        return `${id} is not running`;
       }
       const { state, currentLeader } = node.metrics();
-      return `${id} is ${state} and ${currentLeader === null ? 'knows no leader' : `follows ${currentLeader}`}`;
+      return `${id} is ${state} and ${currentLeader === null ? 'has no leader' : `follows ${currentLeader}`}`;
     });
-    throw new Error(
-      `${complaint} after ${PATIENCE_MS / 1000} s of the cluster's time; of its nodes, ${nodes.join(', ')}`,
-    );
+    throw new Error(`${problem} within ${WAIT_TIMEOUT_MS / 1000} s of virtual time; nodes: ${nodes.join(', ')}`);
   }
 
-  /** Of several, the one of the latest term: the others don't know yet. */
+  /** If several nodes consider themselves leader, returns the one with the highest term. The others are stale. */
   #leader(): ConsensusNode<Request, Response, State> | undefined {
     return [...this.#machines.values()]
       .flatMap(({ node }) => (node?.isLeader() === true && this.#reachesMajority(node) ? node : []))
@@ -262,7 +289,7 @@ export class TestCluster<State, Request, Response> {
   #machine(id: NodeId): TestMachine<State, Request, Response> {
     const machine = this.#machines.get(id);
     if (machine === undefined) {
-      throw new RangeError(`there is no node ${describeValue(id)}; there are ${this.ids.join(', ')}`);
+      throw new RangeError(`unknown node ${describeValue(id)}; the node IDs are ${this.ids.join(', ')}`);
     }
     return machine;
   }

@@ -1,4 +1,4 @@
-/** A machine of a test cluster: it has a disk, and a process that runs a node or does not. */
+/** One machine of a test cluster: a disk and, unless it has crashed, a process that runs a node. */
 import { type ConsensusConfig, type ConsensusNode, ConsensusNodeBuilder, type NodeId } from 'zlayer-consensus';
 import { MemStateMachine, type MemStateMachineOptions } from 'zlayer-consensus/storage/memory';
 import type { SeededRandom } from '../seeded-random.ts';
@@ -8,21 +8,21 @@ import type { SimFabric } from '../simulated/network/sim-fabric.ts';
 import { SimNetwork } from '../simulated/network/sim-network.ts';
 import { SimProcess } from '../simulated/time/sim-process.ts';
 
-export interface TestMachineParts<State, Request, Response> {
+export interface TestMachineDeps<State, Request, Response> {
   readonly fabric: SimFabric;
   readonly random: SeededRandom;
   readonly config: Partial<ConsensusConfig>;
   readonly stateMachine: MemStateMachineOptions<State, Request, Response>;
-  /** After each callback of the process. */
+  /** Called after each callback of the process. */
   readonly onSettled: () => void;
 }
 
-/** What is gone when the process dies. */
-interface Life<State, Request, Response> {
+/** The state that is lost when the process dies. */
+interface Incarnation<State, Request, Response> {
   readonly process: SimProcess;
   readonly network: SimNetwork;
   readonly stateMachine: MemStateMachine<State, Request, Response>;
-  /** `null` while it starts. */
+  /** `null` while the node is starting. */
   node: ConsensusNode<Request, Response, State> | null;
 }
 
@@ -31,17 +31,17 @@ const IN_FLIGHT_MAX = 1000;
 
 export class TestMachine<State, Request, Response> {
   readonly id: NodeId;
-  readonly #parts: TestMachineParts<State, Request, Response>;
+  readonly #deps: TestMachineDeps<State, Request, Response>;
   #disk: SimDisk;
   #hasLostData = false;
-  #lives = 0;
+  #startCount = 0;
   #skippedMs = 0;
   #isAccepting = false;
-  #life: Life<State, Request, Response> | null = null;
+  #incarnation: Incarnation<State, Request, Response> | null = null;
 
-  constructor(id: NodeId, parts: TestMachineParts<State, Request, Response>) {
+  constructor(id: NodeId, deps: TestMachineDeps<State, Request, Response>) {
     this.id = id;
-    this.#parts = parts;
+    this.#deps = deps;
     this.#disk = this.#newDisk();
   }
 
@@ -49,28 +49,28 @@ export class TestMachine<State, Request, Response> {
     return addressOf(this.id);
   }
 
-  /** Did it have another disk, and no process since? */
+  /** True if the disk was wiped and no process has been started since. */
   get hasLostData(): boolean {
     return this.#hasLostData;
   }
 
   get hasProcess(): boolean {
-    return this.#life !== null;
+    return this.#incarnation !== null;
   }
 
-  /** `null` when no process runs, or when it has not opened its stores yet. */
+  /** `null` if no process is running, or if the node has not opened its stores yet. */
   get node(): ConsensusNode<Request, Response, State> | null {
-    return this.#life?.node ?? null;
+    return this.#incarnation?.node ?? null;
   }
 
   get stateMachine(): MemStateMachine<State, Request, Response> | null {
-    return this.#life?.stateMachine ?? null;
+    return this.#incarnation?.stateMachine ?? null;
   }
 
-  /** Starts a process with what the disk holds. It never resolves if that dies before. */
+  /** Starts a process from the data on disk. The promise never settles if the process crashes during startup. */
   async start(): Promise<ConsensusNode<Request, Response, State>> {
-    const { fabric, random, config, stateMachine: options, onSettled } = this.#parts;
-    this.#lives += 1;
+    const { fabric, random, config, stateMachine: options, onSettled } = this.#deps;
+    this.#startCount += 1;
     this.#hasLostData = false;
     const process = new SimProcess({
       timeline: fabric.timeline,
@@ -82,40 +82,40 @@ export class TestMachine<State, Request, Response> {
       rate: 1,
       wallOffsetMs: this.#skippedMs,
     });
-    const place = { nodeId: this.id, addr: this.address };
-    const network = new SimNetwork({ fabric, process, ...place, maxInFlight: IN_FLIGHT_MAX });
+    const identity = { nodeId: this.id, addr: this.address };
+    const network = new SimNetwork({ fabric, process, ...identity, maxInFlight: IN_FLIGHT_MAX });
     const stateMachine = new MemStateMachine({ ...options, guardsQueries: true, clock: process, timers: process });
-    const life: Life<State, Request, Response> = { process, network, stateMachine, node: null };
-    this.#life = life;
-    life.node = await new ConsensusNodeBuilder(this.id, this.address)
+    const incarnation: Incarnation<State, Request, Response> = { process, network, stateMachine, node: null };
+    this.#incarnation = incarnation;
+    incarnation.node = await new ConsensusNodeBuilder(this.id, this.address)
       .withConfig(config)
-      .withPorts({ clock: process, timers: process, random: random.fork(`life-${this.#lives}`) })
+      .withPorts({ clock: process, timers: process, random: random.fork(`life-${this.#startCount}`) })
       .buildWith(this.#disk.openStores(process), stateMachine, network);
-    return life.node;
+    return incarnation.node;
   }
 
-  /** The process is gone from one moment to the next, and with it what it had not synced. */
+  /** Kills the process immediately. Unsynced writes may be lost. */
   crash(): void {
-    this.#life?.process.kill();
-    this.#life?.network.crash();
-    this.#life = null;
+    this.#incarnation?.process.kill();
+    this.#incarnation?.network.crash();
+    this.#incarnation = null;
     this.#isAccepting = false;
     this.#disk.crash();
   }
 
-  /** The wall clock jumps ahead. */
+  /** Makes the wall clock jump forward. */
   skip(ms: number): void {
     this.#skippedMs += ms;
-    this.#life?.process.jumpWallClock(ms);
+    this.#incarnation?.process.jumpWallClock(ms);
   }
 
-  /** An empty disk takes the place of the one it had. Only while no process runs. */
+  /** Replaces the disk with an empty one. Call it only while no process is running. */
   loseDisk(): void {
     this.#disk = this.#newDisk();
     this.#hasLostData = true;
   }
 
-  /** A leader holds back a jump of the wall clocks. Here every jump is intended, so the machine accepts it. */
+  /** A leader delays a wall clock jump until an operator accepts it. Every jump here is intended, so accept it. */
   #acceptSkippedTime(): void {
     const { node } = this;
     if (this.#skippedMs === 0 || this.#isAccepting || node?.isLeader() !== true) {
@@ -131,6 +131,6 @@ export class TestMachine<State, Request, Response> {
   }
 
   #newDisk(): SimDisk {
-    return new SimDisk({ random: this.#parts.random.fork(`disk-${this.#lives}`), syncMaxMs: SYNC_MAX_MS });
+    return new SimDisk({ random: this.#deps.random.fork(`disk-${this.#startCount}`), syncMaxMs: SYNC_MAX_MS });
   }
 }

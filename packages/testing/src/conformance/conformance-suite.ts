@@ -1,34 +1,41 @@
 /**
- * A contract as a list of named cases, for any test runner:
+ * A conformance suite expresses the contract of a port as a list of named cases, for any test runner:
  *
  * ```ts
- * const suite = logStoreSuite({ persistent: true, create: createMyPlace });
+ * const suite = logStoreSuite({ persistent: true, create: createMyFixture });
  * for (const { name, run } of suite) {
  *   test(name, run);
  * }
  * ```
  */
 
-/** One behaviour that an adapter must show. */
+/** One behaviour that an adapter must have. */
 export interface ConformanceCase {
   readonly name: string;
-  /** Resolves when the adapter behaves so; rejects with an `AssertionError` or the adapter's own error otherwise. */
+  /** Runs the case. Rejects with an `AssertionError`, or with the adapter's own error, if the adapter fails it. */
   readonly run: () => Promise<void>;
 }
 
-/** A behaviour that is not checked, because the adapter declares that it lacks something. */
+/** A case that is skipped because it needs a capability that was not declared. */
 export interface NotCovered {
   readonly name: string;
+  /** Names the missing option or capability. */
   readonly reason: string;
 }
 
-/** The cases of one adapter. Iterates over them. */
+/** The test cases for one adapter. Iterating over the suite yields `cases`. */
 export interface ConformanceSuite extends Iterable<ConformanceCase> {
+  /** The cases to run. */
   readonly cases: readonly ConformanceCase[];
+  /** The skipped cases. The behaviours that they describe remain untested. */
   readonly notCovered: readonly NotCovered[];
 }
 
-/** Hands every case to a test runner's own function: `runSuite(suite, test)`. */
+/**
+ * Registers every case with a test runner: `runSuite(suite, test)`.
+ *
+ * @param register The runner's function for declaring a test, such as `test` from `node:test`.
+ */
 export function runSuite(
   cases: Iterable<ConformanceCase>,
   register: (name: string, run: () => Promise<void>) => unknown,
@@ -38,53 +45,53 @@ export function runSuite(
   }
 }
 
-/** What a case works on. Made anew for each. */
-export interface CaseWorld {
-  /** Releases everything, also when the case failed half-way. */
+/** The objects that a case works with. Each case gets a new context. */
+export interface CaseContext {
+  /** Releases all resources. Also called when the case fails. */
   close(): Promise<void>;
 }
 
-/** Checks by the name of the behaviour. */
-export type Checks<World> = Readonly<Record<string, (world: World) => Promise<void>>>;
+/** Checks, keyed by case name. */
+export type Checks<Context> = Readonly<Record<string, (context: Context) => Promise<void>>>;
 
-/** Checks that an adapter must pass, unless it lacks something for a reason. */
-export interface CheckGroup<World> {
-  readonly checks: Checks<World>;
-  /** Why the adapter need not pass these; `null` when it must. */
-  readonly absence: string | null;
+/** Checks that need the same capabilities. */
+export interface CheckGroup<Context> {
+  readonly checks: Checks<Context>;
+  /** The reason to skip these checks, or `null` if they must pass. */
+  readonly skipReason: string | null;
 }
 
-/** Makes a suite of checks that each run in a world of their own. */
-export function makeSuite<World extends CaseWorld>(
-  groups: readonly CheckGroup<World>[],
-  createWorld: () => Promise<World>,
+/** Builds a suite in which each check runs in its own context. */
+export function makeSuite<Context extends CaseContext>(
+  groups: readonly CheckGroup<Context>[],
+  createContext: () => Promise<Context>,
 ): ConformanceSuite {
   const cases: ConformanceCase[] = [];
   const notCovered: NotCovered[] = [];
-  for (const { checks, absence } of groups) {
+  for (const { checks, skipReason } of groups) {
     for (const [name, check] of Object.entries(checks)) {
-      if (absence === null) {
-        cases.push({ name, run: () => runInWorld(check, createWorld) });
+      if (skipReason === null) {
+        cases.push({ name, run: () => runInContext(check, createContext) });
       } else {
-        notCovered.push({ name, reason: absence });
+        notCovered.push({ name, reason: skipReason });
       }
     }
   }
   return { cases, notCovered, [Symbol.iterator]: () => cases[Symbol.iterator]() };
 }
 
-/** Runs a check in a new world, and closes that whatever happens. */
-export async function runInWorld<World extends CaseWorld>(
-  check: (world: World) => Promise<void>,
-  createWorld: () => Promise<World>,
+/** Runs a check in a new context, and always closes the context. */
+export async function runInContext<Context extends CaseContext>(
+  check: (context: Context) => Promise<void>,
+  createContext: () => Promise<Context>,
 ): Promise<void> {
-  const world = await createWorld();
+  const context = await createContext();
   try {
-    await check(world);
+    await check(context);
   } catch (error) {
-    // What went wrong first is what counts.
-    await world.close().catch(() => {});
+    // Report the original failure, not a later one from the cleanup.
+    await context.close().catch(() => {});
     throw error;
   }
-  await world.close();
+  await context.close();
 }

@@ -1,16 +1,16 @@
-/** Ends work at one operation on the disk after the other, to find the one at which it must not end. */
+/** Helpers that crash an operation at each of its disk accesses in turn. */
 import assert from 'node:assert/strict';
-import { startedEarly } from './expect.ts';
+import { markHandled } from './expect.ts';
 
-/** More operations on the disk than any store needs for the work of a case. */
+/** More disk operations than any store needs for one case. */
 const POINTS_MAX = 2000;
 
-/** Each point is tried with several seeds: what is lost of what was not synced differs. */
+/** Each crash point is tried with several seeds, because the seed selects which unsynced writes are lost. */
 const SEEDS_PER_POINT = 4;
 
 /**
- * Calls `attempt` with 0, 1, 2 and so on, until it resolves with `false`: its work came to its end before the disk got
- * as far as that.
+ * Calls `attempt` with crash points 0, 1, 2, and so on. Stops when `attempt` resolves with `false`, which means that
+ * the operation finished before it reached the crash point.
  */
 export async function forEachCrashPoint(attempt: (point: number, seed: number) => Promise<boolean>): Promise<void> {
   for (let point = 0; point < POINTS_MAX; point += 1) {
@@ -22,23 +22,23 @@ export async function forEachCrashPoint(attempt: (point: number, seed: number) =
       return;
     }
   }
-  assert.fail(`the work was not done after ${POINTS_MAX} operations on the disk`);
+  assert.fail(`the operation did not finish within ${POINTS_MAX} disk accesses`);
 }
 
-/** Whether the disk is frozen before the work is done. The work must not fail before. */
+/** Resolves with true if the disk freezes before `work` finishes. Rejects if `work` fails first. */
 export async function isFrozenFirst(frozen: Promise<void>, work: Promise<unknown>): Promise<boolean> {
-  return await Promise.race([frozen.then(() => true), startedEarly(work).then(() => false)]);
+  return await Promise.race([frozen.then(() => true), markHandled(work).then(() => false)]);
 }
 
 /**
- * Numbers of turns to let pass before a crash: every one at first, then fewer and fewer. On a simulated disk each is
- * another moment of the work; on a real one most are the same.
+ * Numbers of microtask ticks to wait before a crash: every small count, then increasingly sparse ones. On a simulated
+ * disk each count interrupts the operation at a different point; on a real disk most of them coincide.
  */
-export const CRASH_TURNS: readonly number[] = [...Array(24).keys(), 26, 30, 35, 42, 50, 65, 100, 200, 500, 2000];
+export const CRASH_TICKS: readonly number[] = [...Array(24).keys(), 26, 30, 35, 42, 50, 65, 100, 200, 500, 2000];
 
-/** Lets whatever is ready run, that many times. */
-export async function letTurnsPass(turns: number): Promise<void> {
-  for (let turn = 0; turn < turns; turn += 1) {
+/** Yields to the microtask queue the given number of times. */
+export async function waitTicks(ticks: number): Promise<void> {
+  for (let tick = 0; tick < ticks; tick += 1) {
     await undefined;
   }
 }

@@ -1,9 +1,9 @@
-/** Assertions that the storage suites share. */
+/** Assertions shared by the storage suites. */
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import { ConsensusError, type Entry, type ErrorCode } from 'zlayer-consensus';
 
-/** The call must reject (not throw) with an error of this code, or of one of these. */
+/** Asserts that the call rejects, rather than throws, with one of the given error codes. */
 export async function expectRejection(
   call: () => Promise<unknown>,
   code: ErrorCode | readonly ErrorCode[],
@@ -14,14 +14,14 @@ export async function expectRejection(
   });
 }
 
-/** The error must be one of the library, with this code or one of these. */
+/** Asserts that `error` is a `ConsensusError` with one of the given codes. */
 export function expectCode(error: unknown, code: ErrorCode | readonly ErrorCode[]): void {
   assert.ok(ConsensusError.is(error), `expected a ConsensusError, got ${String(error)}`);
   const codes = typeof code === 'string' ? [code] : code;
   assert.ok(codes.includes(error.code), `expected the code ${codes.join(' or ')}, got ${error.code}: ${error.message}`);
 }
 
-/** What an error says, with what its causes say. */
+/** Joins the messages of an error and its causes. */
 export function messagesOf(error: unknown): string {
   const messages: string[] = [];
   for (let next = error; next instanceof Error; next = next.cause) {
@@ -31,20 +31,20 @@ export function messagesOf(error: unknown): string {
 }
 
 /**
- * A promise that is awaited later, or never if the case fails before: its failure is then no unhandled rejection, but
- * whoever awaits it still sees it.
+ * Marks a promise as handled, so that it causes no unhandled rejection if the case fails before awaiting it. Awaiting
+ * the promise still throws.
  */
-export function startedEarly<Value>(promise: Promise<Value>): Promise<Value> {
+export function markHandled<Value>(promise: Promise<Value>): Promise<Value> {
   promise.catch(() => {});
   return promise;
 }
 
-/** A call whose process ends before anyone learns its outcome. */
+/** Ignores the outcome of a call whose process is about to crash. */
 export function abandon(promise: Promise<unknown>): void {
   promise.catch(() => {});
 }
 
-/** Entries must be equal in every field; payloads byte by byte, in whatever kind of array. */
+/** Asserts that the entries are equal in every field. Payloads are compared by content, whatever their array type. */
 export function expectEntries(actual: readonly Entry[], expected: readonly Entry[]): void {
   assert.deepEqual(actual.map(describeEntry), expected.map(describeEntry));
   for (const [position, { payload }] of expected.entries()) {
@@ -53,7 +53,7 @@ export function expectEntries(actual: readonly Entry[], expected: readonly Entry
   }
 }
 
-/** Equal in every field; the payload byte by byte, in whatever kind of array. */
+/** True if the entries are equal in every field. Payloads are compared by content, whatever their array type. */
 export function isSameEntry(actual: Entry, expected: Entry): boolean {
   return (
     isDeepStrictEqual(describeEntry(actual), describeEntry(expected)) &&
@@ -65,7 +65,7 @@ function describeEntry({ logId, kind, timeMs, payload, membership }: Entry): obj
   return { logId: { ...logId }, kind, timeMs, payloadBytes: payload.byteLength, membership };
 }
 
-/** Bytes that differ from one seed to the next and do not repeat soon. */
+/** Returns pseudo-random bytes determined by `seed`. */
 export function sampleBytes(length: number, seed: number): Uint8Array {
   const words = new Uint32Array(Math.ceil(length / 4));
   let state = Math.imul(seed, 2654435761) + 1;

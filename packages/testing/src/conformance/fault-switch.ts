@@ -1,34 +1,36 @@
-/** Makes a simulated disk fail or stop as the places of a suite must be able to. */
+/** Implements the fault injection methods of a fixture for a simulated disk. */
 import { type DiskFault, type DiskFaults, type DiskOperation, systemError } from '../simulated/disk/disk-faults.ts';
-import type { Place, PlaceFault } from './place.ts';
+import type { Fixture, FixtureFault } from './fixture.ts';
 
 type OperationType = DiskOperation['type'];
 
-/** What each fault is met by. Of a database both are its commit. */
-const TARGETS: Readonly<Record<PlaceFault, readonly OperationType[]>> = {
+/** The operations that each fault affects. For a database, a commit counts as both a write and a sync. */
+const TARGETS: Readonly<Record<FixtureFault, readonly OperationType[]>> = {
   write: ['write', 'commit'],
   sync: ['sync', 'sync-directory', 'commit'],
   full: ['write', 'commit', 'make-directory'],
 };
 
-/** Reads change nothing on a disk: a process may as well end before the next operation that does. */
+/** Reads do not change the disk, so a crash at a read is equivalent to a crash before the next write. */
 const READS: readonly OperationType[] = ['list', 'read'];
 
 /**
- * The faults of one place: pass it to each disk that is made for the place, and hand the calls of the place on to it.
- * `thaw` belongs into `crash`, after what is under way was cut off from the disk.
+ * The faults of one fixture. Pass the switch to every disk created for the fixture, and delegate the fixture's fault
+ * methods to it. Call `thaw` in `crash`, after detaching in-flight operations from the disk.
  */
-export class FaultSwitch implements DiskFaults, Required<Pick<Place<unknown>, 'failNext' | 'relieve' | 'freezeAfter'>> {
-  #fault: PlaceFault | null = null;
-  /** Operations left until the disk freezes; `null` when it does not. */
+export class FaultSwitch
+  implements DiskFaults, Required<Pick<Fixture<unknown>, 'failNext' | 'clearFaults' | 'freezeAfter'>>
+{
+  #fault: FixtureFault | null = null;
+  /** Operations left until the disk freezes, or `null` if no freeze is scheduled. */
   #operationsLeft: number | null = null;
   #onFrozen: () => void = () => {};
 
-  failNext(fault: PlaceFault): void {
+  failNext(fault: FixtureFault): void {
     this.#fault = fault;
   }
 
-  relieve(): void {
+  clearFaults(): void {
     this.#fault = null;
   }
 
@@ -39,7 +41,7 @@ export class FaultSwitch implements DiskFaults, Required<Pick<Place<unknown>, 'f
     });
   }
 
-  /** Operations go on; those that met the frozen disk never do. */
+  /** Lets new operations proceed. Operations that are already frozen never complete. */
   thaw(): void {
     this.#operationsLeft = null;
   }

@@ -37,5 +37,5 @@ const CHECKS: Checks<NetworkWorld> = {
  * ```
  */
 export function networkSuite({ create }: NetworkSuiteOptions): ConformanceSuite {
-  return makeSuite([{ checks: CHECKS, absence: null }], create);
+  return makeSuite([{ checks: CHECKS, skipReason: null }], create);
 }

@@ -8,7 +8,7 @@ import {
   logId,
   normalEntry,
 } from 'zlayer-consensus/core';
-import type { CaseWorld } from './conformance-suite.ts';
+import type { CaseContext } from './conformance-suite.ts';
 import { RecordingHandler } from './network-handler.ts';
 import { Journal } from './network-journal.ts';
 
@@ -20,7 +20,7 @@ export interface NetworkEndpoint {
 }
 
 /** A fresh surrounding for one case; `close` ends everything that the case left open. */
-export interface NetworkWorld extends CaseWorld {
+export interface NetworkWorld extends CaseContext {
   /** An address where nobody listens yet. */
   reserveAddr(): Promise<string>;
   /** Opens the network of a node that is reached at `addr`. */

@@ -1,6 +1,6 @@
 /**
- * Compares values as closely as a program could: also types, the order of members, holes, the sign of zero, what is
- * frozen, and whether what is one object here is one there.
+ * Asserts that a program could not distinguish two values. Beyond deep equality, this compares types, member order,
+ * array holes, the sign of zero, frozenness and shared references.
  */
 import assert from 'node:assert/strict';
 
@@ -11,16 +11,16 @@ export function expectSameValue(actual: unknown, expected: unknown, what = 'valu
   }
 }
 
-/** The first difference, with its place, or `null`. Looks at any number of levels. */
+/** Describes the first difference and its path, or returns `null`. Iterative, so nesting depth is not limited. */
 export function differenceOf(actual: unknown, expected: unknown, what = 'value'): string | null {
   const partners = new Map<object, object>();
   const taken = new Set<object>();
-  const left: [actual: unknown, expected: unknown, place: string][] = [[actual, expected, what]];
+  const left: [actual: unknown, expected: unknown, path: string][] = [[actual, expected, what]];
   for (let next = left.pop(); next !== undefined; next = left.pop()) {
-    const [one, other, place] = next;
+    const [one, other, path] = next;
     if (!isObject(one) || !isObject(other)) {
       if (!Object.is(one, other)) {
-        return `${place} is ${show(one)}, not ${show(other)}`;
+        return `${path} is ${show(one)}, not ${show(other)}`;
       }
       continue;
     }
@@ -29,20 +29,20 @@ export function differenceOf(actual: unknown, expected: unknown, what = 'value')
       continue;
     }
     if (partner !== undefined || taken.has(other)) {
-      return `${place} is the same object as another place only once`;
+      return `${path} is a shared reference in only one of the two values`;
     }
     partners.set(one, other);
     taken.add(other);
     const [parts, otherParts] = [partsOf(one), partsOf(other)];
     if (parts.length !== otherParts.length) {
-      return `${place} has ${parts.length - 3} parts, not ${otherParts.length - 3}`;
+      return `${path} has ${parts.length - 3} members, not ${otherParts.length - 3}`;
     }
     for (const [at, [name, part]] of parts.entries()) {
       const [otherName, otherPart] = otherParts[at] ?? [];
       if (name !== otherName) {
-        return `${place} has ${name} where ${otherName} should be`;
+        return `${path} has ${name} where ${otherName} should be`;
       }
-      left.push([part, otherPart, `${place}${name}`]);
+      left.push([part, otherPart, `${path}${name}`]);
     }
   }
   return null;
@@ -52,7 +52,7 @@ function isObject(value: unknown): value is object {
   return typeof value === 'object' && value !== null;
 }
 
-/** What an object consists of, in order. */
+/** Lists the observable properties of an object, in order. */
 function partsOf(value: object): (readonly [name: string, part: unknown])[] {
   const parts: (readonly [string, unknown])[] = [
     [' type', typeNameOf(value)],

@@ -3,7 +3,7 @@ import type { BasicNode, Entry, LogIndex, Membership, NodeId, Term } from 'zlaye
 import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
 import { sampleBytes } from './expect.ts';
 
-/** A normal entry with a payload of its own. */
+/** A normal entry with a unique payload. */
 export function sampleEntry(term: Term, index: LogIndex, payloadBytes = 24): Entry {
   return normalEntry(logId(term, index), 1_000 * index, sampleBytes(payloadBytes, term * 1_000_003 + index));
 }
@@ -20,7 +20,7 @@ export function sampleLog(): Entry[] {
   return [sampleEntry(1, 1), ...sampleEntries(2, 2, 12)];
 }
 
-/** One entry of each kind, and of each extreme: 1:1 to 1:6. */
+/** Entries 1:1 to 1:6, which cover every kind and the extreme field values. */
 export function entriesOfEveryKind(): Entry[] {
   return [
     membershipEntry(logId(1, 1), 0, uniformMembership([1])),
@@ -40,7 +40,7 @@ export function uniformMembership(voters: readonly NodeId[]): Membership {
   return { configs: [voters], nodes: new Map(voters.map((id) => [id, sampleNode(id)])), retainRemoved: false };
 }
 
-/** A joint config with a learner, every optional part of a node present in one and absent in another. */
+/** A joint config with a learner. Each optional node field is present in one node and absent in another. */
 export function jointMembership(): Membership {
   const nodes = new Map<NodeId, BasicNode>([1, 2, 3, 4, Number.MAX_SAFE_INTEGER].map((id) => [id, sampleNode(id)]));
   nodes.set(3, { addr: '[::1]:1', instanceId: 'ü', metadata: null });

@@ -1,9 +1,9 @@
-/** The program that `compareNodeVersions` runs on each Node.js: applies requests, and tells what came of it. */
+/** The child process of `compareNodeVersions`. It applies the requests and reports the results and the final state. */
 import { FailedRequest, msgpackCodec } from 'zlayer-consensus';
 import { logId, normalEntry } from 'zlayer-consensus/core';
 import { MemStateMachine, type MemStateMachineOptions } from 'zlayer-consensus/storage/memory';
 
-/** Values are in base64: what connects two versions of Node.js is JSON. */
+/** Values are encoded in base64, because different Node.js versions can only exchange JSON messages. */
 export interface ApplyTask {
   readonly module: string;
   readonly requests: readonly string[];
@@ -18,13 +18,13 @@ export type ApplyOutcome =
     }
   | { readonly error: string };
 
-/** Entries are a second apart. */
+/** The timestamp of the first entry. Later entries are one second apart. */
 const START_MS = 1_700_000_000_000;
 
 async function applyAll({ module, requests }: ApplyTask): Promise<ApplyOutcome> {
   const codec = msgpackCodec();
   const base64 = (value: unknown): string => Buffer.from(codec.encodeResponse(value)).toString('base64');
-  // A cast: MemStateMachine says what is wrong with it.
+  // Safe: the MemStateMachine constructor validates both exports.
   const { initialState, apply } = (await import(module)) as MemStateMachineOptions<unknown, unknown, unknown>;
   const machine = new MemStateMachine({ initialState, apply });
   await machine.open(codec);

@@ -1,4 +1,4 @@
-/** Finds an `apply` that comes to other results on another version of Node.js, before a rolling upgrade does. */
+/** Detects an `apply` function whose results depend on the Node.js version, before a rolling upgrade exposes it. */
 import { fork } from 'node:child_process';
 import { extname } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -8,15 +8,18 @@ import { checkOptionNames, type OptionNames } from 'zlayer-consensus/internal';
 import { differenceOf } from '../difference.ts';
 import type { ApplyOutcome, ApplyTask } from './apply-requests.ts';
 
-/** What is run, and by which releases of Node.js. */
+/** Options of {@link compareNodeVersions}. */
 export interface CompareNodeVersionsOptions {
-  /** Has `initialState` and `apply` as exports, as `startNode` gets them. Each Node.js must be able to import it. */
+  /**
+   * A module that exports `initialState` and `apply`, as passed to `startNode`. Every executable must be able to import
+   * it.
+   */
   readonly module: URL;
-  /** Applied in this order, from the initial state. */
+  /** The requests to apply, in order, starting from the initial state. */
   readonly requests: readonly unknown[];
   /** Paths of two or more Node.js binaries, such as `process.execPath`. */
   readonly executables: readonly string[];
-  /** For each of them, before the program: what it needs to import the module. Default: nothing. */
+  /** Command-line flags that the executables need to import the module. Default: none. */
   readonly execArgv?: readonly string[] | undefined;
 }
 
@@ -27,15 +30,15 @@ const OPTIONS: OptionNames<CompareNodeVersionsOptions> = {
   execArgv: true,
 };
 
-/** Packages are found as they are by this process. */
+/** Makes the child processes resolve packages as this process does. */
 const CONDITIONS = process.execArgv.filter((argument) => argument.startsWith('--conditions='));
 
-/** What one Node.js came to. */
+/** The results from one Node.js version. */
 type Applied = Exclude<ApplyOutcome, { error: string }>;
 
 /**
- * Applies the same requests on several versions of Node.js, each in a process of its own, and compares every result and
- * the state at the end. Resolves with the versions, in the order of `executables`.
+ * Applies the same requests on several versions of Node.js, each in its own process, and compares every result and the
+ * final state.
  *
  * ```ts
  * await compareNodeVersions({
@@ -45,13 +48,15 @@ type Applied = Exclude<ApplyOutcome, { error: string }>;
  * });
  * ```
  *
- * @throws Error naming the first request with another result, or showing how the states differ
+ * @returns The versions, in the order of `executables`.
+ * @throws Error that names the first request with a different result, or shows how the final states differ.
+ * @throws RangeError if there are fewer than two executables.
  */
 export async function compareNodeVersions(options: CompareNodeVersionsOptions): Promise<readonly string[]> {
   checkOptionNames('compareNodeVersions', options, OPTIONS);
   const { module, requests, executables, execArgv = [] } = options;
   if (executables.length < 2) {
-    throw new RangeError('compareNodeVersions needs two executables or more');
+    throw new RangeError('compareNodeVersions needs at least two executables');
   }
   const codec = msgpackCodec();
   const encoded = requests.map((request) => Buffer.from(codec.encodeRequest(request)).toString('base64'));
@@ -67,14 +72,14 @@ export async function compareNodeVersions(options: CompareNodeVersionsOptions): 
 }
 
 async function applyOn(execPath: string, execArgv: readonly string[], task: ApplyTask): Promise<Applied> {
-  // Beside this file, compiled or not.
+  // The program is next to this file and has the same extension, `.ts` or `.js`.
   const program = fileURLToPath(new URL(`apply-requests${extname(import.meta.url)}`, import.meta.url));
   const child = fork(program, { execPath, execArgv: [...CONDITIONS, ...execArgv] });
   const outcome = await new Promise<ApplyOutcome>((resolve, reject) => {
     child.once('message', resolve);
     child.once('error', reject);
-    child.once('exit', (code) => resolve({ error: `it ended with code ${code}` }));
-    // Whether it arrives shows in what comes back.
+    child.once('exit', (code) => resolve({ error: `the process exited with code ${code}` }));
+    // A send error is reported through the `exit` or `error` event.
     child.send(task, () => undefined);
   });
   if ('error' in outcome) {
@@ -89,13 +94,13 @@ function compare(requests: readonly unknown[], one: Applied, other: Applied): vo
     const [ours, theirs] = [one, other].map(({ results }) => textOf(results[position] ?? null));
     throw new Error(
       `request ${position + 1}, ${inspect(requests[position])}, ` +
-        `gives ${ours} on Node.js ${one.version} and ${theirs} on ${other.version}`,
+        `returns ${ours} on Node.js ${one.version} and ${theirs} on ${other.version}`,
     );
   }
   if (one.state === other.state) {
     return;
   }
-  const difference = differenceOf(decode(one.state), decode(other.state)) ?? 'their parts have another order';
+  const difference = differenceOf(decode(one.state), decode(other.state)) ?? 'their members are in a different order';
   throw new Error(`the states on Node.js ${one.version} and on ${other.version} differ: ${difference}`);
 }
 

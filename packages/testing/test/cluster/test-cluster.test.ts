@@ -1,4 +1,4 @@
-/** The cluster that users test their `apply` with: its time, its faults, and what it says when something is wrong. */
+/** Tests of `startTestCluster`: virtual time, faults and error messages. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { ConfigError, IndeterminateError } from '../../../consensus/src/base/errors.ts';
@@ -12,7 +12,7 @@ interface Sale {
 
 type Seats = Map<string, string>;
 
-/** A seat that was bought stays so. */
+/** A seat can be bought only once. */
 const sales = {
   initialState: (): Seats => new Map(),
   apply(seats: Seats, { seat, buyer }: Sale): string {
@@ -26,7 +26,7 @@ const start = (
   options: Partial<TestClusterOptions<Seats, Sale, string>> = {},
 ): Promise<TestCluster<Seats, Sale, string>> => startTestCluster({ ...sales, ...options });
 
-describe('a test cluster', () => {
+describe('TestCluster', () => {
   test('fails a query that changes the state, even if NODE_ENV is production', async (t) => {
     const { env } = process;
     t.after(() => Object.assign(process, { env }));
@@ -46,20 +46,20 @@ describe('a test cluster', () => {
     assert.equal(await cluster.run(leader.propose({ seat: 'A1', buyer: 'Ada' })), 'Ada');
   });
 
-  test('rejects an asynchronous query, whose later change neither succeeds nor ends the process', async () => {
+  test('rejects an asynchronous query, whose late mutation neither succeeds nor crashes the process', async () => {
     const cluster = await start();
     const read = (await cluster.leader()).read(async (seats) => (await (seats as Seats)).set('A1', 'Eve'));
     await assert.rejects(cluster.run(read), /synchronously/);
     assert.deepEqual(await cluster.agreedState(), new Map());
   });
 
-  test('keeps what was acknowledged when its leader crashes, and brings it back', async () => {
+  test('retains acknowledged writes when the leader crashes and restarts', async () => {
     const cluster = await start();
     const first = await cluster.leader();
     assert.equal(await cluster.run(first.propose({ seat: 'A1', buyer: 'Ada' })), 'Ada');
     cluster.crash(first.nodeId);
-    assert.throws(() => cluster.node(first.nodeId), /does not run/);
-    assert.throws(() => cluster.state(first.nodeId), /does not run/);
+    assert.throws(() => cluster.node(first.nodeId), /is not running/);
+    assert.throws(() => cluster.state(first.nodeId), /is not running/);
     const second = await cluster.leader();
     assert.notEqual(second.nodeId, first.nodeId);
     assert.equal(await cluster.run(second.propose({ seat: 'A1', buyer: 'Bob' })), 'Ada');
@@ -68,7 +68,7 @@ describe('a test cluster', () => {
     assert.deepEqual(cluster.state(first.nodeId), new Map([['A1', 'Ada']]));
   });
 
-  test('keeps it when all crash at once', async () => {
+  test('retains acknowledged writes when all nodes crash at once', async () => {
     const cluster = await start({ nodes: 5 });
     await cluster.run(cluster.node(4).propose({ seat: 'A1', buyer: 'Ada' }));
     for (const id of cluster.ids) {
@@ -78,7 +78,7 @@ describe('a test cluster', () => {
     assert.equal((await cluster.agreedState()).get('A1'), 'Ada');
   });
 
-  test('runs the same way with the same seed, and another way with another', async () => {
+  test('runs identically for the same seed, and differently for another', async () => {
     const leaders = async (seed: number): Promise<string> => {
       const cluster = await start({ nodes: 5, seed });
       const ids: number[] = [];
@@ -90,13 +90,13 @@ describe('a test cluster', () => {
       }
       return ids.join();
     };
-    // Side by side: clusters don't disturb each other.
+    // Run them concurrently to show that clusters are independent.
     const [first, again, ...others] = await Promise.all([1, 1, 2, 3, 4].map(leaders));
     assert.equal(first, again);
     assert.ok(others.some((other) => other !== first));
   });
 
-  test('has a leader on the side of the majority, and one truth when it is whole again', async () => {
+  test('elects a leader on the majority side of a partition, and converges after healing', async () => {
     const cluster = await start();
     const old = await cluster.leader();
     cluster.partition([old.nodeId]);
@@ -120,12 +120,12 @@ describe('a test cluster', () => {
     const node = await cluster.restart(nodeId);
     assert.equal((await cluster.agreedState()).size, 20);
     assert.equal(cluster.state(nodeId).size, 20);
-    // What is no longer in the log came with a snapshot.
+    // The entries that were purged from the log arrived in a snapshot.
     assert.ok(node.metrics().snapshot.index > 0);
     assert.equal(node.voterCount(), 3);
   });
 
-  test('moves the time that apply sees, by minutes and by months, and that of nodes that are down', async () => {
+  test('advances the time that apply sees by minutes and by months, even for crashed nodes', async () => {
     const cluster = await startTestCluster({
       initialState: () => [] as number[],
       apply: (times, _request: null, { timeMs }: ApplyContext) => times.push(timeMs),
@@ -147,7 +147,7 @@ describe('a test cluster', () => {
     await assert.rejects(cluster.advance(Number.NaN), RangeError);
   });
 
-  test('shows an apply that uses more than its arguments', async () => {
+  test('reports a nondeterministic apply', async () => {
     let calls = 0;
     const cluster = await startTestCluster({
       initialState: () => ({ drawn: 0 }),
@@ -157,39 +157,42 @@ describe('a test cluster', () => {
       },
     });
     await cluster.run(cluster.node(1).propose(null));
-    await assert.rejects(cluster.agreedState(), /applied the same requests to different states: [\s\S]*drawn: \d/);
+    await assert.rejects(
+      cluster.agreedState(),
+      /have different states after applying the same requests: [\s\S]*drawn: \d/,
+    );
   });
 
-  test('says how its nodes are when a wait leads nowhere', async () => {
+  test('describes every node when a wait times out', async () => {
     const cluster = await start();
     const { nodeId } = await cluster.leader();
     const [other = 0, another = 0] = cluster.ids.filter((id) => id !== nodeId);
     cluster.crash(other);
     cluster.crash(another);
     await assert.rejects(cluster.leader(), (error: Error) => {
-      assert.match(error.message, /^the condition does not hold after 60 s of the cluster's time; /);
-      assert.ok(error.message.includes(`${other} does not run`));
-      assert.match(error.message, new RegExp(`${nodeId} is (follower|pre-candidate) and knows no leader`));
+      assert.match(error.message, /^the condition was not met within 60 s of virtual time; /);
+      assert.ok(error.message.includes(`${other} is not running`));
+      assert.match(error.message, new RegExp(`${nodeId} is (follower|pre-candidate) and has no leader`));
       return true;
     });
-    await assert.rejects(cluster.run(new Promise(() => undefined)), /the promise is not settled/);
+    await assert.rejects(cluster.run(new Promise(() => undefined)), /the promise did not settle/);
   });
 
-  test('passes on what fails, and refuses what can not be meant', async () => {
+  test('propagates errors and rejects invalid arguments', async () => {
     const cluster = await start({
       validate({ buyer }) {
         if (buyer === '') {
-          throw new Error('nobody buys');
+          throw new Error('buyer is required');
         }
       },
     });
-    await assert.rejects(cluster.run(cluster.node(2).propose({ seat: 'A1', buyer: '' })), /nobody buys/);
+    await assert.rejects(cluster.run(cluster.node(2).propose({ seat: 'A1', buyer: '' })), /buyer is required/);
     await assert.rejects(
       cluster.until(() => assert.fail('no such thing')),
       /no such thing/,
     );
-    await assert.rejects(cluster.restart(1), /node 1 runs/);
-    assert.throws(() => cluster.crash(4), /there is no node 4; there are 1, 2, 3/);
+    await assert.rejects(cluster.restart(1), /node 1 is already running/);
+    assert.throws(() => cluster.crash(4), /unknown node 4; the node IDs are 1, 2, 3/);
     await assert.rejects(start({ nodes: 0 }), /nodes must be a positive safe integer/);
     await assert.rejects(start({ config: { heartbeatIntervalMs: -1 } }), ConfigError);
   });

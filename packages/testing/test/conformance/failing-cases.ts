@@ -1,8 +1,8 @@
-/** Runs a conformance suite and tells which cases failed: for adapters that are broken on purpose. */
+/** Runs a conformance suite against a deliberately broken adapter. */
 import assert from 'node:assert/strict';
 import type { ConformanceSuite } from '../../src/conformance/conformance-suite.ts';
 
-/** The names of the cases that failed, in the order of the suite. */
+/** Returns the names of the failed cases, in suite order. */
 export async function failingCases(suite: ConformanceSuite): Promise<string[]> {
   const failed: string[] = [];
   for (const { name, run } of suite) {
@@ -11,10 +11,10 @@ export async function failingCases(suite: ConformanceSuite): Promise<string[]> {
   return failed;
 }
 
-/** A broken adapter must fail each of these cases, which are about what is broken. */
+/** Asserts that the adapter fails each of the named cases. */
 export async function expectCaught(suite: ConformanceSuite, caughtBy: readonly string[]): Promise<void> {
   const cases = suite.cases.filter(({ name }) => caughtBy.includes(name));
-  assert.equal(cases.length, caughtBy.length, 'a case with this name is missing');
+  assert.equal(cases.length, caughtBy.length, 'caughtBy names a case that does not exist');
   for (const { name, run } of cases) {
     await assert.rejects(run, `'${name}' did not fail`);
   }

@@ -1,30 +1,26 @@
-/** Log stores that break a rule which only a crash or a second opener shows, each with the cases that catch it. */
+/** Log stores with bugs that only a crash or a second open reveals, and the cases that catch each. */
 import type { HardState } from '../../../consensus/src/core/hard-state.ts';
 import type { LogStoreOpenOptions, LogStoreState } from '../../../consensus/src/ports/log-store.ts';
 import { JournalLogStore, type JournalRecord } from './journal-log-store.ts';
 import type { PlainProcess } from './plain-disk.ts';
-import { encodeLine } from './plain-lines.ts';
+import { encodeLine } from './plain-disk.ts';
 
 export interface JournalMutant {
   readonly Store: new (process: PlainProcess) => JournalLogStore;
   readonly caughtBy: readonly string[];
 }
 
-const ACKNOWLEDGED = 'every write that was acknowledged is there after a crash';
-const IN_ORDER =
-  'what is there after a crash is what was acknowledged and none, some or all that came after it, in order';
-const AGAIN = 'what is there after a crash is still there after the next one';
-const HISTORY = 'any history of writes and crashes keeps what was acknowledged, and nothing out of order';
-const POINT_HISTORY =
-  'any history of writes and crashes at any operation on the disk keeps what was acknowledged, and nothing out of order';
-const POINTS_ONE_BY_ONE =
-  'a crash at any operation on the disk keeps what was acknowledged, of writes one after the other';
-const POINTS_AT_ONCE = 'a crash at any operation on the disk keeps what was acknowledged, of writes that do not wait';
-const POINTS_NEW_STORE =
-  'a crash at any operation on the disk while a new store is opened leaves one that can be opened';
-const POINTS_REOPENED = 'a crash at any operation on the disk while a store is opened again loses nothing';
+const ACKNOWLEDGED = 'retains every acknowledged write after a crash';
+const IN_ORDER = 'retains the acknowledged writes and a prefix of the later ones after a crash';
+const AGAIN = 'retains the recovered data after a second crash';
+const HISTORY = 'retains acknowledged writes, in order, in random histories with crashes';
+const POINT_HISTORY = 'retains acknowledged writes, in order, in random histories with crashes at any disk operation';
+const POINTS_ONE_BY_ONE = 'retains acknowledged sequential writes after a crash at any disk operation';
+const POINTS_AT_ONCE = 'retains acknowledged concurrent writes after a crash at any disk operation';
+const POINTS_NEW_STORE = 'can be opened after a crash at any disk operation of the first open';
+const POINTS_REOPENED = 'loses nothing in a crash at any disk operation of a reopen';
 
-/** Writes a record without a sync; the next sync of another record takes it along. */
+/** Writes a record without syncing it. It becomes durable with the next sync. */
 function lazily(isLazy: (record: JournalRecord) => boolean): JournalMutant['Store'] {
   return class extends JournalLogStore {
     override async persist(record: JournalRecord): Promise<void> {
@@ -47,22 +43,22 @@ export const JOURNAL_CRASH_MUTANTS: Readonly<Record<string, JournalMutant>> = {
       POINT_HISTORY,
       POINTS_ONE_BY_ONE,
       POINTS_AT_ONCE,
-      'a store goes on after a crash as if it had been closed',
+      'accepts further writes after crash recovery',
     ],
   },
   'does not sync the identity of a new store': {
     Store: lazily(({ type }) => type === 'identity'),
-    caughtBy: ['the identity that a store was first opened with survives a crash', POINTS_NEW_STORE],
+    caughtBy: ['retains the identity from the first open after a crash', POINTS_NEW_STORE],
   },
   'does not sync a purge': {
     Store: lazily(({ type }) => type === 'purge'),
     caughtBy: [ACKNOWLEDGED, HISTORY, POINTS_ONE_BY_ONE],
   },
-  'does not sync what is large': {
+  'does not sync large writes': {
     Store: lazily((record) => encodeLine(record).length > 1_000_000),
-    caughtBy: ['an entry of 16 MiB that was acknowledged is there after a crash'],
+    caughtBy: ['retains an acknowledged 16 MiB entry after a crash'],
   },
-  'writes the hard state behind the entries': {
+  'writes the hard state after later entries': {
     Store: class extends JournalLogStore {
       #waiting: HardState | null = null;
       override saveHardState(hardState: HardState): Promise<void> {
@@ -78,9 +74,9 @@ export const JOURNAL_CRASH_MUTANTS: Readonly<Record<string, JournalMutant>> = {
         }
       }
     },
-    caughtBy: ['no entry is there after a crash without the hard state that was saved before it', ACKNOWLEDGED],
+    caughtBy: ['never recovers an entry without the hard state saved before it', ACKNOWLEDGED],
   },
-  'writes the hard state to a place of its own, without waiting for the entries': {
+  'writes the hard state separately, without waiting for earlier entries': {
     Store: class extends JournalLogStore {
       override saveHardState(hardState: HardState): Promise<void> {
         return this.run({ type: 'hard-state', hardState });
@@ -92,10 +88,7 @@ export const JOURNAL_CRASH_MUTANTS: Readonly<Record<string, JournalMutant>> = {
         await super.run(record);
       }
     },
-    caughtBy: [
-      'no vote is there after a crash without the entries that were appended before it',
-      'promises resolve in the order of the calls',
-    ],
+    caughtBy: ['never recovers a vote without the entries appended before it', 'resolves writes in call order'],
   },
   'writes a batch entry by entry': {
     Store: class extends JournalLogStore {
@@ -108,9 +101,9 @@ export const JOURNAL_CRASH_MUTANTS: Readonly<Record<string, JournalMutant>> = {
         }
       }
     },
-    caughtBy: ['a batch is there as a whole or not at all after a crash', POINT_HISTORY],
+    caughtBy: ['recovers a batch completely or not at all after a crash', POINT_HISTORY],
   },
-  'writes anew what it has when it is closed': {
+  'rewrites its journal on close': {
     Store: class extends JournalLogStore {
       override async finish(): Promise<void> {
         const { disk } = this;
@@ -125,29 +118,29 @@ export const JOURNAL_CRASH_MUTANTS: Readonly<Record<string, JournalMutant>> = {
         await super.finish();
       }
     },
-    caughtBy: ['a crash while the store is closed loses nothing', POINTS_ONE_BY_ONE],
+    caughtBy: ['loses nothing in a crash during close', POINTS_ONE_BY_ONE],
   },
-  'writes behind a torn line': {
+  'appends after a torn line': {
     Store: class extends JournalLogStore {
       override async cutTail(): Promise<void> {}
     },
     caughtBy: [HISTORY, POINT_HISTORY],
   },
-  'tells what it finds before it is on the disk': {
+  'returns recovered data before syncing it': {
     Store: class extends JournalLogStore {
       override async settle(): Promise<void> {}
     },
     caughtBy: [AGAIN, HISTORY, POINT_HISTORY],
   },
-  'takes a torn line for damage': {
+  'treats a torn line as corruption': {
     Store: class extends JournalLogStore {
       override async cutTail(position: number): Promise<void> {
-        this.damaged(position, 'is damaged');
+        this.onCorruptLine(position, 'is corrupt');
       }
     },
     caughtBy: [HISTORY, POINTS_AT_ONCE],
   },
-  'reads the numbers of lines wrong after a crash': {
+  'misreads sequence numbers after a crash': {
     Store: class extends JournalLogStore {
       override async replay(): Promise<void> {
         await super.replay();
@@ -157,9 +150,9 @@ export const JOURNAL_CRASH_MUTANTS: Readonly<Record<string, JournalMutant>> = {
         }
       }
     },
-    caughtBy: ['a store goes on after a crash as if it had been closed'],
+    caughtBy: ['accepts further writes after crash recovery'],
   },
-  'writes anew what it has when it is opened': {
+  'rewrites its journal on open': {
     Store: class extends JournalLogStore {
       override async replay(): Promise<void> {
         await super.replay();
@@ -187,13 +180,13 @@ export const JOURNAL_CRASH_MUTANTS: Readonly<Record<string, JournalMutant>> = {
     },
     caughtBy: [POINTS_NEW_STORE],
   },
-  'keeps nobody out': {
+  'has no lock': {
     Store: class extends JournalLogStore {
       override lock(): void {}
     },
-    caughtBy: ['refuses to open a place that is open already, and the first store goes on'],
+    caughtBy: ['rejects a second open of the same data, and keeps the first store working'],
   },
-  'lets a refused second opener keep the lock': {
+  'lets a rejected second open retain the lock': {
     Store: class extends JournalLogStore {
       override lock(): void {
         const { owner } = this.disk;
@@ -208,6 +201,6 @@ export const JOURNAL_CRASH_MUTANTS: Readonly<Record<string, JournalMutant>> = {
         }
       }
     },
-    caughtBy: ['opens a place again that a refused second opener had tried'],
+    caughtBy: ['can be reopened after a second open was rejected'],
   },
 };

@@ -1,4 +1,4 @@
-/** Log stores that break a rule which only a failing disk or damaged data shows, each with the cases that catch it. */
+/** Log stores with bugs that only a disk error or corrupt data reveals, and the cases that catch each. */
 
 import { CorruptionError, StorageError } from '../../../consensus/src/base/errors.ts';
 import type { Entry } from '../../../consensus/src/core/entry.ts';
@@ -6,40 +6,39 @@ import { INITIAL_HARD_STATE } from '../../../consensus/src/core/hard-state.ts';
 import type { JournalMutant } from './journal-crash-mutants.ts';
 import { JournalLogStore, type JournalRecord } from './journal-log-store.ts';
 
-const LATER = 'and so is every later one, until the store is opened again';
-const REFUSED = `a write that the disk refuses is rejected, ${LATER}`;
-const NOT_SYNCED = `a write that can not be synced is rejected, ${LATER}`;
-const FULL = `a write on a full disk is rejected, ${LATER}`;
-const OPENED_AGAIN = 'what is there can still be opened when the disk failed while it was opened';
+const WRITE_ERROR = 'rejects all writes from a write error until it is reopened';
+const NOT_SYNCED = 'rejects all writes from a sync error until it is reopened';
+const FULL = 'rejects all writes from a disk-full error until it is reopened';
+const OPENED_AGAIN = 'retains its data after a disk error during open';
 
-const ENTRY_FLIPPED = 'an entry with a flipped bit is refused, by index';
-const ENTRY_GONE = 'an entry that is gone is refused, by index, and not read over';
-const FIRST_FLIPPED = 'the first entry with a flipped bit is refused, by index';
-const LAST_FLIPPED = 'the last entry with a flipped bit is refused, by index, and not cut off';
-const HARD_STATE_FLIPPED = 'a hard state with a flipped bit is refused, and not replaced by an older or a new one';
-const HARD_STATE_GONE = 'a hard state that is gone is refused, and not replaced by an older or a new one';
-const IDENTITY_FLIPPED = 'an identity with a flipped bit is refused, and not replaced by a new one';
-const IDENTITY_GONE = 'an identity that is gone is refused, and not replaced by a new one';
-const PURGED_FLIPPED = 'a last purged LogId with a flipped bit is refused';
-const PURGED_GONE = 'a last purged LogId that is gone is refused';
+const ENTRY_FLIPPED = 'reports a bit flip in an entry with its index';
+const ENTRY_GONE = 'reports a missing entry with its index, instead of skipping it';
+const FIRST_FLIPPED = 'reports a bit flip in the first entry with its index';
+const LAST_FLIPPED = 'reports a bit flip in the last entry with its index, instead of truncating it';
+const HARD_STATE_FLIPPED = 'reports a bit flip in the hard state, instead of using an older or empty one';
+const HARD_STATE_GONE = 'reports a missing hard state, instead of using an older or empty one';
+const IDENTITY_FLIPPED = 'reports a bit flip in the identity, instead of creating a new one';
+const IDENTITY_GONE = 'reports a missing identity, instead of creating a new one';
+const PURGED_FLIPPED = 'reports a bit flip in the last purged LogId';
+const PURGED_GONE = 'reports a missing last purged LogId';
 
 export const JOURNAL_FAULT_MUTANTS: Readonly<Record<string, JournalMutant>> = {
-  'swallows an error of the disk': {
+  'swallows a disk error': {
     Store: class extends JournalLogStore {
       override async persist(record: JournalRecord): Promise<void> {
         await super.persist(record).catch(() => {});
       }
     },
     caughtBy: [
-      REFUSED,
+      WRITE_ERROR,
       NOT_SYNCED,
       FULL,
-      'the error of a full disk says so',
-      'once a write fails, all that were called after it fail, and those before it are there',
-      'a new store can be opened when the disk failed at the first attempt',
+      'reports a full disk in the error message',
+      'retains the writes before a failed one, and rejects all writes queued after it',
+      'can be created after a disk error during the first attempt',
     ],
   },
-  'goes on after an error of the disk': {
+  'continues after a disk error': {
     Store: class extends JournalLogStore {
       override async persist(record: JournalRecord): Promise<void> {
         try {
@@ -50,12 +49,12 @@ export const JOURNAL_FAULT_MUTANTS: Readonly<Record<string, JournalMutant>> = {
       }
     },
     caughtBy: [
-      REFUSED,
+      WRITE_ERROR,
       NOT_SYNCED,
-      'once a write fails, all that were called after it fail, and those before it are there',
+      'retains the writes before a failed one, and rejects all writes queued after it',
     ],
   },
-  'tries a failed sync again': {
+  'retries a failed sync': {
     Store: class extends JournalLogStore {
       override async persist(record: JournalRecord): Promise<void> {
         await this.write(record);
@@ -64,7 +63,7 @@ export const JOURNAL_FAULT_MUTANTS: Readonly<Record<string, JournalMutant>> = {
     },
     caughtBy: [NOT_SYNCED],
   },
-  'does not say why it can not write': {
+  'hides the cause of a write error': {
     Store: class extends JournalLogStore {
       override async persist(record: JournalRecord): Promise<void> {
         await super.persist(record).catch(() => {
@@ -72,42 +71,42 @@ export const JOURNAL_FAULT_MUTANTS: Readonly<Record<string, JournalMutant>> = {
         });
       }
     },
-    caughtBy: ['the error of a full disk says so'],
+    caughtBy: ['reports a full disk in the error message'],
   },
-  'takes a failing disk for a damaged one': {
+  'reports a disk error as corruption': {
     Store: class extends JournalLogStore {
       override async settle(): Promise<void> {
         await this.process.sync().catch((error: unknown) => {
-          throw new CorruptionError('can not be opened', error);
+          throw new CorruptionError('cannot be opened', error);
         });
       }
     },
     caughtBy: [OPENED_AGAIN],
   },
-  'leaves half a store behind when it can not create one': {
+  'leaves a partial store behind when creation fails': {
     Store: class extends JournalLogStore {
       override async cutTail(position: number): Promise<void> {
         if (position === 0) {
-          this.damaged(position, 'is no identity');
+          this.onCorruptLine(position, 'is not an identity');
         }
         await super.cutTail(position);
       }
     },
-    caughtBy: ['a new store can be opened when the disk failed at the first attempt'],
+    caughtBy: ['can be created after a disk error during the first attempt'],
   },
-  'does not look at checksums': {
+  'ignores checksums': {
     Store: class extends JournalLogStore {
       override decode(line: string): ReturnType<JournalLogStore['decode']> {
         const found = super.decode(line);
-        // What a program makes of a damaged record: something else, or nothing.
+        // A corrupt record either decodes to something else or does not decode.
         return found ?? { seq: this.seq, record: { type: 'close' } };
       }
     },
     caughtBy: [ENTRY_FLIPPED, FIRST_FLIPPED, LAST_FLIPPED, HARD_STATE_FLIPPED, IDENTITY_FLIPPED, PURGED_FLIPPED],
   },
-  'takes the first damage for the end': {
+  'treats the first corrupt record as the end of the log': {
     Store: class extends JournalLogStore {
-      override damaged(position: number): void {
+      override onCorruptLine(position: number): void {
         this.disk.lines.length = position;
         this.disk.durableCount = position;
       }
@@ -124,37 +123,37 @@ export const JOURNAL_FAULT_MUTANTS: Readonly<Record<string, JournalMutant>> = {
       PURGED_GONE,
     ],
   },
-  'does not notice what is gone': {
+  'does not notice missing records': {
     Store: class extends JournalLogStore {
-      override damaged(position: number, problem: string): void {
-        if (problem === 'is damaged') {
-          super.damaged(position, problem);
+      override onCorruptLine(position: number, problem: string): void {
+        if (problem === 'is corrupt') {
+          super.onCorruptLine(position, problem);
         }
       }
     },
     caughtBy: [HARD_STATE_GONE, IDENTITY_GONE, PURGED_GONE, ENTRY_GONE],
   },
-  'does not say which entry is damaged': {
+  'does not report which entry is corrupt': {
     Store: class extends JournalLogStore {
-      override damaged(): void {
-        throw new CorruptionError('journal: something is damaged');
+      override onCorruptLine(): void {
+        throw new CorruptionError('journal: something is corrupt');
       }
     },
     caughtBy: [ENTRY_FLIPPED, ENTRY_GONE, FIRST_FLIPPED, LAST_FLIPPED],
   },
-  'does not say what is damaged': {
+  'does not report which file is corrupt': {
     Store: class extends JournalLogStore {
-      override damaged(): void {
-        throw new CorruptionError(`entry ${this.lastLogId().index + 1} is damaged`);
+      override onCorruptLine(): void {
+        throw new CorruptionError(`entry ${this.lastLogId().index + 1} is corrupt`);
       }
     },
     caughtBy: [ENTRY_FLIPPED, HARD_STATE_FLIPPED, IDENTITY_FLIPPED, PURGED_FLIPPED],
   },
-  'puts a default in the place of a damaged hard state': {
+  'replaces a corrupt hard state with a default': {
     Store: class extends JournalLogStore {
-      override damaged(position: number, problem: string): void {
+      override onCorruptLine(position: number, problem: string): void {
         if (!this.disk.lines[position]?.includes('"hard-state"')) {
-          super.damaged(position, problem);
+          super.onCorruptLine(position, problem);
         }
         this.hardState = INITIAL_HARD_STATE;
         this.seq += 1;
@@ -162,15 +161,15 @@ export const JOURNAL_FAULT_MUTANTS: Readonly<Record<string, JournalMutant>> = {
     },
     caughtBy: [HARD_STATE_FLIPPED],
   },
-  'reads over a damaged entry': {
+  'skips a corrupt entry': {
     Store: class extends JournalLogStore {
       override async take(record: JournalRecord): Promise<void> {
         await super.take(record.type === 'append' ? { type: 'append', entries: this.#fit(record.entries) } : record);
       }
-      override damaged(): void {
+      override onCorruptLine(): void {
         this.seq += 1;
       }
-      /** The next ones take the numbers of those that are missing. */
+      /** Renumbers entries to close the gap. */
       #fit(entries: readonly Entry[]): readonly Entry[] {
         const { term, index } = this.lastLogId();
         return entries.map((entry, position) => ({

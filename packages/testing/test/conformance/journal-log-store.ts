@@ -1,13 +1,12 @@
-/** A log store that keeps a journal on a plain disk: each of its steps can be overridden, to break it on purpose. */
+/** A log store that journals to a `PlainDisk`. Tests override individual steps to inject bugs. */
 
 import { CorruptionError, StorageError } from '../../../consensus/src/base/errors.ts';
 import type { Entry } from '../../../consensus/src/core/entry.ts';
 import type { HardState } from '../../../consensus/src/core/hard-state.ts';
 import type { LogId, LogIndex } from '../../../consensus/src/core/ids.ts';
 import type { LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../../consensus/src/ports/log-store.ts';
-import type { LogStoreDamage, LogStorePlace } from '../../src/conformance/log-store-place.ts';
-import { type PlainDisk, type PlainProcess, plainPlace } from './plain-disk.ts';
-import { decodeLine, encodeLine } from './plain-lines.ts';
+import type { LogStoreCorruption, LogStoreFixture } from '../../src/conformance/log-store/context.ts';
+import { decodeLine, encodeLine, type PlainDisk, type PlainProcess, plainFixture } from './plain-disk.ts';
 import { PlainLogStore } from './plain-log-store.ts';
 
 export type JournalRecord =
@@ -16,7 +15,7 @@ export type JournalRecord =
   | { readonly type: 'append'; readonly entries: readonly Entry[] }
   | { readonly type: 'truncate'; readonly fromIndex: LogIndex }
   | { readonly type: 'purge'; readonly upTo: LogId }
-  /** The last one of a store that was closed: nothing was under way. */
+  /** The last record of a cleanly closed store. */
   | { readonly type: 'close' };
 
 export interface JournalLine {
@@ -24,10 +23,10 @@ export interface JournalLine {
   readonly record: JournalRecord;
 }
 
-/** One line for each write, numbered, each with a checksum, each synced before the next one. */
+/** Writes one numbered, checksummed line per write, and syncs each line before the next. */
 export class JournalLogStore extends PlainLogStore {
   readonly process: PlainProcess;
-  /** Of the next line. */
+  /** Sequence number of the next line. */
   seq = 0;
   tail: Promise<unknown> = Promise.resolve();
   isClosing = false;
@@ -95,7 +94,7 @@ export class JournalLogStore extends PlainLogStore {
     this.unlock();
   }
 
-  /** One write after the other, each seen by readers when it is durable. */
+  /** Serializes writes. Readers see a write once it is durable. */
   commit(record: JournalRecord): Promise<void> {
     if (this.isClosing) {
       return Promise.reject(new StorageError('closed'));
@@ -130,7 +129,7 @@ export class JournalLogStore extends PlainLogStore {
     await this.process.write(encodeLine({ seq, record }));
   }
 
-  /** What a record changes in memory. */
+  /** Applies a record to the in-memory state. */
   async take(record: JournalRecord): Promise<void> {
     switch (record.type) {
       case 'identity':
@@ -156,7 +155,7 @@ export class JournalLogStore extends PlainLogStore {
     }
   }
 
-  /** The last line may be one that was being written when the process before ended. */
+  /** The last line may be torn if the previous process crashed while writing it. */
   async replay(): Promise<void> {
     const { lines } = this.disk;
     for (const [position, line] of lines.entries()) {
@@ -164,9 +163,9 @@ export class JournalLogStore extends PlainLogStore {
       if (found === null && position === lines.length - 1) {
         await this.cutTail(position);
       } else if (found === null) {
-        this.damaged(position, 'is damaged');
+        this.onCorruptLine(position, 'is corrupt');
       } else if (found.seq !== this.seq) {
-        this.damaged(position, `has number ${found.seq} instead of ${this.seq}`);
+        this.onCorruptLine(position, `has number ${found.seq} instead of ${this.seq}`);
       } else {
         this.seq += 1;
         await this.take(found.record);
@@ -174,7 +173,7 @@ export class JournalLogStore extends PlainLogStore {
     }
   }
 
-  /** What is told must be on the disk: the process before may have been killed before it synced. */
+  /** Recovered data must be durable, but the previous process may have been killed before it synced. */
   async settle(): Promise<void> {
     try {
       await this.process.sync();
@@ -187,9 +186,9 @@ export class JournalLogStore extends PlainLogStore {
     await this.process.cut(position);
   }
 
-  damaged(position: number, problem: string): void {
+  onCorruptLine(position: number, problem: string): void {
     const next = this.lastLogId().index + 1;
-    throw new CorruptionError(`journal: line ${position} ${problem}; entry ${next} and what follows are not certain`);
+    throw new CorruptionError(`journal: line ${position} ${problem}; entry ${next} and later entries are affected`);
   }
 
   decode(line: string): JournalLine | null {
@@ -210,23 +209,25 @@ export class JournalLogStore extends PlainLogStore {
   }
 }
 
-/** A place for such stores that can do everything. */
-export function journalPlace(Store: new (process: PlainProcess) => JournalLogStore): LogStorePlace {
-  const place = plainPlace((process) => new Store(process));
+/** A fixture for these stores, with every capability. */
+export function journalFixture(Store: new (process: PlainProcess) => JournalLogStore): LogStoreFixture {
+  const fixture = plainFixture((process) => new Store(process));
   return {
-    ...place,
-    damage: (damage) => {
-      const position = place.disk.lines.findLastIndex((line) => isPart(decodeLine<JournalLine>(line)?.record, damage));
-      if (damage.type === 'flip') {
-        place.disk.flip(position, damage.seed);
+    ...fixture,
+    corrupt: (corruption) => {
+      const position = fixture.disk.lines.findLastIndex((line) =>
+        isPart(decodeLine<JournalLine>(line)?.record, corruption),
+      );
+      if (corruption.type === 'flip') {
+        fixture.disk.flip(position, corruption.seed);
       } else {
-        place.disk.remove(position);
+        fixture.disk.remove(position);
       }
     },
   };
 }
 
-function isPart(record: JournalRecord | undefined, { part, index }: LogStoreDamage): boolean {
+function isPart(record: JournalRecord | undefined, { part, index }: LogStoreCorruption): boolean {
   if (record?.type === 'append') {
     return part === 'entry' && record.entries.some(({ logId }) => logId.index === index);
   }

@@ -1,11 +1,10 @@
-/** A snapshot store that keeps a journal on a plain disk: each step can be overridden, to break it on purpose. */
+/** A snapshot store that journals to a `PlainDisk`. Tests override individual steps to inject bugs. */
 import { crc32 } from 'node:zlib';
 import { StorageError } from '../../../consensus/src/base/errors.ts';
 import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
 import type { SnapshotWriter, StoredSnapshot } from '../../../consensus/src/ports/snapshot-store.ts';
-import type { SnapshotStoreDamage, SnapshotStorePlace } from '../../src/conformance/snapshot-store-world.ts';
-import { type PlainDisk, type PlainProcess, plainPlace } from './plain-disk.ts';
-import { decodeLine, encodeLine } from './plain-lines.ts';
+import type { SnapshotStoreCorruption, SnapshotStoreFixture } from '../../src/conformance/snapshot-store/context.ts';
+import { decodeLine, encodeLine, type PlainDisk, type PlainProcess, plainFixture } from './plain-disk.ts';
 import { type PlainSnapshot, PlainSnapshotStore, PlainWriter } from './plain-snapshot-store.ts';
 
 export type SnapshotRecord =
@@ -14,7 +13,7 @@ export type SnapshotRecord =
   | { readonly type: 'publish'; readonly snapshot: StoredSnapshot }
   | { readonly type: 'abort' };
 
-/** What the lines so far begin. */
+/** An unfinished snapshot, as recovered from the lines read so far. */
 interface Begun {
   readonly meta: SnapshotMeta;
   readonly codecId: string;
@@ -38,7 +37,7 @@ export class JournalSnapshotStore extends PlainSnapshotStore {
     this.lock();
     try {
       await this.replay();
-      // What is told must be on the disk: the process before may have been killed before it synced.
+      // Recovered data must be durable, but the previous process may have been killed before it synced.
       await this.useDisk(() => this.process.sync());
       return await super.open();
     } catch (error) {
@@ -83,7 +82,7 @@ export class JournalSnapshotStore extends PlainSnapshotStore {
     }
   }
 
-  /** A damaged line makes what it belongs to incomplete. */
+  /** A corrupt line makes its snapshot incomplete. */
   async replay(): Promise<void> {
     let begun: Begun | null = null;
     for (const line of this.disk.lines) {
@@ -161,15 +160,15 @@ export class JournalWriter extends PlainWriter {
   }
 }
 
-/** A place for such stores that can do everything. */
-export function journalSnapshotPlace(
+/** A fixture for these stores, with every capability. */
+export function journalSnapshotFixture(
   Store: new (process: PlainProcess) => JournalSnapshotStore,
-): SnapshotStorePlace & { readonly disk: PlainDisk } {
-  const place = plainPlace((process) => new Store(process));
-  return { ...place, damage: (damage) => damageLines(place.disk, damage) };
+): SnapshotStoreFixture & { readonly disk: PlainDisk } {
+  const fixture = plainFixture((process) => new Store(process));
+  return { ...fixture, corrupt: (corruption) => damageLines(fixture.disk, corruption) };
 }
 
-function damageLines(disk: PlainDisk, { part, type, seed }: SnapshotStoreDamage): void {
+function damageLines(disk: PlainDisk, { part, type, seed }: SnapshotStoreCorruption): void {
   const typeOf = (line: string) => decodeLine<SnapshotRecord>(line)?.type;
   const published = disk.lines.findLastIndex((line) => typeOf(line) === 'publish');
   if (part === 'description') {

@@ -1,4 +1,4 @@
-/** A state machine that keeps a journal on a plain disk: each step can be overridden, to break it on purpose. */
+/** A state machine that journals to a `PlainDisk`. Tests override individual steps to inject bugs. */
 
 import { StorageError } from '../../../consensus/src/base/errors.ts';
 import type { Entry } from '../../../consensus/src/core/entry.ts';
@@ -13,10 +13,9 @@ import type {
 } from '../../../consensus/src/ports/state-machine.ts';
 import { MemStateMachine } from '../../../consensus/src/storage/memory/index.ts';
 import { checkStoreOwner, storeName } from '../../../consensus/src/storage/store-identity.ts';
-import { collect } from '../../src/conformance/snapshot-store-world.ts';
-import { inPieces, type StateMachinePlace } from '../../src/conformance/state-machine-world.ts';
-import { type PlainDisk, type PlainProcess, plainPlace } from './plain-disk.ts';
-import { decodeLine, encodeLine } from './plain-lines.ts';
+import { collect } from '../../src/conformance/snapshot-store/context.ts';
+import { inChunks, type StateMachineFixture } from '../../src/conformance/state-machine/context.ts';
+import { decodeLine, encodeLine, type PlainDisk, type PlainProcess, plainFixture } from './plain-disk.ts';
 
 export interface Put {
   readonly key: string;
@@ -29,7 +28,7 @@ export type StateRecord =
   | { readonly type: 'apply'; readonly entries: readonly Entry[] }
   | { readonly type: 'restore'; readonly meta: SnapshotMeta; readonly codecId: string; readonly bytes: Uint8Array };
 
-/** One line for what is applied together, one for a state that is restored, each synced before the next one. */
+/** Writes one line per batch or restored snapshot, and syncs each line before the next. */
 export class JournalStateMachine implements StateMachine<Put, number | null> {
   readonly isDurable: boolean = true;
   readonly process: PlainProcess;
@@ -49,12 +48,12 @@ export class JournalStateMachine implements StateMachine<Put, number | null> {
   async open(codec: Codec<Put, number | null>, identity: StoreIdentity): Promise<AppliedState> {
     this.lock();
     try {
-      this.disk.keptFor ??= storeName(identity);
-      checkStoreOwner(this.disk.keptFor, identity, 'the journal');
+      this.disk.logOwner ??= storeName(identity);
+      checkStoreOwner(this.disk.logOwner, identity, 'the journal');
       this.codec = codec;
       await this.machine.open(codec);
       await this.replay();
-      // What is told must be on the disk: the process before may have been killed before it synced.
+      // Recovered data must be durable, but the previous process may have been killed before it synced.
       await this.useDisk(() => this.process.sync());
       return this.applied();
     } catch (error) {
@@ -70,7 +69,7 @@ export class JournalStateMachine implements StateMachine<Put, number | null> {
   apply(entries: readonly Entry[]): Promise<PutResults> {
     return this.inTurn(async () => {
       for (const { payload, kind } of entries) {
-        // What can not be applied must not get into the journal.
+        // Entries that cannot be applied must not reach the journal.
         if (kind === 'normal') {
           this.codec?.decodeRequest(payload);
         }
@@ -87,14 +86,14 @@ export class JournalStateMachine implements StateMachine<Put, number | null> {
   restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     return this.inTurn(async () => {
       const bytes = await collect(chunks);
-      // To a machine aside at first: a broken snapshot must not get into the journal.
+      // Restore into a scratch state machine first, so that an invalid snapshot does not reach the journal.
       const aside = newMachine();
       if (this.codec !== null) {
         await aside.open(this.codec);
       }
-      await aside.restore(meta, codecId, inPieces(bytes, 65_536));
+      await aside.restore(meta, codecId, inChunks(bytes, 65_536));
       await this.persist({ type: 'restore', meta, codecId, bytes });
-      await this.machine.restore(meta, codecId, inPieces(bytes, 65_536));
+      await this.machine.restore(meta, codecId, inChunks(bytes, 65_536));
     });
   }
 
@@ -151,7 +150,7 @@ export class JournalStateMachine implements StateMachine<Put, number | null> {
     if (record.type === 'apply') {
       await this.machine.apply(record.entries);
     } else {
-      await this.machine.restore(record.meta, record.codecId, inPieces(record.bytes, 65_536));
+      await this.machine.restore(record.meta, record.codecId, inChunks(record.bytes, 65_536));
     }
   }
 
@@ -183,14 +182,14 @@ function newMachine(): MemStateMachine<Map<string, number>, Put, number | null> 
   });
 }
 
-/** A place for such machines that can do everything. */
-export function journalStatePlace(
+/** A fixture for these state machines, with every capability. */
+export function journalStateFixture(
   Machine: new (process: PlainProcess) => JournalStateMachine,
-): StateMachinePlace<Put, number | null> {
+): StateMachineFixture<Put, number | null> {
   let current: JournalStateMachine | null = null;
-  const place = plainPlace((process) => {
+  const fixture = plainFixture((process) => {
     current = new Machine(process);
     return current;
   });
-  return { ...place, readState: () => current?.machine.state };
+  return { ...fixture, readState: () => current?.machine.state };
 }

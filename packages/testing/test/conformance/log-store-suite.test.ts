@@ -7,7 +7,7 @@ import { type LogId, NO_LOG_ID } from '../../../consensus/src/core/ids.ts';
 import type { LogStoreOpenOptions, LogStoreState } from '../../../consensus/src/ports/log-store.ts';
 import { MemLogStore } from '../../../consensus/src/storage/memory/index.ts';
 import { type ConformanceSuite, runSuite } from '../../src/conformance/conformance-suite.ts';
-import { logStoreSuite } from '../../src/conformance/log-store-suite.ts';
+import { logStoreSuite } from '../../src/conformance/log-store/suite.ts';
 import { expectCaught, failingCases } from './failing-cases.ts';
 import { PlainLogStore } from './plain-log-store.ts';
 
@@ -17,15 +17,15 @@ interface Mutant {
 }
 
 const MUTANTS: Readonly<Record<string, Mutant>> = {
-  'accepts a hole': {
+  'accepts a gap': {
     Store: class extends PlainLogStore {
       override checkFollows(): void {}
     },
     caughtBy: [
-      'refuses a first entry that leaves a hole',
-      'refuses an entry that leaves a hole after the last one',
-      'refuses an entry for an index that is taken',
-      'refuses an entry that leaves a hole after a purge beyond the end',
+      'rejects a first entry that leaves a gap',
+      'rejects an entry that leaves a gap after the last one',
+      'rejects an entry whose index already exists',
+      'rejects an entry that leaves a gap after a purge beyond the end',
     ],
   },
   'checks only the first entry of a batch': {
@@ -34,9 +34,9 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         super.checkFollows(entries.slice(0, 1));
       }
     },
-    caughtBy: ['refuses a batch with a hole in it as a whole'],
+    caughtBy: ['rejects a whole batch that contains a gap'],
   },
-  'writes part of a refused batch': {
+  'writes part of a rejected batch': {
     Store: class extends PlainLogStore {
       override async append(entries: readonly Entry[]): Promise<void> {
         this.checkWritable();
@@ -46,9 +46,9 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         }
       }
     },
-    caughtBy: ['nothing of a refused batch is there when reopened'],
+    caughtBy: ['contains no part of a rejected batch when reopened'],
   },
-  'goes on after a failed write': {
+  'continues after a failed write': {
     Store: class extends PlainLogStore {
       override checkFollows(entries: readonly Entry[]): void {
         try {
@@ -58,10 +58,7 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         }
       }
     },
-    caughtBy: [
-      'writes nothing any more once a write failed',
-      'writes nothing of what was called after a write that failed, without waiting in between',
-    ],
+    caughtBy: ['rejects all writes after a failed write', 'rejects writes that were queued behind a failed write'],
   },
   'loses the last purged LogId beyond the end': {
     Store: class extends PlainLogStore {
@@ -71,29 +68,32 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
       }
     },
     caughtBy: [
-      'D-22 a purge beyond the end leaves an empty log that goes on after it',
-      'an append follows a purge beyond the end',
+      'D-22 continues from the purged LogId after a purge beyond the end',
+      'appends after a purge beyond the end',
     ],
   },
-  'has no last LogId once everything is purged (BUG-6)': {
+  'has no last LogId once everything is purged': {
     Store: class extends PlainLogStore {
       override async open(options: LogStoreOpenOptions): Promise<LogStoreState> {
         return { ...(await super.open(options)), lastLogId: this.entries.at(-1)?.logId ?? NO_LOG_ID };
       }
     },
     caughtBy: [
-      'D-19 the last LogId is the last purged one when all entries are purged, also when reopened',
-      'D-22 a purge beyond the end leaves an empty log that goes on after it, also when reopened',
+      'D-19 reports the last purged LogId as the last LogId when all entries are purged, when reopened',
+      'D-22 continues from the purged LogId after a purge beyond the end, when reopened',
     ],
   },
-  'lets a purge go back (BUG-22)': {
+  'moves the purge point backwards': {
     Store: class extends PlainLogStore {
       override async purge(upTo: LogId): Promise<void> {
         await super.purge(upTo);
         this.lastPurged = upTo;
       }
     },
-    caughtBy: ['a purge never goes back, also when reopened', 'a purge beyond the end never goes back'],
+    caughtBy: [
+      'never moves the purge point backwards, when reopened',
+      'never moves the purge point backwards after a purge beyond the end',
+    ],
   },
   'purges one entry too few': {
     Store: class extends PlainLogStore {
@@ -103,7 +103,7 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         this.entries.unshift(...(entry === undefined ? [] : [entry]));
       }
     },
-    caughtBy: ['D-21 a purge removes everything up to and including its LogId', 'D-21 a purge removes the first entry'],
+    caughtBy: ['D-21 purges up to and including the given LogId', 'D-21 purges the first entry'],
   },
   'truncates one entry too few': {
     Store: class extends PlainLogStore {
@@ -112,8 +112,8 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
       }
     },
     caughtBy: [
-      'D-24 a truncate from the first entry empties the log',
-      'a truncate removes its index and everything after it',
+      'D-24 empties the log when truncating from the first entry',
+      'truncates the given index and all later entries',
     ],
   },
   'truncates one entry too many': {
@@ -122,7 +122,7 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         return super.truncate(fromIndex - 1);
       }
     },
-    caughtBy: ['D-23 a truncate past the end removes nothing', 'a truncate removes its index and everything after it'],
+    caughtBy: ['D-23 removes nothing when truncating past the end', 'truncates the given index and all later entries'],
   },
   'returns nothing when the first entry exceeds the limit': {
     Store: class extends PlainLogStore {
@@ -132,8 +132,8 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
       }
     },
     caughtBy: [
-      'D-15 a read with a limit returns a prefix with at least one entry',
-      'an entry of 16 MiB is read whole, whatever the limit',
+      'D-15 returns a prefix of at least one entry when a read has a byte limit',
+      'returns a complete 16 MiB entry regardless of the byte limit',
     ],
   },
   'ignores the limit of a read': {
@@ -142,7 +142,7 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         return super.read(fromIndex, toIndex, Number.MAX_SAFE_INTEGER);
       }
     },
-    caughtBy: ['a read stays below its limit once it has one entry'],
+    caughtBy: ['respects the byte limit of a read after the first entry'],
   },
   'reads up to and including the end of a range': {
     Store: class extends PlainLogStore {
@@ -150,9 +150,9 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         return super.read(fromIndex, toIndex + 1, maxBytes);
       }
     },
-    caughtBy: ['D-15 an empty range holds nothing', 'D-15 a range holds its first index and not its last'],
+    caughtBy: ['D-15 returns no entries for an empty range', 'D-15 includes the start of a range and excludes its end'],
   },
-  'mixes old and new in a read': {
+  'mixes old and new entries in a read': {
     Store: class extends PlainLogStore {
       override async read(fromIndex: number, toIndex: number, maxBytes: number): Promise<readonly Entry[]> {
         const middle = Math.floor((fromIndex + Math.min(toIndex, 61)) / 2);
@@ -161,9 +161,9 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         return [...head, ...(await super.read(Math.max(middle, fromIndex), toIndex, maxBytes))];
       }
     },
-    caughtBy: ['D-33 a read during truncate and append returns no gap and no mix of old and new'],
+    caughtBy: ['D-33 returns no gap and no mix of old and new entries during truncate and append'],
   },
-  'writes in another order than it was called': {
+  'reorders writes': {
     Store: class extends PlainLogStore {
       readonly #pending: HardState[] = [];
       override async saveHardState(hardState: HardState): Promise<void> {
@@ -173,15 +173,15 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         this.hardState = this.#pending.shift() ?? hardState;
       }
     },
-    caughtBy: ['writes took effect in the order of the calls, when reopened'],
+    caughtBy: ['reflects concurrent writes in call order when reopened'],
   },
-  'keeps the term without the vote': {
+  'saves the term without the vote': {
     Store: class extends PlainLogStore {
       override saveHardState({ term }: HardState): Promise<void> {
         return super.saveHardState({ term, votedFor: null, promiseMs: 0, lostUpTo: null });
       }
     },
-    caughtBy: ['D-14 the hard state is the last one saved, when reopened'],
+    caughtBy: ['D-14 returns the last saved hard state when reopened'],
   },
   'loses the payload of large entries': {
     Store: class extends PlainLogStore {
@@ -190,11 +190,11 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
       }
     },
     caughtBy: [
-      'entries of every kind are read as they were written',
-      'an entry of 16 MiB is read whole, whatever the limit',
+      'returns entries of every kind unchanged',
+      'returns a complete 16 MiB entry regardless of the byte limit',
     ],
   },
-  'still writes when it is closed': {
+  'accepts writes after close': {
     Store: class extends PlainLogStore {
       override checkWritable(): void {
         if (this.hasFailed) {
@@ -202,19 +202,16 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         }
       }
     },
-    caughtBy: ['refuses every call after it was closed', 'can be closed twice, also at once'],
+    caughtBy: ['rejects every call after close', 'can be closed twice, even concurrently'],
   },
-  'drops what is under way when it is closed': {
+  'drops in-flight writes on close': {
     Store: class extends PlainLogStore {
       override async append(entries: readonly Entry[]): Promise<void> {
         await new Promise((resolve) => setImmediate(resolve));
         await super.append(entries);
       }
     },
-    caughtBy: [
-      'finishes the writes under way before it is closed',
-      'writes under way when it was closed are there when reopened',
-    ],
+    caughtBy: ['completes in-flight writes before closing', 'persists writes that were in flight during close'],
   },
   'acknowledges small writes before large ones': {
     Store: class extends PlainLogStore {
@@ -225,12 +222,9 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         }
       }
     },
-    caughtBy: [
-      'promises resolve in the order of the calls',
-      'a write that changes nothing resolves after those that were called before it',
-    ],
+    caughtBy: ['resolves writes in call order', 'resolves a no-op write only after earlier writes'],
   },
-  'acknowledges an append of nothing at once': {
+  'acknowledges an empty append immediately': {
     Store: class extends PlainLogStore {
       #tail: Promise<void> = Promise.resolve();
       override append(entries: readonly Entry[]): Promise<void> {
@@ -250,9 +244,9 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         return this.#tail;
       }
     },
-    caughtBy: ['a write that changes nothing resolves after those that were called before it'],
+    caughtBy: ['resolves a no-op write only after earlier writes'],
   },
-  'lends out the memory that the next read uses': {
+  'reuses the buffer that a read returned': {
     Store: class extends PlainLogStore {
       readonly #memory = new Uint8Array(1_000_000);
       override async read(fromIndex: number, toIndex: number, maxBytes: number): Promise<readonly Entry[]> {
@@ -265,18 +259,18 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         });
       }
     },
-    caughtBy: ['what was read stays as it is, whatever is written later'],
+    caughtBy: ['does not modify returned entries during later writes'],
   },
-  'keeps the entry before a truncate that follows a purge': {
+  'retains one entry too many when a truncate follows a purge': {
     Store: class extends PlainLogStore {
       override async truncate(fromIndex: number): Promise<void> {
         const isRare = this.lastPurged.index > 3 && fromIndex % 3 === 0;
         await super.truncate(isRare ? fromIndex + 1 : fromIndex);
       }
     },
-    caughtBy: ['any history of writes leaves what a plain array would hold'],
+    caughtBy: ['matches an array model in random histories'],
   },
-  'forgets the vote of a term that it knew when it is opened': {
+  'forgets the vote for a term that it loaded on open': {
     Store: class extends PlainLogStore {
       override async open(options: LogStoreOpenOptions): Promise<LogStoreState> {
         const state = await super.open(options);
@@ -285,9 +279,9 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         return { ...state, hardState: { ...state.hardState, votedFor: isForgotten ? null : votedFor } };
       }
     },
-    caughtBy: ['any history of writes leaves what a plain array would hold, also when reopened after every step'],
+    caughtBy: ['matches an array model in random histories with a reopen after every step'],
   },
-  'exceeds the limit of a read when it was opened again': {
+  'exceeds the limit of a read when reopened': {
     Store: class extends PlainLogStore {
       #isReopened = false;
       override async close(): Promise<void> {
@@ -298,16 +292,16 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         return super.read(fromIndex, toIndex, this.#isReopened ? maxBytes + 5000 : maxBytes);
       }
     },
-    caughtBy: ['a read stays below its limit once it has one entry, also when reopened'],
+    caughtBy: ['respects the byte limit of a read after the first entry, when reopened'],
   },
-  'cuts what is large when it is closed': {
+  'truncates large entries on close': {
     Store: class extends PlainLogStore {
       override async close(): Promise<void> {
         await super.close();
         this.entries = this.entries.map((entry) => ({ ...entry, payload: entry.payload.slice(0, 1_000_000) }));
       }
     },
-    caughtBy: ['entries of 16 MiB are read whole when reopened, whatever the limit'],
+    caughtBy: ['returns complete 16 MiB entries regardless of the byte limit, when reopened'],
   },
   'opens the data of any node': {
     Store: class extends PlainLogStore {
@@ -317,15 +311,15 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
       }
     },
     caughtBy: [
-      'refuses to open for another node',
-      'refuses to open for another cluster name',
-      'the identity stays that of the first open, with the cluster id that was saved',
+      'rejects an open with a different node ID',
+      'rejects an open with a different cluster name',
+      'retains the identity from the first open, with the saved cluster ID',
     ],
   },
 };
 
-describe('the log store suite', () => {
-  test('passes a store that keeps the contract', async () => {
+describe('logStoreSuite', () => {
+  test('passes a correct store', async () => {
     assert.deepEqual(await failingCases(suiteFor(PlainLogStore)), []);
   });
 
@@ -333,32 +327,32 @@ describe('the log store suite', () => {
     test(`catches a store that ${name}`, () => expectCaught(suiteFor(Store), caughtBy));
   }
 
-  test('leaves out what a store that forgets can not show, and says so', async () => {
+  test('lists the cases that a non-persistent store skips', async () => {
     const suite = logStoreSuite({ persistent: false, create: () => ({ make: () => new PlainLogStore() }) });
     assert.deepEqual(await failingCases(suite), []);
     assert.ok(suite.notCovered.length > 20);
     assert.ok(suite.notCovered.every(({ reason }) => reason.includes('persistent: false')));
   });
 
-  test('leaves out what a place can not do, and says so', () => {
+  test('lists the cases that need undeclared capabilities', () => {
     const { cases, notCovered } = suiteFor(PlainLogStore);
     const missing = new Set(notCovered.map(({ reason }) => /no '([a-z-]+)'/.exec(reason)?.[1]));
-    assert.deepEqual([...missing].toSorted(), ['crash', 'damage', 'faults', 'lock']);
+    assert.deepEqual([...missing].toSorted(), ['corruption', 'crash', 'faults', 'lock']);
     const create = () => ({ make: () => new PlainLogStore() });
-    const capabilities = ['crash', 'crash-points', 'damage', 'faults', 'lock'] as const;
+    const capabilities = ['crash', 'crash-points', 'corruption', 'faults', 'lock'] as const;
     const all = logStoreSuite({ persistent: true, capabilities, create });
     assert.deepEqual(all.notCovered, []);
     assert.equal(all.cases.length, cases.length + notCovered.length);
   });
 
-  test('says what is missing of a place that can not do what was declared', async () => {
+  test('names the missing method when a fixture lacks a declared capability', async () => {
     const create = () => ({ make: () => new PlainLogStore() });
     const suite = logStoreSuite({ persistent: true, capabilities: ['crash'], create });
     const found = suite.cases.find(({ name }) => name.includes('crash'));
     await assert.rejects(() => found?.run() ?? Promise.resolve(), { name: 'TypeError', message: /crash\(\)/ });
   });
 
-  test('closes the store and removes its place, also when a case fails', async () => {
+  test('closes the store and removes its fixture when a case fails', async () => {
     const events: string[] = [];
     class Tracked extends MemLogStore {
       override async close(): Promise<void> {
@@ -376,7 +370,7 @@ describe('the log store suite', () => {
     assert.deepEqual(events, ['close', 'remove']);
   });
 
-  test('hands every case to the test runner with a name of its own', () => {
+  test('registers every case under a unique name', () => {
     const suite = suiteFor(PlainLogStore);
     const names: string[] = [];
     runSuite(suite, (name) => names.push(name));

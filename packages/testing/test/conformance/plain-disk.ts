@@ -1,23 +1,25 @@
-/** The simplest disk that forgets what was not synced: one file of lines, for stores that are broken on purpose. */
+/** A minimal disk that loses unsynced writes: a single file of lines, used by the deliberately broken stores. */
+
+import { crc32 } from 'node:zlib';
 import { FaultSwitch } from '../../src/conformance/fault-switch.ts';
-import type { Place } from '../../src/conformance/place.ts';
+import type { Fixture } from '../../src/conformance/fixture.ts';
 import { SeededRandom } from '../../src/seeded-random.ts';
 import type { DiskFault, DiskOperation } from '../../src/simulated/disk/disk-faults.ts';
 
 export class PlainDisk {
   readonly faults: FaultSwitch = new FaultSwitch();
-  /** What readers see. */
+  /** The lines that readers see. */
   lines: string[] = [];
-  /** How many of them, from the first on, are there for sure. */
+  /** Number of leading lines that are durable. */
   durableCount = 0;
-  /** The process that has it open. */
+  /** The process that holds the lock. */
   owner: PlainProcess | null = null;
-  /** Names the log that lies beside it. */
-  keptFor: string | null = null;
+  /** Identifies the log that this data belongs to. */
+  logOwner: string | null = null;
 
   /**
-   * Every third time the process is killed: what was not synced is still to be. Else the power fails: some of it is lost,
-   * and one line may be torn.
+   * One crash in three kills only the process, and unsynced lines stay unsynced. The others are power failures, which
+   * lose some unsynced lines and may tear one.
    */
   crash(seed: number): void {
     this.owner = null;
@@ -49,7 +51,7 @@ export class PlainDisk {
   }
 }
 
-/** A disk as one process sees it. Once that has ended, its calls have no effect and never return. */
+/** One process's view of the disk. After the process crashes, its calls have no effect and never complete. */
 export class PlainProcess {
   readonly disk: PlainDisk;
   isAlive = true;
@@ -66,7 +68,7 @@ export class PlainProcess {
 
   async sync(): Promise<void> {
     await this.#operation({ type: 'sync', path: 'journal', bytes: 0 }, (fault) => {
-      // As on a real one: what could not be synced is gone, and the next sync knows nothing of it.
+      // As on a real disk, a failed sync drops the unsynced data, and the next sync reports no error.
       if (fault !== null) {
         this.disk.lines.length = this.disk.durableCount;
       }
@@ -74,7 +76,7 @@ export class PlainProcess {
     });
   }
 
-  /** Keeps the first lines only; on the disk when it resolves. */
+  /** Truncates the file to its first lines. The change is durable when the promise resolves. */
   async cut(count: number): Promise<void> {
     await this.#operation({ type: 'truncate', path: 'journal', bytes: 0 }, () => {
       this.disk.lines.length = count;
@@ -95,10 +97,10 @@ export class PlainProcess {
   }
 }
 
-/** A place on such a disk, with all that places can do but damage. */
-export function plainPlace<Store>(
+/** A fixture on a `PlainDisk`, with every capability except `corruption`. */
+export function plainFixture<Store>(
   make: (process: PlainProcess) => Store,
-): Required<Omit<Place<Store>, 'remove'>> & { readonly disk: PlainDisk } {
+): Required<Omit<Fixture<Store>, 'remove'>> & { readonly disk: PlainDisk } {
   const disk = new PlainDisk();
   let current: PlainProcess | null = null;
   return {
@@ -116,6 +118,36 @@ export function plainPlace<Store>(
     },
     freezeAfter: (operations) => disk.faults.freezeAfter(operations),
     failNext: (fault) => disk.faults.failNext(fault),
-    relieve: () => disk.faults.relieve(),
+    clearFaults: () => disk.faults.clearFaults(),
   };
+}
+
+/** Encodes values as checksummed lines of text, for stores on a `PlainDisk`. */
+
+/** Preserves byte arrays and Maps. */
+export function encodeLine(value: unknown): string {
+  const text = JSON.stringify(value, (_, part: unknown) => {
+    if (part instanceof Uint8Array) {
+      return { bytes: Buffer.from(part).toString('base64') };
+    }
+    return part instanceof Map ? { map: [...part] } : part;
+  });
+  return `${crc32(text)} ${text}`;
+}
+
+/** Returns `null` if the line is corrupt. The caller supplies the type. */
+export function decodeLine<Value>(line: string): Value | null {
+  const end = line.indexOf(' ');
+  const text = line.slice(end + 1);
+  return line.slice(0, end) === String(crc32(text)) ? parseLine(text) : null;
+}
+
+/** Decodes without verifying the checksum. */
+export function parseLine<Value>(text: string): Value {
+  return JSON.parse(text, (_, part) => {
+    if (typeof part?.bytes === 'string') {
+      return new Uint8Array(Buffer.from(part.bytes, 'base64'));
+    }
+    return Array.isArray(part?.map) ? new Map(part.map) : part;
+  });
 }

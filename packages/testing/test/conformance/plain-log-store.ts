@@ -1,4 +1,4 @@
-/** The simplest log store that keeps the contract: each of its steps can be overridden, to break it on purpose. */
+/** A minimal correct log store. Tests override individual steps to inject bugs. */
 
 import { IdentityError, StorageError } from '../../../consensus/src/base/errors.ts';
 import type { Entry } from '../../../consensus/src/core/entry.ts';
@@ -11,7 +11,7 @@ import type {
   StoreIdentity,
 } from '../../../consensus/src/ports/log-store.ts';
 
-/** Keeps its data when it is closed, like a file. */
+/** Retains its data when closed, like a file. */
 export class PlainLogStore implements LogStore {
   readonly isDurable = true;
   identity: StoreIdentity | null = null;
@@ -107,7 +107,7 @@ export class PlainLogStore implements LogStore {
       index += 1;
       if (logId.index !== index) {
         this.hasFailed = true;
-        throw new StorageError('a hole');
+        throw new StorageError('the entries leave a gap');
       }
     }
   }

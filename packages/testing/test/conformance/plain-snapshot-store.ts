@@ -1,4 +1,4 @@
-/** The simplest snapshot store that keeps the contract: each of its steps can be overridden, to break it on purpose. */
+/** A minimal correct snapshot store. Tests override individual steps to inject bugs. */
 import { crc32 } from 'node:zlib';
 import { SnapshotError, StorageError } from '../../../consensus/src/base/errors.ts';
 import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
@@ -9,13 +9,13 @@ import type {
   StoredSnapshot,
 } from '../../../consensus/src/ports/snapshot-store.ts';
 
-/** A snapshot as one array of bytes. */
+/** A snapshot in a single byte array. */
 export interface PlainSnapshot {
   readonly snapshot: StoredSnapshot;
   readonly bytes: Uint8Array;
 }
 
-/** Keeps its data when it is closed, like a directory. */
+/** Retains its data when closed, like a directory. */
 export class PlainSnapshotStore implements SnapshotStore {
   readonly isDurable: boolean = false;
   isOpen = false;

@@ -40,20 +40,20 @@ const different: readonly (readonly [what: string, one: unknown, other: unknown]
     },
     { a: undefined },
   ],
-  ['a circle and an empty list in its place', circular(), [[]]],
+  ['a cycle and an empty array', circular(), [[]]],
   ['members of a Set', new Set([1]), new Set([2])],
   ['sizes', [1], [1, 2]],
 ];
 
 for (const [what, one, other] of different) {
-  test(`two values are not the same that differ in ${what}`, () => {
+  test(`distinguishes ${what}`, () => {
     assert.equal(typeof differenceOf(one, other), 'string');
     assert.throws(() => expectSameValue(one, other), assert.AssertionError);
     expectSameValue(one, one);
   });
 }
 
-test('values are the same that were built alike', () => {
+test('accepts values that were built the same way', () => {
   const build = () => ({
     a: new Map([[{ k: 1 }, [1, -0, 'x']]]),
     b: circular(),

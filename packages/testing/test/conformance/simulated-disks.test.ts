@@ -1,23 +1,23 @@
-/** The suites on the stores of this package, over disks in memory that crash, fail and rot. */
+/** Runs the suites on the library's stores, over in-memory disks with crashes, errors and corruption. */
 import { describe, test } from 'node:test';
 import { MemLogStore, MemSnapshotStore } from '../../../consensus/src/storage/memory/index.ts';
 import { FileSnapshotStore } from '../../../consensus/src/storage/snapshots/index.ts';
 import { runSuite } from '../../src/conformance/conformance-suite.ts';
 import { FaultSwitch } from '../../src/conformance/fault-switch.ts';
-import { logStoreSuite } from '../../src/conformance/log-store-suite.ts';
-import type { Place, PlaceFault } from '../../src/conformance/place.ts';
-import { snapshotStoreSuite } from '../../src/conformance/snapshot-store-suite.ts';
-import type { SnapshotStoreDamage, SnapshotStorePlace } from '../../src/conformance/snapshot-store-world.ts';
+import type { Fixture, FixtureFault } from '../../src/conformance/fixture.ts';
+import { logStoreSuite } from '../../src/conformance/log-store/suite.ts';
+import type { SnapshotStoreCorruption, SnapshotStoreFixture } from '../../src/conformance/snapshot-store/context.ts';
+import { snapshotStoreSuite } from '../../src/conformance/snapshot-store/suite.ts';
 import { SeededRandom } from '../../src/seeded-random.ts';
 import { MemFileSystem } from '../../src/simulated/disk/mem-file-system.ts';
 
-describe('FileSnapshotStore on a disk that crashes, fails and rots', () => {
-  // The lock of the log guards its directory too.
-  const capabilities = ['crash', 'crash-points', 'faults', 'damage'] as const;
-  runSuite(snapshotStoreSuite({ persistent: true, capabilities, create: () => new DirectoryPlace() }), test);
+describe('FileSnapshotStore on a disk with crashes, errors and corruption', () => {
+  // The log's lock also protects the snapshot directory.
+  const capabilities = ['crash', 'crash-points', 'faults', 'corruption'] as const;
+  runSuite(snapshotStoreSuite({ persistent: true, capabilities, create: () => new DirectoryFixture() }), test);
 });
 
-describe('stores in memory keep a second opener out', () => {
+describe('in-memory stores reject a second open', () => {
   const logs = logStoreSuite({ persistent: true, capabilities: ['lock'], create: () => sameStore(new MemLogStore()) });
   const snapshots = snapshotStoreSuite({
     persistent: true,
@@ -25,16 +25,16 @@ describe('stores in memory keep a second opener out', () => {
     create: () => sameStore(new MemSnapshotStore()),
   });
   for (const [what, suite] of Object.entries({ logs, snapshots })) {
-    const cases = suite.cases.filter(({ name }) => /second opener|open already/.test(name));
+    const cases = suite.cases.filter(({ name }) => /second open/.test(name));
     runSuite(cases, (name, run) => test(`${what}: ${name}`, run));
   }
 });
 
-function sameStore<Store>(store: Store): Place<Store> {
+function sameStore<Store>(store: Store): Fixture<Store> {
   return { make: () => store };
 }
 
-class DirectoryPlace implements SnapshotStorePlace {
+class DirectoryFixture implements SnapshotStoreFixture {
   readonly #faults = new FaultSwitch();
   #fileSystem = new MemFileSystem({ faults: this.#faults });
 
@@ -42,7 +42,7 @@ class DirectoryPlace implements SnapshotStorePlace {
     return new FileSnapshotStore({ directory: '/snapshots', fileSystem: this.#fileSystem, blockBytes: 4096 });
   }
 
-  /** Killed, or without power; of what was not synced all, nothing or some is left. */
+  /** Simulates a kill or a power failure. All, some or none of the unsynced data survives. */
   crash(seed: number): void {
     const random = new SeededRandom(seed);
     const source = { next: () => random.next(), uniqueId: () => String(seed) };
@@ -60,16 +60,16 @@ class DirectoryPlace implements SnapshotStorePlace {
     return this.#faults.freezeAfter(operations);
   }
 
-  failNext(fault: PlaceFault): void {
+  failNext(fault: FixtureFault): void {
     this.#faults.failNext(fault);
   }
 
-  relieve(): void {
-    this.#faults.relieve();
+  clearFaults(): void {
+    this.#faults.clearFaults();
   }
 
-  /** What describes a snapshot is at both ends of its file. */
-  async damage({ part, type, seed }: SnapshotStoreDamage): Promise<void> {
+  /** The description of a snapshot is stored at both ends of its file. */
+  async corrupt({ part, type, seed }: SnapshotStoreCorruption): Promise<void> {
     const isPart = (path: string): boolean => path.endsWith(part === 'unfinished' ? '.unfinished' : '.snapshot');
     const path = this.#fileSystem.filePaths().findLast(isPart);
     if (path === undefined) {

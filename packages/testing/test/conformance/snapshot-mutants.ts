@@ -1,41 +1,40 @@
-/** Snapshot stores that break a rule which a crash, a failing disk or damage shows, each with the cases that catch it. */
+/** Snapshot stores with bugs that a crash, a disk error or corrupt data reveals, and the cases that catch each. */
 import { crc32 } from 'node:zlib';
 import { IdentityError, StorageError } from '../../../consensus/src/base/errors.ts';
 import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
 import type { SnapshotWriter, StoredSnapshot } from '../../../consensus/src/ports/snapshot-store.ts';
-import { sampleSnapshot } from '../../src/conformance/snapshot-store-world.ts';
+import { sampleSnapshot } from '../../src/conformance/snapshot-store/context.ts';
 import { JournalSnapshotStore, JournalWriter, type SnapshotRecord } from './journal-snapshot-store.ts';
 import type { PlainProcess } from './plain-disk.ts';
-import { parseLine } from './plain-lines.ts';
+import { parseLine } from './plain-disk.ts';
 
 export interface SnapshotMutant {
   readonly Store: new (process: PlainProcess) => JournalSnapshotStore;
   readonly caughtBy: readonly string[];
 }
 
-const PUBLISHED = 'a published snapshot is there after a crash';
-const WRITING = 'a crash while a snapshot is written leaves the published one';
-const PUBLISHING = 'a crash while a snapshot is published leaves the old one or the new one';
-const COMPLETED = 'an unfinished snapshot can be completed after a crash';
-const ABORTED = 'an aborted snapshot is not there after a crash';
+const PUBLISHED = 'retains a published snapshot after a crash';
+const WRITING = 'retains the published snapshot after a crash while writing a new one';
+const PUBLISHING = 'has the old or the new snapshot after a crash during publish';
+const COMPLETED = 'can complete an unfinished snapshot after a crash';
+const ABORTED = 'does not recover an aborted snapshot after a crash';
 const POINTS =
-  'a crash at any operation on the disk leaves the old snapshot or the new one, and an acknowledged one for sure';
-const POINTS_TWICE = 'a crash at any operation on the disk, and another while the store is opened, lose nothing';
-const POINTS_NEW_STORE =
-  'a crash at any operation on the disk while a new store is opened leaves one that can be opened';
-const POINTS_COMPLETED = 'an unfinished snapshot can be completed after a crash at any operation on the disk';
-const REFUSED = 'a snapshot that the disk refuses is not published, and the old one stays';
-const NOT_SYNCED = 'a snapshot that can not be synced is not published, and the old one stays';
-const FULL = 'a snapshot is not published on a full disk, and the old one stays';
-const FAILED_LATE = 'a snapshot is not published when the disk fails while it is';
-const OPENED_AGAIN = 'what is there can still be opened when the disk failed while it was opened';
-const SAYS_FULL = 'the error of a full disk says so';
-const FLIPPED = 'a snapshot with a flipped bit is left out or refused';
-const CUT = 'a snapshot that is cut short is left out or refused';
-const DESCRIPTION_FLIPPED = 'a snapshot whose description has a flipped bit is left out or refused';
-const DESCRIPTION_CUT = 'a snapshot whose description is cut short is left out or refused';
-const UNFINISHED_FLIPPED = 'an unfinished snapshot with a flipped bit is not completed to a damaged one';
-const UNFINISHED_CUT = 'an unfinished snapshot that is cut short is not completed to a damaged one';
+  'has the old or the new snapshot after a crash at any disk operation, and the new one if it was acknowledged';
+const POINTS_TWICE = 'loses nothing in a crash at any disk operation followed by a crash during open';
+const POINTS_NEW_STORE = 'can be opened after a crash at any disk operation of the first open';
+const POINTS_COMPLETED = 'can complete an unfinished snapshot after a crash at any disk operation';
+const WRITE_ERROR = 'retains the old snapshot and fails the new one on a write error';
+const NOT_SYNCED = 'retains the old snapshot and fails the new one on a sync error';
+const FULL = 'retains the old snapshot and fails the new one on a full disk';
+const FAILED_LATE = 'does not acknowledge a snapshot when the disk fails during publish';
+const OPENED_AGAIN = 'retains its data after a disk error during open';
+const SAYS_FULL = 'reports a full disk in the error message';
+const FLIPPED = 'skips or rejects a snapshot with a flipped bit';
+const CUT = 'skips or rejects a truncated snapshot';
+const DESCRIPTION_FLIPPED = 'skips or rejects a snapshot with a flipped bit in its description';
+const DESCRIPTION_CUT = 'skips or rejects a snapshot with a truncated description';
+const UNFINISHED_FLIPPED = 'does not publish corrupt data when resuming a snapshot with a flipped bit';
+const UNFINISHED_CUT = 'does not publish corrupt data when resuming a truncated snapshot';
 
 /** A store whose writers are broken. */
 function withWriter(Writer: typeof JournalWriter): SnapshotMutant['Store'] {
@@ -79,7 +78,7 @@ export const SNAPSHOT_MUTANTS: Readonly<Record<string, SnapshotMutant>> = {
     ),
     caughtBy: [PUBLISHING, POINTS],
   },
-  'publishes what is not complete when it is opened': {
+  'publishes an incomplete snapshot on open': {
     Store: class extends JournalSnapshotStore {
       override async replay(): Promise<void> {
         await super.replay();
@@ -91,7 +90,7 @@ export const SNAPSHOT_MUTANTS: Readonly<Record<string, SnapshotMutant>> = {
     },
     caughtBy: [WRITING, POINTS],
   },
-  'publishes what is aborted': {
+  'publishes an aborted snapshot': {
     Store: withWriter(
       class extends JournalWriter {
         override async close(options: { readonly keep: boolean }): Promise<void> {
@@ -104,7 +103,7 @@ export const SNAPSHOT_MUTANTS: Readonly<Record<string, SnapshotMutant>> = {
     ),
     caughtBy: [ABORTED],
   },
-  'counts twice what it kept of an unfinished snapshot': {
+  'counts the retained bytes of an unfinished snapshot twice': {
     Store: class extends JournalSnapshotStore {
       override async replay(): Promise<void> {
         await super.replay();
@@ -116,7 +115,7 @@ export const SNAPSHOT_MUTANTS: Readonly<Record<string, SnapshotMutant>> = {
     },
     caughtBy: [COMPLETED, POINTS_COMPLETED],
   },
-  'writes anew what it has when it is opened': {
+  'rewrites its journal on open': {
     Store: class extends JournalSnapshotStore {
       override async replay(): Promise<void> {
         await super.replay();
@@ -130,7 +129,7 @@ export const SNAPSHOT_MUTANTS: Readonly<Record<string, SnapshotMutant>> = {
     },
     caughtBy: [POINTS_TWICE],
   },
-  'makes a new store in two parts': {
+  'creates a new store in two writes': {
     Store: class extends JournalSnapshotStore {
       override async replay(): Promise<void> {
         if (this.disk.lines[0] === 'half a store') {
@@ -146,15 +145,15 @@ export const SNAPSHOT_MUTANTS: Readonly<Record<string, SnapshotMutant>> = {
     },
     caughtBy: [POINTS_NEW_STORE],
   },
-  'swallows an error of the disk': {
+  'swallows a disk error': {
     Store: class extends JournalSnapshotStore {
       override async useDisk(operation: () => Promise<void>): Promise<void> {
         await operation().catch(() => {});
       }
     },
-    caughtBy: [REFUSED, NOT_SYNCED, FULL, FAILED_LATE, SAYS_FULL],
+    caughtBy: [WRITE_ERROR, NOT_SYNCED, FULL, FAILED_LATE, SAYS_FULL],
   },
-  'does not say why it can not write': {
+  'hides the cause of a write error': {
     Store: class extends JournalSnapshotStore {
       override async useDisk(operation: () => Promise<void>): Promise<void> {
         await operation().catch(() => {
@@ -164,7 +163,7 @@ export const SNAPSHOT_MUTANTS: Readonly<Record<string, SnapshotMutant>> = {
     },
     caughtBy: [SAYS_FULL],
   },
-  'takes a failing disk for another node’s': {
+  'reports a disk error as an identity mismatch': {
     Store: class extends JournalSnapshotStore {
       override async replay(): Promise<void> {
         await super.replay();
@@ -175,7 +174,7 @@ export const SNAPSHOT_MUTANTS: Readonly<Record<string, SnapshotMutant>> = {
     },
     caughtBy: [OPENED_AGAIN],
   },
-  'does not look at checksums': {
+  'ignores checksums': {
     Store: class extends JournalSnapshotStore {
       override decode(line: string): SnapshotRecord | null {
         try {
@@ -191,7 +190,7 @@ export const SNAPSHOT_MUTANTS: Readonly<Record<string, SnapshotMutant>> = {
     },
     caughtBy: [FLIPPED, CUT, DESCRIPTION_FLIPPED],
   },
-  'makes up a description when it is damaged': {
+  'invents a description when it is corrupt': {
     Store: class extends JournalSnapshotStore {
       override decode(line: string): SnapshotRecord | null {
         const isDescription = line.includes('"publish"');
@@ -214,7 +213,7 @@ export const SNAPSHOT_MUTANTS: Readonly<Record<string, SnapshotMutant>> = {
     },
     caughtBy: [DESCRIPTION_CUT],
   },
-  'completes what is damaged with the checksum that it should have': {
+  'reports the expected checksum for corrupt resumed data': {
     Store: class extends JournalSnapshotStore {
       override makeWriter(meta: SnapshotMeta, codecId: string): JournalWriter {
         return new TrustingWriter(this, meta, codecId);
@@ -225,7 +224,7 @@ export const SNAPSHOT_MUTANTS: Readonly<Record<string, SnapshotMutant>> = {
     },
     caughtBy: [UNFINISHED_FLIPPED],
   },
-  'takes the second half of an unfinished snapshot for written': {
+  'assumes that the lost half of an unfinished snapshot was written': {
     Store: class extends JournalSnapshotStore {
       override makeWriter(meta: SnapshotMeta, codecId: string): JournalWriter {
         return new TrustingWriter(this, meta, codecId);
@@ -233,15 +232,15 @@ export const SNAPSHOT_MUTANTS: Readonly<Record<string, SnapshotMutant>> = {
     },
     caughtBy: [UNFINISHED_CUT],
   },
-  'keeps nobody out': {
+  'has no lock': {
     Store: class extends JournalSnapshotStore {
       override lock(): void {}
     },
-    caughtBy: ['refuses to open a place that is open already, and the first store goes on'],
+    caughtBy: ['rejects a second open of the same data, and keeps the first store working'],
   },
 };
 
-/** Notes how far it is, and believes it when it is opened again. */
+/** Records its offset, and trusts that record when reopened. */
 class TrustingWriter extends JournalWriter {
   static readonly noted = new Map<string, { readonly offsetBytes: number; readonly bytes: Uint8Array }>();
 

@@ -4,7 +4,7 @@ import { NO_MEMBERSHIP } from '../../../consensus/src/core/membership/membership
 import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
 import type { SnapshotReader, StoredSnapshot } from '../../../consensus/src/ports/snapshot-store.ts';
 import type { ConformanceSuite } from '../../src/conformance/conformance-suite.ts';
-import { snapshotStoreSuite } from '../../src/conformance/snapshot-store-suite.ts';
+import { snapshotStoreSuite } from '../../src/conformance/snapshot-store/suite.ts';
 import { expectCaught, failingCases } from './failing-cases.ts';
 import { type PlainSnapshot, PlainSnapshotStore, PlainWriter } from './plain-snapshot-store.ts';
 
@@ -23,7 +23,7 @@ function withWriter(Writer: typeof PlainWriter): new () => PlainSnapshotStore {
 }
 
 const MUTANTS: Readonly<Record<string, Mutant>> = {
-  'shows a snapshot before it is published': {
+  'exposes a snapshot before it is published': {
     Store: withWriter(
       class extends PlainWriter {
         override async write(chunk: Uint8Array): Promise<void> {
@@ -33,12 +33,12 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
       },
     ),
     caughtBy: [
-      'an unpublished snapshot is invisible',
-      'the newest published snapshot replaces the one before, all at once',
-      'an unpublished snapshot is invisible when reopened',
+      'hides an unpublished snapshot',
+      'replaces the previous snapshot atomically on publish',
+      'hides an unpublished snapshot when reopened',
     ],
   },
-  'forgets what it published (BUG-1)': {
+  'forgets a published snapshot': {
     Store: withWriter(
       class extends PlainWriter {
         override async publish(): Promise<StoredSnapshot> {
@@ -50,12 +50,12 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
       },
     ),
     caughtBy: [
-      'a published snapshot has the metadata, size and checksum of what was written',
-      'the newest published snapshot replaces the one before, all at once',
-      'the newest published snapshot is there when reopened',
+      'reports the metadata, size and checksum of a published snapshot',
+      'replaces the previous snapshot atomically on publish',
+      'returns the latest published snapshot when reopened',
     ],
   },
-  'removes the published snapshot when a new one is begun': {
+  'removes the published snapshot when a new one is created': {
     Store: class extends PlainSnapshotStore {
       override makeWriter(meta: SnapshotMeta, codecId: string): PlainWriter {
         this.newest = null;
@@ -63,36 +63,39 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
       }
     },
     caughtBy: [
-      'the newest published snapshot replaces the one before, all at once',
-      'an aborted snapshot leaves the published one',
+      'replaces the previous snapshot atomically on publish',
+      'retains the published snapshot when a new one is aborted',
     ],
   },
-  'pulls the bytes from under an open reader': {
+  'invalidates an open reader': {
     Store: class extends PlainSnapshotStore {
       override makeReader(found: PlainSnapshot): SnapshotReader {
         const reader = super.makeReader(found);
         return { ...reader, chunks: (fromOffset) => super.makeReader(this.newest ?? found).chunks(fromOffset) };
       }
     },
-    caughtBy: ['an open reader is not disturbed by newer snapshots'],
+    caughtBy: ['keeps an open reader valid when newer snapshots are published'],
   },
-  'starts anew where it should resume': {
+  'restarts instead of resuming': {
     Store: class extends PlainSnapshotStore {
       override bytesToResume(): Uint8Array {
         return new Uint8Array(0);
       }
     },
-    caughtBy: ['an interrupted snapshot is resumed where it broke', 'a snapshot may break several times'],
+    caughtBy: [
+      'resumes an interrupted snapshot at the retained offset',
+      'resumes a snapshot that is interrupted several times',
+    ],
   },
-  'resumes with the bytes of another snapshot (BUG-21)': {
+  'resumes with the bytes of another snapshot': {
     Store: class extends PlainSnapshotStore {
       override bytesToResume(): Uint8Array {
         return this.unfinished?.bytes ?? new Uint8Array(0);
       }
     },
-    caughtBy: ['a snapshot with another id starts from the first byte and removes the unfinished one'],
+    caughtBy: ['discards an unfinished snapshot when one with a different ID is created'],
   },
-  'keeps what was aborted': {
+  'retains an aborted snapshot': {
     Store: withWriter(
       class extends PlainWriter {
         override close(): Promise<void> {
@@ -100,7 +103,7 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         }
       },
     ),
-    caughtBy: ['an aborted snapshot leaves nothing to resume'],
+    caughtBy: ['does not resume an aborted snapshot'],
   },
   'removes a published snapshot when its writer is closed': {
     Store: withWriter(
@@ -111,17 +114,17 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         }
       },
     ),
-    caughtBy: ['closing a published snapshot does not remove it'],
+    caughtBy: ['retains a published snapshot when its writer is closed'],
   },
-  'lets a replaced writer publish': {
+  'lets a superseded writer publish': {
     Store: withWriter(
       class extends PlainWriter {
         override checkCurrent(): void {}
       },
     ),
     caughtBy: [
-      'a writer that was replaced by another id harms nothing',
-      'nothing can be written to a snapshot that was published or closed',
+      'ignores a writer that was superseded by one with a different ID',
+      'rejects writes to a published or closed writer',
     ],
   },
   'reports a wrong checksum': {
@@ -133,8 +136,8 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
       },
     ),
     caughtBy: [
-      'a published snapshot has the metadata, size and checksum of what was written',
-      'an interrupted snapshot is resumed where it broke',
+      'reports the metadata, size and checksum of a published snapshot',
+      'resumes an interrupted snapshot at the retained offset',
     ],
   },
   'counts chunks instead of bytes': {
@@ -145,7 +148,7 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         }
       },
     ),
-    caughtBy: ['a published snapshot has the metadata, size and checksum of what was written'],
+    caughtBy: ['reports the metadata, size and checksum of a published snapshot'],
   },
   'loses the membership': {
     Store: withWriter(
@@ -155,16 +158,16 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         }
       },
     ),
-    caughtBy: ['a published snapshot has the metadata, size and checksum of what was written'],
+    caughtBy: ['reports the metadata, size and checksum of a published snapshot'],
   },
-  'reads from the start whatever the offset': {
+  'ignores the offset of a read': {
     Store: class extends PlainSnapshotStore {
       override makeReader(found: PlainSnapshot): SnapshotReader {
         const reader = super.makeReader(found);
         return { ...reader, chunks: () => reader.chunks(0) };
       }
     },
-    caughtBy: ['the bytes are read from any offset, several times at once'],
+    caughtBy: ['serves concurrent reads from any offset'],
   },
   'loses its data when it is closed': {
     Store: class extends PlainSnapshotStore {
@@ -173,12 +176,12 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         await super.close();
       }
     },
-    caughtBy: ['the newest published snapshot is there when reopened'],
+    caughtBy: ['returns the latest published snapshot when reopened'],
   },
 };
 
-describe('the snapshot store suite', () => {
-  test('passes a store that keeps the contract', async () => {
+describe('snapshotStoreSuite', () => {
+  test('passes a correct store', async () => {
     assert.deepEqual(await failingCases(suiteFor(PlainSnapshotStore)), []);
   });
 
@@ -186,17 +189,17 @@ describe('the snapshot store suite', () => {
     test(`catches a store that ${name}`, () => expectCaught(suiteFor(Store), caughtBy));
   }
 
-  test('leaves out what a store that forgets can not show, and says so', async () => {
+  test('lists the cases that a non-persistent store skips', async () => {
     const suite = snapshotStoreSuite({ persistent: false, create: () => ({ make: () => new PlainSnapshotStore() }) });
     assert.deepEqual(await failingCases(suite), []);
     assert.ok(suite.notCovered.some(({ name }) => name.includes('when reopened')));
     assert.ok(suite.notCovered.every(({ reason }) => reason.includes('persistent: false')));
   });
 
-  test('leaves out what a place can not do, and says so', () => {
+  test('lists the cases that need undeclared capabilities', () => {
     const { notCovered } = suiteFor(PlainSnapshotStore);
     const missing = new Set(notCovered.map(({ reason }) => /no '([a-z-]+)'/.exec(reason)?.[1]));
-    assert.deepEqual([...missing].toSorted(), ['crash', 'damage', 'faults', 'lock']);
+    assert.deepEqual([...missing].toSorted(), ['corruption', 'crash', 'faults', 'lock']);
   });
 });
 

@@ -2,37 +2,35 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
 import type { AppliedState } from '../../../consensus/src/ports/state-machine.ts';
-import type { PlaceCapability } from '../../src/conformance/capabilities.ts';
 import type { ConformanceSuite } from '../../src/conformance/conformance-suite.ts';
-import { stateMachineSuite } from '../../src/conformance/state-machine-suite.ts';
+import type { FixtureCapability } from '../../src/conformance/fixture.ts';
+import { stateMachineSuite } from '../../src/conformance/state-machine/suite.ts';
 import { expectCaught, failingCases } from './failing-cases.ts';
-import { JournalStateMachine, journalStatePlace, type Put, type StateRecord } from './journal-state-machine.ts';
+import { JournalStateMachine, journalStateFixture, type Put, type StateRecord } from './journal-state-machine.ts';
 import type { PlainProcess } from './plain-disk.ts';
-import { decodeLine } from './plain-lines.ts';
+import { decodeLine } from './plain-disk.ts';
 
-const CAPABILITIES: readonly PlaceCapability[] = ['crash', 'crash-points', 'faults', 'lock'];
+const CAPABILITIES: readonly FixtureCapability[] = ['crash', 'crash-points', 'faults', 'lock'];
 
 const ONE_MOMENT =
-  'state, last applied entry and membership are of one moment after a crash, and applies go on from there';
-const SYNCED = 'what was applied when `syncInPlace` was called survives a crash, if the machine has that';
-const RESTORED = 'a state is the old one or the restored one after a crash while it is restored';
-const POINTS = 'a crash at any operation on the disk leaves the state of one moment';
-const POINTS_RESTORED =
-  'a crash at any operation on the disk while a snapshot is restored leaves the old state or the restored one';
-const POINTS_OPENED = 'a crash at any operation on the disk while a machine is opened loses nothing';
-const REFUSED = 'a machine whose disk refuses a write has the state of one moment when it is opened again, and goes on';
-const NOT_SYNCED =
-  'a machine whose disk fails to sync has the state of one moment when it is opened again, and goes on';
-const FULL = 'a machine whose disk is full has the state of one moment when it is opened again, and goes on';
-const RESTORE_REFUSED = 'a restore on a disk that fails leaves the old state or the restored one';
-const SECOND = 'refuses to open a place that is open already, and the first machine goes on';
+  'recovers a matching state, last applied entry and membership after a crash, and continues from there';
+const SYNCED = 'retains everything applied before syncInPlace after a crash, if syncInPlace is implemented';
+const RESTORED = 'has the old or the restored state after a crash during restore';
+const POINTS = 'recovers a consistent state after a crash at any disk operation';
+const POINTS_RESTORED = 'has the old or the restored state after a crash at any disk operation of a restore';
+const POINTS_OPENED = 'loses nothing in a crash at any disk operation of a reopen';
+const WRITE_ERROR = 'recovers a consistent state and continues after a write error';
+const NOT_SYNCED = 'recovers a consistent state and continues after a sync error';
+const FULL = 'recovers a consistent state and continues after a disk-full error';
+const RESTORE_ERROR = 'has the old or the restored state after a disk error during restore';
+const SECOND = 'rejects a second open of the same data, and keeps the first state machine working';
 
 interface Mutant {
   readonly Machine: new (process: PlainProcess) => JournalStateMachine;
   readonly caughtBy: readonly string[];
 }
 
-/** Its journal has what is applied only after `syncInPlace`. */
+/** Writes applied entries to its journal only in `syncInPlace`. */
 class LateJournal extends JournalStateMachine {
   readonly #waiting: StateRecord[] = [];
 
@@ -51,7 +49,7 @@ class LateJournal extends JournalStateMachine {
 }
 
 const MUTANTS: Readonly<Record<string, Mutant>> = {
-  'writes the last applied entry apart from the state': {
+  'writes the last applied entry separately from the state': {
     Machine: class extends JournalStateMachine {
       #applied: AppliedState | null = null;
       override async persist(record: StateRecord): Promise<void> {
@@ -59,7 +57,7 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         const last = record.type === 'apply' ? record.entries.slice(-1) : [];
         await super.persist({ type: 'apply', entries: last });
       }
-      /** A second line with only the last entry says that the ones before are applied. */
+      /** A second line, with only the last entry, marks the earlier ones as applied. */
       override async take(record: StateRecord): Promise<void> {
         const isNote = record.type === 'apply' && record.entries.at(-1)?.logId.index === this.#index;
         if (!isNote) {
@@ -87,9 +85,9 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         await super.persist(record);
       }
     },
-    caughtBy: [RESTORED, POINTS_RESTORED, RESTORE_REFUSED],
+    caughtBy: [RESTORED, POINTS_RESTORED, RESTORE_ERROR],
   },
-  'writes anew what it has when it is opened': {
+  'rewrites its journal on open': {
     Machine: class extends JournalStateMachine {
       override async replay(): Promise<void> {
         await super.replay();
@@ -103,7 +101,7 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
     },
     caughtBy: [POINTS_OPENED],
   },
-  'applies on after what the disk refused': {
+  'continues applying after a disk error': {
     Machine: class extends JournalStateMachine {
       override async useDisk(operation: () => Promise<void>): Promise<void> {
         await operation().catch(() => {});
@@ -117,9 +115,9 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         }
       }
     },
-    caughtBy: [REFUSED, NOT_SYNCED, FULL, RESTORE_REFUSED],
+    caughtBy: [WRITE_ERROR, NOT_SYNCED, FULL, RESTORE_ERROR],
   },
-  'answers `syncInPlace` before the disk has it': {
+  'resolves syncInPlace before the data is durable': {
     Machine: class extends LateJournal {
       override async syncInPlace(): Promise<number> {
         super.syncInPlace().catch(() => undefined);
@@ -128,26 +126,26 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
     },
     caughtBy: [SYNCED],
   },
-  'keeps nobody out': {
+  'has no lock': {
     Machine: class extends JournalStateMachine {
       override lock(): void {}
     },
     caughtBy: [SECOND],
   },
-  'says that its state is gone after a restart': {
+  'wrongly reports that it is not durable': {
     Machine: class extends JournalStateMachine {
       override readonly isDurable = false;
     },
-    caughtBy: ['says of itself whether its state survives a restart'],
+    caughtBy: ['reports in isDurable whether its state survives a restart'],
   },
 };
 
-describe('the state machine suite, where places can crash and fail', () => {
-  test('passes a machine that keeps the contract', async () => {
+describe('stateMachineSuite with crashes and disk errors', () => {
+  test('passes a correct state machine', async () => {
     assert.deepEqual(await failingCases(suiteFor(JournalStateMachine)), []);
   });
 
-  test('passes `syncInPlace` of a machine that writes only then', async () => {
+  test('passes a state machine that writes only in syncInPlace', async () => {
     const found = suiteFor(LateJournal).cases.find(({ name }) => name === SYNCED);
     assert.ok(found !== undefined);
     await found.run();
@@ -157,12 +155,12 @@ describe('the state machine suite, where places can crash and fail', () => {
     test(`catches a machine that ${name}`, () => expectCaught(suiteFor(Machine), caughtBy));
   }
 
-  test('has a broken machine for each case that needs a place that can do something', () => {
-    const needy = suiteFor(JournalStateMachine, []).notCovered.map(({ name }) => name);
+  test('has a broken state machine for every case that needs a capability', () => {
+    const optional = suiteFor(JournalStateMachine, []).notCovered.map(({ name }) => name);
     const caught = new Set(Object.values(MUTANTS).flatMap(({ caughtBy }) => caughtBy));
-    assert.equal(needy.length, 11);
+    assert.equal(optional.length, 11);
     assert.deepEqual(
-      needy.filter((name) => !caught.has(name)),
+      optional.filter((name) => !caught.has(name)),
       [],
     );
   });
@@ -175,6 +173,6 @@ function suiteFor(Machine: Mutant['Machine'], capabilities = CAPABILITIES): Conf
     codec: msgpackCodec(),
     makeRequest: (number) => ({ key: `key ${number % 7000}`, value: number }),
     makeFailingRequest: () => ({ key: 'fail', value: 0 }),
-    create: () => journalStatePlace(Machine),
+    create: () => journalStateFixture(Machine),
   });
 }

@@ -1,4 +1,4 @@
-/** State machines that break the contract, each in one way, and the cases that notice it. */
+/** State machines with one bug each, and the cases that catch it. */
 import assert from 'node:assert/strict';
 import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
 import { blankEntry, type Entry } from '../../../consensus/src/core/entry.ts';
@@ -16,7 +16,7 @@ export interface Put {
 
 type Results = readonly ApplyResult<number | null>[];
 
-/** What the mutants break: puts into a Map, and answers with what was there before. */
+/** The application under test. It puts a value into a Map and returns the previous value. */
 export class PutMachine extends MemStateMachine<Map<string, number>, Put, number | null> {
   constructor(apply: (state: Map<string, number>, request: Put) => number | null = put, hooks: Hooks = {}) {
     super({ initialState: () => new Map(), apply, ...hooks });
@@ -63,18 +63,18 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
         }
       })(),
     caughtBy: [
-      'D-27 a blank and a membership entry each have one result, which is nothing',
-      'every entry has one result, the same however entries are batched',
+      'D-27 returns one undefined result for each blank or membership entry',
+      'returns one result per entry, regardless of batching',
     ],
   },
-  'invents results for blank and membership entries (BUG-24)': {
+  'invents results for blank and membership entries': {
     make: () =>
       new (class extends PutMachine {
         override async apply(entries: readonly Entry[]): Promise<Results> {
           return (await super.apply(entries)).map((result) => result ?? null);
         }
       })(),
-    caughtBy: ['D-27 a blank and a membership entry each have one result, which is nothing'],
+    caughtBy: ['D-27 returns one undefined result for each blank or membership entry'],
   },
   'depends on how entries are batched': {
     make: () =>
@@ -85,7 +85,7 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
           return results;
         }
       })(),
-    caughtBy: ['every entry has one result, the same however entries are batched'],
+    caughtBy: ['returns one result per entry, regardless of batching'],
   },
   'forgets the membership with the next entry': {
     make: () =>
@@ -96,16 +96,16 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
           return isLast ? applied : { ...applied, membership: NO_MEMBERSHIP };
         }
       })(),
-    caughtBy: ['D-20 the membership survives the blank entries after it'],
+    caughtBy: ['D-20 retains the membership when blank entries follow it'],
   },
-  'does not tell the time of the last entry': {
+  'does not report the time of the last entry': {
     make: () =>
       new (class extends PutMachine {
         override applied(): AppliedState {
           return { ...super.applied(), lastTimeMs: 0 };
         }
       })(),
-    caughtBy: ['D-20 the membership survives the blank entries after it'],
+    caughtBy: ['D-20 retains the membership when blank entries follow it'],
   },
   'does not count blank entries as applied': {
     make: () =>
@@ -121,11 +121,11 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
         }
       })(),
     caughtBy: [
-      'D-20 the membership survives the blank entries after it',
-      'D-27 a blank and a membership entry each have one result, which is nothing',
+      'D-20 retains the membership when blank entries follow it',
+      'D-27 returns one undefined result for each blank or membership entry',
     ],
   },
-  'applies a default in place of what it can not decode (BUG-3)': {
+  'applies a default for an undecodable request': {
     make: () =>
       new (class extends PutMachine {
         override open(codec: Codec<Put, number | null>): Promise<AppliedState> {
@@ -141,9 +141,9 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
           });
         }
       })(),
-    caughtBy: ['a request that cannot be decoded is an error, and nothing is applied in its place'],
+    caughtBy: ['fails on an undecodable request without applying a substitute'],
   },
-  'counts an entry as applied that failed (BUG-19)': {
+  'counts a failed entry as applied': {
     make: () =>
       new (class extends PutMachine {
         #failed: AppliedState | null = null;
@@ -160,9 +160,9 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
           return this.#failed ?? super.applied();
         }
       })(),
-    caughtBy: ['a request that cannot be decoded is an error, and nothing is applied in its place'],
+    caughtBy: ['fails on an undecodable request without applying a substitute'],
   },
-  'swallows an exception of an apply': {
+  'swallows an exception from apply': {
     make: () =>
       new PutMachine((state, request) => {
         try {
@@ -172,12 +172,12 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
         }
       }),
     caughtBy: [
-      'a request that throws fails alone, the same however entries are batched',
-      'a request that is said to be undone leaves the state as it was',
-      'which requests failed counts when states are compared, also after a snapshot',
+      'fails only the request that throws, regardless of batching',
+      'leaves the state unchanged when it reports a failed request as undone',
+      'includes failed requests in the checksum, also after a restore',
     ],
   },
-  'says of what it changed that it is undone': {
+  'reports a partial change as undone': {
     make: () =>
       new (class extends PutMachine {
         override async apply(entries: readonly Entry[]): Promise<Results> {
@@ -192,11 +192,11 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
         }
       })(),
     caughtBy: [
-      'a request that throws fails alone, the same however entries are batched',
-      'a request that is said to be undone leaves the state as it was',
+      'fails only the request that throws, regardless of batching',
+      'leaves the state unchanged when it reports a failed request as undone',
     ],
   },
-  'keeps no trace of what failed': {
+  'leaves failed requests out of its checksum': {
     make: () =>
       new (class extends PutMachine {
         override async apply(entries: readonly Entry[]): Promise<Results> {
@@ -210,7 +210,7 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
           );
         }
       })(),
-    caughtBy: ['which requests failed counts when states are compared, also after a snapshot'],
+    caughtBy: ['includes failed requests in the checksum, also after a restore'],
   },
   'changes the entries it applies': {
     make: () =>
@@ -223,9 +223,9 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
           return results;
         }
       })(),
-    caughtBy: ['entries are not changed by being applied'],
+    caughtBy: ['does not modify the entries that it applies'],
   },
-  'changes the state while a snapshot of it is read (BUG-20)': {
+  'changes the state while a snapshot is being read': {
     make: () =>
       new PutMachine(put, {
         snapshot: (state) => state,
@@ -241,11 +241,11 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
         },
       }),
     caughtBy: [
-      'a snapshot is not affected by applies that come before it is read',
-      'a snapshot is not affected by applies that come while it is read',
+      'isolates a snapshot from entries applied before it is read',
+      'isolates a snapshot from entries applied while it is read',
     ],
   },
-  'tells another last entry in a snapshot than it holds': {
+  'reports the wrong last entry in a snapshot': {
     make: () =>
       new (class extends PutMachine {
         override async snapshot(): Promise<StateSnapshot> {
@@ -253,9 +253,9 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
           return { ...plain(view), applied: { ...view.applied, lastApplied: { term: 9, index: 99 } } };
         }
       })(),
-    caughtBy: ['D-26 a snapshot tells the last applied entry and the membership'],
+    caughtBy: ['D-26 reports the last applied entry and the membership in a snapshot'],
   },
-  'tells no membership in a snapshot': {
+  'reports no membership in a snapshot': {
     make: () =>
       new (class extends PutMachine {
         override async snapshot(): Promise<StateSnapshot> {
@@ -264,11 +264,11 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
         }
       })(),
     caughtBy: [
-      'D-26 a snapshot tells the last applied entry and the membership',
-      'D-29 a built snapshot becomes the current one, and another machine restores it',
+      'D-26 reports the last applied entry and the membership in a snapshot',
+      'D-29 builds a snapshot that can be stored, transferred and restored by another state machine',
     ],
   },
-  'can not let go of a snapshot': {
+  'never releases a snapshot': {
     make: () =>
       new (class extends PutMachine {
         override async snapshot(): Promise<StateSnapshot> {
@@ -276,7 +276,7 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
           return { ...plain(view), close: () => Promise.reject(new Error('busy')) };
         }
       })(),
-    caughtBy: ['a snapshot that is left half-way does not hold up applies'],
+    caughtBy: ['continues applying after a snapshot is closed half-read'],
   },
   'clears its state before it restores': {
     make: () =>
@@ -287,12 +287,12 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
         }
       })(),
     caughtBy: [
-      'a restore from a stream that breaks changes nothing',
-      'a restore from a stream that ends early changes nothing',
-      'a snapshot in an unknown format is refused and changes nothing',
+      'leaves the state unchanged when the restore stream fails',
+      'leaves the state unchanged when the restore stream ends early',
+      'rejects a snapshot in an unknown format without changing its state',
     ],
   },
-  'adds a snapshot to what is there': {
+  'merges a snapshot into its state': {
     make: () =>
       new (class extends PutMachine {
         override async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
@@ -303,18 +303,18 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
           }
         }
       })(),
-    caughtBy: ['a restored snapshot replaces what was there, newer or not'],
+    caughtBy: ['replaces both an older and a newer state on restore'],
   },
-  'takes a snapshot of any format': {
+  'accepts a snapshot in any format': {
     make: () =>
       new (class extends PutMachine {
         override restore(meta: SnapshotMeta, _codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
           return super.restore(meta, FORMAT, chunks);
         }
       })(),
-    caughtBy: ['a snapshot in an unknown format is refused and changes nothing'],
+    caughtBy: ['rejects a snapshot in an unknown format without changing its state'],
   },
-  'takes a broken stream for the end (BUG-3)': {
+  'treats a stream error as the end of the snapshot': {
     make: () =>
       new (class extends PutMachine {
         override restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
@@ -322,11 +322,11 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
         }
       })(),
     caughtBy: [
-      'a restore from a stream that breaks changes nothing',
-      'a restore from a stream that ends early changes nothing',
+      'leaves the state unchanged when the restore stream fails',
+      'leaves the state unchanged when the restore stream ends early',
     ],
   },
-  'does not take the membership of a snapshot': {
+  'ignores the membership of a snapshot': {
     make: () =>
       new (class extends PutMachine {
         override restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
@@ -334,18 +334,18 @@ export const MACHINE_MUTANTS: Readonly<Record<string, Mutant>> = {
           return super.restore({ ...meta, membership }, codecId, chunks);
         }
       })(),
-    caughtBy: ['D-29 a built snapshot becomes the current one, and another machine restores it'],
+    caughtBy: ['D-29 builds a snapshot that can be stored, transferred and restored by another state machine'],
   },
-  'still applies when it is closed': {
+  'applies entries after close': {
     make: () =>
       new (class extends PutMachine {
         override async close(): Promise<void> {}
       })(),
-    caughtBy: ['refuses every call after it was closed, which is safe to do twice'],
+    caughtBy: ['rejects every call after close, and can be closed twice'],
   },
 };
 
-/** A view as a plain object, to be put together anew. */
+/** Copies a snapshot view into a plain object, so that its members can be overridden. */
 function plain(view: StateSnapshot): StateSnapshot {
   const { applied, codecId } = view;
   return { applied, codecId, chunks: () => view.chunks(), close: () => view.close() };

@@ -2,12 +2,12 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { StateSnapshot } from '../../../consensus/src/ports/state-machine.ts';
 import type { ConformanceSuite } from '../../src/conformance/conformance-suite.ts';
-import { stateMachineSuite } from '../../src/conformance/state-machine-suite.ts';
+import { stateMachineSuite } from '../../src/conformance/state-machine/suite.ts';
 import { expectCaught, failingCases } from './failing-cases.ts';
 import { CODEC, MACHINE_MUTANTS, type Put, PutMachine } from './state-machine-mutants.ts';
 
-describe('the state machine suite', () => {
-  test('passes a machine that keeps the contract', async () => {
+describe('stateMachineSuite', () => {
+  test('passes a correct state machine', async () => {
     assert.deepEqual(await failingCases(suiteFor(() => new PutMachine())), []);
   });
 
@@ -15,47 +15,47 @@ describe('the state machine suite', () => {
     test(`catches a machine that ${name}`, () => expectCaught(suiteFor(make), caughtBy));
   }
 
-  test('comes to an end where each request creates something, and a snapshot shows what comes later', async () => {
-    const name = 'a snapshot is not affected by applies that come while it is read';
+  test('terminates when every request adds a row and the snapshot includes later rows', async () => {
+    const name = 'isolates a snapshot from entries applied while it is read';
     const makeRequest = (number: number): Put => ({ key: `key ${number}`, value: number });
     const suite = stateMachineSuite<Put, number | null>({ ...options(() => new LiveSnapshots()), makeRequest });
     await expectCaught(suite, [name]);
   });
 
-  test('catches a machine that loses what it says it keeps', async () => {
+  test('catches a state machine that claims to be durable but is not', async () => {
     const suite = suiteFor(() => new PutMachine(), { persistent: true });
     assert.deepEqual(await failingCases(suite), [
-      'says of itself whether its state survives a restart',
-      'state, last applied entry and membership are there together when reopened',
-      'a state that survives by itself is refused beside another log, and stays',
-      'a restored state is there when reopened',
+      'reports in isDurable whether its state survives a restart',
+      'returns a matching state, last applied entry and membership when reopened',
+      'rejects an open for a different log, and retains its state, if it is durable',
+      'retains a restored state when reopened',
     ]);
   });
 
-  test('leaves out what a machine does not have, and says so', () => {
+  test('lists the cases that need durability or a failing request', () => {
     const { notCovered } = stateMachineSuite<Put, number | null>({
       ...options(() => new PutMachine()),
       makeFailingRequest: null,
     });
     const names = notCovered.map(({ name }) => name);
     for (const name of [
-      'a request that throws fails alone, the same however entries are batched',
-      'state, last applied entry and membership are there together when reopened',
-      'a restored state is there when reopened',
+      'fails only the request that throws, regardless of batching',
+      'returns a matching state, last applied entry and membership when reopened',
+      'retains a restored state when reopened',
     ]) {
       assert.ok(names.includes(name), name);
     }
-    assert.ok(notCovered.every(({ reason }) => /persistent: false|no request that fails/.test(reason)));
+    assert.ok(notCovered.every(({ reason }) => /persistent: false|no failing request/.test(reason)));
   });
 
-  test('leaves out what a place can not do, and says so', () => {
+  test('lists the cases that need undeclared capabilities', () => {
     const { notCovered } = suiteFor(() => new PutMachine(), { persistent: true });
     const missing = new Set(notCovered.map(({ reason }) => /no '([a-z-]+)'/.exec(reason)?.[1]));
     assert.deepEqual([...missing].toSorted(), ['crash', 'faults', 'lock']);
   });
 });
 
-/** Its snapshots have a chunk for each row that is there when they come to it. */
+/** Its snapshots are not isolated: they yield a chunk for every row that exists when iteration reaches it. */
 class LiveSnapshots extends PutMachine {
   override async snapshot(): Promise<StateSnapshot> {
     const view = await super.snapshot();

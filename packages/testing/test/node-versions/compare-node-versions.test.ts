@@ -34,27 +34,30 @@ describe('compareNodeVersions', () => {
   const compare = (requests: readonly unknown[], executables = [execPath, other]): Promise<readonly string[]> =>
     compareNodeVersions({ module: new URL('some-apply.ts', import.meta.url), requests, executables });
 
-  test('tells the versions when all is the same, failures in other words included', async () => {
+  test('returns the versions when all results match, even if error messages differ', async () => {
     assert.deepEqual(await compare(['a', 'fails', 'b']), [version, version]);
   });
 
-  test('names the first request with another result', async () => {
+  test('names the first request with a different result', async () => {
     await assert.rejects(compare(['a', 'differs', 'fails there']), {
-      message: `request 2, 'differs', gives 0 on Node.js ${version} and -0 on ${version}`,
+      message: `request 2, 'differs', returns 0 on Node.js ${version} and -0 on ${version}`,
     });
-    await assert.rejects(compare(['fails there']), /gives 1 on Node.js v\S+ and an error on v/);
+    await assert.rejects(compare(['fails there']), /returns 1 on Node.js v\S+ and an error on v/);
   });
 
-  test('shows how states differ that no result shows', async () => {
+  test('shows a difference in the states that no result reveals', async () => {
     await assert.rejects(compare(['a', 'differs in the state']), /the states on [\s\S]*\+ .*=> 1\n- .*=> 2/);
-    await assert.rejects(compare(['a', 'differs in the order']), /their parts have another order/);
+    await assert.rejects(compare(['a', 'differs in the order']), /their members are in a different order/);
   });
 
-  test('says what could not be run', async () => {
-    await assert.rejects(compare([], [execPath]), /two executables or more/);
+  test('reports an executable or module that cannot be run', async () => {
+    await assert.rejects(compare([], [execPath]), /at least two executables/);
     await assert.rejects(compare([], [execPath, join(folder, 'nothing')]), /ENOENT/);
     const broken = await script('broken-node', 'exit 3');
-    await assert.rejects(compare([], [execPath, broken]), /broken-node could not apply .*: it ended with code 3/);
+    await assert.rejects(
+      compare([], [execPath, broken]),
+      /broken-node could not apply .*: the process exited with code 3/,
+    );
     const module = new URL('no-such-module.ts', import.meta.url);
     await assert.rejects(
       compareNodeVersions({ module, requests: [], executables: [execPath, other] }),
@@ -82,7 +85,7 @@ test('the test in docs/guide/testing.md fails on Node.js 22 as the page says', {
     () => assert.fail('it passed'),
     (error: { readonly stdout: string }) => error.stdout,
   );
-  // The lines are as the page says, their last releases may be newer ones.
+  // The major versions must match the page. Minor and patch versions may be newer.
   const versionless = (text: string): string => text.trim().replaceAll(/v(\d+)\.\d+\.\d+/g, 'v$1');
   assert.ok(versionless(failed).includes(versionless(output)), failed);
 });

@@ -1,4 +1,4 @@
-/** Applied by the tests on what they take for another version: there, `IS_OTHER` is set. */
+/** An `apply` for the tests. `IS_OTHER` makes it behave as if it ran on another version of Node.js. */
 const isOther = process.env['IS_OTHER'] !== undefined;
 
 export const initialState = (): Map<string, number> => new Map();

@@ -4,7 +4,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import fc from 'fast-check';
 import { runSuite } from '../../../../testing/src/conformance/conformance-suite.ts';
-import { logStoreSuite } from '../../../../testing/src/conformance/log-store-suite.ts';
+import { logStoreSuite } from '../../../../testing/src/conformance/log-store/suite.ts';
 import { type Entry, entryBytes, normalEntry } from '../../../src/core/entry.ts';
 import { type LogId, logId } from '../../../src/core/ids.ts';
 import type { LogStoreOpenOptions } from '../../../src/ports/log-store.ts';

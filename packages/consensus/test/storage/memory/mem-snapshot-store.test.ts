@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { crc32 } from 'node:zlib';
 import { runSuite } from '../../../../testing/src/conformance/conformance-suite.ts';
-import { snapshotStoreSuite } from '../../../../testing/src/conformance/snapshot-store-suite.ts';
+import { snapshotStoreSuite } from '../../../../testing/src/conformance/snapshot-store/suite.ts';
 import { logId } from '../../../src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../../src/core/membership/membership.ts';
 import type { SnapshotMeta } from '../../../src/core/message.ts';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, test } from 'node:test';
 import { runSuite } from '../../../../testing/src/conformance/conformance-suite.ts';
-import { stateMachineSuite } from '../../../../testing/src/conformance/state-machine-suite.ts';
+import { stateMachineSuite } from '../../../../testing/src/conformance/state-machine/suite.ts';
 import { ConsensusError, StorageError } from '../../../src/base/errors.ts';
 import { msgpackCodec } from '../../../src/codec/msgpack-codec.ts';
 import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../../src/core/entry.ts';

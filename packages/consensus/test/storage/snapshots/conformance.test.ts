@@ -3,32 +3,32 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { runSuite } from '../../../../testing/src/conformance/conformance-suite.ts';
-import type { Place } from '../../../../testing/src/conformance/place.ts';
-import { snapshotStoreSuite } from '../../../../testing/src/conformance/snapshot-store-suite.ts';
+import type { Fixture } from '../../../../testing/src/conformance/fixture.ts';
+import { snapshotStoreSuite } from '../../../../testing/src/conformance/snapshot-store/suite.ts';
 import type { SnapshotStore } from '../../../src/ports/snapshot-store.ts';
 import { FileSnapshotStore } from '../../../src/storage/snapshots/index.ts';
-import { SimulatedPlace } from './simulated-fixture.ts';
+import { SimulatedFixture } from './simulated-fixture.ts';
 
 describe('FileSnapshotStore on the real file system', () => {
-  runSuite(snapshotStoreSuite({ persistent: true, create: () => placeOnDisk({}) }), test);
+  runSuite(snapshotStoreSuite({ persistent: true, create: () => fixtureOnDisk({}) }), test);
 });
 
 describe('FileSnapshotStore with small blocks and no older snapshots', () => {
   runSuite(
-    snapshotStoreSuite({ persistent: true, create: () => placeOnDisk({ keepOlder: 0, blockBytes: 3000 }) }),
+    snapshotStoreSuite({ persistent: true, create: () => fixtureOnDisk({ keepOlder: 0, blockBytes: 3000 }) }),
     test,
   );
 });
 
 for (const options of [{}, { keepOlder: 0, blockBytes: 4096 }, { keepOlder: 3, blockBytes: 30_000 }]) {
   describe(`FileSnapshotStore on a simulated disk ${JSON.stringify(options)}`, () => {
-    const create = (): SimulatedPlace => new SimulatedPlace(options);
-    const capabilities = ['crash', 'crash-points', 'faults', 'damage'] as const;
+    const create = (): SimulatedFixture => new SimulatedFixture(options);
+    const capabilities = ['crash', 'crash-points', 'faults', 'corruption'] as const;
     runSuite(snapshotStoreSuite({ persistent: true, create, capabilities }), test);
   });
 }
 
-async function placeOnDisk(options: { keepOlder?: number; blockBytes?: number }): Promise<Place<SnapshotStore>> {
+async function fixtureOnDisk(options: { keepOlder?: number; blockBytes?: number }): Promise<Fixture<SnapshotStore>> {
   const root = await mkdtemp(join(tmpdir(), 'zlayer-snapshots-'));
   return {
     make: () => new FileSnapshotStore({ directory: join(root, 'made', 'by', 'the-store'), ...options }),

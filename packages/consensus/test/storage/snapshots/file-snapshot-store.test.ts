@@ -8,7 +8,7 @@ import {
   collect,
   expectBytes,
   expectLatest,
-} from '../../../../testing/src/conformance/snapshot-store-world.ts';
+} from '../../../../testing/src/conformance/snapshot-store/context.ts';
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import { FileSnapshotStore } from '../../../src/storage/snapshots/index.ts';
 import {

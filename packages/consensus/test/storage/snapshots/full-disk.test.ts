@@ -1,7 +1,7 @@
 /** The snapshot store on disks that are full, failing or slow. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { CODEC_ID, expectLatest } from '../../../../testing/src/conformance/snapshot-store-world.ts';
+import { CODEC_ID, expectLatest } from '../../../../testing/src/conformance/snapshot-store/context.ts';
 import {
   type DiskFaults,
   type DiskOperation,

@@ -1,18 +1,18 @@
 /** A conformance fixture on a simulated disk that can crash, fail and corrupt data. */
 
 import { FaultSwitch } from '../../../../testing/src/conformance/fault-switch.ts';
-import type { PlaceFault } from '../../../../testing/src/conformance/place.ts';
+import type { FixtureFault } from '../../../../testing/src/conformance/fixture.ts';
 import type {
-  SnapshotStoreDamage,
-  SnapshotStorePlace,
-} from '../../../../testing/src/conformance/snapshot-store-world.ts';
+  SnapshotStoreCorruption,
+  SnapshotStoreFixture,
+} from '../../../../testing/src/conformance/snapshot-store/context.ts';
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import type { SnapshotStore } from '../../../src/ports/snapshot-store.ts';
 import { FileSnapshotStore, type FileSnapshotStoreOptions } from '../../../src/storage/snapshots/index.ts';
 import { SeededRandom } from '../../support/fake-ports.ts';
 import { DIRECTORY } from './snapshot-disk.ts';
 
-export class SimulatedPlace implements Required<Omit<SnapshotStorePlace, 'remove'>> {
+export class SimulatedFixture implements Required<Omit<SnapshotStoreFixture, 'remove'>> {
   readonly location: string = DIRECTORY;
   readonly #options: Partial<FileSnapshotStoreOptions>;
   readonly #faults = new FaultSwitch();
@@ -41,15 +41,15 @@ export class SimulatedPlace implements Required<Omit<SnapshotStorePlace, 'remove
     return this.#faults.freezeAfter(operations);
   }
 
-  failNext(fault: PlaceFault): void {
+  failNext(fault: FixtureFault): void {
     this.#faults.failNext(fault);
   }
 
-  relieve(): void {
-    this.#faults.relieve();
+  clearFaults(): void {
+    this.#faults.clearFaults();
   }
 
-  async damage({ part, type, seed }: SnapshotStoreDamage): Promise<void> {
+  async corrupt({ part, type, seed }: SnapshotStoreCorruption): Promise<void> {
     const suffix = part === 'unfinished' ? '.unfinished' : '.snapshot';
     const path = this.#fileSystem.filePaths().findLast((each) => each.endsWith(suffix));
     if (path === undefined) {

@@ -4,7 +4,7 @@ import {
   CODEC_ID,
   type SampleSnapshot,
   sampleSnapshot,
-} from '../../../../testing/src/conformance/snapshot-store-world.ts';
+} from '../../../../testing/src/conformance/snapshot-store/context.ts';
 import type { DiskFault, DiskFaults, DiskOperation } from '../../../../testing/src/simulated/disk/disk-faults.ts';
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import { ConsensusError } from '../../../src/base/errors.ts';

@@ -7,7 +7,7 @@ import {
   expectBytes,
   expectLatest,
   type SampleSnapshot,
-} from '../../../../testing/src/conformance/snapshot-store-world.ts';
+} from '../../../../testing/src/conformance/snapshot-store/context.ts';
 import type { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import type { StoredSnapshot } from '../../../src/ports/snapshot-store.ts';
 import type { FileSnapshotStore } from '../../../src/storage/snapshots/index.ts';

@@ -3,8 +3,8 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { FaultSwitch } from '../../../../testing/src/conformance/fault-switch.ts';
-import type { LogStoreDamage, LogStorePlace } from '../../../../testing/src/conformance/log-store-place.ts';
-import type { PlaceFault } from '../../../../testing/src/conformance/place.ts';
+import type { FixtureFault } from '../../../../testing/src/conformance/fixture.ts';
+import type { LogStoreCorruption, LogStoreFixture } from '../../../../testing/src/conformance/log-store/context.ts';
 import { SeededRandom } from '../../../../testing/src/seeded-random.ts';
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import type { Timers } from '../../../src/ports/clock.ts';
@@ -26,13 +26,13 @@ export const IMMEDIATE_TIMERS: Timers = {
   scheduleImmediate: (callback) => void setImmediate(callback),
 };
 
-export function diskPlace(): LogStorePlace {
+export function diskFixture(): LogStoreFixture {
   const directory = mkdtempSync(join(tmpdir(), 'zlayer-log-'));
   return {
     location: directory,
     make: () => new FileLogStore({ directory, segmentBytes: SEGMENT_BYTES, timers: IMMEDIATE_TIMERS }),
     remove: () => rmSync(directory, { recursive: true }),
-    damage: (damage) => {
+    corrupt: (damage) => {
       const name = readdirSync(directory).findLast((each) => each.endsWith('.log')) ?? '';
       writeFileSync(join(directory, name), corruptSegment(readFileSync(join(directory, name)), damage));
     },
@@ -40,7 +40,7 @@ export function diskPlace(): LogStorePlace {
 }
 
 /** A simulated disk. A crash may lose any unsynced sector. */
-export class MemoryPlace implements LogStorePlace {
+export class MemoryFixture implements LogStoreFixture {
   readonly location: string = DIRECTORY;
   readonly #segmentBytes: number;
   readonly #faults = new FaultSwitch();
@@ -74,15 +74,15 @@ export class MemoryPlace implements LogStorePlace {
     return this.#faults.freezeAfter(operations);
   }
 
-  failNext(fault: PlaceFault): void {
+  failNext(fault: FixtureFault): void {
     this.#faults.failNext(fault);
   }
 
-  relieve(): void {
-    this.#faults.relieve();
+  clearFaults(): void {
+    this.#faults.clearFaults();
   }
 
-  async damage(damage: LogStoreDamage): Promise<void> {
+  async corrupt(damage: LogStoreCorruption): Promise<void> {
     const path = this.fileSystem.filePaths().findLast((each) => each.endsWith('.log')) ?? '';
     const bytes = corruptSegment(this.fileSystem.fileBytes(path), damage);
     const file = await this.fileSystem.openForWriting(path);

@@ -1,6 +1,6 @@
 /** Lists and corrupts the frames of a segment file, without going through log recovery. */
 
-import type { LogStoreDamage } from '../../../../testing/src/conformance/log-store-place.ts';
+import type { LogStoreCorruption } from '../../../../testing/src/conformance/log-store/context.ts';
 import { SeededRandom } from '../../../../testing/src/seeded-random.ts';
 import {
   BATCH_HEADER_BYTES,
@@ -44,7 +44,7 @@ export function framesOf(bytes: Uint8Array): readonly FoundFrame[] {
 }
 
 /** Returns a copy in which the newest matching frame has a flipped bit, or its batch is removed. */
-export function corruptSegment(bytes: Uint8Array, { part, index, type, seed }: LogStoreDamage): Uint8Array {
+export function corruptSegment(bytes: Uint8Array, { part, index, type, seed }: LogStoreCorruption): Uint8Array {
   const wanted = part === 'last-purged' ? 'purge' : part;
   const frame = framesOf(bytes).findLast(
     (each) => each.type === wanted && (wanted !== 'entry' || each.index === index),

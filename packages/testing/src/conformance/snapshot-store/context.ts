@@ -1,106 +1,107 @@
-/** What the cases of the snapshot store suite work with. */
+/** The fixture interface of the snapshot store suite, and the context and assertions that its cases share. */
 import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
 import type { SnapshotMeta, SnapshotStore, SnapshotWriter, StoredSnapshot } from 'zlayer-consensus';
 import { logId } from 'zlayer-consensus/core';
-import type { CapabilityOptions } from './capabilities.ts';
-import { runInWorld } from './conformance-suite.ts';
-import { sampleBytes } from './expect.ts';
-import { LOG_IDENTITY, methodOf, type Place, type PlaceFault, PlaceKeeper } from './place.ts';
-import { jointMembership } from './sample-entries.ts';
+import { runInContext } from '../conformance-suite.ts';
+import { sampleBytes } from '../expect.ts';
+import type { CapabilityOptions } from '../fixture.ts';
+import { type Fixture, type FixtureFault, LOG_IDENTITY, methodOf, StoreLifecycle } from '../fixture.ts';
+import { jointMembership } from '../sample-entries.ts';
 
 export const CODEC_ID = 'conformance/1';
 
-/** Damage to what a snapshot store has stored. */
-export interface SnapshotStoreDamage {
+/** Describes the corruption that a {@link SnapshotStoreFixture} must inject. */
+export interface SnapshotStoreCorruption {
   /**
-   * What is damaged: the bytes of the newest published snapshot, the description of it (meta, size, checksum, format),
-   * or the bytes of the unfinished snapshot.
+   * The data to corrupt: the bytes of the latest published snapshot, its description (metadata, size, checksum and
+   * format), or the bytes of the unfinished snapshot.
    */
   readonly part: 'bytes' | 'description' | 'unfinished';
-  /** `flip`: one of its bits, picked by `seed`, is another. `cut`: the second half of it is gone. */
+  /** `flip` inverts one bit of the part. `cut` removes its second half. */
   readonly type: 'flip' | 'cut';
+  /** Selects the bit to flip. */
   readonly seed: number;
 }
 
-/** A snapshot store's home. */
-export interface SnapshotStorePlace extends Place<SnapshotStore> {
+/** The storage that a snapshot store under test uses. */
+export interface SnapshotStoreFixture extends Fixture<SnapshotStore> {
   /**
-   * For `damage`. Called while no store is open, after the last one was closed. A part that the store keeps in one
-   * file with others may be damaged with them; nothing happens when the store has kept nothing of it.
+   * Corrupts stored data. Required by the `corruption` capability, and called only while no store is open. Other parts
+   * in the same file may be affected too. Does nothing if the store has not retained the part.
    */
-  damage?(damage: SnapshotStoreDamage): void | Promise<void>;
+  corrupt?(corruption: SnapshotStoreCorruption): void | Promise<void>;
 }
 
-/** The places that a snapshot store is tried in. */
+/** Options of {@link snapshotStoreSuite}. */
 export interface SnapshotStoreSuiteOptions extends CapabilityOptions {
-  /** Makes an empty place. Called for each case, and for each of several places in a case. */
-  create(): SnapshotStorePlace | Promise<SnapshotStorePlace>;
+  /** Creates an empty fixture. Called at least once per case. */
+  create(): SnapshotStoreFixture | Promise<SnapshotStoreFixture>;
 }
 
-/** One snapshot store, and the place to open it from again. */
-export class SnapshotStoreWorld {
+/** A snapshot store under test and its fixture. */
+export class SnapshotStoreContext {
   store: SnapshotStore;
-  /** What the store said when it was opened. */
+  /** The snapshot that `open` returned. */
   found: StoredSnapshot | null = null;
   readonly #options: SnapshotStoreSuiteOptions;
-  readonly #place: SnapshotStorePlace;
-  readonly #keeper: PlaceKeeper<SnapshotStore>;
+  readonly #fixture: SnapshotStoreFixture;
+  readonly #lifecycle: StoreLifecycle<SnapshotStore>;
 
   private constructor(
     options: SnapshotStoreSuiteOptions,
-    place: SnapshotStorePlace,
-    keeper: PlaceKeeper<SnapshotStore>,
+    fixture: SnapshotStoreFixture,
+    lifecycle: StoreLifecycle<SnapshotStore>,
     store: SnapshotStore,
   ) {
     this.#options = options;
-    this.#place = place;
-    this.#keeper = keeper;
+    this.#fixture = fixture;
+    this.#lifecycle = lifecycle;
     this.store = store;
   }
 
-  /** A new place, and an open store over it. */
-  static async create(options: SnapshotStoreSuiteOptions): Promise<SnapshotStoreWorld> {
-    const world = await SnapshotStoreWorld.#createUnopened(options);
+  /** Creates a fixture and opens a store on it. */
+  static async create(options: SnapshotStoreSuiteOptions): Promise<SnapshotStoreContext> {
+    const context = await SnapshotStoreContext.#createUnopened(options);
     try {
-      await world.open();
-      return world;
+      await context.open();
+      return context;
     } catch (error) {
-      await world.close().catch(() => {});
+      await context.close().catch(() => {});
       throw error;
     }
   }
 
-  static async #createUnopened(options: SnapshotStoreSuiteOptions): Promise<SnapshotStoreWorld> {
-    const place = await options.create();
-    const keeper = new PlaceKeeper(place);
+  static async #createUnopened(options: SnapshotStoreSuiteOptions): Promise<SnapshotStoreContext> {
+    const fixture = await options.create();
+    const lifecycle = new StoreLifecycle(fixture);
     try {
-      return new SnapshotStoreWorld(options, place, keeper, await keeper.next());
+      return new SnapshotStoreContext(options, fixture, lifecycle, await lifecycle.next());
     } catch (error) {
-      await keeper.close().catch(() => {});
+      await lifecycle.close().catch(() => {});
       throw error;
     }
   }
 
-  /** Runs a check in one more world, with a place of its own. */
-  async inAnother(check: (world: SnapshotStoreWorld) => Promise<void>): Promise<void> {
-    await runInWorld(check, () => SnapshotStoreWorld.create(this.#options));
+  /** Runs a check in a separate context with a new fixture. */
+  async withNewContext(check: (context: SnapshotStoreContext) => Promise<void>): Promise<void> {
+    await runInContext(check, () => SnapshotStoreContext.create(this.#options));
   }
 
-  /** The same in a world whose store is made, but not open yet. */
-  async inAnotherUnopened(check: (world: SnapshotStoreWorld) => Promise<void>): Promise<void> {
-    await runInWorld(check, () => SnapshotStoreWorld.#createUnopened(this.#options));
+  /** Like `withNewContext`, but does not open the store. */
+  async withUnopenedContext(check: (context: SnapshotStoreContext) => Promise<void>): Promise<void> {
+    await runInContext(check, () => SnapshotStoreContext.#createUnopened(this.#options));
   }
 
-  /** Closes the store and opens the next one over the same data. */
+  /** Closes the store and opens a new one on the same data. */
   async reopen(): Promise<StoredSnapshot | null> {
     await this.makeNext();
     return await this.open();
   }
 
-  /** Closes the store, if there is one, and makes the next one, which the case opens. */
+  /** Closes the current store, if any, and creates a new one without opening it. */
   async makeNext(): Promise<SnapshotStore> {
-    this.store = await this.#keeper.next();
+    this.store = await this.#lifecycle.next();
     return this.store;
   }
 
@@ -110,17 +111,17 @@ export class SnapshotStoreWorld {
   }
 
   async closeStore(): Promise<void> {
-    await this.#keeper.closeStore();
+    await this.#lifecycle.closeStore();
   }
 
-  /** Makes a store of the same place without closing the present one. */
+  /** Creates a second store on the same fixture without closing the current one. */
   async beside(): Promise<SnapshotStore> {
-    return await this.#keeper.beside();
+    return await this.#lifecycle.beside();
   }
 
-  /** Ends the store as a power cut does. */
+  /** Kills the store, as a power failure would. */
   async crash(seed: number): Promise<void> {
-    await this.#keeper.crash(seed);
+    await this.#lifecycle.crash(seed);
   }
 
   async crashAndReopen(seed: number): Promise<StoredSnapshot | null> {
@@ -129,27 +130,27 @@ export class SnapshotStoreWorld {
   }
 
   freezeAfter(operations: number): Promise<void> {
-    return this.#keeper.freezeAfter(operations);
+    return this.#lifecycle.freezeAfter(operations);
   }
 
-  failNext(fault: PlaceFault): void {
-    this.#keeper.failNext(fault);
+  failNext(fault: FixtureFault): void {
+    this.#lifecycle.failNext(fault);
   }
 
-  relieve(): void {
-    this.#keeper.relieve();
+  clearFaults(): void {
+    this.#lifecycle.clearFaults();
   }
 
-  async damage(damage: SnapshotStoreDamage): Promise<void> {
-    await methodOf(this.#place, 'damage')(damage);
+  async corrupt(corruption: SnapshotStoreCorruption): Promise<void> {
+    await methodOf(this.#fixture, 'corrupt')(corruption);
   }
 
   async close(): Promise<void> {
-    await this.#keeper.close();
+    await this.#lifecycle.close();
   }
 }
 
-/** A snapshot to write: its bytes, in chunks of different sizes, and what the store must say about it. */
+/** A snapshot to write, in chunks of varying size, and the description that the store must return for it. */
 export interface SampleSnapshot {
   readonly meta: SnapshotMeta;
   readonly bytes: Uint8Array;
@@ -157,7 +158,7 @@ export interface SampleSnapshot {
   readonly stored: StoredSnapshot;
 }
 
-/** A snapshot at `4:index`; its id and its bytes depend on the index. */
+/** A snapshot at `4:index` whose ID and bytes depend on the index. */
 export function sampleSnapshot(index: number, sizeBytes = 200_000): SampleSnapshot {
   const meta: SnapshotMeta = {
     id: `snapshot-${index}`,
@@ -206,21 +207,21 @@ export function expectBytes(actual: Uint8Array, expected: Uint8Array): void {
   assert.ok(Buffer.compare(actual, expected) === 0, 'the bytes differ');
 }
 
-/** The newest snapshot must be one of these, as the store said when it was opened; `null` for none. Returns which. */
+/** Asserts that `open` and `latest` both report one of the `possible` snapshots (`null` for none), and returns it. */
 export async function expectOneOfLatest(
-  { store, found }: SnapshotStoreWorld,
+  { store, found }: SnapshotStoreContext,
   possible: readonly (SampleSnapshot | null)[],
 ): Promise<SampleSnapshot | null> {
   const id = found?.meta.id ?? null;
   const sample = possible.find((candidate) => (candidate?.meta.id ?? null) === id);
   const expected = possible.map((candidate) => candidate?.meta.id ?? 'none').join(' or ');
-  assert.ok(sample !== undefined, `the newest snapshot is ${id ?? 'none'}, expected ${expected}`);
+  assert.ok(sample !== undefined, `the latest snapshot is ${id ?? 'none'}, expected ${expected}`);
   assert.deepEqual(found, sample?.stored ?? null);
   await expectLatest(store, sample);
   return sample;
 }
 
-/** The newest snapshot must be this one, with these bytes; `null` for none. */
+/** Asserts the description and bytes of the latest snapshot. `null` means that there must be none. */
 export async function expectLatest(store: SnapshotStore, expected: SampleSnapshot | null): Promise<void> {
   const reader = await store.latest();
   try {

@@ -1,28 +1,28 @@
-/** Log store cases about what a read returns, also while something else is written. */
+/** Log store cases for reads, including reads that are concurrent with writes. */
 import assert from 'node:assert/strict';
 import type { Entry, LogIndex } from 'zlayer-consensus';
 import { logId } from 'zlayer-consensus/core';
-import type { Checks } from './conformance-suite.ts';
-import { expectEntries } from './expect.ts';
-import { idsOf, type LogStoreWorld, NO_BYTE_LIMIT, readAll } from './log-store-world.ts';
-import { sampleEntries, sampleEntry, sampleLog } from './sample-entries.ts';
+import type { Checks } from '../conformance-suite.ts';
+import { expectEntries } from '../expect.ts';
+import { sampleEntries, sampleEntry, sampleLog } from '../sample-entries.ts';
+import { idsOf, type LogStoreContext, NO_BYTE_LIMIT, readAll } from './context.ts';
 
 const LOG = sampleLog();
 
-export const readChecks: Checks<LogStoreWorld> = {
-  'D-15 an empty range holds nothing': async ({ store }) => {
+export const readChecks: Checks<LogStoreContext> = {
+  'D-15 returns no entries for an empty range': async ({ store }) => {
     await store.append(LOG);
     assert.deepEqual(await store.read(4, 4, NO_BYTE_LIMIT), []);
     assert.deepEqual(await store.read(4, 4, 1), []);
     assert.deepEqual(await store.read(12, 100, NO_BYTE_LIMIT), []);
   },
 
-  'D-15 a range holds its first index and not its last': async ({ store }) => {
+  'D-15 includes the start of a range and excludes its end': async ({ store }) => {
     await store.append(LOG);
     expectEntries(await readAll(store, 6, 8), LOG.slice(5, 7));
   },
 
-  'D-15 a read with a limit returns a prefix with at least one entry': async ({ store }) => {
+  'D-15 returns a prefix of at least one entry when a read has a byte limit': async ({ store }) => {
     await store.append(LOG);
     for (const maxBytes of [0, 1, 200, NO_BYTE_LIMIT]) {
       const page = await store.read(6, 8, maxBytes);
@@ -31,7 +31,7 @@ export const readChecks: Checks<LogStoreWorld> = {
     }
   },
 
-  'D-16 an entry that is purged or not there yet is left out': async ({ store }) => {
+  'D-16 omits entries that are purged or not yet appended': async ({ store }) => {
     await store.append(LOG);
     await store.purge(logId(1, 1));
     assert.deepEqual(idsOf(await store.read(4, 5, NO_BYTE_LIMIT)), ['2:4']);
@@ -41,7 +41,7 @@ export const readChecks: Checks<LogStoreWorld> = {
     assert.deepEqual(idsOf(await readAll(store, 10, 99)), ['2:10', '2:11']);
   },
 
-  'a read stays below its limit once it has one entry': async ({ store }) => {
+  'respects the byte limit of a read after the first entry': async ({ store }) => {
     const log = sampleEntries(1, 1, 41, 1000);
     await store.append(log);
     for (const maxBytes of [1, 1000, 1100, 5000, 20_000]) {
@@ -53,7 +53,7 @@ export const readChecks: Checks<LogStoreWorld> = {
     }
   },
 
-  'a range of a long log is read from anywhere': async ({ store }) => {
+  'reads any range of a long log': async ({ store }) => {
     const log = sampleEntries(1, 1, 5001, 8);
     await store.append(log);
     await store.purge(logId(1, 1234));
@@ -68,14 +68,14 @@ export const readChecks: Checks<LogStoreWorld> = {
     expectEntries(await readAll(store), log.slice(1234));
   },
 
-  'an entry of 16 MiB is read whole, whatever the limit': async ({ store }) => {
+  'returns a complete 16 MiB entry regardless of the byte limit': async ({ store }) => {
     const log = [sampleEntry(1, 1), sampleEntry(1, 2, 16 * 1024 * 1024), sampleEntry(1, 3)];
     await store.append(log);
     expectEntries(await store.read(2, 4, 1000), log.slice(1, 2));
     expectEntries(await readAll(store, 1, 4, 1000), log);
   },
 
-  'what was read stays as it is, whatever is written later': async ({ store }) => {
+  'does not modify returned entries during later writes': async ({ store }) => {
     const log = sampleEntries(1, 1, 31, 2000);
     await store.append(log);
     const pages = [await readAll(store), await store.read(5, 9, 4500), await store.read(30, 31, NO_BYTE_LIMIT)];
@@ -95,7 +95,7 @@ export const readChecks: Checks<LogStoreWorld> = {
     }
   },
 
-  'D-33 a read after a write resolved sees exactly what was written': async ({ store }) => {
+  'D-33 reflects every resolved write in later reads': async ({ store }) => {
     await store.append(sampleEntries(1, 1, 21));
     assert.equal((await readAll(store)).length, 20);
     await store.truncate(11);
@@ -106,37 +106,37 @@ export const readChecks: Checks<LogStoreWorld> = {
     assert.deepEqual(idsOf(await readAll(store)), ['1:10', '2:11', '2:12', '2:13', '2:14', '2:15']);
   },
 
-  'D-33 a read during truncate and append returns no gap and no mix of old and new': readDuringTruncate,
-  'D-33 a read during a purge returns no gap': readDuringPurge,
+  'D-33 returns no gap and no mix of old and new entries during truncate and append': readDuringTruncate,
+  'D-33 returns no gap during a purge': readDuringPurge,
 };
 
-/** For stores that keep their data. */
-export const reopenedReadChecks: Checks<LogStoreWorld> = {
-  'entries of 16 MiB are read whole when reopened, whatever the limit': async (world) => {
+/** Cases for persistent stores. */
+export const reopenedReadChecks: Checks<LogStoreContext> = {
+  'returns complete 16 MiB entries regardless of the byte limit, when reopened': async (context) => {
     const size = 16 * 1024 * 1024;
     const log = [sampleEntry(1, 1), ...sampleEntries(1, 2, 4, size), sampleEntry(1, 4)];
-    await world.store.append(log);
-    await world.reopen();
-    expectEntries(await world.store.read(2, 5, 1000), log.slice(1, 2));
-    expectEntries(await readAll(world.store, 1, 5, 1000), log);
-    expectEntries(await readAll(world.store, 1, 5, size + 1000), log);
+    await context.store.append(log);
+    await context.reopen();
+    expectEntries(await context.store.read(2, 5, 1000), log.slice(1, 2));
+    expectEntries(await readAll(context.store, 1, 5, 1000), log);
+    expectEntries(await readAll(context.store, 1, 5, size + 1000), log);
   },
 
-  'a read stays below its limit once it has one entry, also when reopened': async (world) => {
+  'respects the byte limit of a read after the first entry, when reopened': async (context) => {
     const log = [...sampleEntries(1, 1, 11, 1000), ...sampleEntries(1, 11, 14, 7000), ...sampleEntries(1, 14, 41, 300)];
     for (const [fromIndex, toIndex] of [
       [1, 10],
       [10, 11],
       [11, 41],
     ] as const) {
-      await world.store.append(log.slice(fromIndex - 1, toIndex - 1));
+      await context.store.append(log.slice(fromIndex - 1, toIndex - 1));
     }
-    await world.reopen();
+    await context.reopen();
     for (const maxBytes of [0, 1, 299, 1000, 1100, 5000, 7500, 20_000]) {
       for (let fromIndex = 1; fromIndex < 41; fromIndex += 1) {
-        const page = await world.store.read(fromIndex, 41, maxBytes);
+        const page = await context.store.read(fromIndex, 41, maxBytes);
         const payloadBytes = page.reduce((sum, { payload }) => sum + payload.byteLength, 0);
-        assert.ok(page.length > 0, `nothing from ${fromIndex} on with a limit of ${maxBytes}`);
+        assert.ok(page.length > 0, `no entries from index ${fromIndex} with a limit of ${maxBytes}`);
         assert.ok(page.length === 1 || payloadBytes <= maxBytes, `${payloadBytes} bytes for a limit of ${maxBytes}`);
         expectEntries(page, log.slice(fromIndex - 1, fromIndex - 1 + page.length));
       }
@@ -144,7 +144,7 @@ export const reopenedReadChecks: Checks<LogStoreWorld> = {
   },
 };
 
-async function readDuringTruncate({ store }: LogStoreWorld): Promise<void> {
+async function readDuringTruncate({ store }: LogStoreContext): Promise<void> {
   let log = sampleEntries(1, 1, 61);
   await store.append(log);
   for (let term = 2; term <= 30; term += 1) {
@@ -166,7 +166,7 @@ async function readDuringTruncate({ store }: LogStoreWorld): Promise<void> {
   }
 }
 
-async function readDuringPurge({ store }: LogStoreWorld): Promise<void> {
+async function readDuringPurge({ store }: LogStoreContext): Promise<void> {
   const log = sampleEntries(1, 1, 301);
   await store.append(log);
   for (let purgedTo = 10; purgedTo <= 250; purgedTo += 10) {
@@ -185,5 +185,5 @@ async function readDuringPurge({ store }: LogStoreWorld): Promise<void> {
 function expectPrefixOfOne(page: readonly Entry[], possible: readonly (readonly string[])[]): void {
   const ids = idsOf(page);
   const isPrefix = possible.some((state) => ids.every((id, position) => id === state[position]));
-  assert.ok(isPrefix, `a read returned ${ids.join(' ')}, which the log never was`);
+  assert.ok(isPrefix, `a read returned ${ids.join(' ')}, which matches no state of the log`);
 }

@@ -1,10 +1,10 @@
-/** Random writes to a log as a node may issue them. */
+/** Generates random log writes of the kind that a node issues. */
 import type { Entry, LogId, LogIndex, Term } from 'zlayer-consensus';
 import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
-import type { SeededRandom } from '../seeded-random.ts';
-import { sampleBytes } from './expect.ts';
+import type { SeededRandom } from '../../seeded-random.ts';
+import { sampleBytes } from '../expect.ts';
+import { jointMembership } from '../sample-entries.ts';
 import type { LogModel, LogWrite } from './log-model.ts';
-import { jointMembership } from './sample-entries.ts';
 
 const WEIGHTS: Readonly<Record<LogWrite['type'], number>> = {
   append: 50,
@@ -17,7 +17,7 @@ const WEIGHTS: Readonly<Record<LogWrite['type'], number>> = {
 
 const PAYLOAD_BYTES: readonly number[] = [0, 1, 16, 16, 100, 100, 1000, 20_000];
 
-/** Makes writes that follow each other, no two of them with equal entries. */
+/** Generates a valid sequence of random writes in which all entries are distinct. */
 export class LogWriteGenerator {
   readonly #random: SeededRandom;
   #entryCount = 0;
@@ -26,7 +26,7 @@ export class LogWriteGenerator {
     this.#random = random;
   }
 
-  /** A write that fits a log like this. */
+  /** Returns a write that is valid for the given log. */
   next(model: LogModel): LogWrite {
     const random = this.#random;
     const type = random.weighted(WEIGHTS);
@@ -61,7 +61,7 @@ export class LogWriteGenerator {
     const entries: Entry[] = [];
     let { term, index } = model.lastLogId;
     for (let left = random.pick([0, 1, 1, 1, 2, 3, 8]); left > 0; left -= 1) {
-      // No entry is of a later term than the node knows.
+      // An entry's term never exceeds the node's current term.
       term = random.chance(0.2) ? random.integer(term, Math.max(term, model.hardState.term)) : term;
       index += 1;
       entries.push(this.#entry(Math.max(term, 1), index));
@@ -72,7 +72,7 @@ export class LogWriteGenerator {
   #entry(term: Term, index: LogIndex): Entry {
     const random = this.#random;
     this.#entryCount += 1;
-    // A time no other entry has: without a payload it tells an entry from the one that was truncated.
+    // A unique timestamp distinguishes an entry without a payload from the truncated entry that it replaces.
     const timeMs = 1_700_000_000_000 + this.#entryCount;
     const id = logId(term, index);
     if (random.chance(0.05)) {
@@ -84,13 +84,13 @@ export class LogWriteGenerator {
     return normalEntry(id, timeMs, sampleBytes(random.pick(PAYLOAD_BYTES), this.#entryCount));
   }
 
-  /** After what is committed, at times past the end. */
+  /** Picks an index after the committed entries, sometimes past the end of the log. */
   #truncateFrom({ lastCommitted, lastPurged, lastLogId }: LogModel): LogIndex {
     const first = Math.max(lastCommitted.index, lastPurged.index) + 1;
     return this.#random.integer(Math.max(first, lastLogId.index - 10), lastLogId.index + 2);
   }
 
-  /** Of an entry, at times before what is purged already or beyond the end. */
+  /** Picks the LogId of an entry, or sometimes one that is already purged or beyond the end of the log. */
   #purgeTo({ lastPurged, lastLogId, entries, hardState }: LogModel): LogId {
     const index = this.#random.integer(Math.max(lastPurged.index - 2, 0), lastLogId.index + 2);
     const entry = entries.find(({ logId: id }) => id.index === index);

@@ -2,11 +2,11 @@
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { LogStoreDamage, LogStorePlace } from 'zlayer-consensus-testing';
+import type { LogStoreCorruption, LogStoreFixture } from 'zlayer-consensus-testing';
 import { decodeLine, type LogWrite, linesOf } from './log-lines.ts';
 import { OwnLogStore } from './own-log-store.ts';
 
-export class OwnStorePlace implements LogStorePlace {
+export class OwnStoreFixture implements LogStoreFixture {
   readonly location: string = 'log.v1';
   readonly #root = mkdtempSync(join(tmpdir(), 'own-store-'));
   readonly #stores: OwnLogStore[] = [];
@@ -35,7 +35,7 @@ export class OwnStorePlace implements LogStorePlace {
     if (seed % 2 === 1) this.#tear(seed);
   }
 
-  damage({ part, index, type, seed }: LogStoreDamage): void {
+  corrupt({ part, index, type, seed }: LogStoreCorruption): void {
     const file = readFileSync(this.#file);
     const line = [...linesOf(file)].findLast(({ start, end }) =>
       decodeLine(file.subarray(start, end))?.writes.some((write) => isPart(write, part, index)),
@@ -68,7 +68,7 @@ export class OwnStorePlace implements LogStorePlace {
   }
 }
 
-function isPart(write: LogWrite, part: LogStoreDamage['part'], index: number): boolean {
+function isPart(write: LogWrite, part: LogStoreCorruption['part'], index: number): boolean {
   switch (part) {
     case 'entry':
       return write.append?.some(({ logId }) => logId.index === index) === true;

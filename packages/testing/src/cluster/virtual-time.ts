@@ -1,4 +1,4 @@
-/** The time of a test cluster. It stands still unless somebody waits for something. */
+/** The virtual time of a test cluster. It advances only while a caller is waiting for something. */
 import { Timeline } from '../simulated/time/timeline.ts';
 
 interface Wait {
@@ -8,16 +8,19 @@ interface Wait {
   readonly reject: (error: unknown) => void;
 }
 
-export class HandMovedTime {
+export class VirtualTime {
   readonly timeline: Timeline = new Timeline();
   readonly #waits = new Set<Wait>();
   #isMoving = false;
 
-  /** Moves on until `isOver`, or for `limitMs`. Resolves with whether it is over. Several may wait at once. */
+  /**
+   * Advances time until `isOver` returns true, for at most `limitMs`, and resolves with its last result. Several waits
+   * may be in progress at once.
+   */
   wait(limitMs: number, isOver: () => boolean): Promise<boolean> {
     return new Promise((resolve, reject) => {
       this.#waits.add({ untilMs: this.timeline.nowMs + limitMs, isOver, resolve, reject });
-      // Those who wait already may wait for longer.
+      // The current run may extend past the deadline of this wait, so interrupt it.
       this.timeline.halt();
       if (!this.#isMoving) {
         void this.#move();
@@ -25,8 +28,8 @@ export class HandMovedTime {
     });
   }
 
-  /** Something happened: perhaps what somebody waits for. */
-  look(): void {
+  /** Evaluates the conditions of all waits, and stops time if one of them holds. */
+  checkWaits(): void {
     for (const { isOver } of this.#waits) {
       if (isOver()) {
         this.timeline.halt();

@@ -1,4 +1,4 @@
-/** What the cases of the state machine suite work with. */
+/** The fixture interface of the state machine suite, and the context and assertions that its cases share. */
 import assert from 'node:assert/strict';
 import {
   type AppliedState,
@@ -14,87 +14,94 @@ import {
   type Term,
 } from 'zlayer-consensus';
 import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
-import type { CapabilityOptions } from './capabilities.ts';
-import { runInWorld } from './conformance-suite.ts';
-import { startedEarly } from './expect.ts';
-import { LOG_IDENTITY, OTHER_LOG_IDENTITY, type Place, type PlaceFault, PlaceKeeper } from './place.ts';
-import { uniformMembership } from './sample-entries.ts';
-import { collect } from './snapshot-store-world.ts';
+import { runInContext } from '../conformance-suite.ts';
+import { markHandled } from '../expect.ts';
+import type { CapabilityOptions } from '../fixture.ts';
+import { type Fixture, type FixtureFault, LOG_IDENTITY, OTHER_LOG_IDENTITY, StoreLifecycle } from '../fixture.ts';
+import { uniformMembership } from '../sample-entries.ts';
+import { collect } from '../snapshot-store/context.ts';
 
-/** A state machine's home, which can show the state kept in it. */
-export interface StateMachinePlace<Request, Response> extends Place<StateMachine<Request, Response>> {
-  /** All of the state of the machine made last, as a value that `deepStrictEqual` can compare. */
+/** The storage that a state machine under test uses, with access to the state for comparisons. */
+export interface StateMachineFixture<Request, Response> extends Fixture<StateMachine<Request, Response>> {
+  /**
+   * Returns the whole state of the most recently created state machine, in a form that `deepStrictEqual` can compare.
+   */
   readState(): unknown;
 }
 
 /**
- * `persistent`: a place keeps the state, without snapshot and log, when its machine is closed and the next one is
- * opened; the machine says so itself (`isDurable`). There is no `damage` for state machines: snapshots and the log are
- * what repairs them.
+ * Options of {@link stateMachineSuite}.
+ *
+ * `persistent` must equal the state machine's `isDurable`: true if the state survives a close and reopen without a
+ * snapshot or log. The `corruption` capability does not apply, because a corrupt state is rebuilt from the snapshot and
+ * the log.
  */
 export interface StateMachineSuiteOptions<Request, Response> extends CapabilityOptions {
-  /** Makes an empty place. Called for each case, and for each of several machines in a case. */
-  create(): StateMachinePlace<Request, Response> | Promise<StateMachinePlace<Request, Response>>;
+  /** Creates an empty fixture. Called once for each state machine that a case uses. */
+  create(): StateMachineFixture<Request, Response> | Promise<StateMachineFixture<Request, Response>>;
+  /** The codec for requests and responses. */
   readonly codec: Codec<Request, Response>;
-  /** Makes a request; a machine that applied those of 1 to n must differ from one that applied those of 1 to n + 1. */
+  /** Returns the request with the given number. Every request must change the state. */
   makeRequest(number: number): Request;
-  /** Makes a request for which the application throws; `null` when there is none, or it stops the node. */
+  /** Returns a request for which the application throws. `null` if there is none, or if it would stop the node. */
   readonly makeFailingRequest: (() => Request) | null;
-  /** How many requests make a snapshot of several chunks; fewer for a machine that takes long for each. Default 10,000. */
+  /**
+   * Number of requests that produce a snapshot of several chunks. Lower it for a slow state machine. Default 10,000.
+   */
   readonly manyRequests?: number;
 }
 
-/** One open state machine. */
+/** A state machine under test and its fixture. */
 export class Subject<Request, Response> {
   machine: StateMachine<Request, Response>;
-  readonly #place: StateMachinePlace<Request, Response>;
-  readonly #keeper: PlaceKeeper<StateMachine<Request, Response>>;
+  readonly #fixture: StateMachineFixture<Request, Response>;
+  readonly #lifecycle: StoreLifecycle<StateMachine<Request, Response>>;
   readonly #codec: Codec<Request, Response>;
 
   private constructor(
-    place: StateMachinePlace<Request, Response>,
-    keeper: PlaceKeeper<StateMachine<Request, Response>>,
+    fixture: StateMachineFixture<Request, Response>,
+    lifecycle: StoreLifecycle<StateMachine<Request, Response>>,
     machine: StateMachine<Request, Response>,
     codec: Codec<Request, Response>,
   ) {
-    this.#place = place;
-    this.#keeper = keeper;
+    this.#fixture = fixture;
+    this.#lifecycle = lifecycle;
     this.machine = machine;
     this.#codec = codec;
   }
 
   static async open<Request, Response>(
-    place: StateMachinePlace<Request, Response>,
+    fixture: StateMachineFixture<Request, Response>,
     codec: Codec<Request, Response>,
   ): Promise<Subject<Request, Response>> {
-    const keeper = new PlaceKeeper<StateMachine<Request, Response>>(place);
-    const machine = await keeper.next();
-    const subject = new Subject(place, keeper, machine, codec);
+    const lifecycle = new StoreLifecycle<StateMachine<Request, Response>>(fixture);
+    const machine = await lifecycle.next();
+    const subject = new Subject(fixture, lifecycle, machine, codec);
     expectApplied(await machine.open(codec, LOG_IDENTITY), machine.applied());
     return subject;
   }
 
-  /** A failure always rejects; the machine is called at once. */
+  /** Calls `apply` synchronously, and converts an exception into a rejection. */
   apply(entries: readonly Entry[]): Promise<readonly ApplyResult<Response>[]> {
-    return startedEarly((async () => await this.machine.apply(entries))());
+    return markHandled((async () => await this.machine.apply(entries))());
   }
 
   async readState(): Promise<unknown> {
-    return structuredClone(await this.#place.readState());
+    return structuredClone(await this.#fixture.readState());
   }
 
-  /** Closes the machine and opens the next one over the same data. */
+  /** Closes the state machine and opens a new one on the same data. */
   async reopen(): Promise<AppliedState> {
     await this.makeNext();
     return await this.open();
   }
 
-  /** Closes the machine, if there is one, and makes the next one, which the case opens. */
+  /** Closes the current state machine, if any, and creates a new one without opening it. */
   async makeNext(): Promise<void> {
-    this.machine = await this.#keeper.next();
+    this.machine = await this.#lifecycle.next();
   }
 
-  /** As a node whose log was restored or exchanged. */
+  /** Opens the state machine as a node would whose log was restored or replaced. */
   async openBesideOtherLog(): Promise<AppliedState> {
     return await this.machine.open(this.#codec, OTHER_LOG_IDENTITY);
   }
@@ -103,15 +110,15 @@ export class Subject<Request, Response> {
     return await this.machine.open(this.#codec, LOG_IDENTITY);
   }
 
-  /** Opens a second machine of the same place, without closing the present one. */
+  /** Opens a second state machine on the same fixture without closing the current one. */
   async openBeside(): Promise<void> {
-    const second = await this.#keeper.beside();
+    const second = await this.#lifecycle.beside();
     await second.open(this.#codec, LOG_IDENTITY);
   }
 
-  /** Ends the machine as a power cut does. */
+  /** Kills the state machine, as a power failure would. */
   async crash(seed: number): Promise<void> {
-    await this.#keeper.crash(seed);
+    await this.#lifecycle.crash(seed);
   }
 
   async crashAndReopen(seed: number): Promise<AppliedState> {
@@ -120,24 +127,24 @@ export class Subject<Request, Response> {
   }
 
   freezeAfter(operations: number): Promise<void> {
-    return this.#keeper.freezeAfter(operations);
+    return this.#lifecycle.freezeAfter(operations);
   }
 
-  failNext(fault: PlaceFault): void {
-    this.#keeper.failNext(fault);
+  failNext(fault: FixtureFault): void {
+    this.#lifecycle.failNext(fault);
   }
 
-  relieve(): void {
-    this.#keeper.relieve();
+  clearFaults(): void {
+    this.#lifecycle.clearFaults();
   }
 
   async close(): Promise<void> {
-    await this.#keeper.close();
+    await this.#lifecycle.close();
   }
 }
 
-/** A first machine, more of them on demand, and entries for all of them. */
-export class StateMachineWorld<Request, Response> {
+/** Provides a case with one state machine, further ones on demand, and sample entries. */
+export class StateMachineContext<Request, Response> {
   readonly subject: Subject<Request, Response>;
   readonly #options: StateMachineSuiteOptions<Request, Response>;
   readonly #codec: Codec<Request, Response>;
@@ -145,19 +152,19 @@ export class StateMachineWorld<Request, Response> {
 
   private constructor(options: StateMachineSuiteOptions<Request, Response>, subject: Subject<Request, Response>) {
     this.#options = options;
-    this.#codec = refuseUndecodable(options.codec);
+    this.#codec = rejectUndecodable(options.codec);
     this.subject = subject;
     this.#subjects = [subject];
   }
 
   static async create<Request, Response>(
     options: StateMachineSuiteOptions<Request, Response>,
-  ): Promise<StateMachineWorld<Request, Response>> {
-    const subject = await Subject.open(await options.create(), refuseUndecodable(options.codec));
-    return new StateMachineWorld(options, subject);
+  ): Promise<StateMachineContext<Request, Response>> {
+    const subject = await Subject.open(await options.create(), rejectUndecodable(options.codec));
+    return new StateMachineContext(options, subject);
   }
 
-  /** Opens one more machine, in a place of its own. */
+  /** Opens another state machine on a new fixture. */
   async another(): Promise<Subject<Request, Response>> {
     const subject = await Subject.open(await this.#options.create(), this.#codec);
     this.#subjects.push(subject);
@@ -168,17 +175,17 @@ export class StateMachineWorld<Request, Response> {
     return this.#options.manyRequests ?? 10_000;
   }
 
-  /** Whether machines say that they keep their state. */
+  /** The `persistent` option of the suite. */
   get isPersistent(): boolean {
     return this.#options.persistent;
   }
 
-  /** Runs a check in one more world, with places of its own. */
-  async inAnother(check: (world: StateMachineWorld<Request, Response>) => Promise<void>): Promise<void> {
-    await runInWorld(check, () => StateMachineWorld.create(this.#options));
+  /** Runs a check in a separate context with new fixtures. */
+  async withNewContext(check: (context: StateMachineContext<Request, Response>) => Promise<void>): Promise<void> {
+    await runInContext(check, () => StateMachineContext.create(this.#options));
   }
 
-  /** Opens one more machine and applies the entries. */
+  /** Opens another state machine and applies the entries to it. */
   async anotherWith(entries: readonly Entry[]): Promise<Subject<Request, Response>> {
     const subject = await this.another();
     await subject.apply(entries);
@@ -196,7 +203,7 @@ export class StateMachineWorld<Request, Response> {
 
   failingRequest(term: Term, index: LogIndex): Entry {
     const { makeFailingRequest } = this.#options;
-    assert.ok(makeFailingRequest !== null, 'only for machines that have a failing request');
+    assert.ok(makeFailingRequest !== null, 'this case requires makeFailingRequest');
     return this.#normal(term, index, this.#codec.encodeRequest(makeFailingRequest()));
   }
 
@@ -212,7 +219,7 @@ export class StateMachineWorld<Request, Response> {
     return membershipEntry(logId(term, index), timeOf(index), uniformMembership(voters));
   }
 
-  /** Entries 1 to 60 of all kinds. */
+  /** Entries 1 to 60, of all kinds. */
   history(): Entry[] {
     return [
       this.membership(1, 1, [1]),
@@ -239,16 +246,16 @@ function timeOf(index: LogIndex): number {
   return 1_700_000_000_000 + 10 * index;
 }
 
-/** Bytes that the codec of a world refuses, whatever the application's codec would make of them. */
-const UNDECODABLE: Uint8Array = new TextEncoder().encode('these bytes are no request');
+/** A payload that the suite's codec always rejects, even if the application's codec could decode it. */
+const UNDECODABLE: Uint8Array = new TextEncoder().encode('an undecodable request');
 
-function refuseUndecodable<Request, Response>(codec: Codec<Request, Response>): Codec<Request, Response> {
+function rejectUndecodable<Request, Response>(codec: Codec<Request, Response>): Codec<Request, Response> {
   return {
     id: codec.id,
     encodeRequest: (request) => codec.encodeRequest(request),
     decodeRequest: (bytes) => {
       if (Buffer.compare(bytes, UNDECODABLE) === 0) {
-        throw new SerializationError('the bytes are no request');
+        throw new SerializationError('cannot decode the request');
       }
       return codec.decodeRequest(bytes);
     },
@@ -257,7 +264,7 @@ function refuseUndecodable<Request, Response>(codec: Codec<Request, Response>): 
   };
 }
 
-/** A snapshot as it travels between nodes. */
+/** A snapshot as it is sent between nodes. */
 export interface TakenSnapshot {
   readonly meta: SnapshotMeta;
   readonly codecId: string;
@@ -274,7 +281,7 @@ export async function takeSnapshot(machine: StateMachine<never, unknown>): Promi
   }
 }
 
-/** `null` for a machine whose state is not compared. */
+/** Returns `null` if the state machine does not compute checksums. */
 export async function checksumOf(machine: StateMachine<never, unknown>): Promise<string | null> {
   const view = await machine.snapshot();
   try {
@@ -292,10 +299,10 @@ export function metaOf({ applied }: StateSnapshot): SnapshotMeta {
   return { id, lastLogId: lastApplied, lastTimeMs, membership };
 }
 
-/** The bytes in pieces of another size than they were made in. */
-export async function* inPieces(bytes: Uint8Array, pieceBytes: number): AsyncGenerator<Uint8Array, void> {
-  for (let start = 0; start < bytes.byteLength; start += pieceBytes) {
-    yield bytes.slice(start, start + pieceBytes);
+/** Splits bytes into chunks of the given size. */
+export async function* inChunks(bytes: Uint8Array, chunkBytes: number): AsyncGenerator<Uint8Array, void> {
+  for (let start = 0; start < bytes.byteLength; start += chunkBytes) {
+    yield bytes.slice(start, start + chunkBytes);
   }
 }
 
@@ -303,11 +310,14 @@ export function expectApplied(actual: AppliedState, expected: AppliedState): voi
   assert.deepEqual(structuredClone(actual), structuredClone(expected));
 }
 
-/** What a machine must say that has applied these entries, of which the last is not missing. */
+/** Returns what `applied()` must report after these entries, which must include a membership entry. */
 export function appliedOf(entries: readonly Entry[]): AppliedState {
   const last = entries.at(-1);
   const change = entries.findLast(({ membership }) => membership !== null);
-  assert.ok(last !== undefined && change !== undefined && change.membership !== null, 'a membership and a last entry');
+  assert.ok(
+    last !== undefined && change !== undefined && change.membership !== null,
+    'the entries must include a membership entry',
+  );
   return {
     lastApplied: last.logId,
     lastTimeMs: last.timeMs,

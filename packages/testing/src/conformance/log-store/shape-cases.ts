@@ -1,13 +1,16 @@
-/** Log store cases of one form: write this, and the log must look like that, also to the next append and when reopened. */
+/**
+ * Table-driven log store cases. Each performs some writes and checks the resulting log by reading it, by appending to
+ * it, and after reopening it.
+ */
 import assert from 'node:assert/strict';
 import type { Entry, LogId, LogStore } from 'zlayer-consensus';
 import { logId, NO_LOG_ID } from 'zlayer-consensus/core';
-import type { Checks } from './conformance-suite.ts';
-import { expectEntries } from './expect.ts';
-import { type LogStoreWorld, readAll } from './log-store-world.ts';
-import { entriesOfEveryKind, sampleEntries, sampleEntry, sampleLog } from './sample-entries.ts';
+import type { Checks } from '../conformance-suite.ts';
+import { expectEntries } from '../expect.ts';
+import { entriesOfEveryKind, sampleEntries, sampleEntry, sampleLog } from '../sample-entries.ts';
+import { type LogStoreContext, readAll } from './context.ts';
 
-/** A log and how it comes about. */
+/** A sequence of writes and the log that it must produce. */
 interface LogShape {
   readonly write: (store: LogStore) => Promise<void>;
   readonly lastPurged: LogId;
@@ -22,7 +25,7 @@ function logWithout(count: number): readonly Entry[] {
   return LOG.slice(count);
 }
 
-/** Starts from the sample log. */
+/** Builds a case that starts from the sample log. */
 function fromSampleLog(write: (store: LogStore) => Promise<void>, expected: Omit<LogShape, 'write'>): LogShape {
   return {
     write: async (store) => {
@@ -34,19 +37,19 @@ function fromSampleLog(write: (store: LogStore) => Promise<void>, expected: Omit
 }
 
 const SHAPES: Readonly<Record<string, LogShape>> = {
-  'D-01 a new log is empty': {
+  'D-01 starts with an empty log': {
     write: async () => {},
     lastPurged: NO_LOG_ID,
     lastLogId: NO_LOG_ID,
     entries: [],
   },
-  'entries of every kind are read as they were written': {
+  'returns entries of every kind unchanged': {
     write: (store) => store.append(entriesOfEveryKind()),
     lastPurged: NO_LOG_ID,
     lastLogId: logId(1, 6),
     entries: entriesOfEveryKind(),
   },
-  'an append of nothing changes nothing': {
+  'ignores an empty append': {
     write: async (store) => {
       await store.append([]);
       await store.append([sampleEntry(1, 1)]);
@@ -56,7 +59,7 @@ const SHAPES: Readonly<Record<string, LogShape>> = {
     lastLogId: logId(1, 1),
     entries: [sampleEntry(1, 1)],
   },
-  'D-19 the last LogId is that of the last entry': {
+  'D-19 reports the last entry as the last LogId': {
     write: async (store) => {
       await store.append([sampleEntry(1, 1)]);
       await store.append(sampleEntries(2, 2, 4));
@@ -65,31 +68,31 @@ const SHAPES: Readonly<Record<string, LogShape>> = {
     lastLogId: logId(2, 3),
     entries: [sampleEntry(1, 1), ...sampleEntries(2, 2, 4)],
   },
-  'D-19 the last LogId is the last purged one when all entries are purged': fromSampleLog(
+  'D-19 reports the last purged LogId as the last LogId when all entries are purged': fromSampleLog(
     (store) => store.purge(logId(2, 11)),
     { lastPurged: logId(2, 11), lastLogId: logId(2, 11), entries: [] },
   ),
-  'D-21 a purge removes the first entry': fromSampleLog((store) => store.purge(logId(1, 1)), {
+  'D-21 purges the first entry': fromSampleLog((store) => store.purge(logId(1, 1)), {
     lastPurged: logId(1, 1),
     lastLogId: logId(2, 11),
     entries: logWithout(1),
   }),
-  'D-21 a purge removes everything up to and including its LogId': fromSampleLog((store) => store.purge(logId(2, 6)), {
+  'D-21 purges up to and including the given LogId': fromSampleLog((store) => store.purge(logId(2, 6)), {
     lastPurged: logId(2, 6),
     lastLogId: logId(2, 11),
     entries: logWithout(6),
   }),
-  'D-22 a purge beyond the end leaves an empty log that goes on after it': fromSampleLog(
+  'D-22 continues from the purged LogId after a purge beyond the end': fromSampleLog(
     (store) => store.purge(logId(2, 21)),
     { lastPurged: logId(2, 21), lastLogId: logId(2, 21), entries: [] },
   ),
-  'a purge of an empty log lets it go on after it': {
+  'continues from the purged LogId after a purge of an empty log': {
     write: (store) => store.purge(logId(4, 30)),
     lastPurged: logId(4, 30),
     lastLogId: logId(4, 30),
     entries: [],
   },
-  'a purge never goes back': fromSampleLog(
+  'never moves the purge point backwards': fromSampleLog(
     async (store) => {
       await store.purge(logId(2, 6));
       await store.purge(logId(2, 6));
@@ -98,43 +101,43 @@ const SHAPES: Readonly<Record<string, LogShape>> = {
     },
     { lastPurged: logId(2, 6), lastLogId: logId(2, 11), entries: logWithout(6) },
   ),
-  'a purge beyond the end never goes back': fromSampleLog(
+  'never moves the purge point backwards after a purge beyond the end': fromSampleLog(
     async (store) => {
       await store.purge(logId(2, 21));
       await store.purge(logId(2, 15));
     },
     { lastPurged: logId(2, 21), lastLogId: logId(2, 21), entries: [] },
   ),
-  'D-23 a truncate past the end removes nothing': fromSampleLog((store) => store.truncate(12), {
+  'D-23 removes nothing when truncating past the end': fromSampleLog((store) => store.truncate(12), {
     lastPurged: NO_LOG_ID,
     lastLogId: logId(2, 11),
     entries: LOG,
   }),
-  'D-24 a truncate from the first entry empties the log': fromSampleLog((store) => store.truncate(1), {
+  'D-24 empties the log when truncating from the first entry': fromSampleLog((store) => store.truncate(1), {
     lastPurged: NO_LOG_ID,
     lastLogId: NO_LOG_ID,
     entries: [],
   }),
-  'a truncate removes its index and everything after it': fromSampleLog((store) => store.truncate(6), {
+  'truncates the given index and all later entries': fromSampleLog((store) => store.truncate(6), {
     lastPurged: NO_LOG_ID,
     lastLogId: logId(2, 5),
     entries: LOG.slice(0, 5),
   }),
-  'a truncate of all entries after a purge leaves the last purged LogId': fromSampleLog(
+  'retains the last purged LogId when all remaining entries are truncated': fromSampleLog(
     async (store) => {
       await store.purge(logId(2, 6));
       await store.truncate(7);
     },
     { lastPurged: logId(2, 6), lastLogId: logId(2, 6), entries: [] },
   ),
-  'a truncate past the end of a purged log removes nothing': fromSampleLog(
+  'removes nothing when truncating past the end of a purged log': fromSampleLog(
     async (store) => {
       await store.purge(logId(2, 21));
       await store.truncate(22);
     },
     { lastPurged: logId(2, 21), lastLogId: logId(2, 21), entries: [] },
   ),
-  'entries of a later term take the place of truncated ones': fromSampleLog(
+  'replaces truncated entries with entries of a later term': fromSampleLog(
     async (store) => {
       await store.truncate(6);
       await store.append(sampleEntries(3, 6, 9));
@@ -147,21 +150,21 @@ const SHAPES: Readonly<Record<string, LogShape>> = {
       entries: [...LOG.slice(0, 5), ...sampleEntries(3, 6, 8), ...sampleEntries(4, 8, 10)],
     },
   ),
-  'D-25 an append follows what a purge left': fromSampleLog(
+  'D-25 appends after a purge': fromSampleLog(
     async (store) => {
       await store.purge(logId(1, 1));
       await store.append([sampleEntry(3, 12)]);
     },
     { lastPurged: logId(1, 1), lastLogId: logId(3, 12), entries: [...logWithout(1), sampleEntry(3, 12)] },
   ),
-  'an append follows a purge beyond the end': fromSampleLog(
+  'appends after a purge beyond the end': fromSampleLog(
     async (store) => {
       await store.purge(logId(5, 20));
       await store.append([sampleEntry(5, 21)]);
     },
     { lastPurged: logId(5, 20), lastLogId: logId(5, 21), entries: [sampleEntry(5, 21)] },
   ),
-  'a log that was discarded for a snapshot goes on after the snapshot': fromSampleLog(
+  'continues after the snapshot when the log was discarded for it': fromSampleLog(
     async (store) => {
       await store.truncate(1);
       await store.purge(logId(4, 8));
@@ -171,27 +174,27 @@ const SHAPES: Readonly<Record<string, LogShape>> = {
   ),
 };
 
-/** The log as it looks to readers, and to the next append. */
-export const shapeChecks: Checks<LogStoreWorld> = mapShapes('', async (world, shape) => {
-  await shape.write(world.store);
-  await expectLog(world.store, shape);
+/** Checks each log by reading it and appending to it. */
+export const shapeChecks: Checks<LogStoreContext> = mapShapes('', async (context, shape) => {
+  await shape.write(context.store);
+  await expectLog(context.store, shape);
 });
 
-/** The log as it looks when the store is opened again. */
-export const reopenedShapeChecks: Checks<LogStoreWorld> = mapShapes(', also when reopened', async (world, shape) => {
-  await shape.write(world.store);
-  const { lastPurged, lastLogId } = await world.reopen();
+/** Checks each log after reopening the store. */
+export const reopenedShapeChecks: Checks<LogStoreContext> = mapShapes(', when reopened', async (context, shape) => {
+  await shape.write(context.store);
+  const { lastPurged, lastLogId } = await context.reopen();
   assert.deepEqual({ lastPurged: { ...lastPurged }, lastLogId: { ...lastLogId } }, pointersOf(shape));
-  await expectLog(world.store, shape);
+  await expectLog(context.store, shape);
 });
 
 function mapShapes(
   suffix: string,
-  check: (world: LogStoreWorld, shape: LogShape) => Promise<void>,
-): Checks<LogStoreWorld> {
+  check: (context: LogStoreContext, shape: LogShape) => Promise<void>,
+): Checks<LogStoreContext> {
   const checks = Object.entries(SHAPES).map(([name, shape]) => [
     `${name}${suffix}`,
-    (world: LogStoreWorld) => check(world, shape),
+    (context: LogStoreContext) => check(context, shape),
   ]);
   return Object.fromEntries(checks);
 }

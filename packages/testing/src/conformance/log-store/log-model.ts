@@ -1,7 +1,7 @@
-/** What a log store must hold: the plainest log there can be, to compare with. */
+/** The reference model that log stores are compared with: a log held in an array. */
 import type { Entry, HardState, LogId, LogIndex, LogStore, LogStoreState } from 'zlayer-consensus';
 import { INITIAL_HARD_STATE, isSameLogId, NO_LOG_ID } from 'zlayer-consensus/core';
-import { isSameEntry } from './expect.ts';
+import { isSameEntry } from '../expect.ts';
 
 /** One write to a log store. */
 export type LogWrite =
@@ -12,7 +12,7 @@ export type LogWrite =
   | { readonly type: 'save-identity'; readonly clusterId: string }
   | { readonly type: 'save-committed'; readonly committed: LogId };
 
-/** A store, and what it said when it was opened. */
+/** A store and the state that its `open` returned. */
 export interface OpenedLog {
   readonly store: LogStore;
   readonly state: LogStoreState;
@@ -52,7 +52,7 @@ export function describeWrite(write: LogWrite): string {
   }
 }
 
-/** What an opened store holds. */
+/** The contents of an opened store. */
 export interface FoundLog {
   readonly state: LogStoreState;
   readonly entries: readonly Entry[];
@@ -63,7 +63,7 @@ interface LogModelState {
   readonly hardState: HardState;
   readonly lastPurged: LogId;
   readonly entries: readonly Entry[];
-  /** All that was ever saved: which of them is kept is up to the store. */
+  /** Every committed LogId ever saved. `saveCommitted` may write lazily, so the store may return any of them. */
   readonly committed: readonly LogId[];
 }
 
@@ -75,7 +75,7 @@ const EMPTY: LogModelState = {
   committed: [NO_LOG_ID],
 };
 
-/** A log as a plain array. Never changes: each write makes the next one. */
+/** An immutable log. Each write produces a new model. */
 export class LogModel {
   readonly #state: LogModelState;
 
@@ -103,7 +103,7 @@ export class LogModel {
     return this.#state.entries.at(-1)?.logId ?? this.#state.lastPurged;
   }
 
-  /** The greatest LogId that was saved as committed. */
+  /** The highest LogId that was saved as committed. */
   get lastCommitted(): LogId {
     return this.#state.committed.reduce((last, id) => (id.index > last.index ? id : last), NO_LOG_ID);
   }
@@ -112,7 +112,7 @@ export class LogModel {
     return new LogModel({ ...this.#state, ...this.#changesOf(write) });
   }
 
-  /** The entries of a range. */
+  /** Returns the entries in `[fromIndex, toIndex)`. */
   range(fromIndex: LogIndex, toIndex: LogIndex): readonly Entry[] {
     return this.#state.entries.filter(({ logId: { index } }) => index >= fromIndex && index < toIndex);
   }
@@ -194,7 +194,7 @@ function areSameEntries(actual: readonly Entry[], expected: readonly Entry[]): b
   );
 }
 
-/** Entries as runs of one term: `1:1-1:4 3:5`. */
+/** Formats entries as runs of equal terms: `1:1-1:4 3:5`. */
 export function describeEntries(entries: readonly Entry[]): string {
   const runs: { first: LogId; last: LogId }[] = [];
   for (const { logId } of entries) {

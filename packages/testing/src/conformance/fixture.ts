@@ -1,0 +1,169 @@
+/** Fixtures: the storage that an adapter under test uses, and the faults that can be injected into it. */
+import type { StoreIdentity } from 'zlayer-consensus';
+
+/**
+ * The storage behind one store, such as a directory, a database or a block of memory. It is initially empty.
+ *
+ * Only `make` is required. Each other method belongs to a capability, which is declared in the `capabilities` option of
+ * the suite. Cases that need an undeclared capability are listed in `notCovered`.
+ */
+export interface Fixture<Store> {
+  /**
+   * Creates an unopened store on this fixture's data. The previous store has been closed or crashed by then, except in
+   * the `lock` cases.
+   */
+  make(): Store | Promise<Store>;
+  /** Deletes the data, and releases any resources that crashed stores still hold. */
+  remove?(): void | Promise<void>;
+  /** A string that corruption errors must contain, such as the path. Omit it if there is none. */
+  readonly location?: string;
+  /**
+   * Kills the current store, so that none of its further operations reach the data. Required by `crash`.
+   *
+   * The store is never used or closed again, and its promises may stay pending. The next `make` represents a new
+   * process.
+   *
+   * @param seed Selects the kind of crash. After `kill -9`, everything written survives, synced or not. After a power
+   * failure, some or all unsynced writes are lost, and the last one may be torn. A fixture that simulates both finds
+   * more bugs.
+   */
+  crash?(seed: number): void | Promise<void>;
+  /**
+   * Allows the given number of disk operations, and blocks all later ones until `crash` is called. Blocked operations
+   * never complete. Required by `crash-points`.
+   *
+   * @returns A promise that resolves when the first operation is blocked. It never rejects.
+   */
+  freezeAfter?(operations: number): Promise<void>;
+  /**
+   * Makes the next write fail after writing some of its bytes, or makes the next sync fail. `full` makes every write
+   * fail until `clearFaults` is called. Required by `faults`.
+   */
+  failNext?(fault: FixtureFault): void;
+  /** Cancels the fault set by `failNext`, whether or not it has occurred. Required by `faults`. */
+  clearFaults?(): void;
+}
+
+/** The identity of the log that snapshot stores and state machines belong to in the suites. */
+export const LOG_IDENTITY: StoreIdentity = Object.freeze({
+  nodeId: 1,
+  instanceId: 'log-1',
+  clusterId: 'log-1/suite',
+  clusterName: 'suite',
+});
+
+/** The identity of a log that was restored or replaced. */
+export const OTHER_LOG_IDENTITY: StoreIdentity = Object.freeze({ ...LOG_IDENTITY, instanceId: 'log-2' });
+
+/** A disk error to inject. A database that only exposes commits fails its next commit for each of them. */
+export type FixtureFault = 'write' | 'sync' | 'full';
+
+/** Creates successive stores on one fixture, and closes them. */
+export class StoreLifecycle<Store extends { close(): Promise<void> }> {
+  readonly #fixture: Fixture<Store>;
+  #current: Store | null = null;
+  #isFreezing = false;
+
+  constructor(fixture: Fixture<Store>) {
+    this.#fixture = fixture;
+  }
+
+  /** Closes the current store and creates the next one. */
+  async next(): Promise<Store> {
+    await this.closeStore();
+    this.#current = await this.#fixture.make();
+    return this.#current;
+  }
+
+  /** Creates a second store without closing the current one. */
+  async beside(): Promise<Store> {
+    return await this.#fixture.make();
+  }
+
+  async closeStore(): Promise<void> {
+    const store = this.#current;
+    this.#current = null;
+    await store?.close();
+  }
+
+  /** Kills the current store. */
+  async crash(seed: number): Promise<void> {
+    this.#current = null;
+    this.#isFreezing = false;
+    await methodOf(this.#fixture, 'crash')(seed);
+  }
+
+  freezeAfter(operations: number): Promise<void> {
+    this.#isFreezing = true;
+    return methodOf(this.#fixture, 'freezeAfter')(operations);
+  }
+
+  failNext(fault: FixtureFault): void {
+    methodOf(this.#fixture, 'failNext')(fault);
+  }
+
+  clearFaults(): void {
+    methodOf(this.#fixture, 'clearFaults')();
+  }
+
+  async close(): Promise<void> {
+    try {
+      this.#fixture.clearFaults?.();
+      if (this.#isFreezing) {
+        // A store on a frozen disk would never finish closing.
+        await this.crash(0);
+      }
+      await this.closeStore();
+    } finally {
+      await this.#fixture.remove?.();
+    }
+  }
+}
+
+/** Returns an optional fixture method that a declared capability requires, bound to the fixture. */
+export function methodOf<P extends object, Name extends keyof P>(fixture: P, name: Name): NonNullable<P[Name]> {
+  const method = fixture[name];
+  if (typeof method !== 'function') {
+    throw new TypeError(`the fixture has no ${String(name)}() method, which the declared capabilities require`);
+  }
+  return method.bind(fixture);
+}
+
+/**
+ * A fault that a fixture can inject, or an optional guarantee of the store.
+ *
+ * - `crash`: the fixture can kill the current store, as a power failure would (`Fixture.crash`).
+ * - `crash-points`: it can do so at any single disk operation (`Fixture.freezeAfter`). Requires `crash`.
+ * - `faults`: it can make disk operations fail (`Fixture.failNext` and `Fixture.clearFaults`).
+ * - `corruption`: it can corrupt stored data (the fixture's `corrupt` method).
+ * - `lock`: an open store prevents a second store from opening the same data.
+ */
+export type FixtureCapability = 'crash' | 'crash-points' | 'faults' | 'corruption' | 'lock';
+
+const REASONS: Readonly<Record<FixtureCapability, string>> = {
+  crash: 'the fixture cannot crash a store',
+  'crash-points': 'the fixture cannot crash a store at a chosen disk operation',
+  faults: 'the fixture cannot make disk operations fail',
+  corruption: 'the fixture cannot corrupt stored data',
+  lock: 'the store does not lock its data against a second store',
+};
+
+/** Declares what the fixtures of a suite support. Cases that need more are listed in `notCovered`. */
+export interface CapabilityOptions {
+  /** True if the data survives closing a store and opening a new one on the same fixture. */
+  readonly persistent: boolean;
+  /** Optional capabilities of the fixtures. Default: none. */
+  readonly capabilities?: readonly FixtureCapability[];
+}
+
+/** Returns the reason to skip cases that need all of these capabilities, or `null` if they can run. */
+export function skipReasonFor(
+  { persistent, capabilities = [] }: CapabilityOptions,
+  ...needed: readonly FixtureCapability[]
+): string | null {
+  if (!persistent) {
+    return 'the store does not retain its data when it is closed (persistent: false)';
+  }
+  const missing = needed.find((capability) => !capabilities.includes(capability));
+  return missing === undefined ? null : `${REASONS[missing]} (capabilities: no '${missing}')`;
+}

@@ -1,0 +1,152 @@
+/** Snapshot store cases for corrupt data: the store must skip or reject it, and never return it as valid. */
+import assert from 'node:assert/strict';
+import { ConsensusError, type ErrorCode, SnapshotError, type StoredSnapshot } from 'zlayer-consensus';
+import type { Checks } from '../conformance-suite.ts';
+import {
+  CODEC_ID,
+  collect,
+  expectBytes,
+  expectOneOfLatest,
+  publishSnapshot,
+  type SampleSnapshot,
+  type SnapshotStoreContext,
+  type SnapshotStoreCorruption,
+  sampleSnapshot,
+  writeChunks,
+} from './context.ts';
+
+const [OLDER, NEWER] = [sampleSnapshot(10), sampleSnapshot(20)];
+
+const REJECTION_CODES: readonly ErrorCode[] = ['CORRUPTION', 'SNAPSHOT'];
+
+/** Number of different bit flips tried for each part. */
+const FLIPS = 16;
+
+/** Cases that need the `corruption` capability. */
+export const snapshotCorruptionChecks: Checks<SnapshotStoreContext> = {
+  'skips or rejects a snapshot with a flipped bit': (context) => eachFlip(context, 'bytes', expectSkippedOrRejected),
+
+  'skips or rejects a truncated snapshot': (context) =>
+    withCorruption(context, { part: 'bytes', type: 'cut', seed: 0 }, expectSkippedOrRejected),
+
+  'skips or rejects a snapshot with a flipped bit in its description': (context) =>
+    eachFlip(context, 'description', expectSkippedOrRejected),
+
+  'skips or rejects a snapshot with a truncated description': (context) =>
+    withCorruption(context, { part: 'description', type: 'cut', seed: 0 }, expectSkippedOrRejected),
+
+  'does not publish corrupt data when resuming a snapshot with a flipped bit': (context) =>
+    eachFlip(context, 'unfinished', expectCompletedOrRejected),
+
+  'does not publish corrupt data when resuming a truncated snapshot': (context) =>
+    withCorruption(context, { part: 'unfinished', type: 'cut', seed: 0 }, expectCompletedOrRejected),
+};
+
+async function eachFlip(
+  context: SnapshotStoreContext,
+  part: SnapshotStoreCorruption['part'],
+  check: (context: SnapshotStoreContext) => Promise<void>,
+): Promise<void> {
+  for (let seed = 0; seed < FLIPS; seed += 1) {
+    await withCorruption(context, { part, type: 'flip', seed }, check);
+  }
+}
+
+/** Fills and closes a store in a new fixture, corrupts it, and runs `check` on a new, unopened store. */
+async function withCorruption(
+  context: SnapshotStoreContext,
+  corruption: SnapshotStoreCorruption,
+  check: (context: SnapshotStoreContext) => Promise<void>,
+): Promise<void> {
+  await context.withNewContext(async (fresh) => {
+    await publishSnapshot(fresh.store, OLDER);
+    if (corruption.part === 'unfinished') {
+      const writer = await fresh.store.create(NEWER.meta, CODEC_ID);
+      await writeChunks(writer, NEWER.chunks.slice(0, -1));
+      await writer.close({ keep: true });
+    } else {
+      await publishSnapshot(fresh.store, NEWER);
+    }
+    await fresh.closeStore();
+    await fresh.corrupt(corruption);
+    await fresh.makeNext();
+    await check(fresh);
+  });
+}
+
+/** With the latest snapshot corrupt, the store may fail, return the previous snapshot or none, or repair the latest. */
+async function expectSkippedOrRejected(context: SnapshotStoreContext): Promise<void> {
+  const found = await rejectedOr(() => readNewest(context));
+  if (found === 'rejected') {
+    await fallsBack(context);
+    return;
+  }
+  await expectOneOfLatest(context, [NEWER, OLDER, null]);
+  await publishSnapshot(context.store, sampleSnapshot(30));
+  await context.reopen();
+  await expectOneOfLatest(context, [sampleSnapshot(30)]);
+}
+
+/** A store that retains older snapshots must fall back to the previous one on `discardLatest`. */
+async function fallsBack(context: SnapshotStoreContext): Promise<void> {
+  const { store } = context;
+  if (context.found === null || store.discardLatest === undefined) {
+    return;
+  }
+  context.found = await store.discardLatest(new Error('the snapshot data is corrupt'));
+  await expectOneOfLatest(context, [OLDER, null]);
+}
+
+/** Opens the store and reads its latest snapshot to the end. */
+async function readNewest(context: SnapshotStoreContext): Promise<StoredSnapshot | null> {
+  const found = await context.open();
+  const reader = await context.store.latest();
+  try {
+    assert.deepEqual(reader?.snapshot ?? null, found, 'latest() and open() disagree');
+    if (reader !== null) {
+      await collect(reader.chunks(0));
+    }
+  } finally {
+    await reader?.close();
+  }
+  return found;
+}
+
+/** With an unfinished snapshot corrupt, resuming must either publish the correct bytes or publish nothing. */
+async function expectCompletedOrRejected(context: SnapshotStoreContext): Promise<void> {
+  await context.open();
+  await expectOneOfLatest(context, [OLDER]);
+  const outcome = await rejectedOr(() => complete(context, NEWER));
+  await context.reopen();
+  await expectOneOfLatest(context, [outcome === 'rejected' ? OLDER : NEWER]);
+  if (outcome === 'rejected') {
+    // A second attempt must succeed.
+    await complete(context, NEWER);
+  }
+}
+
+async function complete({ store }: SnapshotStoreContext, sample: SampleSnapshot): Promise<void> {
+  const writer = await store.create(sample.meta, CODEC_ID);
+  try {
+    await writer.write(sample.bytes.slice(writer.offsetBytes));
+    if (writer.checksum !== sample.stored.checksum) {
+      // A receiving node compares this checksum with the sender's before it restores anything.
+      throw new SnapshotError('checksum mismatch');
+    }
+    expectBytes(await collect(writer.chunks()), sample.bytes);
+    assert.deepEqual(await writer.publish(), sample.stored);
+  } finally {
+    await writer.close({ keep: false });
+  }
+}
+
+async function rejectedOr<Value>(call: () => Promise<Value>): Promise<Value | 'rejected'> {
+  try {
+    return await call();
+  } catch (error) {
+    if (ConsensusError.is(error) && REJECTION_CODES.includes(error.code)) {
+      return 'rejected';
+    }
+    throw error;
+  }
+}

@@ -1,0 +1,31 @@
+/** The contract of the `SnapshotStore` port as runnable test cases. */
+
+import { type ConformanceSuite, makeSuite } from '../conformance-suite.ts';
+import { skipReasonFor } from '../fixture.ts';
+import { reopenedSnapshotChecks, resumeChecks, snapshotChecks, snapshotLockChecks } from './basic-cases.ts';
+import { SnapshotStoreContext, type SnapshotStoreSuiteOptions } from './context.ts';
+import { snapshotCorruptionChecks } from './corruption-cases.ts';
+import { snapshotCrashChecks, snapshotCrashPointChecks } from './crash-cases.ts';
+import { snapshotFaultChecks } from './fault-cases.ts';
+
+/**
+ * Creates the conformance suite for a `SnapshotStore`. Each case runs on its own fixture.
+ *
+ * Cases for crashes, disk errors, corruption and locking run only if `capabilities` declares support for them.
+ * Otherwise they are listed in `notCovered`.
+ */
+export function snapshotStoreSuite(options: SnapshotStoreSuiteOptions): ConformanceSuite {
+  return makeSuite(
+    [
+      { checks: snapshotChecks, skipReason: null },
+      { checks: resumeChecks, skipReason: null },
+      { checks: reopenedSnapshotChecks, skipReason: skipReasonFor(options) },
+      { checks: snapshotLockChecks, skipReason: skipReasonFor(options, 'lock') },
+      { checks: snapshotCrashChecks, skipReason: skipReasonFor(options, 'crash') },
+      { checks: snapshotCrashPointChecks, skipReason: skipReasonFor(options, 'crash', 'crash-points') },
+      { checks: snapshotFaultChecks, skipReason: skipReasonFor(options, 'faults') },
+      { checks: snapshotCorruptionChecks, skipReason: skipReasonFor(options, 'corruption') },
+    ],
+    () => SnapshotStoreContext.create(options),
+  );
+}
