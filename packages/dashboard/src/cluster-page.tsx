@@ -1,4 +1,4 @@
-/** A cluster at a glance: the verdict, the members, what happened, and how fast it is. */
+/** The main view: a summary, the members, recent events and latencies. */
 import type { ClusterStatus, StatusUpdate } from 'zlayer-consensus/operations';
 import { LatencyChart } from './latency-chart.tsx';
 import { Members } from './members.tsx';
@@ -15,10 +15,10 @@ export interface ClusterPageProps {
 
 export function ClusterPage({ latest, updates, history, isAnswering, token }: ClusterPageProps) {
   const { mayAct } = latest;
-  // Of what a silent node said last, only the members still hold: nothing green may be left.
+  // If the node stops responding, only its member list stays valid. Nothing may still be shown as healthy.
   const status: ClusterStatus = isAnswering ? latest.status : { ...latest.status, state: 'shutdown', leader: null };
   const verdict = verdictOf(latest.status, isAnswering);
-  // The verdict says so itself.
+  // The summary already reports this.
   const reasons = status.health.reasons.filter(({ code }) => code !== 'NO_LEADER' && code !== 'STOPPED');
   return (
     <main>
@@ -53,7 +53,7 @@ function Leader({ status: { leader, leaderSinceMs, term, nodeId } }: { readonly 
   return (
     <p class="leader">
       Node {leader.id} leads{since}, in term {term}.{' '}
-      {leader.id !== nodeId && <a href={`//${leader.address}${location.pathname}`}>See it as the leader does</a>}
+      {leader.id !== nodeId && <a href={`//${leader.address}${location.pathname}`}>Open the leader's dashboard</a>}
     </p>
   );
 }

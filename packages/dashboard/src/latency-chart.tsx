@@ -1,4 +1,4 @@
-/** How many requests the leader answered in the last two minutes, and how long they took. */
+/** The leader's request rate and latency over the last two minutes. */
 import { useEffect, useRef } from 'preact/hooks';
 import uPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
@@ -6,7 +6,7 @@ import type { ClusterStatus, StatusUpdate } from 'zlayer-consensus/operations';
 
 const HEIGHT = 150;
 
-/** What is drawn at least, s; it grows with what there is. */
+/** The minimum time span of the chart, in seconds. It grows with the available data. */
 const SPAN_MIN = 30;
 
 export function LatencyChart({ updates }: { readonly updates: readonly StatusUpdate[] }) {
@@ -57,11 +57,11 @@ export function LatencyChart({ updates }: { readonly updates: readonly StatusUpd
 interface Point {
   readonly second: number;
   readonly rate: number;
-  /** 99 % took at most so long. */
+  /** The 99th percentile of the latency. */
   readonly slowMs: number | null;
 }
 
-/** What came between one update and the next. */
+/** Computes the rate and latency between consecutive updates. */
 function pointsOf(updates: readonly StatusUpdate[]): readonly Point[] {
   return updates.slice(1).map(({ status }, index) => {
     const before = updates[index]?.status ?? status;
@@ -87,7 +87,7 @@ function countsOf({ durations }: ClusterStatus): readonly number[] {
 }
 
 function optionsOf(element: HTMLElement): uPlot.Options {
-  // A canvas knows no variables, so the browser is asked what they come to.
+  // A canvas cannot use CSS variables, so their computed values are looked up.
   const colour = (name: string): string => {
     element.style.color = `var(${name})`;
     const { color } = getComputedStyle(element);

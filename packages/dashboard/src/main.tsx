@@ -1,4 +1,4 @@
-/** The page of a cluster: asks for a token if one is needed, then shows what the node tells, as long as it tells. */
+/** The dashboard: prompts for a token if one is needed, then displays the node's status stream. */
 import { render } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { StatusUpdate } from 'zlayer-consensus/operations';
@@ -6,7 +6,7 @@ import { ClusterPage } from './cluster-page.tsx';
 import './style.css';
 import { readUpdates, Unauthorized } from './updates.ts';
 
-/** How long to wait before a node is asked again that did not answer. */
+/** The delay before reconnecting to a node that did not respond. */
 const RETRY_MS = 1000;
 
 interface Watched {
@@ -16,7 +16,7 @@ interface Watched {
   readonly needsToken: boolean;
 }
 
-/** Two minutes of them are drawn. */
+/** Two minutes of updates are retained for the chart. */
 const UPDATES_MAX = 121;
 const HISTORY_MAX = 200;
 
@@ -36,7 +36,7 @@ function App() {
   }
   const latest = updates.at(-1);
   if (latest === undefined) {
-    return <p class="wait">{isAnswering ? 'Asking the node …' : 'This node does not answer.'}</p>;
+    return <p class="wait">{isAnswering ? 'Connecting to the node …' : 'This node is not responding.'}</p>;
   }
   return <ClusterPage latest={latest} updates={updates} history={history} isAnswering={isAnswering} token={token} />;
 }
@@ -54,7 +54,7 @@ async function follow(
         isFirst = false;
         set(({ updates, history }) => ({
           updates: [...updates, update].slice(-UPDATES_MAX),
-          // A new stream begins with all that the node remembers.
+          // A new stream begins with the node's whole history.
           history: [...(isAgain ? [] : history), ...update.history].slice(-HISTORY_MAX),
           isAnswering: true,
           needsToken: false,
@@ -74,10 +74,10 @@ async function follow(
   }
 }
 
-/** A node tells every second. One that stands still, or whose machine is gone, closes no connection. */
+/** A node sends an update every second. A paused node or a lost machine does not close the connection. */
 const SILENCE_MS = 5000;
 
-/** Fails when the node falls silent. */
+/** Fails if the node stops sending updates. */
 async function* liveUpdates(token: string | null, signal: AbortSignal): AsyncGenerator<StatusUpdate> {
   const silence = new AbortController();
   const startTimer = () => setTimeout(() => silence.abort(), SILENCE_MS);
@@ -103,9 +103,9 @@ function TokenForm({ isWrong, onToken }: { readonly isWrong: boolean; readonly o
     <form class="token" onSubmit={onSubmit}>
       <h1>Cluster</h1>
       <input name="cluster" autocomplete="username" value={location.host} hidden />
-      <label for="token">Token of the cluster, or one for reading</label>
+      <label for="token">Cluster token or read-only token</label>
       <input id="token" name="token" type="password" autocomplete="current-password" required autofocus />
-      {isWrong && <p role="alert">The node does not know this token.</p>}
+      {isWrong && <p role="alert">The node rejected this token.</p>}
       <button type="submit">Show</button>
       <p class="quiet">It stays in this page until you close or reload it.</p>
     </form>

@@ -1,4 +1,4 @@
-/** Who takes part, who is behind, and what can be done about it. */
+/** The table of members, with their replication status and the available actions. */
 import { useRef, useState } from 'preact/hooks';
 import type { ClusterStatus, MemberStatus } from 'zlayer-consensus/operations';
 import { act } from './updates.ts';
@@ -10,7 +10,7 @@ interface MembersProps {
   readonly token: string | null;
 }
 
-/** What is asked before it is done: the consequence in words. */
+/** A confirmation dialog that states the consequence of an action. */
 interface Question {
   readonly title: string;
   readonly consequence: string;
@@ -31,7 +31,7 @@ export function Members({ status, mayAct, token }: MembersProps) {
     if (dialog.current?.returnValue !== 'yes' || question === null) {
       return;
     }
-    // Some browsers leave it as it is when the next question is closed with Escape.
+    // Some browsers keep the old value when the next dialog is closed with Escape.
     dialog.current.returnValue = '';
     setOutcome(`${question.title} …`);
     const problem = await act(token, question.action, question.request);
@@ -112,12 +112,12 @@ export function Members({ status, mayAct, token }: MembersProps) {
 function State({ member, state }: { readonly member: MemberStatus; readonly state: ClusterStatus['state'] }) {
   const { lag, contactAgeMs } = member;
   if (state !== 'leader' || lag === null || contactAgeMs === null) {
-    return <span class="quiet">only a leader knows</span>;
+    return <span class="quiet">known only to the leader</span>;
   }
   if (isSilent(member)) {
-    return <span class="bad">silent for {Math.round(contactAgeMs / 1000)} s</span>;
+    return <span class="bad">unreachable for {Math.round(contactAgeMs / 1000)} s</span>;
   }
-  // Some are always on their way.
+  // A few entries are always in flight.
   if (lag < LEVEL_ENTRIES) {
     return <span class="good">up to date</span>;
   }
@@ -133,8 +133,8 @@ function questionsOf(member: MemberStatus, status: ClusterStatus): readonly Ques
   const remove: Question = {
     title: `Remove node ${id}`,
     consequence:
-      `It gets no more data. ${voters} voters are left, of which ${mayFail === 0 ? 'none' : mayFail} may fail. ` +
-      'Stop its process afterwards. To come back it needs an empty directory.',
+      `The node stops receiving data. ${voters} voters are left, of which ${mayFail === 0 ? 'none' : mayFail} may fail. ` +
+      'Stop its process afterwards. To rejoin, it needs an empty directory.',
     button: 'Remove',
     action: 'remove',
     request: { id },
@@ -143,16 +143,16 @@ function questionsOf(member: MemberStatus, status: ClusterStatus): readonly Ques
     return [];
   }
   if (role === 'learner') {
-    const consequence = 'It counts for majorities from then on: writes may wait for it.';
+    const consequence = 'The node then counts towards the quorum, so writes may wait for it.';
     const request = { id, address };
-    return [{ title: `Give node ${id} a vote`, consequence, button: 'Promote', action: 'add', request }, remove];
+    return [{ title: `Promote node ${id} to voter`, consequence, button: 'Promote', action: 'add', request }, remove];
   }
   if (isSilent(member)) {
     return [remove];
   }
   const consequence = 'Writes wait for a moment, and none fails.';
   return [
-    { title: `Have node ${id} lead`, consequence, button: 'Make leader', action: 'transfer', request: { id } },
+    { title: `Transfer leadership to node ${id}`, consequence, button: 'Make leader', action: 'transfer', request: { id } },
     remove,
   ];
 }

@@ -1,4 +1,4 @@
-/** What happened, newest first. */
+/** Recent events, newest first. */
 import type { StatusUpdate } from 'zlayer-consensus/operations';
 
 const WORDS = { debug: '', info: '', warn: 'Warning: ', error: 'Error: ' } as const;
@@ -7,7 +7,7 @@ export function Timeline({ history }: Pick<StatusUpdate, 'history'>) {
   const lines = [...history].reverse();
   return (
     <section aria-labelledby="happened">
-      <h2 id="happened">What happened</h2>
+      <h2 id="happened">Recent events</h2>
       {lines.length === 0 && <p class="quiet">Nothing since the node started.</p>}
       <ol class="timeline">
         {lines.map(({ number, atMs, level, message }) => (

@@ -1,10 +1,10 @@
-/** Talks to the node that served this page. The token travels in a header, never in an address. */
+/** The HTTP client for the node that served this page. The token is sent in a header, never in a URL. */
 import type { StatusUpdate } from 'zlayer-consensus/operations';
 
 /** The token is missing or wrong. */
 export class Unauthorized extends Error {}
 
-/** Where this page is, without its name: the node may have another prefix. */
+/** The directory of this page's URL, because the node may use another prefix. */
 const BASE = location.pathname.replace(/[^/]*$/, '');
 
 function headersOf(token: string | null): Record<string, string> {
@@ -30,7 +30,7 @@ export async function* readUpdates(token: string | null, signal: AbortSignal): A
   }
 }
 
-/** Resolves with `null` when it is done, or with what went wrong. */
+/** Resolves with `null` on success, or with an error message. */
 export async function act(token: string | null, name: string, request: object): Promise<string | null> {
   const options = { method: 'POST', headers: headersOf(token), body: JSON.stringify(request) };
   try {
@@ -38,6 +38,6 @@ export async function act(token: string | null, name: string, request: object): 
     const { error } = (await response.json()) as { readonly error?: { readonly message: string } };
     return error?.message ?? null;
   } catch {
-    return 'the node did not answer: look whether it was done';
+    return 'the node did not respond: check whether the action took effect';
   }
 }

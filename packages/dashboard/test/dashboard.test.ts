@@ -1,4 +1,4 @@
-/** The page in a real browser: from the token to a failover, and what a person does about it. */
+/** Tests the dashboard in a real browser: token entry, a failover, and an operator's actions. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -16,7 +16,7 @@ type Node = ConsensusNode<string, number, string[]>;
 
 const SILENT = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
 
-/** What a page must show as text, and never run. */
+/** Markup that the page must display as text and never execute. */
 const MARKUP = '<img src=x onerror="document.title=1">';
 
 async function startNodes(t: TestContext): Promise<readonly Node[]> {
@@ -40,7 +40,7 @@ async function startNodes(t: TestContext): Promise<readonly Node[]> {
   return nodes;
 }
 
-/** `null` where there is none, which the output says. */
+/** Returns `null`, and skips the test, if no browser is installed. */
 async function openBrowser(t: TestContext): Promise<Browser | null> {
   const executablePath = spawnSync('which', ['chromium'], { encoding: 'utf8' }).stdout.trim();
   if (executablePath === '') {
@@ -62,7 +62,7 @@ async function logIn(page: Page, node: Node): Promise<void> {
   await page.getByRole('button', { name: 'Show' }).click();
 }
 
-/** Over two minutes of a node that in the end leads 9 voters and 100 learners, with addresses that nobody should have. */
+/** Streams two minutes of updates from a leader of 9 voters and 100 learners whose addresses contain markup. */
 function manyMembers(node: Node): string {
   const status = clusterStatus(node.raft);
   const [member] = status.members;
@@ -87,7 +87,7 @@ async function showLargeClusterThatFreezes(t: TestContext, page: Page, node: Nod
     }
   });
   t.after(() => closeServer(server));
-  // The time of the page stands still until it is moved.
+  // The page's clock advances only when the test advances it.
   await page.clock.install({ time: 0 });
   await page.clock.pauseAt(3_600_000);
   await page.goto(`http://${await listen(server)}/raft/ui`);
@@ -98,7 +98,7 @@ async function showLargeClusterThatFreezes(t: TestContext, page: Page, node: Nod
   assert.ok(heightPx < 2500, 'the list scrolls by itself');
   assert.notEqual(await page.title(), '1');
   await page.clock.runFor(5000);
-  await page.getByRole('heading', { name: `Node ${node.nodeId} does not answer` }).waitFor();
+  await page.getByRole('heading', { name: `Node ${node.nodeId} is not responding` }).waitFor();
   assert.equal(await page.locator('.good, td button').count(), 0);
 }
 
@@ -108,7 +108,7 @@ describe('the dashboard', () => {
     assert.ok(readFileSync(TARGET, 'utf8') === built, 'run: npm run page -w zlayer-consensus-dashboard');
   });
 
-  test('leads a person through a failover', async (t) => {
+  test('guides an operator through a failover', async (t) => {
     const browser = await openBrowser(t);
     if (browser === null) {
       return;
@@ -126,7 +126,7 @@ describe('the dashboard', () => {
     await page.goto(`http://${follower.address}/raft/ui`);
     await page.getByLabel('Token').fill('wrong');
     await page.getByRole('button', { name: 'Show' }).click();
-    await page.getByText('The node does not know this token').waitFor();
+    await page.getByText('The node rejected this token').waitFor();
     await logIn(page, follower);
     await page.getByRole('heading', { name: `Node ${leader.nodeId} leads` }).waitFor();
     assert.equal(await page.locator('h1').textContent(), MARKUP);
@@ -144,7 +144,7 @@ describe('the dashboard', () => {
     await page.getByText(`Node ${next.nodeId} leads since`).waitFor();
     await logIn(page, next);
     await page.getByRole('heading', { name: 'At risk' }).waitFor();
-    await page.getByText(`Node ${leader.nodeId} does not answer.`).waitFor();
+    await page.getByText(`Node ${leader.nodeId} is not responding.`).waitFor();
 
     const remove = page.getByRole('button', { name: `Remove node ${leader.nodeId}` });
     await remove.click();

@@ -38,7 +38,7 @@ export function renderReport(result: ChaosResult): string {
 </header>
 ${findings(result)}
 ${tiles(result)}
-<h2>What happened</h2>
+<h2>Recent events</h2>
 <p class="legend"><span class="key ok"></span>ok <span class="key failed"></span>failed: certainly not done
 <span class="key unknown"></span>unknown: perhaps done, perhaps later <span class="key outage"></span>no success for
 ${duration(result.outageMs)} or longer <span class="key fault"></span>a fault</p>

@@ -374,7 +374,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
   /**
    * Would writes go on at once if this member were stopped now? For restarts of one node after the other: ask the leader
    * before each, and stop a node only on `true`.
-   * @throws NotLeaderError elsewhere: only a leader knows who answers
+   * @throws NotLeaderError elsewhere: known only to the leader who answers
    */
   canStop(nodeId: NodeId): boolean {
     this.#assertMember();

@@ -1,4 +1,4 @@
-/** The rights to look at a node, and to change the cluster through it. */
+/** Determines whether an HTTP caller may read a node's status, or also change the cluster. */
 import type { IncomingMessage } from 'node:http';
 import { isIP } from 'node:net';
 import { UnauthenticatedError } from '../base/errors.ts';
@@ -14,7 +14,7 @@ export interface AccessConfig extends TrustConfig {
   readonly clusterName: string | null;
 }
 
-/** What a caller proved. A certificate of another cluster proves nothing here. */
+/** Returns the access that the request's credential grants. A certificate of another cluster grants none. */
 export function accessOf(request: IncomingMessage, config: AccessConfig): Access {
   try {
     const { authorization } = request.headers;
@@ -35,21 +35,21 @@ export function accessOf(request: IncomingMessage, config: AccessConfig): Access
 }
 
 /**
- * A page from elsewhere can have its own name lead to this machine, and then read whatever is served here without a
- * credential. It can't have a name that is none of its own.
+ * Protects against DNS rebinding: a web page can point its own host name at this machine and then read everything that
+ * is served without a credential. Such a request cannot have `localhost` or an IP address as its `Host`.
  */
 function isNamedLocally({ headers: { host = '' } }: IncomingMessage): boolean {
   const name = host.replace(/:\d+$/, '').replace(/^\[(.*)\]$/, '$1');
   return name === 'localhost' || isIP(name) !== 0;
 }
 
-/** @throws HttpRefusal */
+/** Throws with status 401 without a valid credential, and 403 if the credential is read-only. */
 export function requireAccess(access: Access, needed: 'read' | 'act'): void {
   if (access === 'none') {
     throw new HttpRefusal('unauthenticated', new UnauthenticatedError('the credential is missing or wrong'));
   }
   if (needed === 'act' && access !== 'act') {
-    const cure = 'give the nodes an authToken, and send that: without one, and with the readToken, one can only look';
-    throw new HttpRefusal('unauthenticated', new UnauthenticatedError(cure), 403);
+    const hint = 'changes require the authToken of the cluster; without it, or with the readToken, access is read-only';
+    throw new HttpRefusal('unauthenticated', new UnauthenticatedError(hint), 403);
   }
 }

@@ -1,4 +1,4 @@
-/** A cluster as one of its nodes sees it, ready for JSON. */
+/** One node's view of the cluster, as JSON-serializable data. */
 
 import { BUCKET_ENDS_MS } from '../base/histogram.ts';
 import { canStop, faultTolerance } from '../cluster/cluster-view.ts';
@@ -10,17 +10,22 @@ import { type LeaderInfo, leaderInfo } from '../rpc/leadership.ts';
 import type { NodeHealth } from './health-reason.ts';
 import type { RaftMetrics } from './metrics.ts';
 
-/** A voter; one that gets everything and votes on nothing; or, while a change is under way, one that becomes or was a voter. */
+/**
+ * `joining` and `leaving` occur during joint consensus: the member is a voter only in the new, or only in the old,
+ * config.
+ */
 export type MemberRole = 'voter' | 'learner' | 'joining' | 'leaving';
 
-/** What is known of a member; of other members only a leader knows more than where they are. */
+/**
+ * The status of one member. Only a leader knows the lag and reachability of other members; elsewhere they are `null`.
+ */
 export interface MemberStatus {
   readonly id: NodeId;
   readonly address: string;
   readonly role: MemberRole;
-  /** How many entries it lacks. */
+  /** The number of entries that the member lacks. */
   readonly lag: number | null;
-  /** How long ago it was last heard, ms. */
+  /** The time since the member's last response, in ms. */
   readonly contactAgeMs: number | null;
   readonly isReachable: boolean | null;
   /** The member may have lost entries that it acknowledged, and has not received all of them again. */
@@ -31,7 +36,7 @@ export interface MemberStatus {
   readonly canStop: boolean | null;
 }
 
-/** What was measured since the node started, by the upper ends of the buckets in ms; the last bucket has none. */
+/** Latency histograms since the node started. `bucketEndsMs` are upper bounds; the last bucket is unbounded. */
 export interface Durations {
   readonly bucketEndsMs: readonly number[];
   readonly counts: Readonly<Record<string, readonly number[]>>;
@@ -39,7 +44,7 @@ export interface Durations {
 
 /** What `zlayer-consensus status` and the dashboard show. */
 export interface ClusterStatus {
-  /** When this was so, in ms since 1970, by the clock of the node. */
+  /** The time of this status by the node's wall clock, in ms since 1970. */
   readonly atMs: number;
   readonly clusterName: string;
   /** Distinguishes clusters that have the same name; `null` until the node has joined one. */
@@ -56,7 +61,7 @@ export interface ClusterStatus {
   readonly appliedIndex: number;
   readonly snapshotIndex: number;
   readonly health: NodeHealth;
-  /** How many more voters may fail; `null` on a node that does not lead. */
+  /** The number of further voter failures that the cluster tolerates; `null` unless this node is the leader. */
   readonly faultTolerance: number | null;
   readonly members: readonly MemberStatus[];
   readonly durations: Durations;
@@ -64,7 +69,7 @@ export interface ClusterStatus {
 
 const SHOWN_DURATIONS = ['propose.ms', 'persist.ms', 'apply.ms', 'event-loop.late.ms'] as const;
 
-/** Works at once and in any condition of the node, also when it has stopped. */
+/** Returns the status without I/O. Also works on a stopped node. */
 export function clusterStatus(raft: Raft<unknown, unknown>): ClusterStatus {
   const { runtime } = raft;
   const metrics = raft.metrics();

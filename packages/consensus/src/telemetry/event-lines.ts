@@ -1,35 +1,35 @@
-/** Events in the words of an operator: what happened, to whom, and what to do. */
+/** Turns events into log messages for operators. */
 import type { Logger } from '../ports/telemetry.ts';
 import type { NodeEvent } from './events.ts';
 
 export interface EventLine {
   readonly level: keyof Logger;
-  /** Lines about the same thing take each other's place when they come too fast. */
+  /** The key for rate limiting: of frequent lines with the same subject, only the newest is logged. */
   readonly subject: string;
   readonly message: string;
   readonly fields?: object;
 }
 
-/** `null`: not worth a line. */
+/** Returns `null` for events that are not logged. */
 export function lineOf(event: NodeEvent, nodeId: number): EventLine | null {
-  // The entry under a type takes the events of that type.
+  // Safe: the function under each key handles events of that type.
   const describe = LINES[event.type] as (event: NodeEvent, nodeId: number) => EventLine | null;
   return describe(event, nodeId);
 }
 
 const SLOW = {
-  disk: 'a write to the log is slow: if it recurs, look at what else uses the disk',
+  disk: 'a write to the log is slow: if it recurs, check what else uses the disk',
   apply: 'apply is slow: if it recurs, make requests smaller',
   snapshot: "writes wait while a snapshot is built: for a large state in memory, see 'mutableLevels'",
   'event-loop': 'the event loop was blocked: if it recurs, look for long tasks, or too little CPU',
-  leader: 'the disk of this leader is slower than those of the others: it hands over',
+  leader: 'the disk of this leader is slower than those of its followers: transferring leadership',
 } as const;
 
 const LINES: {
   readonly [Type in NodeEvent['type']]: (event: NodeEvent & { type: Type }, nodeId: number) => EventLine | null;
 } = {
   'role-changed': ({ role, term, leaderId }, nodeId) => {
-    // Candidates come and go; that no leader is found has a line of its own.
+    // Candidates are not logged. `EventLog` reports a missing leader once it has lasted longer than an election.
     if (leaderId === null) {
       return null;
     }
@@ -53,7 +53,7 @@ const LINES: {
   'action-requested': ({ action, message }) => ({ level: 'info', subject: message, message, fields: { action } }),
   waiting: ({ for: reasons }) => ({
     level: 'info',
-    // Once there are members, their line takes the place of one that had to wait.
+    // Shares its subject with membership changes, so that a delayed line is dropped once the cluster has formed.
     subject: 'membership',
     message: `the cluster can't form yet: ${reasons.join('; ')}`,
     fields: { waitingFor: reasons },
@@ -62,7 +62,7 @@ const LINES: {
   'snapshot-installed': ({ from }) => ({
     level: 'info',
     subject: 'snapshot',
-    message: `took a snapshot from node ${from}`,
+    message: `installed a snapshot from node ${from}`,
   }),
   'snapshot-failed': ({ peer, error }) => {
     const what = peer === null ? 'a snapshot could not be built' : `a snapshot could not be sent to node ${peer}`;
@@ -71,7 +71,7 @@ const LINES: {
   },
   'request-failed': ({ logId: { term, index }, isUndone, error }) => {
     const rest = isUndone ? 'nothing of it was applied' : 'the state may be half changed';
-    const message = `apply threw for the request of entry ${term}:${index}; ${rest}, on every node alike`;
+    const message = `apply threw for the request of entry ${term}:${index}; ${rest}, identically on every node`;
     return { level: isUndone ? 'info' : 'warn', subject: 'apply', message, fields: { error } };
   },
   'log-purged': () => null,
@@ -90,7 +90,7 @@ const LINES: {
   'peer-refused': ({ peer, error }) => ({
     level: 'error',
     subject: `node ${peer}`,
-    message: `node ${peer} and this node refuse each other: ${error.message}`,
+    message: `node ${peer} and this node rejected each other: ${error.message}`,
     fields: { peer, error },
   }),
   'peer-recovering': ({ peer }) => ({
@@ -111,7 +111,7 @@ const LINES: {
   }),
   slow: ({ what, ms }) => ({ level: 'warn', subject: `slow ${what}`, message: SLOW[what], fields: { ms } }),
   'reason-stated': ({ reason: { code, message } }) => ({
-    // These belong to every restart.
+    // These occur at every restart.
     level: code === 'DRAINING' || code === 'CATCHING_UP' ? 'info' : 'error',
     subject: code,
     message,
@@ -123,6 +123,6 @@ const LINES: {
     if (error === null) {
       return { level: 'info', subject: 'stopped', message: 'the node was shut down' };
     }
-    return { level: 'error', subject: 'stopped', message: 'the node stops for good', fields: { error } };
+    return { level: 'error', subject: 'stopped', message: 'the node stopped after a fatal error', fields: { error } };
   },
 };

@@ -1,4 +1,4 @@
-/** Writes events to the logger, but about one thing not too often. */
+/** Writes events to the logger, rate-limited by subject. */
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/telemetry.ts';
 import { type EventLine, lineOf } from './event-lines.ts';
@@ -7,12 +7,12 @@ import type { Health } from './health.ts';
 
 interface Subject {
   writtenMs: number;
-  /** The newest line that came too soon after the last one written. */
+  /** The newest line that was delayed by the rate limit. */
   waiting: EventLine | null;
   omitted: number;
 }
 
-/** A subject has a line at once, and then one in this time; the newest is never lost. */
+/** The first line on a subject is logged at once. After that, the newest line is logged once per interval. */
 const INTERVAL_MS = 10_000;
 
 export interface EventLogParts {
@@ -21,7 +21,7 @@ export interface EventLogParts {
   readonly logger: Logger;
   readonly events: Events;
   readonly health: Pick<Health, 'read'>;
-  /** Being without a leader for so long is an election; for longer it is worth a line, ms. */
+  /** The time without a leader, in ms, that a normal election may take. A longer time is logged. */
   readonly electionMs: number;
 }
 
@@ -43,7 +43,7 @@ export class EventLog {
     });
   }
 
-  /** To be called again and again: writes what had to wait, and notices that there is no leader. */
+  /** Called periodically. Writes delayed lines, and reports a missing leader. */
   look(): void {
     const nowMs = this.#parts.clock.nowMs();
     this.#writeWaiting(nowMs);
@@ -57,7 +57,7 @@ export class EventLog {
     if (forMs <= this.#parts.electionMs) {
       return;
     }
-    // Once there is a leader, that news takes the place of a line that had to wait.
+    // Shares its subject with role changes, so that a delayed warning is dropped once there is a leader.
     this.#add({ level: 'warn', subject: 'role', message: reason.message, fields: { forMs: Math.round(forMs) } });
   }
 

@@ -1,4 +1,4 @@
-/** What happens in a node, for those who watch it. */
+/** The events of a node, and their delivery to subscribers. */
 
 import { callAll } from '../base/call-all.ts';
 import { frozen } from '../core/frozen.ts';
@@ -7,51 +7,51 @@ import type { StoredMembership } from '../core/membership/membership.ts';
 import type { RoleName } from '../core/role/role.ts';
 import type { HealthCode, HealthReason } from './health-reason.ts';
 
-/** What `events()` tells, by its type. */
+/** An event of `events()`, discriminated by `type`. docs/operations/monitoring.md describes each. */
 export type NodeEvent =
   | { readonly type: 'role-changed'; readonly role: RoleName; readonly term: Term; readonly leaderId: NodeId | null }
   | { readonly type: 'membership-changed'; readonly membership: StoredMembership; readonly isCommitted: boolean }
-  /** This leader gave a learner a vote by itself, perhaps that of a voter that is gone; see `startAutopilot`. */
+  /** The leader's autopilot promoted a learner, possibly replacing a failed voter; see `startAutopilot`. */
   | {
       readonly type: 'members-managed';
       readonly promoted: NodeId;
       readonly replaced: NodeId | null;
       readonly reason: string;
     }
-  /** Somebody outside of the application asked for a change; `message` says who, and for what. */
+  /** A remote caller requested a change. `message` names the caller and the change. */
   | { readonly type: 'action-requested'; readonly action: string; readonly message: string }
   | { readonly type: 'snapshot-built'; readonly lastLogId: LogId; readonly sizeBytes: number }
   | { readonly type: 'snapshot-installed'; readonly lastLogId: LogId; readonly from: NodeId }
   | { readonly type: 'snapshot-failed'; readonly peer: NodeId | null; readonly error: Error }
-  /** `apply` threw: `error` is what. On each node that applied the entry, while it ran. */
+  /** `apply` threw `error`. Emitted by every running node that applies the entry, but not during replay at startup. */
   | { readonly type: 'request-failed'; readonly logId: LogId; readonly isUndone: boolean; readonly error: unknown }
   | { readonly type: 'log-purged'; readonly upTo: LogId }
   | { readonly type: 'peer-unreachable'; readonly peer: NodeId; readonly error: Error }
   | { readonly type: 'peer-reachable'; readonly peer: NodeId }
-  /** This node belongs to no cluster yet, and can't form one before these things happen. */
+  /** This node belongs to no cluster yet. `for` lists the conditions that it is waiting for. */
   | { readonly type: 'waiting'; readonly for: readonly string[] }
-  /** Sender and receiver do not belong together, e.g. one of them lost its store. */
+  /** This node and the peer rejected each other, for example because one of them lost its store. */
   | { readonly type: 'peer-refused'; readonly peer: NodeId; readonly error: Error }
   /** A follower may have lost entries that it acknowledged. This leader sends them again. */
   | { readonly type: 'peer-recovering'; readonly peer: NodeId }
-  /** After the same entry nodes have different states; told by the leader, with their checksums. */
+  /** Nodes have different states after the same entry. Emitted by the leader, with each node's checksum. */
   | { readonly type: 'states-differ'; readonly at: LogId; readonly checksums: ReadonlyMap<NodeId, string> }
-  /** The wall clock of a voter is so far ahead of the median of all, or behind (negative). Told by the leader. */
+  /** A voter's wall clock is `aheadMs` ahead of the median (negative: behind). Emitted by the leader. */
   | { readonly type: 'clock-wrong'; readonly nodeId: NodeId; readonly aheadMs: number }
-  /** For so long. `leader`: its disk is behind those of a majority, and it hands over. */
+  /** An operation took `ms`. With `leader`, the leader is slower than its followers and transfers leadership. */
   | {
       readonly type: 'slow';
       readonly what: 'disk' | 'apply' | 'snapshot' | 'event-loop' | 'leader';
       readonly ms: number;
     }
-  /** `health()` has a new reason, other than what `role-changed`, `membership-changed` and `stopped` tell. */
+  /** `health()` has a new reason. Reasons implied by `role-changed`, `membership-changed` and `stopped` are omitted. */
   | { readonly type: 'reason-stated'; readonly reason: HealthReason }
   | { readonly type: 'reason-withdrawn'; readonly code: HealthCode }
-  /** Subscribers that read too slowly lose events, and are told how many. */
+  /** The subscriber read too slowly, and `lost` events were dropped. */
   | { readonly type: 'overflow'; readonly lost: number }
   | { readonly type: 'stopped'; readonly error: Error | null };
 
-/** Most events that wait for one subscriber. */
+/** The maximum number of events queued for one subscriber. */
 const QUEUE_LIMIT = 1024;
 
 type Listener = (event: NodeEvent) => void;
@@ -61,9 +61,9 @@ export class Events {
   #isClosed = false;
 
   emit(event: NodeEvent): void {
-    // One object for all listeners, and LogIds in it that the node goes on with.
+    // All listeners share the event, and the node keeps using the LogIds in it, so it is frozen.
     for (const [name, value] of Object.entries(event)) {
-      // What an application threw is its own, and may be a part of the state.
+      // An error belongs to the application and may be part of its state, so it must stay mutable.
       if (name !== 'error') {
         frozen(value);
       }
@@ -75,13 +75,13 @@ export class Events {
     callAll([...this.#listeners].map((listener) => () => listener(event)));
   }
 
-  /** Calls `listener` at once for every event from now on. Returns what ends that. */
+  /** Calls `listener` synchronously for every later event. Returns a function that unsubscribes. */
   listen(listener: Listener): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
-  /** Every event from now on, in order; ends after `stopped`, or when the loop over it is left. */
+  /** Yields every later event in order. Ends after `stopped`, or when the caller leaves the loop. */
   iterate(): AsyncIterableIterator<NodeEvent> {
     return new EventIterator(this.#isClosed ? null : (listener) => this.listen(listener));
   }
@@ -136,7 +136,7 @@ class EventIterator implements AsyncIterableIterator<NodeEvent> {
 
   #enqueue(event: NodeEvent): void {
     if (this.#queue.length >= QUEUE_LIMIT && event.type !== 'stopped') {
-      // The notice takes the place of an event, which is lost too.
+      // The first overflow event replaces a queued event, which is lost too.
       this.#lost += this.#lost === 0 ? 2 : 1;
       this.#queue[QUEUE_LIMIT - 1] = { type: 'overflow', lost: this.#lost };
       return;

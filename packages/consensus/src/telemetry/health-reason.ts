@@ -1,4 +1,4 @@
-/** What can speak against sending requests to a node. */
+/** The reasons that `health()` can report. */
 
 /** Every code, each explained in docs/operations/monitoring.md. */
 export const HEALTH_CODES = [
@@ -23,12 +23,12 @@ export const HEALTH_CODES = [
   'CLOCK_SKEW',
 ] as const;
 
-/** docs/operations/monitoring.md says of each what to do. */
+/** Identifies a health reason. docs/operations/monitoring.md gives the remedy for each. */
 export type HealthCode = (typeof HEALTH_CODES)[number];
 
 /**
- * What somebody must look after, while the node serves as well as before. All nodes may have such a reason at once: to send
- * requests to none of them would make it worse.
+ * Reasons that need an operator's attention but leave the node ready. They tend to affect all nodes at once, and taking
+ * all nodes out of service would make things worse.
  */
 export const HEALTH_WARNINGS: ReadonlySet<HealthCode> = new Set([
   'SNAPSHOTS_FAIL',
@@ -37,7 +37,7 @@ export const HEALTH_WARNINGS: ReadonlySet<HealthCode> = new Set([
   'CLOCK_SKEW',
 ]);
 
-/** Why a node should get no traffic, or what somebody should look after. */
+/** A reason why a node is not ready, or a warning. */
 export interface HealthReason {
   /** Match on this; the message may change. */
   readonly code: HealthCode;
@@ -45,9 +45,9 @@ export interface HealthReason {
   readonly message: string;
 }
 
-/** For readiness probes and dashboards. */
+/** The result of `health()`, for readiness probes and dashboards. */
 export interface NodeHealth {
-  /** No reason speaks against sending requests to this node; warnings don't. */
+  /** True if the node should receive requests: every reason, if any, is only a warning. */
   readonly ready: boolean;
   readonly reasons: readonly HealthReason[];
 }

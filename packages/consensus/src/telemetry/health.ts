@@ -1,4 +1,4 @@
-/** Why a node should get no traffic now, and what to do about it. */
+/** Collects the reasons why a node is not ready. */
 import type { ConsensusError } from '../base/errors.ts';
 import type { Group } from '../engine/group.ts';
 import { noClusterError } from '../engine/group.ts';
@@ -13,8 +13,8 @@ export interface HealthParts extends Pick<RuntimeParts, 'nodeId' | 'clock' | 'co
 }
 
 /**
- * Any part of the runtime that finds a reason calls `state`, and `withdraw` when it is gone; the first is logged, and
- * both are events. What the core shows at any moment needs neither: it is looked up in `#current`.
+ * Components report a problem with `state` and clear it with `withdraw`; both emit an event. Reasons that follow from
+ * the core's status, such as a missing leader, are computed on each `read` instead.
  */
 export class Health {
   readonly #parts: HealthParts;
@@ -24,7 +24,7 @@ export class Health {
     this.#parts = parts;
   }
 
-  /** The node is not ready until `withdraw`, unless it is a warning. Stating the same again does nothing; another message takes its place. */
+  /** Reports a reason until `withdraw` is called. A different message replaces the previous one for the same code. */
   state(code: HealthCode, message: string): void {
     if (this.#stated.get(code)?.message === message) {
       return;
@@ -48,7 +48,7 @@ export class Health {
     return { ready: reasons.every(({ code }) => HEALTH_WARNINGS.has(code)), reasons };
   }
 
-  /** Each of them implies those after it, so the first is enough. */
+  /** Returns the first reason that follows from the node's status. Each implies the later ones. */
   #current(): HealthReason | null {
     const { nodeId, group, stopped } = this.#parts;
     const error = stopped();
@@ -85,7 +85,7 @@ export class Health {
     return hasReached && applied.term >= term ? null : { code: 'CATCHING_UP', message: catchingUpMessage(nodeId) };
   }
 
-  /** A leader counts for as long as it may stay one without hearing from anybody. */
+  /** A leader counts as live for `electionTimeoutMaxMs` after its last contact, which is when it would step down. */
   #leaderless(): HealthReason | null {
     const { nodeId, group, clock, config } = this.#parts;
     const { role, leaderId, electionResetMs } = group.status;
@@ -94,12 +94,12 @@ export class Health {
     if (leaderId !== null && nowMs - contactMs <= config.electionTimeoutMaxMs) {
       return null;
     }
-    const advice = 'wait for an election; if it lasts, check that a majority of the voters runs and can be reached';
+    const advice = 'wait for an election; if this persists, check that a majority of the voters is running and reachable';
     return { code: 'NO_LEADER', message: `node ${nodeId} knows no leader with a quorum: ${advice}` };
   }
 }
 
 export function catchingUpMessage(nodeId: number): string {
-  const advice = 'wait; if it lasts, its disk, its network or apply is too slow for the writes';
+  const advice = 'wait; if this persists, its disk, its network or apply is too slow for the write rate';
   return `node ${nodeId} is catching up with its leader: ${advice}`;
 }

@@ -1,5 +1,5 @@
 /**
- * Looking after running nodes: metrics and health, for Prometheus, OpenTelemetry and whoever restarts processes.
+ * Monitoring of running nodes: health probes, the dashboard, and metrics and traces for Prometheus and OpenTelemetry.
  *
  * @module zlayer-consensus/operations
  */

@@ -1,11 +1,11 @@
-/** What a node shows for its metrics, under one name each. */
+/** Reads the current values of a node's metrics. */
 import type { Histogram } from '../base/histogram.ts';
 import type { Raft } from '../node/raft.ts';
 import type { MeasuredSpec, MetricSpec, NodePicture, Reading } from './metric-table.ts';
 
 export type Attributes = Readonly<Record<string, string>>;
 
-/** Works at once and in any condition of the node, also when it has stopped. */
+/** Samples the node without I/O. Also works on a stopped node. */
 export function pictureOf<Request, Response>(raft: Raft<Request, Response>): NodePicture {
   return {
     metrics: raft.metrics(),
@@ -15,7 +15,7 @@ export function pictureOf<Request, Response>(raft: Raft<Request, Response>): Nod
   };
 }
 
-/** What tells the values of one metric apart, also from those of other nodes in one process. */
+/** Returns the labels of one value. Cluster and node distinguish several nodes in one process. */
 export function attributesOf(
   { metrics, config }: NodePicture,
   { attribute }: MetricSpec,
@@ -25,7 +25,7 @@ export function attributesOf(
   return of === null || attribute === undefined ? common : { ...common, [attribute]: of };
 }
 
-/** The values of everything but histograms. */
+/** Returns the values of a gauge or counter. */
 export function readingsOf(spec: MetricSpec, picture: NodePicture): readonly Reading[] {
   return spec.type === 'gauge' ? spec.read(picture) : measuredOf(spec, picture.meter.counts);
 }
@@ -37,7 +37,10 @@ export function histogramsOf(
   return measuredOf(spec, meter.durations);
 }
 
-/** What stands for the `*` in `measured` if `name` is of this metric, `null` if there is none; `undefined` for another name. */
+/**
+ * Matches a measurement's name against the pattern `measured`. Returns the part that matches `*`, `null` if the pattern
+ * has no `*`, and `undefined` if the name does not match.
+ */
 export function attributeIn({ measured }: MeasuredSpec, name: string): string | null | undefined {
   const [start = '', end] = measured.split('*');
   if (end === undefined) {

@@ -1,6 +1,6 @@
 /**
- * Every metric of a node, once: what it is called by OpenTelemetry, and where its value comes from. The names for
- * Prometheus follow by rule. docs/reference/metrics.md has the same table, with what to watch for.
+ * The definition of every metric: its OpenTelemetry name and the source of its value. The Prometheus names are derived
+ * from these. docs/reference/metrics.md lists the same metrics, with their alerts.
  */
 
 import { faultTolerance } from '../cluster/cluster-view.ts';
@@ -9,7 +9,7 @@ import { HEALTH_CODES, type NodeHealth } from './health-reason.ts';
 import type { RaftMetrics } from './metrics.ts';
 import type { Meter } from './metrics-registry.ts';
 
-/** A node at one moment. */
+/** The data from which all metrics of one scrape are computed. */
 export interface NodePicture {
   readonly metrics: RaftMetrics;
   readonly health: NodeHealth;
@@ -17,26 +17,26 @@ export interface NodePicture {
   readonly meter: Meter;
 }
 
-/** A value, and for which peer, reason or queue it is; `null` where there is one value only. */
+/** A label value, such as a peer id, and the metric's value for it. The label is `null` if the metric has none. */
 export type Reading = readonly [of: string | null, value: number];
 
 interface CommonSpec {
-  /** Behind `zlayer.consensus.`. */
+  /** The name without the prefix `zlayer.consensus.`. */
   readonly name: string;
-  /** As OpenTelemetry writes units; what stands in braces only says what is counted. */
+  /** The unit in OpenTelemetry's notation. A word in braces only names what is counted. */
   readonly unit: 's' | 'By' | '1' | '' | `{${string}}`;
   readonly about: string;
-  /** What tells the values of one metric apart. */
+  /** The name of the metric's own label, if it has one. */
   readonly attribute?: string;
 }
 
-/** Looked up when somebody asks. */
+/** A metric that is read at each scrape. */
 export interface GaugeSpec extends CommonSpec {
   readonly type: 'gauge';
   readonly read: (picture: NodePicture) => readonly Reading[];
 }
 
-/** Kept by the node while it runs, under the name that its observer hears; `*` stands for the attribute. */
+/** A metric that the node accumulates. `measured` is the name that the observer receives; `*` is the label value. */
 export interface MeasuredSpec extends CommonSpec {
   readonly type: 'counter' | 'histogram';
   readonly measured: string;
@@ -59,7 +59,7 @@ const GAUGES: readonly GaugeSpec[] = [
     name: 'role',
     type: 'gauge',
     unit: '',
-    about: 'Which role the node has: 1 for that, 0 for the others.',
+    about: '1 for the role that the node has, 0 for the others.',
     attribute: 'role',
     read: ({ metrics }) => ROLES.map((role) => [role, Number(metrics.state === role)]),
   },
@@ -67,21 +67,21 @@ const GAUGES: readonly GaugeSpec[] = [
     name: 'term',
     type: 'gauge',
     unit: '{term}',
-    about: 'The term that the node is in; each election begins a new one.',
+    about: 'The current term; each election starts a new one.',
     read: ({ metrics }) => one(metrics.currentTerm),
   },
   {
     name: 'ready',
     type: 'gauge',
     unit: '',
-    about: 'Whether the node should get traffic: 1 or 0.',
+    about: '1 if the node is ready for traffic, otherwise 0.',
     read: ({ health }) => one(Number(health.ready)),
   },
   {
     name: 'health.reason',
     type: 'gauge',
     unit: '',
-    about: 'Whether health() has this reason: 1 or 0.',
+    about: '1 if health() reports this reason, otherwise 0.',
     attribute: 'code',
     read: ({ health }) => HEALTH_CODES.map((code) => [code, Number(health.reasons.some((each) => each.code === code))]),
   },
@@ -89,7 +89,7 @@ const GAUGES: readonly GaugeSpec[] = [
     name: 'log.index',
     type: 'gauge',
     unit: '{entry}',
-    about: 'How far the node is: the index of the last entry in the log, on its disk, committed, and so on.',
+    about: 'The last, durable, committed, applied, snapshot and purged log index.',
     attribute: 'position',
     read: ({ metrics }) => [
       ['last', metrics.lastLogIndex],
@@ -111,14 +111,14 @@ const GAUGES: readonly GaugeSpec[] = [
     name: 'voters.spare',
     type: 'gauge',
     unit: '{voter}',
-    about: 'How many more voters may fail before writes stop. Told by the leader.',
+    about: 'The number of further voter failures that the cluster tolerates. Leader only.',
     read: ({ metrics, config }) => one(faultTolerance(metrics, config)),
   },
   {
     name: 'quorum.contact.age',
     type: 'gauge',
     unit: 's',
-    about: 'How long ago the leader last heard a quorum. Told by the leader.',
+    about: 'The time since a quorum last responded. Leader only.',
     read: ({ metrics: { millisSinceQuorumAck } }) =>
       one(millisSinceQuorumAck === null ? null : millisSinceQuorumAck / 1000),
   },
@@ -126,7 +126,7 @@ const GAUGES: readonly GaugeSpec[] = [
     name: 'peer.lag',
     type: 'gauge',
     unit: '{entry}',
-    about: 'How many entries of the log the peer lacks. Told by the leader.',
+    about: 'The number of log entries that the peer lacks. Leader only.',
     attribute: 'peer',
     read: (picture) => ofPeers(picture, ({ matchIndex }) => Math.max(0, picture.metrics.lastLogIndex - matchIndex)),
   },
@@ -134,7 +134,7 @@ const GAUGES: readonly GaugeSpec[] = [
     name: 'peer.contact.age',
     type: 'gauge',
     unit: 's',
-    about: 'How long ago the peer was last heard. Told by the leader.',
+    about: 'The time since the peer last responded. Leader only.',
     attribute: 'peer',
     read: (picture) => ofPeers(picture, ({ contactAgeMs }) => contactAgeMs / 1000),
   },
@@ -142,7 +142,7 @@ const GAUGES: readonly GaugeSpec[] = [
     name: 'queue.utilization',
     type: 'gauge',
     unit: '1',
-    about: 'How full a queue is, as a part of its limit; at 1 calls fail with BUSY.',
+    about: 'The size of a queue as a fraction of its limit; at 1, calls fail with BUSY.',
     attribute: 'queue',
     read: ({ metrics, config }) => [
       ['requests', metrics.uncommittedBytes / config.maxUncommittedBytes],
@@ -153,14 +153,14 @@ const GAUGES: readonly GaugeSpec[] = [
     name: 'disk.free',
     type: 'gauge',
     unit: 'By',
-    about: 'What is free on the fuller of the disks of the node.',
+    about: 'The free space on the fullest disk of the node.',
     read: ({ metrics }) => one(metrics.freeDiskBytes),
   },
   {
     name: 'disk.used',
     type: 'gauge',
     unit: 'By',
-    about: 'What the log and the snapshots of the node take on its disk.',
+    about: 'The size of the log and the snapshots on disk.',
     read: ({ metrics }) => one(metrics.usedDiskBytes),
   },
 ];
@@ -170,14 +170,14 @@ const COUNTERS: readonly MeasuredSpec[] = [
     name: 'leader.changes',
     type: 'counter',
     unit: '{change}',
-    about: 'How often the node learned of another leader.',
+    about: 'The number of leader changes that the node has seen.',
     measured: 'leader.changed',
   },
   {
     name: 'requests.failed',
     type: 'counter',
     unit: '{request}',
-    about: 'Requests that were not answered with a response, by the code of the error.',
+    about: 'Failed requests, by error code.',
     attribute: 'code',
     measured: 'request.failed.*',
   },
@@ -185,7 +185,7 @@ const COUNTERS: readonly MeasuredSpec[] = [
     name: 'reads.failed',
     type: 'counter',
     unit: '{read}',
-    about: 'Reads that were not confirmed, by the code of the error.',
+    about: 'Failed reads, by error code.',
     attribute: 'code',
     measured: 'read.failed.*',
   },
@@ -193,7 +193,7 @@ const COUNTERS: readonly MeasuredSpec[] = [
     name: 'events',
     type: 'counter',
     unit: '{event}',
-    about: 'What happened in the node, by the type of the event.',
+    about: 'Events, by type.',
     attribute: 'type',
     measured: 'event.*',
   },
@@ -201,21 +201,21 @@ const COUNTERS: readonly MeasuredSpec[] = [
     name: 'claims.refused',
     type: 'counter',
     unit: '{claim}',
-    about: 'How often somebody who is no voter claimed to lead a term that has a leader.',
+    about: 'Rejected leadership claims by a non-voter in a term that has a leader.',
     measured: 'claim.refused',
   },
   {
     name: 'appends.contradicted',
     type: 'counter',
     unit: '{append}',
-    about: 'How often a leader had another entry than the one that is committed here.',
+    about: 'Appends that contradicted an entry committed on this node.',
     measured: 'append.contradicted',
   },
   {
     name: 'http.refused',
     type: 'counter',
     unit: '{request}',
-    about: 'What the HTTP service did not take, by the reason.',
+    about: 'Requests that the HTTP service rejected, by reason.',
     attribute: 'reason',
     measured: 'http.refused.*',
   },
@@ -234,35 +234,35 @@ const HISTOGRAMS: readonly MeasuredSpec[] = [
     name: 'request.duration',
     type: 'histogram',
     unit: 's',
-    about: 'From the moment in which a node takes a request until it is applied there.',
+    about: 'The time from accepting a request until it is applied on this node.',
     measured: 'propose.ms',
   },
   {
     name: 'persist.duration',
     type: 'histogram',
     unit: 's',
-    about: 'How long the disk takes for a group of writes.',
+    about: 'The time to make one batch of log writes durable.',
     measured: 'persist.ms',
   },
   {
     name: 'apply.duration',
     type: 'histogram',
     unit: 's',
-    about: 'How long the state machine takes for the entries that it gets together.',
+    about: 'The time to apply one batch of entries.',
     measured: 'apply.ms',
   },
   {
     name: 'event_loop.delay',
     type: 'histogram',
     unit: 's',
-    about: 'How late a timer ran that is due once in a heartbeat interval.',
+    about: 'The event loop delay, sampled once per heartbeat interval.',
     measured: 'event-loop.late.ms',
   },
   {
     name: 'peer.round_trip',
     type: 'histogram',
     unit: 's',
-    about: 'From a heartbeat to the answer of the peer. Told by the leader.',
+    about: 'The round-trip time of heartbeats to the peer. Leader only.',
     attribute: 'peer',
     measured: 'round-trip.*.ms',
   },

@@ -1,4 +1,6 @@
-/** What was measured in a node since it started, for whoever asks; the observer of the application hears all of it, too. */
+/**
+ * Accumulates a node's counters, histograms and recent events, and forwards measurements to the application's observer.
+ */
 
 import { Histogram } from '../base/histogram.ts';
 import type { NodeId } from '../core/ids.ts';
@@ -7,10 +9,10 @@ import type { Logger, Observer } from '../ports/telemetry.ts';
 import { lineOf } from './event-lines.ts';
 import type { Events, NodeEvent } from './events.ts';
 
-/** Hears durations as they are measured, in ms. */
+/** Receives each duration as it is measured, in ms. */
 type RecordListener = (name: string, ms: number) => void;
 
-/** Something that happened, as the log has it. */
+/** A recent event, worded as in the log. */
 export interface HistoryLine {
   /** Counts up from 1 while the node runs. */
   readonly number: number;
@@ -20,10 +22,10 @@ export interface HistoryLine {
   readonly message: string;
 }
 
-/** The oldest line goes when there are more. */
+/** The number of lines retained. */
 const HISTORY_MAX = 200;
 
-/** These may come every second, and would push elections and faults out: the same line is noted once in this time. */
+/** These events can occur every second and would displace elections and faults, so identical lines are rate-limited. */
 const RECURRING: ReadonlySet<NodeEvent['type']> = new Set(['slow', 'action-requested']);
 const RECURRING_MS = 60_000;
 
@@ -41,12 +43,12 @@ export class Meter implements Observer {
     this.#observer = observer;
   }
 
-  /** By the name of what was counted. */
+  /** The counters, by name. */
   get counts(): ReadonlyMap<string, number> {
     return this.#counts;
   }
 
-  /** By the name of what was measured. */
+  /** The histograms, by name. */
   get durations(): ReadonlyMap<string, Histogram> {
     return this.#durations;
   }
@@ -71,13 +73,13 @@ export class Meter implements Observer {
     }
   }
 
-  /** Returns what ends that. */
+  /** Subscribes to durations. Returns a function that unsubscribes. */
   listen(listener: RecordListener): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
-  /** What happened last, oldest first. */
+  /** The most recent events, oldest first. */
   get history(): readonly HistoryLine[] {
     return this.#history;
   }
@@ -87,13 +89,13 @@ export class Meter implements Observer {
     return this.#leaderSinceMs;
   }
 
-  /** Counts what happens in the node, and remembers the last of it. */
+  /** Counts the node's events, and retains the most recent ones. */
   follow(events: Events, node: { readonly nodeId: NodeId; readonly clock: Pick<Clock, 'wallMs'> }): void {
     events.listen((event) => {
       const atMs = node.clock.wallMs();
       this.count(`event.${event.type}`, 1);
       this.#noteLeader(event, atMs);
-      // Of failed requests there may be any number, and they say nothing of the cluster.
+      // Failed requests can be numerous, and say nothing about the health of the cluster.
       const line = event.type === 'request-failed' ? null : lineOf(event, node.nodeId);
       if (line !== null && !(RECURRING.has(event.type) && this.#hasSaid(line.message, atMs))) {
         this.#lines += 1;

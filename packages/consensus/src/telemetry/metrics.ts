@@ -1,4 +1,4 @@
-/** What a node looks like from outside, at one moment. */
+/** The status of a node, as returned by `metrics()`. */
 
 import type { ConsensusError } from '../base/errors.ts';
 import type { LogId, LogIndex, NodeId, Term } from '../core/ids.ts';
@@ -6,21 +6,21 @@ import type { ProgressState } from '../core/leader/progress.ts';
 import type { StoredMembership } from '../core/membership/membership.ts';
 import type { RoleName } from '../core/role/role.ts';
 
-/** How far a peer is, as its leader knows. */
+/** The leader's view of one peer's replication progress. */
 export interface ReplicationStatus {
   /** The last entry that the peer holds durably; 0 = none. */
   readonly matchIndex: LogIndex;
   readonly state: ProgressState;
-  /** Milliseconds since the peer was last heard. */
+  /** The time since the peer's last response, in ms. */
   readonly contactAgeMs: number;
   readonly isReachable: boolean;
   /** The peer may have lost entries that it acknowledged, and has not received all of them again. */
   readonly isRecovering: boolean;
 }
 
-/** openraft's `RaftMetrics`, with what its users miss. */
+/** The status of a node at one moment: openraft's `RaftMetrics`, with additional fields. */
 export interface RaftMetrics {
-  /** `null` while the node runs; why it does not, afterwards. */
+  /** The reason why the node stopped, or `null` while it runs. */
   readonly stopped: ConsensusError | null;
   readonly id: NodeId;
   readonly clusterId: string | null;
@@ -40,7 +40,7 @@ export interface RaftMetrics {
   readonly purged: LogId;
   readonly membership: StoredMembership;
   readonly committedMembership: StoredMembership;
-  /** Leader only: how long ago a quorum was last heard; 0 for the only voter. */
+  /** Leader only: the time since a quorum last responded, in ms; 0 for a sole voter. */
   readonly millisSinceQuorumAck: number | null;
   /** How far `timeMs` of the log is ahead of this node's wall clock, ms; negative if behind, 0 once stopped. */
   readonly clockSkewMs: number;
@@ -48,15 +48,15 @@ export interface RaftMetrics {
   readonly replication: ReadonlyMap<NodeId, ReplicationStatus> | null;
   /** Leader only: members that were told that they may be stopped, see `drain`. */
   readonly draining: readonly NodeId[];
-  /** Proposals that wait for their outcome on this node. */
+  /** The number of proposals on this node that are waiting for their outcome. */
   readonly pendingProposals: number;
-  /** Reads that wait for a confirmation. */
+  /** The number of reads that are waiting for a quorum's confirmation. */
   readonly pendingReads: number;
-  /** Bytes of requests that wait, or are not applied yet. */
+  /** The size of the requests that are queued or not yet applied. */
   readonly uncommittedBytes: number;
   readonly logCacheBytes: number;
-  /** On the fuller of the node's disks; `null` where that is not known, or not looked at (`minFreeDiskBytes: 0`). */
+  /** The free space on the fullest of the node's disks; `null` if unknown, or if `minFreeDiskBytes` is 0. */
   readonly freeDiskBytes: number | null;
-  /** What log and snapshots take on the disk, as it was within ten seconds; `null` as above, and at the start. */
+  /** The size of log and snapshots on disk, up to ten seconds old; `null` as above, and right after startup. */
   readonly usedDiskBytes: number | null;
 }

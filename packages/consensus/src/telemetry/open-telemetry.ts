@@ -1,4 +1,4 @@
-/** The metrics of a node through the API of OpenTelemetry. It is the application's: the library never loads it. */
+/** Reports metrics to OpenTelemetry. The application passes in the API, so the library does not depend on it. */
 
 import { BUCKET_ENDS_MS } from '../base/histogram.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
@@ -19,7 +19,7 @@ interface Observed<Instrument> {
   observe(instrument: Instrument, value: number, attributes: Attributes): void;
 }
 
-/** The part of a `Meter` of `@opentelemetry/api` that is used. */
+/** The methods of `@opentelemetry/api`'s `Meter` that `reportMetrics` uses. */
 export interface OpenTelemetryMeter<Instrument> {
   createObservableGauge(name: string, options: InstrumentOptions): Instrument;
   createObservableCounter(name: string, options: InstrumentOptions): Instrument;
@@ -29,7 +29,7 @@ export interface OpenTelemetryMeter<Instrument> {
 }
 
 /**
- * Reports the metrics of a node to OpenTelemetry, until the function is called that it returns:
+ * Reports a node's metrics to OpenTelemetry. Returns a function that stops the reporting.
  *
  * ```js
  * import { metrics } from '@opentelemetry/api';
@@ -65,7 +65,7 @@ export function reportMetrics<Instrument>(
   };
 }
 
-/** OpenTelemetry asks nobody for histograms: it wants each value when it is measured. */
+/** OpenTelemetry has no observable histograms, so each value is recorded when it is measured. */
 function recordDurations<Instrument>(picture: NodePicture, meter: OpenTelemetryMeter<Instrument>): () => void {
   const histograms = METRICS.flatMap((spec) => {
     if (spec.type !== 'histogram') {

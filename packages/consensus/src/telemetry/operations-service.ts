@@ -1,4 +1,4 @@
-/** What people and their tools ask a node over HTTP, besides its peers: is it well, and how is it doing? */
+/** The HTTP endpoints for operators and monitoring: probes, metrics, status, actions and the dashboard. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ConfigError, ProtocolError } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
@@ -10,21 +10,21 @@ import type { ConsensusNode } from '../node/consensus-node.ts';
 import { type Access, type AccessConfig, accessOf, requireAccess } from './access.ts';
 import { answer, type OperationsCall, ROUTES, type Route } from './routes.ts';
 
-/** All optional. */
+/** Options of `operationsService`. */
 export interface OperationsOptions {
-  /** The path before `/metrics` and the others, seen from the root of the server. Default `/raft`. */
+  /** The path prefix of `/metrics` and the other endpoints, from the root of the server. Default `/raft`. */
   readonly prefix?: string | undefined;
-  /** Whether `/livez` and `/readyz` are served, too. Default true; false on a server that has its own. */
+  /** Whether to serve `/livez` and `/readyz`. Default true; set it to false if the server has its own. */
   readonly probes?: boolean | undefined;
-  /** The one of the nodes: whoever has it may look, and change the cluster. Without it, this machine may look. */
+  /** The cluster's token, which grants read and write access. Without it, loopback callers have read access. */
   readonly authToken?: AuthToken;
-  /** For those who only look, such as Prometheus: it opens nothing else. */
+  /** A token that grants only read access, for monitors such as Prometheus. */
   readonly readToken?: AuthToken;
-  /** Whether other machines may look without any proof. Default false. */
+  /** Whether remote callers have read access without a credential. Default false. */
   readonly allowUnauthenticated?: boolean | undefined;
   /**
-   * Whether pages in browsers may change the cluster, too, for those with the `authToken`. Default false: they show, and the
-   * command line acts.
+   * Whether a browser with the `authToken` may change the cluster through the dashboard. Default false: the dashboard
+   * is read-only, and changes need the command line.
    */
   readonly allowActions?: boolean | undefined;
   /** As for `raftService`. */
@@ -49,34 +49,34 @@ export interface OperationsService {
   handles(request: IncomingMessage): boolean;
 }
 
-/** The node; or a function, which returns `null` while it is being started. */
+/** The node, or a function that returns it, and `null` while it is starting. */
 export type OperationsTarget = ConsensusNode<unknown, unknown> | (() => ConsensusNode<unknown, unknown> | null);
 
-/** The page of the dashboard, behind the prefix. It holds no data, and so needs no token: it asks for one. */
+/** The dashboard's path below the prefix. The page contains no data, so it needs no token; it prompts for one. */
 const PAGE = '/ui';
 
 const PROBES: readonly string[] = ['/livez', '/readyz'];
 
 /**
- * Serves what watches a node:
+ * Returns a request handler for the monitoring and administration endpoints:
  *
- * | path | says |
+ * | path | response |
  * |---|---|
  * | `/livez` | 200 unless the process should be restarted |
  * | `/readyz` | 200 when the node should get requests |
  * | `/raft/ui` | the dashboard, for a browser |
  * | `/raft/metrics` | the metrics, for Prometheus |
- * | `/raft/status`, `/raft/watch` | how the cluster is, once or every second |
+ * | `/raft/status`, `/raft/watch` | the cluster's status, once or every second |
  * | `/raft/actions/...` | changes the cluster, for the command line |
  *
- * The first two are answered to anybody, and tell the reasons to those who may look.
+ * The probes need no credential. Their response includes the reasons only for callers with read access.
  *
  * ```ts
  * const operations = operationsService(node, { authToken });
  * createServer((request, response) => operations(request, response, () => raft(request, response)));
  * ```
  *
- * @throws ConfigError, TypeError for options that are wrong
+ * @throws ConfigError or TypeError if an option is invalid
  */
 export function operationsService(target: OperationsTarget, options: OperationsOptions = {}): OperationsService {
   checkOptionNames('operationsService', options, OPTIONS);
@@ -118,7 +118,7 @@ export function operationsService(target: OperationsTarget, options: OperationsO
   return Object.assign(handle, { handles });
 }
 
-/** One service for the peers of a node and for those who watch it. */
+/** Combines the operations endpoints and the peer endpoints into one handler. */
 export function mountedWith(operations: OperationsService, peers: RaftService): RaftService {
   const handle = (request: IncomingMessage, response: ServerResponse, next?: (error?: unknown) => void): void =>
     operations(request, response, () => peers(request, response, next));
@@ -149,27 +149,27 @@ async function serve({ path, route, node, request, response, config }: Served): 
     throw new HttpRefusal('no-such-endpoint', error, 405, { allow: route.method });
   }
   if (node === null) {
-    throw new HttpRefusal('not-ready', new Error('the node is reading its data: ask again later'));
+    throw new HttpRefusal('the node is starting: retry later', new Error('the node is starting: ask again later'));
   }
   await route.run({ node, access, allowActions: config.allowActions, request, response });
 }
 
 async function servePage(response: ServerResponse): Promise<void> {
   const { DASHBOARD_PAGE } = await import('./dashboard-page.ts');
-  // Another page must not lead a click on to this one.
+  // Prevents clickjacking.
   response.setHeader('content-security-policy', "frame-ancestors 'none'");
   response.setHeader('referrer-policy', 'no-referrer');
   answer(response, 200, 'text/html; charset=utf-8', DASHBOARD_PAGE);
 }
 
-/** To anybody by the status; the reasons are for those who may look. */
+/** Every caller receives the status code; only callers with read access receive the reasons. */
 function answerProbe(
   path: string,
   node: ConsensusNode<unknown, unknown> | null,
   access: Access,
   response: ServerResponse,
 ): void {
-  // While it starts, restarting it would only make it begin anew.
+  // A starting node is live, because a restart would only repeat the startup.
   const health = node?.health() ?? { ready: false, reasons: [] };
   const isLive = !health.reasons.some(({ code }) => code === 'FATAL');
   const isGood = path === '/livez' ? isLive : health.ready;

@@ -5,7 +5,7 @@ import { METRIC_PREFIX, METRICS, type MetricSpec, type NodePicture } from './met
 
 export const PROMETHEUS_TYPE = 'text/plain; version=0.0.4; charset=utf-8';
 
-/** What OpenTelemetry's rules put behind the name for a unit; those in braces vanish. */
+/** The suffix that OpenTelemetry's naming rules append for a unit. Units in braces have none. */
 const UNIT_SUFFIXES: Readonly<Record<string, string>> = { s: '_seconds', By: '_bytes' };
 
 /** The name that an OpenTelemetry collector gives the metric for Prometheus. */

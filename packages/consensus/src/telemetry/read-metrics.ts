@@ -43,7 +43,7 @@ export function readMetrics(context: NodeContext, { peers, drains, diskRoom }: C
   };
 }
 
-/** The node goes on with its own. */
+/** The node keeps changing its own LogId objects, so callers get a copy. */
 function copyOf({ term, index }: LogId): LogId {
   return logId(term, index);
 }

@@ -1,4 +1,4 @@
-/** How long a peer takes to answer: from the first heartbeat of a round to the answer to it. */
+/** Measures the round-trip time to a peer, from the first heartbeat of a round to its response. */
 import type { NodeId } from '../core/ids.ts';
 import type { Message } from '../core/message.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -35,7 +35,7 @@ export class RoundTrip {
       return;
     }
     this.#parts.observer.record(this.#name, this.#parts.clock.nowMs() - atMs);
-    // Further answers in the same round are to later heartbeats.
+    // Further responses in this round belong to later heartbeats, so they are not measured.
     this.#asked = { term, round, atMs: -1 };
   }
 }

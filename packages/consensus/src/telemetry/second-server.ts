@@ -1,4 +1,4 @@
-/** A server for those who watch a node and are none of its peers. */
+/** The separate HTTP server at `operationsAddress`. */
 import type { Server } from 'node:http';
 import { listenAt } from '../network/http/own-server.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
@@ -13,8 +13,8 @@ export class SecondServer {
   }
 
   /**
-   * Resolves when it listens. It keeps no process alive.
-   * @throws ConfigError when the address can't be listened at
+   * Resolves once the server listens. The server does not keep the process alive.
+   * @throws ConfigError if it cannot listen at the address
    */
   static async open(service: OperationsService, address: string): Promise<SecondServer> {
     const server = http.createServer(service);
@@ -23,7 +23,7 @@ export class SecondServer {
     return new SecondServer(server);
   }
 
-  /** Closes with the node, unless that failed: whoever asks why is told so until the process ends. */
+  /** Closes the server when the node shuts down. After a fatal error it stays open, so that probes can report why. */
   closeWith(node: ConsensusNode<unknown, unknown>): void {
     const { raft } = node;
     const onStop = (): void => {

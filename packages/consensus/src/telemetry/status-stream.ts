@@ -1,4 +1,4 @@
-/** The status of a cluster as it changes, for those who keep looking: a JSON value a line, one every second. */
+/** Streams the cluster's status as newline-delimited JSON, one line per second. */
 import type { ServerResponse } from 'node:http';
 import type { ConsensusNode } from '../node/consensus-node.ts';
 import { type ClusterStatus, clusterStatus } from './cluster-status.ts';
@@ -7,15 +7,15 @@ import type { HistoryLine } from './metrics-registry.ts';
 /** One line of the stream. */
 export interface StatusUpdate {
   readonly status: ClusterStatus;
-  /** What happened since the line before; at first, the last that the node remembers. */
+  /** The events since the previous line. The first line has all events that the node has retained. */
   readonly history: readonly HistoryLine[];
-  /** May whoever asks also change the cluster from here? */
+  /** True if the caller may also change the cluster from the dashboard. */
   readonly mayAct: boolean;
 }
 
 const INTERVAL_MS = 1000;
 
-/** Resolves when the reader left, or the node stopped. A reader that is slow gets fewer lines. */
+/** Resolves when the reader disconnects or the node stops. A slow reader receives fewer lines. */
 export async function streamStatus(
   node: ConsensusNode<unknown, unknown>,
   mayAct: boolean,

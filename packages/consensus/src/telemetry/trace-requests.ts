@@ -1,4 +1,4 @@
-/** Requests as spans of OpenTelemetry, also those that another node hands on to the leader. */
+/** Traces requests as OpenTelemetry spans, including those that are forwarded to the leader. */
 import type { ConsensusNode } from '../node/consensus-node.ts';
 import type { TraceCarrier, Tracing } from '../ports/telemetry.ts';
 
@@ -13,7 +13,7 @@ interface Span {
   end(): void;
 }
 
-/** The part of `@opentelemetry/api` that is used; pass all of it. */
+/** The parts of `@opentelemetry/api` that `traceRequests` uses. Pass the whole module. */
 export interface OpenTelemetryApi<Context> {
   readonly trace: {
     getTracer(name: string): { startSpan(name: string, options: SpanOptions, context: Context): Span };
@@ -29,19 +29,19 @@ export interface OpenTelemetryApi<Context> {
   };
 }
 
-/** What is needed of a `ConsensusClient`. */
+/** The parts of a `ConsensusClient` that `traceRequests` uses. */
 export interface TracedClient {
   tracing: Tracing | null;
   readonly clusterName: string;
 }
 
-/** As OpenTelemetry numbers them. */
+/** The values of OpenTelemetry's `SpanKind` and `SpanStatusCode`. */
 const [INTERNAL, SERVER] = [0, 1];
 const ERROR = 2;
 
 /**
- * Makes a span of each request that the node or the client is given, and one of each that the node gets from elsewhere: a
- * part of the span there. Give it to all of them. Ends with the function that is returned.
+ * Creates a span for each request made on the node or client, and a child span for each request that is forwarded to
+ * the node. Call it on all nodes and clients. Returns a function that stops the tracing.
  *
  * ```js
  * import * as openTelemetry from '@opentelemetry/api';
@@ -78,7 +78,7 @@ function tracingOf<Context>(api: OpenTelemetryApi<Context>, attributes: SpanOpti
       const kind = carrier === null ? INTERNAL : SERVER;
       const span = tracer.startSpan(`zlayer.consensus.${name}`, { kind, attributes }, parent);
       try {
-        // A cast: it is a span of the same API.
+        // Safe: the span was created by the same API.
         return await api.context.with(api.trace.setSpan(parent, span as never), work);
       } catch (error) {
         span.recordException(error instanceof Error ? error : new Error(String(error)));

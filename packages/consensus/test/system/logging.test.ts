@@ -86,12 +86,12 @@ describe('what watches a node', () => {
 
 test('the default logger names the cause, once, in one line', (t) => {
   const { mock } = t.mock.method(process.stderr, 'write', () => true);
-  consoleLogger.error({ error: new Error('no space') }, 'the node stops for good');
+  consoleLogger.error({ error: new Error('no space') }, 'the node stopped after a fatal error');
   consoleLogger.warn({ error: new Error('reset') }, 'node 2: reset');
   consoleLogger.warn({ reason: 'wrong\ntoken' }, 'refused');
   assert.deepEqual(
     mock.calls.map((call) => call.arguments[0]),
-    ['the node stops for good: no space\n', 'node 2: reset\n', 'refused: wrong token\n'],
+    ['the node stopped after a fatal error: no space\n', 'node 2: reset\n', 'refused: wrong token\n'],
   );
 });
 

@@ -22,7 +22,7 @@ class Kit {
     electionMs: 6000,
   });
 
-  /** Lets time go on with a look every second, and gives the lines written meanwhile. */
+  /** Advances time, polling every second, and returns the lines written meanwhile. */
   async after(seconds: number): Promise<string[]> {
     for (let second = 0; second < seconds; second += 1) {
       await this.time.advance(1000);
@@ -34,7 +34,7 @@ class Kit {
 
 const error = new UnreachableError('b:1', 'connection refused');
 
-test('a new leader and a lost peer have a line each, at once', async () => {
+test('logs a new leader and an unreachable peer at once', async () => {
   const kit = new Kit();
   kit.events.emit({ type: 'role-changed', role: 'candidate', term: 7, leaderId: null });
   kit.events.emit({ type: 'role-changed', role: 'follower', term: 7, leaderId: 3 });
@@ -45,7 +45,7 @@ test('a new leader and a lost peer have a line each, at once', async () => {
   ]);
 });
 
-test('a peer that comes and goes all the time has one line in ten seconds, with what holds then', async () => {
+test('logs a flapping peer once in ten seconds, with its latest state', async () => {
   const kit = new Kit();
   for (let time = 0; time < 100; time += 1) {
     kit.events.emit({ type: 'peer-unreachable', peer: 2, error });
@@ -56,7 +56,7 @@ test('a peer that comes and goes all the time has one line in ten seconds, with 
   assert.deepEqual(await kit.after(60), []);
 });
 
-test('an election has no line; no leader for longer has one again and again', async () => {
+test('does not log an election, but repeatedly logs a longer time without a leader', async () => {
   const kit = new Kit();
   kit.reasons = [{ code: 'NO_LEADER', message: 'no leader: look for voters that do not run' }];
   assert.deepEqual(await kit.after(6), []);
@@ -68,15 +68,15 @@ test('an election has no line; no leader for longer has one again and again', as
   assert.deepEqual(await kit.after(20), [line, line]);
 });
 
-test('what waits is written when the node stops, and the reason last', async () => {
+test('writes delayed lines when the node stops', async () => {
   const kit = new Kit();
   kit.events.emit({ type: 'peer-unreachable', peer: 2, error });
   kit.events.emit({ type: 'peer-reachable', peer: 2 });
   kit.events.emit({ type: 'stopped', error: new Error('no space') });
-  assert.deepEqual((await kit.after(0)).slice(1).sort(), ['error the node stops for good', 'info node 2 is back']);
+  assert.deepEqual((await kit.after(0)).slice(1).sort(), ['error the node stopped after a fatal error', 'info node 2 is back']);
 });
 
-test('what is over by the time its line may be written is not written any more', async () => {
+test('drops a delayed line whose condition has ended', async () => {
   const kit = new Kit();
   for (const reason of ['node 2', 'node 3']) {
     kit.events.emit({ type: 'waiting', for: [reason] });

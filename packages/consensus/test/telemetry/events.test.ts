@@ -71,7 +71,7 @@ test('leaving the loop ends the subscription', async () => {
   assert.deepEqual(await iterator.next(), { done: true, value: undefined });
 });
 
-test('a subscriber that is too slow loses the newest events, and is told exactly how many', async () => {
+test('drops the newest events of a slow subscriber, and reports their exact number', async () => {
   const events = new Events();
   const iterator = events.iterate();
   for (let peer = 1; peer <= 1500; peer += 1) {
@@ -88,7 +88,7 @@ test('a subscriber that is too slow loses the newest events, and is told exactly
   assert.ok(got.length <= 1025);
 });
 
-test('each gap of a slow subscriber is counted by itself', async () => {
+test('counts each gap of a slow subscriber separately', async () => {
   const events = new Events();
   const iterator = events.iterate();
   for (let peer = 1; peer <= 1030; peer += 1) {
@@ -108,7 +108,7 @@ test('each gap of a slow subscriber is counted by itself', async () => {
   assert.equal(500 + kept + lost.reduce((sum, count) => sum + count, 0), 2000);
 });
 
-test('listeners are called at once, until they leave; one that throws does not hide the event from the others', () => {
+test('calls listeners synchronously until they unsubscribe, even if another listener throws', () => {
   const events = new Events();
   const seen: NodeEvent[] = [];
   events.listen(() => {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { BUCKET_ENDS_MS, Histogram } from '../../src/base/histogram.ts';
 
-test('a value is in the first bucket whose end it does not pass', () => {
+test('counts a value in the first bucket whose upper bound it does not exceed', () => {
   for (const [bucket, endMs] of BUCKET_ENDS_MS.entries()) {
     const histogram = new Histogram();
     histogram.add(endMs);
@@ -16,7 +16,7 @@ test('a value is in the first bucket whose end it does not pass', () => {
   assert.deepEqual([histogram.counts[0], histogram.counts.at(-1), histogram.count], [1, 1, 2]);
 });
 
-test('values are summed as they are, not by their buckets', () => {
+test('sums the exact values rather than the bucket bounds', () => {
   const histogram = new Histogram();
   for (const ms of [1, 1, 1, 100]) {
     histogram.add(ms);

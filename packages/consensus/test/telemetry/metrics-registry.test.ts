@@ -12,7 +12,7 @@ function makeKit() {
   return { time, events, observer, meter };
 }
 
-test('what is measured is kept and handed on, and so is what happens', () => {
+test('accumulates and forwards measurements and event counts', () => {
   const { events, observer, meter } = makeKit();
   meter.record('persist.ms', 3);
   events.emit({ type: 'peer-reachable', peer: 2 });
@@ -22,7 +22,7 @@ test('what is measured is kept and handed on, and so is what happens', () => {
   assert.deepEqual([...observer.counts], [['event.peer-reachable', 1]]);
 });
 
-test('a leader counts once, however often this node hears of it, and from when it led last', async () => {
+test('counts each leader change once, and records since when the leader has led', async () => {
   const { time, events, meter } = makeKit();
   const follow = (leaderId: number | null): void =>
     events.emit({ type: 'role-changed', role: 'follower', term: 1, leaderId });
@@ -42,7 +42,7 @@ test('a leader counts once, however often this node hears of it, and from when i
   assert.equal(meter.counts.get('leader.changed'), 2);
 });
 
-test('the history has the last lines, numbered, and none for requests that failed', () => {
+test('retains the most recent lines, numbered, except for failed requests', () => {
   const { events, meter } = makeKit();
   const logId = { term: 1, index: 1 };
   events.emit({ type: 'request-failed', logId, isUndone: true, error: new Error('no') });

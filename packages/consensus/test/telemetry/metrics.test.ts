@@ -1,4 +1,4 @@
-/** What a node measures, as Prometheus and OpenTelemetry get it, and as docs/reference/metrics.md says. */
+/** Compares the metrics for Prometheus and OpenTelemetry with docs/reference/metrics.md. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
@@ -19,7 +19,7 @@ import { type KvNode, startCluster, writeMany } from '../support/cluster.ts';
 
 const ROOT = new URL('../../../../', import.meta.url);
 
-/** The value of a line by its name and what stands in its labels. */
+/** Returns the value of the line with this name and these labels. */
 function readValue(node: KvNode, name: string, ...labels: string[]): number | undefined {
   const lines = prometheusText(pictureOf(node.raft)).split('\n');
   const line = lines.find((each) => each.startsWith(`${name}{`) && labels.every((label) => each.includes(label)));
@@ -27,7 +27,7 @@ function readValue(node: KvNode, name: string, ...labels: string[]): number | un
 }
 
 describe('metrics', () => {
-  test('a leader tells its role, its positions, its peers, and how long requests took', async (t) => {
+  test('a leader reports its role, log positions, peers and request durations', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const node = cluster.node(1);
     await writeMany(node, 5);
@@ -48,7 +48,7 @@ describe('metrics', () => {
     assert.ok((readValue(cluster.node(2), 'zlayer_consensus_leader_changes_total') ?? 0) >= 1);
   });
 
-  test('failures are counted by their code, and a node that stopped still tells', async (t) => {
+  test('counts failures by code, and still reports after the node has stopped', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const node = cluster.node(1);
     await Promise.all([cluster.stop(2), cluster.stop(3)]);
@@ -60,12 +60,12 @@ describe('metrics', () => {
     assert.equal(readValue(node, 'zlayer_consensus_events_total', 'type="stopped"'), 1);
   });
 
-  test('names with quotes and line breaks are labels all the same', async (t) => {
+  test('escapes quotes and line breaks in label values', async (t) => {
     const cluster = await startCluster(t, { ids: [1], config: { clusterName: 'a"b\\c\nd' } });
     assert.equal(readValue(cluster.node(1), 'zlayer_consensus_ready', 'cluster="a\\"b\\\\c\\nd"'), 1);
   });
 
-  test('OpenTelemetry gets every metric that has a value, until it is told to stop', async (t) => {
+  test('reports every metric with a value to OpenTelemetry until it is stopped', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const exporter = new InMemoryMetricExporter(AggregationTemporality.CUMULATIVE);
     const reader = new PeriodicExportingMetricReader({ exporter, exportIntervalMillis: 3_600_000 });
@@ -119,7 +119,7 @@ describe('metrics', () => {
     );
   });
 
-  test('alerts and dashboard ask for metrics that there are', async () => {
+  test('alerts and dashboard use only existing metrics', async () => {
     const names = METRICS.map(prometheusName);
     for (const file of ['alerts.yml', 'alerts.test.yml', 'dashboard.json']) {
       const text = await readFile(new URL(`examples/monitoring/${file}`, ROOT), 'utf8');
@@ -133,7 +133,7 @@ describe('metrics', () => {
     }
   });
 
-  test('promtool finds the alerts right, and their tests pass', (t) => {
+  test('promtool accepts the alerts, and their tests pass', (t) => {
     const cwd = new URL('examples/monitoring/', ROOT);
     const run = (...words: string[]) => spawnSync('promtool', words, { cwd, encoding: 'utf8' });
     if (run('--version').error !== undefined) {
@@ -149,7 +149,7 @@ describe('metrics', () => {
     }
   });
 
-  test('promtool reads what Prometheus gets', async (t) => {
+  test('promtool accepts the exposition format', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     await writeMany(cluster.node(1), 3);
     const input = prometheusText(pictureOf(cluster.node(1).raft));

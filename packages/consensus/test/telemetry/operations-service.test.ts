@@ -1,4 +1,4 @@
-/** What strangers, watchers and orchestrators get of a node over HTTP. */
+/** The operations endpoints, for unauthenticated callers, monitors and orchestrators. */
 import assert from 'node:assert/strict';
 import { createServer, request } from 'node:http';
 import { describe, type TestContext, test } from 'node:test';
@@ -23,7 +23,7 @@ const statusOf = async (url: string, token?: string): Promise<number> =>
   (await fetch(url, token === undefined ? {} : { headers: { authorization: `Bearer ${token}` } })).status;
 
 describe('operationsService', () => {
-  test('probes are answered to anybody, with reasons for those who may look', async (t) => {
+  test('serves probes to any caller, and their reasons to callers with read access', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2] });
     const options = { authToken: 'secret', readToken: 'look' };
     const [member, spare] = await Promise.all([1, 2].map((id) => serve(t, cluster.node(id), options)));
@@ -40,7 +40,7 @@ describe('operationsService', () => {
     );
   });
 
-  test('a node that starts is live and not ready; one that failed is neither', async (t) => {
+  test('reports a starting node as live but not ready, and a failed node as neither', async (t) => {
     const starting = await serve(t, () => null);
     assert.equal(await statusOf(`${starting}/livez`), 200);
     assert.equal(await statusOf(`${starting}/readyz`), 503);
@@ -54,7 +54,7 @@ describe('operationsService', () => {
     assert.equal(await statusOf(`${failed}/raft/metrics`), 200, 'it still tells');
   });
 
-  test('metrics are for those with a token, and either will do', async (t) => {
+  test('serves metrics to callers with either token', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const url = `${await serve(t, cluster.node(1), { authToken: ['new', 'old'], readToken: 'look' })}/raft/metrics`;
     assert.equal(await statusOf(url), 401);
@@ -65,7 +65,7 @@ describe('operationsService', () => {
     assert.match(await (await fetch(url, { headers: { authorization: 'Bearer look' } })).text(), /^# HELP zlayer_/);
   });
 
-  test('without a token, this machine may look, but no page that gave it another name', async (t) => {
+  test('without a token, grants read access to loopback callers, but not under a foreign host name', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const url = await serve(t, cluster.node(1));
     assert.equal(await statusOf(`${url}/raft/metrics`), 200);
@@ -80,14 +80,14 @@ describe('operationsService', () => {
     assert.equal(status, 401);
   });
 
-  test('options that are wrong are named, and a token that is not set opens nothing', () => {
+  test('rejects invalid options by name, including an undefined token', () => {
     const none = undefined as unknown as string;
     assert.throws(() => operationsService(() => null, { readToken: none }), ConfigError);
     assert.throws(() => operationsService(() => null, { authToken: none }), ConfigError);
     assert.throws(() => operationsService(() => null, { token: 'x' } as never), /no option 'token'/);
   });
 
-  test('startNode serves all of it, and on a second server while the node waits for others', async (t) => {
+  test('startNode serves all endpoints, and on the second server already while the node waits for peers', async (t) => {
     const [address = '', other = '', operationsAddress = ''] = await freeAddresses(3);
     const giveUp = new AbortController();
     const apply = (lines: string[], line: string): number => lines.push(line);
@@ -115,7 +115,7 @@ describe('operationsService', () => {
     await assert.rejects(fetch(`http://${operationsAddress}/livez`));
   });
 
-  test('changes need the token of the cluster, and pages in browsers may only look unless that is allowed', async (t) => {
+  test("requires the cluster's token for changes, and allowActions for changes from a browser", async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const options = { authToken: 'secret', readToken: 'look' };
     const [shown, acting, open] = await Promise.all([
@@ -143,7 +143,7 @@ describe('operationsService', () => {
     assert.equal(await statusOf(`${acting}/raft/actions/remove`, 'secret'), 405);
   });
 
-  test('the status is streamed until the node stops, and a reader who leaves costs nothing more', async (t) => {
+  test('streams the status until the node stops or the reader disconnects', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const url = `${await serve(t, cluster.node(1))}/raft/watch`;
     const leaving = new AbortController();

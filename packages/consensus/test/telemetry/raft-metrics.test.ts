@@ -50,7 +50,7 @@ test('waiting proposals are counted, and so are the bytes of the cache', async (
   assert.ok(logCacheBytes > before + 1000);
 });
 
-test('a stopped node shows why, and leads nobody', async () => {
+test('a stopped node shows the reason, and no leader', async () => {
   const { node } = await new ScriptedPeers().lead();
   await node.shutdown();
   const { state, stopped, currentLeader, replication, millisSinceQuorumAck } = node.runtime.metrics();
@@ -58,7 +58,7 @@ test('a stopped node shows why, and leads nobody', async () => {
   assert.deepEqual([currentLeader, replication, millisSinceQuorumAck], [null, null, null]);
 });
 
-test('a watcher is told of changes until it leaves', async () => {
+test('notifies a watcher of changes until it unsubscribes', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node } = peers;
   const seen: number[] = [];
@@ -75,7 +75,7 @@ test('a watcher is told of changes until it leaves', async () => {
   assert.equal(seen.length, length);
 });
 
-test('metrics and events are whole as JSON: members, peers, and why a node stopped', async () => {
+test('metrics and events serialize to JSON with their members, peers and stop reason', async () => {
   const { node } = await new ScriptedPeers().lead();
   const { membership, replication } = JSON.parse(JSON.stringify(node.runtime.metrics()));
   assert.deepEqual(Object.keys(membership.membership.nodes), ['1', '2', '3']);

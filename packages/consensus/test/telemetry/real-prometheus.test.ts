@@ -1,4 +1,4 @@
-/** A real Prometheus, configured as docs/reference/metrics.md says, looks at a cluster. */
+/** A real Prometheus, configured as in docs/reference/metrics.md, scrapes a cluster. */
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -23,7 +23,7 @@ interface Answer {
   };
 }
 
-/** Resolves with a function that asks it, once it answers. */
+/** Starts Prometheus, and resolves with a query function once it is ready. */
 async function startPrometheus(t: TestContext, targets: readonly string[], token: string) {
   const folder = mkdtempSync(join(tmpdir(), 'prometheus-'));
   const documented = findCodeBlocks(readRepositoryFile('docs/reference/metrics.md')).find(

@@ -1,4 +1,4 @@
-/** Spans through the real API of OpenTelemetry, with the least that it needs behind it. */
+/** Tests tracing against the real OpenTelemetry API, with a minimal provider. */
 import assert from 'node:assert/strict';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { test } from 'node:test';
@@ -73,14 +73,14 @@ function spanContext(spanId: string): SpanContext {
 // The API takes one collector for the whole process.
 const ended = collect();
 
-test('a request that another node hands on is one trace, with a span on each of the two', async (t) => {
+test('traces a forwarded request with one span on each of the two nodes', async (t) => {
   const cluster = await startCluster(t, { ids: [1, 2] });
   const stops = cluster.ids.map((id) => traceRequests(cluster.node(id), openTelemetry));
   assert.equal(await cluster.node(2).propose({ key: 'a', value: 1 }), null);
   const [there, here] = ended;
   assert.deepEqual(there, { name: 'zlayer.consensus.append', node: 1, parent: here?.id, id: '2', isFailed: false });
   assert.deepEqual(here, { name: 'zlayer.consensus.propose', node: 2, parent: undefined, id: '1', isFailed: false });
-  // In a client session, on the leader: nothing is handed on.
+  // A session request on the leader is not forwarded.
   assert.equal(await cluster.node(1).session().propose({ key: 'a', value: 2 }), 1);
   assert.deepEqual(
     ended.slice(2).map(({ name, node }) => [name, node]),
@@ -98,7 +98,7 @@ test('a request that another node hands on is one trace, with a span on each of 
   assert.equal(ended.length, before);
 });
 
-test('a request of a client is one trace with what the node does for it', async (t) => {
+test("traces a client's request together with the node's span", async (t) => {
   const before = ended.length;
   const cluster = await startCluster(t, { ids: [1] });
   const client = new ConsensusClient<KvRequest, KvResponse>({
