@@ -22,7 +22,7 @@ import { LOCK_OPTIONS, type LockOptions } from './system/directory-lock.ts';
 import { consoleLogger } from './system/logging.ts';
 import { stopOnSignals } from './system/stop-on-signals.ts';
 import { mountedWith, type OperationsOptions, operationsService } from './telemetry/operations-service.ts';
-import { SecondServer } from './telemetry/second-server.ts';
+import { ProbeServer } from './telemetry/probe-server.ts';
 
 /** The state is given by `initialState` and `apply`, or by a `stateMachine`. */
 export type NodeOptions<State, Request, Response> = CommonNodeOptions &
@@ -161,9 +161,9 @@ export async function startNode<State, Request, Response>(
   const operations = operationsService(() => started, watchersOf(options));
   // The lock comes first: a process that still holds it also holds the ports.
   const storage = await openStorage(options);
-  let second: SecondServer | null = null;
+  let second: ProbeServer | null = null;
   try {
-    second = operationsAddress === undefined ? null : await SecondServer.open(operations, operationsAddress);
+    second = operationsAddress === undefined ? null : await ProbeServer.open(operations, operationsAddress);
     const node = await buildNode(options, storage);
     started = node;
     if (options.autopilot !== undefined) {

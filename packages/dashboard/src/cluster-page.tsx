@@ -2,8 +2,8 @@
 import type { ClusterStatus, StatusUpdate } from 'zlayer-consensus/operations';
 import { LatencyChart } from './latency-chart.tsx';
 import { Members } from './members.tsx';
+import { summarize } from './summary.ts';
 import { Timeline } from './timeline.tsx';
-import { verdictOf } from './verdict.ts';
 
 export interface ClusterPageProps {
   readonly latest: StatusUpdate;
@@ -17,7 +17,7 @@ export function ClusterPage({ latest, updates, history, isAnswering, token }: Cl
   const { mayAct } = latest;
   // If the node stops responding, only its member list stays valid. Nothing may still be shown as healthy.
   const status: ClusterStatus = isAnswering ? latest.status : { ...latest.status, state: 'shutdown', leader: null };
-  const verdict = verdictOf(latest.status, isAnswering);
+  const summary = summarize(latest.status, isAnswering);
   // The summary already reports this.
   const reasons = status.health.reasons.filter(({ code }) => code !== 'NO_LEADER' && code !== 'STOPPED');
   return (
@@ -28,9 +28,9 @@ export function ClusterPage({ latest, updates, history, isAnswering, token }: Cl
           as node {status.nodeId} sees it · {status.address}
         </p>
       </header>
-      <section class={`verdict ${verdict.level}`} aria-live="polite">
-        <h2>{verdict.title}</h2>
-        <p>{verdict.advice}</p>
+      <section class={`summary ${summary.level}`} aria-live="polite">
+        <h2>{summary.title}</h2>
+        <p>{summary.advice}</p>
         <Leader status={status} />
       </section>
       {reasons.map(({ code, message }) => (

@@ -1,8 +1,8 @@
 /** The table of members, with their replication status and the available actions. */
 import { useRef, useState } from 'preact/hooks';
 import type { ClusterStatus, MemberStatus } from 'zlayer-consensus/operations';
+import { isSilent } from './summary.ts';
 import { act } from './updates.ts';
-import { isSilent } from './verdict.ts';
 
 interface MembersProps {
   readonly status: ClusterStatus;
@@ -152,7 +152,13 @@ function questionsOf(member: MemberStatus, status: ClusterStatus): readonly Ques
   }
   const consequence = 'Writes wait for a moment, and none fails.';
   return [
-    { title: `Transfer leadership to node ${id}`, consequence, button: 'Make leader', action: 'transfer', request: { id } },
+    {
+      title: `Transfer leadership to node ${id}`,
+      consequence,
+      button: 'Make leader',
+      action: 'transfer',
+      request: { id },
+    },
     remove,
   ];
 }

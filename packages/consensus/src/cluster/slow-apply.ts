@@ -10,7 +10,7 @@ import type { Group } from '../engine/group.ts';
 import type { CheckedParts } from '../engine/runtime-parts.ts';
 import type { PeerConnection, PeerRequest, PeerResponse } from '../ports/network.ts';
 import type { Events } from '../telemetry/events.ts';
-import type { Meter } from '../telemetry/metrics-registry.ts';
+import type { MetricsRegistry } from '../telemetry/metrics-registry.ts';
 
 export interface SlowApplyParts extends Pick<CheckedParts, 'nodeId' | 'clock' | 'timers' | 'config' | 'observer'> {
   readonly group: Group;
@@ -24,7 +24,7 @@ export const APPLY_TIME = 'apply-time';
 /** In election timeouts. One busy period makes the leader ask; after the second it compares. */
 const PERIOD = 5;
 
-export function answerApplyTime(observer: Meter, applied: LogId): PeerResponse {
+export function answerApplyTime(observer: MetricsRegistry, applied: LogId): PeerResponse {
   return { type: 'answered', leader: null, logId: applied, payload: Buffer.from(String(applyTimeMs(observer))) };
 }
 
@@ -87,6 +87,6 @@ export class SlowApply {
   }
 }
 
-function applyTimeMs({ durations }: Meter): number {
+function applyTimeMs({ durations }: MetricsRegistry): number {
   return durations.get('apply.ms')?.sumMs ?? 0;
 }

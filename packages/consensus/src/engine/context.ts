@@ -19,7 +19,7 @@ import type { Logger } from '../ports/telemetry.ts';
 import type { Events } from '../telemetry/events.ts';
 import type { Health } from '../telemetry/health.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
-import type { Meter } from '../telemetry/metrics-registry.ts';
+import type { MetricsRegistry } from '../telemetry/metrics-registry.ts';
 import type { ConditionWaiters } from './condition-waiters.ts';
 import type { Group } from './group.ts';
 import type { LogCache } from './log-cache.ts';
@@ -35,7 +35,7 @@ interface ProcessContext {
   readonly timers: Timers;
   readonly random: Random;
   readonly logger: Logger;
-  readonly observer: Meter;
+  readonly observer: MetricsRegistry;
   readonly network: Network;
   readonly logStore: LogStore;
   readonly codec: CheckedCodec;

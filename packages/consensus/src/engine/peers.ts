@@ -9,10 +9,10 @@ import { quorumValue } from '../core/quorum.ts';
 import { MESSAGE_OVERHEAD_BYTES, type PeerConnection } from '../ports/network.ts';
 import type { Events } from '../telemetry/events.ts';
 import type { Health } from '../telemetry/health.ts';
-import { RoundTrip, type RoundTripParts } from '../telemetry/round-trip.ts';
+import { RoundTrip, type RoundTripDeps } from '../telemetry/round-trip.ts';
 import { Replicator, type ReplicatorDeps } from './replicator.ts';
 
-export interface PeersDeps extends ReplicatorDeps, RoundTripParts {
+export interface PeersDeps extends ReplicatorDeps, RoundTripDeps {
   readonly nodeId: NodeId;
   readonly events: Events;
   readonly health: Pick<Health, 'state' | 'withdraw'>;

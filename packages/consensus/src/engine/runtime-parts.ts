@@ -11,7 +11,7 @@ import type { Network } from '../ports/network.ts';
 import type { SnapshotStore } from '../ports/snapshot-store.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import type { Logger, Observer } from '../ports/telemetry.ts';
-import type { Meter } from '../telemetry/metrics-registry.ts';
+import type { MetricsRegistry } from '../telemetry/metrics-registry.ts';
 import type { StartProgress } from './start-progress.ts';
 
 export interface RuntimeParts {
@@ -35,6 +35,6 @@ export interface RuntimeParts {
 /** What a runtime works with. */
 export type CheckedParts = RuntimeParts & {
   readonly codec: CheckedCodec;
-  readonly observer: Meter;
+  readonly observer: MetricsRegistry;
   readonly stateMachine: SessionStateMachine;
 };

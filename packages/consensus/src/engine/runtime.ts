@@ -21,7 +21,7 @@ import type { Snapshots } from '../snapshot/snapshots.ts';
 import { Events, type NodeEvent } from '../telemetry/events.ts';
 import { Health } from '../telemetry/health.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
-import { Meter } from '../telemetry/metrics-registry.ts';
+import { MetricsRegistry } from '../telemetry/metrics-registry.ts';
 import { readMetrics } from '../telemetry/read-metrics.ts';
 import { ConditionWaiters } from './condition-waiters.ts';
 import type { NodeContext } from './context.ts';
@@ -58,7 +58,7 @@ export class Runtime {
   static async start(given: RuntimeParts): Promise<Runtime> {
     const codec = new CheckedCodec(given.codec, given.stateMachine, given.config.maxRequestBytes);
     const stateMachine = new SessionStateMachine(given.stateMachine, codec);
-    const ports = { ...withStoreTimeouts(given), observer: new Meter(given.observer), codec, stateMachine };
+    const ports = { ...withStoreTimeouts(given), observer: new MetricsRegistry(given.observer), codec, stateMachine };
     try {
       const stores = await openStores(ports);
       const runtime = new Runtime(ports, stores);

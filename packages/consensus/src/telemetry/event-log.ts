@@ -1,7 +1,7 @@
 /** Writes events to the logger, rate-limited by subject. */
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/telemetry.ts';
-import { type EventLine, lineOf } from './event-lines.ts';
+import { type EventLine, lineOf } from './event-messages.ts';
 import type { Events } from './events.ts';
 import type { Health } from './health.ts';
 
@@ -15,7 +15,7 @@ interface Subject {
 /** The first line on a subject is logged at once. After that, the newest line is logged once per interval. */
 const INTERVAL_MS = 10_000;
 
-export interface EventLogParts {
+export interface EventLogDeps {
   readonly nodeId: number;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -26,14 +26,14 @@ export interface EventLogParts {
 }
 
 export class EventLog {
-  readonly #parts: EventLogParts;
+  readonly #deps: EventLogDeps;
   readonly #subjects = new Map<string, Subject>();
   #leaderlessSinceMs: number | null = null;
 
-  constructor(parts: EventLogParts) {
-    this.#parts = parts;
-    parts.events.listen((event) => {
-      const line = lineOf(event, parts.nodeId);
+  constructor(deps: EventLogDeps) {
+    this.#deps = deps;
+    deps.events.listen((event) => {
+      const line = lineOf(event, deps.nodeId);
       if (line !== null) {
         this.#add(line);
       }
@@ -45,16 +45,16 @@ export class EventLog {
 
   /** Called periodically. Writes delayed lines, and reports a missing leader. */
   look(): void {
-    const nowMs = this.#parts.clock.nowMs();
+    const nowMs = this.#deps.clock.nowMs();
     this.#writeWaiting(nowMs);
-    const reason = this.#parts.health.read().reasons.find(({ code }) => code === 'NO_LEADER');
+    const reason = this.#deps.health.read().reasons.find(({ code }) => code === 'NO_LEADER');
     if (reason === undefined) {
       this.#leaderlessSinceMs = null;
       return;
     }
     this.#leaderlessSinceMs ??= nowMs;
     const forMs = nowMs - this.#leaderlessSinceMs;
-    if (forMs <= this.#parts.electionMs) {
+    if (forMs <= this.#deps.electionMs) {
       return;
     }
     // Shares its subject with role changes, so that a delayed warning is dropped once there is a leader.
@@ -62,7 +62,7 @@ export class EventLog {
   }
 
   #add(line: EventLine): void {
-    const nowMs = this.#parts.clock.nowMs();
+    const nowMs = this.#deps.clock.nowMs();
     const subject = this.#subjects.get(line.subject);
     if (subject === undefined) {
       this.#subjects.set(line.subject, { writtenMs: nowMs, waiting: null, omitted: 0 });
@@ -90,7 +90,7 @@ export class EventLog {
   }
 
   #write({ level, message, fields }: EventLine, omitted: number): void {
-    const { logger, nodeId } = this.#parts;
+    const { logger, nodeId } = this.#deps;
     logger[level]({ nodeId, ...fields, ...(omitted > 0 && { omitted }) }, message);
   }
 }

@@ -6,7 +6,7 @@ import type { RuntimeParts } from '../engine/runtime-parts.ts';
 import type { Events } from './events.ts';
 import { HEALTH_WARNINGS, type HealthCode, type HealthReason, type NodeHealth } from './health-reason.ts';
 
-export interface HealthParts extends Pick<RuntimeParts, 'nodeId' | 'clock' | 'config'> {
+export interface HealthDeps extends Pick<RuntimeParts, 'nodeId' | 'clock' | 'config'> {
   readonly events: Events;
   readonly group: Group;
   readonly stopped: () => ConsensusError | null;
@@ -17,11 +17,11 @@ export interface HealthParts extends Pick<RuntimeParts, 'nodeId' | 'clock' | 'co
  * the core's status, such as a missing leader, are computed on each `read` instead.
  */
 export class Health {
-  readonly #parts: HealthParts;
+  readonly #deps: HealthDeps;
   readonly #stated = new Map<HealthCode, HealthReason>();
 
-  constructor(parts: HealthParts) {
-    this.#parts = parts;
+  constructor(deps: HealthDeps) {
+    this.#deps = deps;
   }
 
   /** Reports a reason until `withdraw` is called. A different message replaces the previous one for the same code. */
@@ -31,12 +31,12 @@ export class Health {
     }
     const reason = Object.freeze({ code, message });
     this.#stated.set(code, reason);
-    this.#parts.events.emit({ type: 'reason-stated', reason });
+    this.#deps.events.emit({ type: 'reason-stated', reason });
   }
 
   withdraw(code: HealthCode): void {
     if (this.#stated.delete(code)) {
-      this.#parts.events.emit({ type: 'reason-withdrawn', code });
+      this.#deps.events.emit({ type: 'reason-withdrawn', code });
     }
   }
 
@@ -50,7 +50,7 @@ export class Health {
 
   /** Returns the first reason that follows from the node's status. Each implies the later ones. */
   #current(): HealthReason | null {
-    const { nodeId, group, stopped } = this.#parts;
+    const { nodeId, group, stopped } = this.#deps;
     const error = stopped();
     if (error !== null) {
       const isFatal = error.code === 'FATAL';
@@ -78,7 +78,7 @@ export class Health {
    * leader's commit index may itself be out of date, so the node must also have applied an entry of its term (§8).
    */
   #notCaughtUp(): HealthReason | null {
-    const { nodeId, group } = this.#parts;
+    const { nodeId, group } = this.#deps;
     const { role, term, catchUpIndex } = group.status;
     const { applied } = group.applyQueue;
     const hasReached = role === 'leader' || (catchUpIndex !== null && applied.index >= catchUpIndex);
@@ -87,14 +87,15 @@ export class Health {
 
   /** A leader counts as live for `electionTimeoutMaxMs` after its last contact, which is when it would step down. */
   #leaderless(): HealthReason | null {
-    const { nodeId, group, clock, config } = this.#parts;
+    const { nodeId, group, clock, config } = this.#deps;
     const { role, leaderId, electionResetMs } = group.status;
     const nowMs = clock.nowMs();
     const contactMs = role === 'leader' ? (group.core.quorumContactMs(nowMs) ?? nowMs) : electionResetMs;
     if (leaderId !== null && nowMs - contactMs <= config.electionTimeoutMaxMs) {
       return null;
     }
-    const advice = 'wait for an election; if this persists, check that a majority of the voters is running and reachable';
+    const advice =
+      'wait for an election; if this persists, check that a majority of the voters is running and reachable';
     return { code: 'NO_LEADER', message: `node ${nodeId} knows no leader with a quorum: ${advice}` };
   }
 }

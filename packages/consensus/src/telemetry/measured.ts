@@ -1,23 +1,23 @@
 /** Reads the current values of a node's metrics. */
 import type { Histogram } from '../base/histogram.ts';
 import type { Raft } from '../node/raft.ts';
-import type { MeasuredSpec, MetricSpec, NodePicture, Reading } from './metric-table.ts';
+import type { MeasuredSpec, MetricSpec, NodeSample, Reading } from './metric-table.ts';
 
 export type Attributes = Readonly<Record<string, string>>;
 
 /** Samples the node without I/O. Also works on a stopped node. */
-export function pictureOf<Request, Response>(raft: Raft<Request, Response>): NodePicture {
+export function sampleNode<Request, Response>(raft: Raft<Request, Response>): NodeSample {
   return {
     metrics: raft.metrics(),
     health: raft.health(),
     config: raft.config(),
-    meter: raft.runtime.context.observer,
+    registry: raft.runtime.context.observer,
   };
 }
 
 /** Returns the labels of one value. Cluster and node distinguish several nodes in one process. */
 export function attributesOf(
-  { metrics, config }: NodePicture,
+  { metrics, config }: NodeSample,
   { attribute }: MetricSpec,
   of: string | null,
 ): Attributes {
@@ -26,15 +26,15 @@ export function attributesOf(
 }
 
 /** Returns the values of a gauge or counter. */
-export function readingsOf(spec: MetricSpec, picture: NodePicture): readonly Reading[] {
-  return spec.type === 'gauge' ? spec.read(picture) : measuredOf(spec, picture.meter.counts);
+export function readingsOf(spec: MetricSpec, sample: NodeSample): readonly Reading[] {
+  return spec.type === 'gauge' ? spec.read(sample) : measuredOf(spec, sample.registry.counts);
 }
 
 export function histogramsOf(
   spec: MeasuredSpec,
-  { meter }: NodePicture,
+  { registry }: NodeSample,
 ): readonly (readonly [string | null, Histogram])[] {
-  return measuredOf(spec, meter.durations);
+  return measuredOf(spec, registry.durations);
 }
 
 /**

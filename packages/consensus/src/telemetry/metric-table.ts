@@ -7,14 +7,14 @@ import { faultTolerance } from '../cluster/cluster-view.ts';
 import type { ConsensusConfig } from '../config.ts';
 import { HEALTH_CODES, type NodeHealth } from './health-reason.ts';
 import type { RaftMetrics } from './metrics.ts';
-import type { Meter } from './metrics-registry.ts';
+import type { MetricsRegistry } from './metrics-registry.ts';
 
 /** The data from which all metrics of one scrape are computed. */
-export interface NodePicture {
+export interface NodeSample {
   readonly metrics: RaftMetrics;
   readonly health: NodeHealth;
   readonly config: ConsensusConfig;
-  readonly meter: Meter;
+  readonly registry: MetricsRegistry;
 }
 
 /** A label value, such as a peer id, and the metric's value for it. The label is `null` if the metric has none. */
@@ -25,7 +25,7 @@ interface CommonSpec {
   readonly name: string;
   /** The unit in OpenTelemetry's notation. A word in braces only names what is counted. */
   readonly unit: 's' | 'By' | '1' | '' | `{${string}}`;
-  readonly about: string;
+  readonly description: string;
   /** The name of the metric's own label, if it has one. */
   readonly attribute?: string;
 }
@@ -33,7 +33,7 @@ interface CommonSpec {
 /** A metric that is read at each scrape. */
 export interface GaugeSpec extends CommonSpec {
   readonly type: 'gauge';
-  readonly read: (picture: NodePicture) => readonly Reading[];
+  readonly read: (sample: NodeSample) => readonly Reading[];
 }
 
 /** A metric that the node accumulates. `measured` is the name that the observer receives; `*` is the label value. */
@@ -48,7 +48,7 @@ const ROLES = ['leader', 'follower', 'candidate', 'pre-candidate', 'learner', 's
 
 const one = (value: number | null): readonly Reading[] => (value === null ? [] : [[null, value]]);
 
-function ofPeers({ metrics }: NodePicture, read: (peer: PeerReplication) => number): readonly Reading[] {
+function ofPeers({ metrics }: NodeSample, read: (peer: PeerReplication) => number): readonly Reading[] {
   return [...(metrics.replication ?? [])].map(([peer, replication]) => [String(peer), read(replication)]);
 }
 
@@ -59,7 +59,7 @@ const GAUGES: readonly GaugeSpec[] = [
     name: 'role',
     type: 'gauge',
     unit: '',
-    about: '1 for the role that the node has, 0 for the others.',
+    description: '1 for the role that the node has, 0 for the others.',
     attribute: 'role',
     read: ({ metrics }) => ROLES.map((role) => [role, Number(metrics.state === role)]),
   },
@@ -67,21 +67,21 @@ const GAUGES: readonly GaugeSpec[] = [
     name: 'term',
     type: 'gauge',
     unit: '{term}',
-    about: 'The current term; each election starts a new one.',
+    description: 'The current term; each election starts a new one.',
     read: ({ metrics }) => one(metrics.currentTerm),
   },
   {
     name: 'ready',
     type: 'gauge',
     unit: '',
-    about: '1 if the node is ready for traffic, otherwise 0.',
+    description: '1 if the node is ready for traffic, otherwise 0.',
     read: ({ health }) => one(Number(health.ready)),
   },
   {
     name: 'health.reason',
     type: 'gauge',
     unit: '',
-    about: '1 if health() reports this reason, otherwise 0.',
+    description: '1 if health() reports this reason, otherwise 0.',
     attribute: 'code',
     read: ({ health }) => HEALTH_CODES.map((code) => [code, Number(health.reasons.some((each) => each.code === code))]),
   },
@@ -89,7 +89,7 @@ const GAUGES: readonly GaugeSpec[] = [
     name: 'log.index',
     type: 'gauge',
     unit: '{entry}',
-    about: 'The last, durable, committed, applied, snapshot and purged log index.',
+    description: 'The last, durable, committed, applied, snapshot and purged log index.',
     attribute: 'position',
     read: ({ metrics }) => [
       ['last', metrics.lastLogIndex],
@@ -104,21 +104,21 @@ const GAUGES: readonly GaugeSpec[] = [
     name: 'clock.skew',
     type: 'gauge',
     unit: 's',
-    about: 'How far the time in the log is ahead of the wall clock of this node; negative if it is behind.',
+    description: 'How far the time in the log is ahead of the wall clock of this node; negative if it is behind.',
     read: ({ metrics }) => one(metrics.clockSkewMs / 1000),
   },
   {
     name: 'voters.spare',
     type: 'gauge',
     unit: '{voter}',
-    about: 'The number of further voter failures that the cluster tolerates. Leader only.',
+    description: 'The number of further voter failures that the cluster tolerates. Leader only.',
     read: ({ metrics, config }) => one(faultTolerance(metrics, config)),
   },
   {
     name: 'quorum.contact.age',
     type: 'gauge',
     unit: 's',
-    about: 'The time since a quorum last responded. Leader only.',
+    description: 'The time since a quorum last responded. Leader only.',
     read: ({ metrics: { millisSinceQuorumAck } }) =>
       one(millisSinceQuorumAck === null ? null : millisSinceQuorumAck / 1000),
   },
@@ -126,23 +126,23 @@ const GAUGES: readonly GaugeSpec[] = [
     name: 'peer.lag',
     type: 'gauge',
     unit: '{entry}',
-    about: 'The number of log entries that the peer lacks. Leader only.',
+    description: 'The number of log entries that the peer lacks. Leader only.',
     attribute: 'peer',
-    read: (picture) => ofPeers(picture, ({ matchIndex }) => Math.max(0, picture.metrics.lastLogIndex - matchIndex)),
+    read: (sample) => ofPeers(sample, ({ matchIndex }) => Math.max(0, sample.metrics.lastLogIndex - matchIndex)),
   },
   {
     name: 'peer.contact.age',
     type: 'gauge',
     unit: 's',
-    about: 'The time since the peer last responded. Leader only.',
+    description: 'The time since the peer last responded. Leader only.',
     attribute: 'peer',
-    read: (picture) => ofPeers(picture, ({ contactAgeMs }) => contactAgeMs / 1000),
+    read: (sample) => ofPeers(sample, ({ contactAgeMs }) => contactAgeMs / 1000),
   },
   {
     name: 'queue.utilization',
     type: 'gauge',
     unit: '1',
-    about: 'The size of a queue as a fraction of its limit; at 1, calls fail with BUSY.',
+    description: 'The size of a queue as a fraction of its limit; at 1, calls fail with BUSY.',
     attribute: 'queue',
     read: ({ metrics, config }) => [
       ['requests', metrics.uncommittedBytes / config.maxUncommittedBytes],
@@ -153,14 +153,14 @@ const GAUGES: readonly GaugeSpec[] = [
     name: 'disk.free',
     type: 'gauge',
     unit: 'By',
-    about: 'The free space on the fullest disk of the node.',
+    description: 'The free space on the fullest disk of the node.',
     read: ({ metrics }) => one(metrics.freeDiskBytes),
   },
   {
     name: 'disk.used',
     type: 'gauge',
     unit: 'By',
-    about: 'The size of the log and the snapshots on disk.',
+    description: 'The size of the log and the snapshots on disk.',
     read: ({ metrics }) => one(metrics.usedDiskBytes),
   },
 ];
@@ -170,14 +170,14 @@ const COUNTERS: readonly MeasuredSpec[] = [
     name: 'leader.changes',
     type: 'counter',
     unit: '{change}',
-    about: 'The number of leader changes that the node has seen.',
+    description: 'The number of leader changes that the node has seen.',
     measured: 'leader.changed',
   },
   {
     name: 'requests.failed',
     type: 'counter',
     unit: '{request}',
-    about: 'Failed requests, by error code.',
+    description: 'Failed requests, by error code.',
     attribute: 'code',
     measured: 'request.failed.*',
   },
@@ -185,7 +185,7 @@ const COUNTERS: readonly MeasuredSpec[] = [
     name: 'reads.failed',
     type: 'counter',
     unit: '{read}',
-    about: 'Failed reads, by error code.',
+    description: 'Failed reads, by error code.',
     attribute: 'code',
     measured: 'read.failed.*',
   },
@@ -193,7 +193,7 @@ const COUNTERS: readonly MeasuredSpec[] = [
     name: 'events',
     type: 'counter',
     unit: '{event}',
-    about: 'Events, by type.',
+    description: 'Events, by type.',
     attribute: 'type',
     measured: 'event.*',
   },
@@ -201,21 +201,21 @@ const COUNTERS: readonly MeasuredSpec[] = [
     name: 'claims.refused',
     type: 'counter',
     unit: '{claim}',
-    about: 'Rejected leadership claims by a non-voter in a term that has a leader.',
+    description: 'Rejected leadership claims by a non-voter in a term that has a leader.',
     measured: 'claim.refused',
   },
   {
     name: 'appends.contradicted',
     type: 'counter',
     unit: '{append}',
-    about: 'Appends that contradicted an entry committed on this node.',
+    description: 'Appends that contradicted an entry committed on this node.',
     measured: 'append.contradicted',
   },
   {
     name: 'http.refused',
     type: 'counter',
     unit: '{request}',
-    about: 'Requests that the HTTP service rejected, by reason.',
+    description: 'Requests that the HTTP service rejected, by reason.',
     attribute: 'reason',
     measured: 'http.refused.*',
   },
@@ -223,7 +223,7 @@ const COUNTERS: readonly MeasuredSpec[] = [
     name: 'http.streams',
     type: 'counter',
     unit: '{stream}',
-    about: 'Connections of peers, opened and closed.',
+    description: 'Connections of peers, opened and closed.',
     attribute: 'change',
     measured: 'http.stream.*',
   },
@@ -234,35 +234,35 @@ const HISTOGRAMS: readonly MeasuredSpec[] = [
     name: 'request.duration',
     type: 'histogram',
     unit: 's',
-    about: 'The time from accepting a request until it is applied on this node.',
+    description: 'The time from accepting a request until it is applied on this node.',
     measured: 'propose.ms',
   },
   {
     name: 'persist.duration',
     type: 'histogram',
     unit: 's',
-    about: 'The time to make one batch of log writes durable.',
+    description: 'The time to make one batch of log writes durable.',
     measured: 'persist.ms',
   },
   {
     name: 'apply.duration',
     type: 'histogram',
     unit: 's',
-    about: 'The time to apply one batch of entries.',
+    description: 'The time to apply one batch of entries.',
     measured: 'apply.ms',
   },
   {
     name: 'event_loop.delay',
     type: 'histogram',
     unit: 's',
-    about: 'The event loop delay, sampled once per heartbeat interval.',
+    description: 'The event loop delay, sampled once per heartbeat interval.',
     measured: 'event-loop.late.ms',
   },
   {
     name: 'peer.round_trip',
     type: 'histogram',
     unit: 's',
-    about: 'The round-trip time of heartbeats to the peer. Leader only.',
+    description: 'The round-trip time of heartbeats to the peer. Leader only.',
     attribute: 'peer',
     measured: 'round-trip.*.ms',
   },

@@ -6,7 +6,7 @@ import { Histogram } from '../base/histogram.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger, Observer } from '../ports/telemetry.ts';
-import { lineOf } from './event-lines.ts';
+import { lineOf } from './event-messages.ts';
 import type { Events, NodeEvent } from './events.ts';
 
 /** Receives each duration as it is measured, in ms. */
@@ -29,7 +29,7 @@ const HISTORY_MAX = 200;
 const RECURRING: ReadonlySet<NodeEvent['type']> = new Set(['slow', 'action-requested']);
 const RECURRING_MS = 60_000;
 
-export class Meter implements Observer {
+export class MetricsRegistry implements Observer {
   readonly #observer: Observer;
   readonly #counts = new Map<string, number>();
   readonly #durations = new Map<string, Histogram>();
@@ -97,7 +97,7 @@ export class Meter implements Observer {
       this.#noteLeader(event, atMs);
       // Failed requests can be numerous, and say nothing about the health of the cluster.
       const line = event.type === 'request-failed' ? null : lineOf(event, node.nodeId);
-      if (line !== null && !(RECURRING.has(event.type) && this.#hasSaid(line.message, atMs))) {
+      if (line !== null && !(RECURRING.has(event.type) && this.#isRecent(line.message, atMs))) {
         this.#lines += 1;
         this.#history.push({ number: this.#lines, atMs, level: line.level, message: line.message });
       }
@@ -107,7 +107,7 @@ export class Meter implements Observer {
     });
   }
 
-  #hasSaid(message: string, nowMs: number): boolean {
+  #isRecent(message: string, nowMs: number): boolean {
     return this.#history.some((line) => line.message === message && Math.abs(nowMs - line.atMs) < RECURRING_MS);
   }
 

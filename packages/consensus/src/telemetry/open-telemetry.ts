@@ -2,8 +2,8 @@
 
 import { BUCKET_ENDS_MS } from '../base/histogram.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
-import { type Attributes, attributeIn, attributesOf, pictureOf, readingsOf } from './measured.ts';
-import { METRIC_PREFIX, METRICS, type MetricSpec, type NodePicture } from './metric-table.ts';
+import { type Attributes, attributeIn, attributesOf, readingsOf, sampleNode } from './measured.ts';
+import { METRIC_PREFIX, METRICS, type MetricSpec, type NodeSample } from './metric-table.ts';
 
 interface InstrumentOptions {
   readonly description: string;
@@ -45,20 +45,20 @@ export function reportMetrics<Instrument>(
   for (const spec of METRICS) {
     if (spec.type !== 'histogram') {
       const make = spec.type === 'gauge' ? 'createObservableGauge' : 'createObservableCounter';
-      instruments.set(spec, meter[make](METRIC_PREFIX + spec.name, { description: spec.about, unit: spec.unit }));
+      instruments.set(spec, meter[make](METRIC_PREFIX + spec.name, { description: spec.description, unit: spec.unit }));
     }
   }
   const onCollect = (result: Observed<Instrument>): void => {
-    const picture = pictureOf(raft);
+    const sample = sampleNode(raft);
     for (const [spec, instrument] of instruments) {
-      for (const [of, value] of readingsOf(spec, picture)) {
-        result.observe(instrument, value, attributesOf(picture, spec, of));
+      for (const [of, value] of readingsOf(spec, sample)) {
+        result.observe(instrument, value, attributesOf(sample, spec, of));
       }
     }
   };
   const observed = [...instruments.values()];
   meter.addBatchObservableCallback(onCollect, observed);
-  const stopRecording = recordDurations(pictureOf(raft), meter);
+  const stopRecording = recordDurations(sampleNode(raft), meter);
   return () => {
     stopRecording();
     meter.removeBatchObservableCallback(onCollect, observed);
@@ -66,13 +66,13 @@ export function reportMetrics<Instrument>(
 }
 
 /** OpenTelemetry has no observable histograms, so each value is recorded when it is measured. */
-function recordDurations<Instrument>(picture: NodePicture, meter: OpenTelemetryMeter<Instrument>): () => void {
+function recordDurations<Instrument>(sample: NodeSample, meter: OpenTelemetryMeter<Instrument>): () => void {
   const histograms = METRICS.flatMap((spec) => {
     if (spec.type !== 'histogram') {
       return [];
     }
     const advice = { explicitBucketBoundaries: BUCKET_ENDS_MS.map((ms) => ms / 1000) };
-    const options = { description: spec.about, unit: spec.unit, advice };
+    const options = { description: spec.description, unit: spec.unit, advice };
     return [{ spec, recorder: meter.createHistogram(METRIC_PREFIX + spec.name, options) }];
   });
   const known = new Map<string, (ms: number) => void>();
@@ -80,13 +80,13 @@ function recordDurations<Instrument>(picture: NodePicture, meter: OpenTelemetryM
     for (const { spec, recorder } of histograms) {
       const of = attributeIn(spec, name);
       if (of !== undefined) {
-        const attributes = attributesOf(picture, spec, of);
+        const attributes = attributesOf(sample, spec, of);
         return (ms) => recorder.record(ms / 1000, attributes);
       }
     }
     return () => undefined;
   };
-  return picture.meter.listen((name, ms) => {
+  return sample.registry.listen((name, ms) => {
     let record = known.get(name);
     if (record === undefined) {
       record = find(name);

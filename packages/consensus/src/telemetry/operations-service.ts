@@ -149,7 +149,7 @@ async function serve({ path, route, node, request, response, config }: Served): 
     throw new HttpRefusal('no-such-endpoint', error, 405, { allow: route.method });
   }
   if (node === null) {
-    throw new HttpRefusal('the node is starting: retry later', new Error('the node is starting: ask again later'));
+    throw new HttpRefusal('not-ready', new Error('the node is starting: retry later'));
   }
   await route.run({ node, access, allowActions: config.allowActions, request, response });
 }

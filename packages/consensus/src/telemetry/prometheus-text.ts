@@ -1,7 +1,7 @@
 /** The metrics of a node in the text format of Prometheus, version 0.0.4. */
 import { BUCKET_ENDS_MS, type Histogram } from '../base/histogram.ts';
 import { type Attributes, attributesOf, histogramsOf, readingsOf } from './measured.ts';
-import { METRIC_PREFIX, METRICS, type MetricSpec, type NodePicture } from './metric-table.ts';
+import { METRIC_PREFIX, METRICS, type MetricSpec, type NodeSample } from './metric-table.ts';
 
 export const PROMETHEUS_TYPE = 'text/plain; version=0.0.4; charset=utf-8';
 
@@ -15,19 +15,17 @@ export function prometheusName({ name, type, unit }: MetricSpec): string {
   return `${(METRIC_PREFIX + name).replaceAll('.', '_')}${UNIT_SUFFIXES[unit] ?? ratio}${total}`;
 }
 
-export function prometheusText(picture: NodePicture): string {
+export function prometheusText(sample: NodeSample): string {
   const lines = METRICS.flatMap((spec) => {
     const name = prometheusName(spec);
-    const about = [`# HELP ${name} ${spec.about}`, `# TYPE ${name} ${spec.type}`];
+    const description = [`# HELP ${name} ${spec.description}`, `# TYPE ${name} ${spec.type}`];
     const values =
       spec.type === 'histogram'
-        ? histogramsOf(spec, picture).flatMap(([of, histogram]) =>
-            histogramLines(name, attributesOf(picture, spec, of), histogram),
+        ? histogramsOf(spec, sample).flatMap(([of, histogram]) =>
+            histogramLines(name, attributesOf(sample, spec, of), histogram),
           )
-        : readingsOf(spec, picture).map(
-            ([of, value]) => `${name}${labelText(attributesOf(picture, spec, of))} ${value}`,
-          );
-    return [...about, ...values];
+        : readingsOf(spec, sample).map(([of, value]) => `${name}${labelText(attributesOf(sample, spec, of))} ${value}`);
+    return [...description, ...values];
   });
   return `${lines.join('\n')}\n`;
 }

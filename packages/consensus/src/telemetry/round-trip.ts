@@ -4,18 +4,18 @@ import type { Message } from '../core/message.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Observer } from '../ports/telemetry.ts';
 
-export interface RoundTripParts {
+export interface RoundTripDeps {
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly observer: Observer;
 }
 
 export class RoundTrip {
-  readonly #parts: RoundTripParts;
+  readonly #deps: RoundTripDeps;
   readonly #name: string;
-  #asked = { term: 0, round: 0, atMs: 0 };
+  #sent = { term: 0, round: 0, atMs: 0 };
 
-  constructor(parts: RoundTripParts, peer: NodeId) {
-    this.#parts = parts;
+  constructor(deps: RoundTripDeps, peer: NodeId) {
+    this.#deps = deps;
     this.#name = `round-trip.${peer}.ms`;
   }
 
@@ -24,18 +24,18 @@ export class RoundTrip {
       return;
     }
     const { term, round } = message;
-    if (term !== this.#asked.term || round > this.#asked.round) {
-      this.#asked = { term, round, atMs: this.#parts.clock.nowMs() };
+    if (term !== this.#sent.term || round > this.#sent.round) {
+      this.#sent = { term, round, atMs: this.#deps.clock.nowMs() };
     }
   }
 
   onMessage(message: Message): void {
-    const { term, round, atMs } = this.#asked;
+    const { term, round, atMs } = this.#sent;
     if (message.type !== 'heartbeat-response' || message.term !== term || message.round !== round || atMs < 0) {
       return;
     }
-    this.#parts.observer.record(this.#name, this.#parts.clock.nowMs() - atMs);
+    this.#deps.observer.record(this.#name, this.#deps.clock.nowMs() - atMs);
     // Further responses in this round belong to later heartbeats, so they are not measured.
-    this.#asked = { term, round, atMs: -1 };
+    this.#sent = { term, round, atMs: -1 };
   }
 }

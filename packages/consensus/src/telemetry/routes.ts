@@ -7,7 +7,7 @@ import type { ConsensusNode } from '../node/consensus-node.ts';
 import { ACTIONS, act } from '../rpc/actions.ts';
 import type { Access } from './access.ts';
 import { clusterStatus } from './cluster-status.ts';
-import { pictureOf } from './measured.ts';
+import { sampleNode } from './measured.ts';
 import { PROMETHEUS_TYPE, prometheusText } from './prometheus-text.ts';
 import { streamStatus } from './status-stream.ts';
 
@@ -32,7 +32,7 @@ const JSON_TYPE = 'application/json';
 export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   [
     '/metrics',
-    look(({ node, response }) => answer(response, 200, PROMETHEUS_TYPE, prometheusText(pictureOf(node.raft)))),
+    look(({ node, response }) => answer(response, 200, PROMETHEUS_TYPE, prometheusText(sampleNode(node.raft)))),
   ],
   ['/status', look(({ node, response }) => answer(response, 200, JSON_TYPE, JSON.stringify(clusterStatus(node.raft))))],
   [

@@ -73,7 +73,10 @@ test('writes delayed lines when the node stops', async () => {
   kit.events.emit({ type: 'peer-unreachable', peer: 2, error });
   kit.events.emit({ type: 'peer-reachable', peer: 2 });
   kit.events.emit({ type: 'stopped', error: new Error('no space') });
-  assert.deepEqual((await kit.after(0)).slice(1).sort(), ['error the node stopped after a fatal error', 'info node 2 is back']);
+  assert.deepEqual((await kit.after(0)).slice(1).sort(), [
+    'error the node stopped after a fatal error',
+    'info node 2 is back',
+  ]);
 });
 
 test('drops a delayed line whose condition has ended', async () => {

@@ -12,7 +12,7 @@ import {
   PeriodicExportingMetricReader,
 } from '@opentelemetry/sdk-metrics';
 import { reportMetrics } from '../../src/telemetry/index.ts';
-import { pictureOf } from '../../src/telemetry/measured.ts';
+import { sampleNode } from '../../src/telemetry/measured.ts';
 import { METRICS } from '../../src/telemetry/metric-table.ts';
 import { prometheusName, prometheusText } from '../../src/telemetry/prometheus-text.ts';
 import { type KvNode, startCluster, writeMany } from '../support/cluster.ts';
@@ -21,7 +21,7 @@ const ROOT = new URL('../../../../', import.meta.url);
 
 /** Returns the value of the line with this name and these labels. */
 function readValue(node: KvNode, name: string, ...labels: string[]): number | undefined {
-  const lines = prometheusText(pictureOf(node.raft)).split('\n');
+  const lines = prometheusText(sampleNode(node.raft)).split('\n');
   const line = lines.find((each) => each.startsWith(`${name}{`) && labels.every((label) => each.includes(label)));
   return line === undefined ? undefined : Number(line.split(' ').at(-1));
 }
@@ -74,7 +74,7 @@ describe('metrics', () => {
     const node = cluster.node(1);
     const stop = reportMetrics(node, provider.getMeter('test'));
     await writeMany(node, 3);
-    const told = prometheusText(pictureOf(node.raft));
+    const told = prometheusText(sampleNode(node.raft));
     await provider.forceFlush();
     const exported = exporter.getMetrics()[0]?.scopeMetrics[0]?.metrics ?? [];
     const found = new Map(exported.map((metric) => [metric.descriptor.name, metric]));
@@ -101,14 +101,14 @@ describe('metrics', () => {
     const text = await readFile(new URL('docs/reference/metrics.md', ROOT), 'utf8');
     const documented = text.split('\n').filter((line) => /^\| `zlayer_\w+` \| \w+ \|/.test(line));
     const units: Readonly<Record<string, string>> = { s: 'seconds', By: 'bytes', '1': 'ratio', '': '0 or 1' };
-    const expected = METRICS.map(({ unit, attribute = '', about, ...spec }) =>
+    const expected = METRICS.map(({ unit, attribute = '', description, ...spec }) =>
       [
         '',
-        `\`${prometheusName({ unit, about, ...spec })}\``,
+        `\`${prometheusName({ unit, description, ...spec })}\``,
         spec.type,
         units[unit] ?? unit.slice(1, -1),
         attribute,
-        about,
+        description,
       ]
         .join(' | ')
         .trim(),
@@ -152,7 +152,7 @@ describe('metrics', () => {
   test('promtool accepts the exposition format', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     await writeMany(cluster.node(1), 3);
-    const input = prometheusText(pictureOf(cluster.node(1).raft));
+    const input = prometheusText(sampleNode(cluster.node(1).raft));
     const { error, status, stderr } = spawnSync('promtool', ['check', 'metrics'], { input, encoding: 'utf8' });
     if (error !== undefined) {
       t.skip('LEFT OUT: promtool is not installed (Debian: apt-get install prometheus)');

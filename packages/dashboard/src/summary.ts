@@ -1,13 +1,13 @@
 /** Summarizes the cluster's health in one sentence. */
 import type { ClusterStatus, MemberStatus } from 'zlayer-consensus/operations';
 
-export interface Verdict {
+export interface Summary {
   readonly level: 'good' | 'risk' | 'bad' | 'unknown';
   readonly title: string;
   readonly advice: string;
 }
 
-export function verdictOf(status: ClusterStatus, isAnswering: boolean): Verdict {
+export function summarize(status: ClusterStatus, isAnswering: boolean): Summary {
   const { state, leader, faultTolerance, members, health, nodeId } = status;
   if (state === 'shutdown' || !isAnswering) {
     return {
@@ -17,15 +17,19 @@ export function verdictOf(status: ClusterStatus, isAnswering: boolean): Verdict 
     };
   }
   if (leader === null) {
-    const advice = 'Writes wait. An election takes a few seconds; if this persists, check that a majority of the voters is running.';
+    const advice =
+      'Writes wait. An election takes a few seconds; if this persists, check that a majority of the voters is running.';
     return { level: 'bad', title: 'No leader', advice };
   }
   if (faultTolerance === null) {
-    const advice = health.ready ? 'Only the leader knows the status of the other nodes.' : 'This node is not ready; see below.';
+    const advice = health.ready
+      ? 'Only the leader knows the status of the other nodes.'
+      : 'This node is not ready; see below.';
     return { level: health.ready ? 'unknown' : 'risk', title: `Node ${leader.id} leads`, advice };
   }
   const silent = members.filter(isSilent).map(({ id }) => id);
-  const who = silent.length === 1 ? `Node ${silent[0]} is not responding.` : `Nodes ${silent.join(', ')} are not responding.`;
+  const who =
+    silent.length === 1 ? `Node ${silent[0]} is not responding.` : `Nodes ${silent.join(', ')} are not responding.`;
   const why = silent.length === 0 ? '' : `${who} `;
   if (faultTolerance < 0) {
     return { level: 'bad', title: 'No quorum', advice: `${why}Writes wait until a majority of the voters responds.` };

@@ -5,7 +5,7 @@ import type { ConsensusNode } from '../node/consensus-node.ts';
 import { http } from '../system/node-http.ts';
 import type { OperationsService } from './operations-service.ts';
 
-export class SecondServer {
+export class ProbeServer {
   readonly #server: Server;
 
   private constructor(server: Server) {
@@ -16,11 +16,11 @@ export class SecondServer {
    * Resolves once the server listens. The server does not keep the process alive.
    * @throws ConfigError if it cannot listen at the address
    */
-  static async open(service: OperationsService, address: string): Promise<SecondServer> {
+  static async open(service: OperationsService, address: string): Promise<ProbeServer> {
     const server = http.createServer(service);
     await listenAt(server, { address });
     server.unref();
-    return new SecondServer(server);
+    return new ProbeServer(server);
   }
 
   /** Closes the server when the node shuts down. After a fatal error it stays open, so that probes can report why. */
