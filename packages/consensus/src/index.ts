@@ -92,14 +92,12 @@ export type {
   PeerRequest,
   PeerResponse,
   RemoteFailure,
-  SnapshotChunk,
-  SnapshotHeader,
-  StateChecksum,
 } from './ports/network.ts';
 export { PROTOCOL_MAX, PROTOCOL_MIN } from './ports/network.ts';
 export type { NodeStorage } from './ports/node-storage.ts';
 export type {
   CorruptSnapshot,
+  SnapshotHeader,
   SnapshotReader,
   SnapshotStore,
   SnapshotWriter,
@@ -118,10 +116,10 @@ export type {
 } from './ports/state-machine.ts';
 export { IN_PLACE_FORMAT } from './ports/state-machine.ts';
 export type { Logger, Observer } from './ports/telemetry.ts';
-export type { CallHandler, OnCallOptions } from './rpc/cluster-calls.ts';
 export type { LeaderInfo } from './rpc/leadership.ts';
 export type { ProposeOptions } from './rpc/proposer.ts';
 export type { ReadConsistency, ReadOptions } from './rpc/reader.ts';
+export type { CallHandler, OnCallOptions } from './rpc/service.ts';
 export type { CommonNodeOptions, NodeOptions, StateElsewhere, StateInMemory } from './start-node.ts';
 export { startNode } from './start-node.ts';
 export type { DurableStorage, DurableStorageOptions } from './storage/data-directory.ts';

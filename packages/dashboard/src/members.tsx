@@ -136,7 +136,7 @@ function questionsOf(member: MemberStatus, status: ClusterStatus): readonly Ques
       `The node stops receiving data. ${voters} voters are left, of which ${mayFail === 0 ? 'none' : mayFail} may fail. ` +
       'Stop its process afterwards. To rejoin, it needs an empty directory.',
     button: 'Remove',
-    action: 'remove',
+    action: 'removeMember',
     request: { id },
   };
   if (id === status.leader?.id) {
@@ -145,7 +145,10 @@ function questionsOf(member: MemberStatus, status: ClusterStatus): readonly Ques
   if (role === 'learner') {
     const consequence = 'The node then counts towards the quorum, so writes may wait for it.';
     const request = { id, address };
-    return [{ title: `Promote node ${id} to voter`, consequence, button: 'Promote', action: 'add', request }, remove];
+    return [
+      { title: `Promote node ${id} to voter`, consequence, button: 'Promote', action: 'addVoter', request },
+      remove,
+    ];
   }
   if (isSilent(member)) {
     return [remove];
@@ -156,7 +159,7 @@ function questionsOf(member: MemberStatus, status: ClusterStatus): readonly Ques
       title: `Transfer leadership to node ${id}`,
       consequence,
       button: 'Make leader',
-      action: 'transfer',
+      action: 'transferLeadership',
       request: { id },
     },
     remove,
@@ -168,7 +171,7 @@ function snapshotQuestion({ nodeId }: ClusterStatus): Question {
     title: `Build a snapshot on node ${nodeId}`,
     consequence: 'It costs disk and processor time, and shortens the log. Nothing waits for it.',
     button: 'Build',
-    action: 'snapshot',
+    action: 'buildSnapshot',
     request: {},
   };
 }

@@ -1,4 +1,5 @@
 /** How the bytes of each recorded format are read, written and made whole again. */
+
 import type { ErrorCode } from '../../../packages/consensus/src/base/error-codes.ts';
 import { corruptionErrorIn } from '../../../packages/consensus/src/codec/bytes.ts';
 import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
@@ -17,8 +18,17 @@ import {
 } from '../../../packages/consensus/src/codec/peer-bytes.ts';
 import { decodeEntries, encodeEntries } from '../../../packages/consensus/src/codec/record.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
+import {
+  decodeReply,
+  decodeRequest,
+  encodeReply,
+  encodeRequest,
+  isMethodName,
+  METHODS,
+  type MethodName,
+} from '../../../packages/consensus/src/rpc/methods.ts';
 import { decodeChange, encodeChange } from '../../../packages/consensus/src/storage/wal/log-format.ts';
-import { repairMessage, repairRecords, repairResponse, repairSealed } from '../mutation/repair.ts';
+import { repairCallBody, repairMessage, repairRecords, repairRequest, repairSealed } from '../mutation/repair.ts';
 import type { FormatName } from '../recording/recording.ts';
 
 export interface Format {
@@ -48,7 +58,33 @@ function format<T>({ write, ...rest }: TypedFormat<T>): Format {
 const damaged = corruptionErrorIn('record');
 const values = msgpackCodec<unknown, unknown>();
 
+/** The request and the reply of every method in the table. JSON fields may come in any order. */
+function methodFormats<Name extends MethodName>(method: Name): [string, Format][] {
+  const body = { repair: repairCallBody, isCanonical: false };
+  const request = format({
+    ...body,
+    read: (bytes) => decodeRequest(method, bytes),
+    write: (value) => encodeRequest(method, value, 1).body,
+  });
+  const reply = format({
+    ...body,
+    read: (bytes) => decodeReply(method, bytes),
+    write: (value) => encodeReply(method, value),
+  });
+  return [
+    [`${method} request`, request],
+    [`${method} reply`, reply],
+  ];
+}
+
+// Safe: `methodFormats` returns both names for every method.
+const METHOD_FORMATS = Object.fromEntries(Object.keys(METHODS).filter(isMethodName).flatMap(methodFormats)) as Record<
+  `${MethodName} ${'request' | 'reply'}`,
+  Format
+>;
+
 export const FORMATS: Readonly<Record<FormatName, Format>> = {
+  ...METHOD_FORMATS,
   message: format({ read: decodeMessage, write: writeMessage, repair: repairMessage }),
   envelope: format({ read: decodeEnvelope, write: encodeEnvelope }),
   'local identity': format({ read: decodeLocalIdentity, write: encodeLocalIdentity }),
@@ -56,11 +92,11 @@ export const FORMATS: Readonly<Record<FormatName, Format>> = {
   'peer request': format({
     read: decodePeerRequest,
     write: (request) => Buffer.concat(encodePeerRequest(request)),
+    repair: repairRequest,
   }),
   'peer response': format({
     read: decodePeerResponse,
     write: (response) => Buffer.concat(encodePeerResponse(response)),
-    repair: repairResponse,
   }),
   'request value': format({
     read: values.decodeRequest,

@@ -9,10 +9,6 @@ const CRC_BYTES = 4;
 const APPEND_REQUEST = 5;
 const APPEND_HEADER_BYTES = CHECKSUM_HEADER_BYTES + 1 + 6 * 8 + 4 + 4;
 
-/** The type of a response that holds a message, and where that begins. */
-const SNAPSHOT_SETTLED = 7;
-const SETTLED_MESSAGE_AT = CHECKSUM_HEADER_BYTES + 1 + 4;
-
 /** What is sealed as a whole. */
 export function repairSealed(bytes: Uint8Array): void {
   putCrc(bytes, 0, bytes.subarray(CRC_BYTES));
@@ -27,9 +23,25 @@ export function repairMessage(bytes: Uint8Array): void {
   repairSealed(bytes.subarray(0, APPEND_HEADER_BYTES));
 }
 
-export function repairResponse(bytes: Uint8Array): void {
-  if (bytes[CHECKSUM_HEADER_BYTES] === SNAPSHOT_SETTLED) {
-    repairMessage(bytes.subarray(SETTLED_MESSAGE_AT));
+/** The body of a call. A snapshot header or a message follows the JSON, with a checksum of its own. */
+export function repairCallBody(bytes: Uint8Array): void {
+  if (bytes.byteLength < 4) {
+    return;
+  }
+  const end = 4 + readU32(bytes, 0);
+  const json = Buffer.from(bytes.subarray(4, end)).toString();
+  const headerBytes = /^\{"header":(\d+)/.exec(json)?.[1];
+  if (headerBytes !== undefined) {
+    repairSealed(bytes.subarray(end, end + Number(headerBytes)));
+  } else if (json.includes('"snapshot-settled"')) {
+    repairMessage(bytes.subarray(end));
+  }
+}
+
+export function repairRequest(bytes: Uint8Array): void {
+  if (bytes.byteLength >= CHECKSUM_HEADER_BYTES + 4) {
+    // The method, the timeout, the urgent flag and the length of the body precede the body.
+    repairCallBody(bytes.subarray(CHECKSUM_HEADER_BYTES + 4 + readU32(bytes, CHECKSUM_HEADER_BYTES) + 8 + 1 + 4));
   }
   repairSealed(bytes);
 }

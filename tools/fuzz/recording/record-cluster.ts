@@ -2,7 +2,9 @@
  * Runs a small cluster in virtual time, with writes that fail, a node that is cut off, and a new member that gets a
  * snapshot, and keeps the bytes of all that its nodes send and store. The same seed gives the same bytes.
  */
+import { encodePeerRequest } from '../../../packages/consensus/src/codec/peer-bytes.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
+import { ENCODED_SAMPLES } from '../../../packages/consensus/test/rpc/samples.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-file-system.ts';
 import { addressOf } from '../../../packages/testing/src/simulated/network/addresses.ts';
@@ -44,6 +46,12 @@ export async function recordCluster(seed: number): Promise<Recording> {
   await Promise.all(nodes.map((node) => world.wait(node.shutdown())));
   for (const [nodeId, disk] of disks) {
     recording.addDisk(nodeId, disk);
+  }
+  // The run uses only some of the methods.
+  for (const { method, request, reply } of ENCODED_SAMPLES) {
+    recording.add('peer request', method, Buffer.concat(encodePeerRequest(request)));
+    recording.add(`${method} request`, '', request.body);
+    recording.add(`${method} reply`, '', reply);
   }
   return recording;
 }

@@ -48,6 +48,7 @@ export class RecordingNetwork implements Network {
       },
       receive: (from, message, reply) => inbound.receive(from, message, reply),
       request: (from, request, options) => inbound.request(from, request, options),
+      undeliverable: (request, response, cause) => inbound.undeliverable(request, response, cause),
     };
     return this.#inner.open(heard, settings);
   }
@@ -93,9 +94,13 @@ export class RecordingNetwork implements Network {
     request: PeerRequest,
     options: { readonly signal: AbortSignal },
   ): Promise<PeerResponse> {
-    this.#recording.add('peer request', request.type, Buffer.concat(encodePeerRequest(request)));
+    this.#recording.add('peer request', request.method, Buffer.concat(encodePeerRequest(request)));
     const response = await connection.request(request, options);
-    this.#recording.add('peer response', response.type, Buffer.concat(encodePeerResponse(response)));
+    this.#recording.add(
+      'peer response',
+      `${request.method} ${response.type}`,
+      Buffer.concat(encodePeerResponse(response)),
+    );
     return response;
   }
 }

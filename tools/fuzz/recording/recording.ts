@@ -1,6 +1,7 @@
 /** Bytes of real nodes, by their format: what fuzzed ones are made from. */
 
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
+import type { MethodName } from '../../../packages/consensus/src/rpc/methods.ts';
 import { BATCH_HEADER_BYTES } from '../../../packages/consensus/src/storage/wal/log-format.ts';
 import { framesOf } from '../../../packages/consensus/test/storage/wal/segment-file.ts';
 import type { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-file-system.ts';
@@ -20,6 +21,7 @@ export type FormatName =
   | 'introduction'
   | 'peer request'
   | 'peer response'
+  | `${MethodName} ${'request' | 'reply'}`
   | 'request value'
   | 'response value'
   | 'log entry'

@@ -4,6 +4,7 @@ import { decodeMessage } from '../../../packages/consensus/src/codec/message-byt
 import { decodePeerRequest } from '../../../packages/consensus/src/codec/peer-bytes.ts';
 import { encodeFrame, type FrameType } from '../../../packages/consensus/src/codec/peer-frame.ts';
 import type { Term } from '../../../packages/consensus/src/core/ids.ts';
+import { decodeRequest } from '../../../packages/consensus/src/rpc/methods.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { FORMATS } from '../codec/formats.ts';
 import { mutateBytes } from '../mutation/mutate-bytes.ts';
@@ -62,7 +63,7 @@ function wouldLead(type: FrameType, body: Uint8Array): boolean | null {
       return message.type === 'append-request' && message.term > FIRST_TERM;
     }
     const asked = type === 'request' ? decodePeerRequest(body) : null;
-    return asked?.type === 'snapshot' && asked.piece.header.offer.term > FIRST_TERM;
+    return asked?.method === 'snapshot' && decodeRequest('snapshot', asked.body).header.offer.term > FIRST_TERM;
   } catch {
     return null;
   }

@@ -36,11 +36,11 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     origin: '§8; etcd #18424',
     patches: [
       {
-        file: 'packages/consensus/src/rpc/forwarding.ts',
-        search: 'await connection.request(asked, { signal }).catch((error: unknown) => {',
+        file: 'packages/consensus/src/rpc/forwarder.ts',
+        search: 'await leader.request(encoded, { signal: call.signal });',
         replace:
-          'await connection.request(asked, { signal }).catch(() => connection.request(asked, { signal }))' +
-          '.catch((error: unknown) => {',
+          'await leader.request(encoded, { signal: call.signal })' +
+          '.catch(() => leader.request(encoded, { signal: call.signal }));',
       },
     ],
     pinned: [2],
@@ -86,8 +86,8 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     origin: 'this library, had it no check of its own behind that of the network',
     patches: [
       {
-        file: 'packages/consensus/src/rpc/inbound.ts',
-        search: "if (request.type !== 'snapshot' && !this.#membership.nodes.has(from)) {",
+        file: 'packages/consensus/src/rpc/server.ts',
+        search: "if (method !== 'snapshot' && !this.#deps.group.status.membership.membership.nodes.has(from)) {",
         replace: 'if (from === 0) {',
       },
     ],

@@ -8,6 +8,7 @@ import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/co
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import type { PeerRequest } from '../../../packages/consensus/src/ports/network.ts';
+import { encodeRequest } from '../../../packages/consensus/src/rpc/methods.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { messageOf, STRANGER, sendAs } from '../../../packages/testing/src/simulated/network/stranger.ts';
 import { mutateBytes } from '../../fuzz/mutation/mutate-bytes.ts';
@@ -95,18 +96,18 @@ export class HostilePeer {
     if (members.length > 0 && random.chance(0.5) && !isRequest(junk)) {
       const request: PeerRequest =
         junk.byteLength % 2 === 0
-          ? { type: 'propose', payload: junk, timeoutMs: 1000 }
-          : { type: 'place', payloads: [junk], timeoutMs: 1000 };
+          ? encodeRequest('propose', { payload: junk }, 1000)
+          : encodeRequest('forward', { payloads: [junk] }, 1000);
       this.#request(node, random.pick(members), request);
       return;
     }
     const checksum = { at: { term: 1, index: random.below(100) }, method: 'crc32', value: String(random.below(10)) };
     const request = random.pick<PeerRequest>([
-      { type: 'propose', payload: unknownRequest(random), timeoutMs: 1000 },
-      { type: 'read-index', timeoutMs: 1000 },
-      { type: 'disk-room', hasRoom: false, timeoutMs: 1e9 },
-      { type: 'compare-state', checksum, timeoutMs: 1000 },
-      { type: 'want-state', checksum, timeoutMs: 1000 },
+      encodeRequest('propose', { payload: unknownRequest(random) }, 1000),
+      encodeRequest('readIndex', {}, 1000),
+      encodeRequest('diskSpace', { hasSpace: false }, 1e9),
+      encodeRequest('compareState', { checksum, isDiverged: false }, 1000),
+      encodeRequest('compareState', { checksum, isDiverged: true }, 1000),
     ]);
     this.#request(node, STRANGER, request);
   }

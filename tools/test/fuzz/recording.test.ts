@@ -20,7 +20,7 @@ describe('what is recorded of a cluster', () => {
     const sorts = [...recording.sorts.keys()];
     const missing = Object.keys(MESSAGE_TYPES).filter((type) => !sorts.includes(`message/${type}`));
     assert.deepEqual(missing, ['snapshot-response']);
-    assert.ok(sorts.includes('peer response/snapshot-settled'));
+    assert.ok(sorts.includes('peer response/snapshot ok'));
   });
 
   test('is understood as it is, and its checksums are those that a repair computes', () => {

@@ -65,7 +65,11 @@ function addMembershipCommands(program: Command, context: Context): void {
     .action((options: ClusterOptions & { id: number; address: string; learner?: boolean }) => {
       const { id, address, learner: isLearner = false } = options;
       const done = `node ${id} is a ${isLearner ? 'learner' : 'voter'}`;
-      return runAction(context, options, { name: 'add', request: { id, address, isLearner }, done });
+      return runAction(context, options, {
+        name: isLearner ? 'addLearner' : 'addVoter',
+        request: { id, address },
+        done,
+      });
     });
   actionCommand(program, 'remove')
     .summary('remove a node')
@@ -76,7 +80,11 @@ function addMembershipCommands(program: Command, context: Context): void {
     .option('--force', 'remove it even then; writes stop until a majority of the remaining voters responds')
     .action((options: ClusterOptions & { id: number; force?: boolean }) => {
       const { id, force = false } = options;
-      return runAction(context, options, { name: 'remove', request: { id, force }, done: `node ${id} was removed` });
+      return runAction(context, options, {
+        name: 'removeMember',
+        request: { id, force },
+        done: `node ${id} was removed`,
+      });
     });
 }
 
@@ -88,13 +96,13 @@ function addMaintenanceCommands(program: Command, context: Context): void {
     .action((options: ClusterOptions & { id?: number }) => {
       const { id } = options;
       const done = id === undefined ? 'the leadership was transferred' : `node ${id} is the leader`;
-      return runAction(context, options, { name: 'transfer', request: { id }, done });
+      return runAction(context, options, { name: 'transferLeadership', request: { id }, done });
     });
   clusterCommand(program, 'snapshot')
     .summary('build a snapshot now')
     .description('Builds a snapshot on the node at --url, so that a backup of that node includes the newest writes.')
     .action((options: ClusterOptions) =>
-      runAction(context, options, { name: 'snapshot', done: 'the snapshot is stored' }),
+      runAction(context, options, { name: 'buildSnapshot', done: 'the snapshot is stored' }),
     );
   actionCommand(program, 'drain')
     .summary('prepare a node to be stopped, and wait until that is safe')
@@ -118,7 +126,7 @@ function addOverrideCommands(program: Command, context: Context): void {
     .action(async (directory: string | undefined, { url, ...options }: Partial<ClusterOptions>) => {
       const done = 'the node votes normally again';
       if (url !== undefined && directory === undefined) {
-        return await runAction(context, { url, ...options }, { name: 'accept-log-loss', done });
+        return await runAction(context, { url, ...options }, { name: 'acceptLogLoss', done });
       }
       if (url !== undefined || directory === undefined) {
         throw new UsageError('pass either --url or a data directory');
@@ -132,7 +140,7 @@ function addOverrideCommands(program: Command, context: Context): void {
       'For a cluster whose leader reports CLOCK_SKEW. Check the clocks first: log timestamps never decrease, so a jump forward cannot be undone.',
     )
     .action((options: ClusterOptions) =>
-      runAction(context, options, { name: 'accept-clock-jump', done: 'log timestamps follow the wall clocks again' }),
+      runAction(context, options, { name: 'acceptClockJump', done: 'log timestamps follow the wall clocks again' }),
     );
 }
 

@@ -7,26 +7,24 @@ import type { Entry } from '../core/entry.ts';
 import type { LogIndex } from '../core/ids.ts';
 import type { Asker } from './retrying-client.ts';
 
-const NOTHING = new Uint8Array(0);
-
 /** With nothing new, a node answers after half of this. */
 const ASK_MS = 20_000;
 
 /** The next index of the first node that answers. */
 export async function askNow(asker: Asker, signal: AbortSignal | undefined): Promise<LogIndex> {
-  const question = { call: { type: 'changes', from: null }, payload: NOTHING, isRead: true } as const;
-  const { logId } = await asker.call(question, { signal, timeoutMs: ASK_MS });
-  return logId.index + 1;
+  const question = { method: 'changes', request: { from: null } } as const;
+  const { result } = await asker.call(question, { signal, timeoutMs: ASK_MS });
+  return result.nextIndex;
 }
 
 /** Retries indefinitely, on any node: positions are the same on all. */
 export async function askPiece(asker: Asker, from: LogIndex, signal: AbortSignal | undefined): Promise<AppliedBatch> {
-  const question = { call: { type: 'changes', from }, payload: NOTHING, isRead: true, isLongPoll: true } as const;
+  const question = { method: 'changes', request: { from }, isLongPoll: true } as const;
   for (;;) {
     try {
-      const { payload, logId } = await asker.call(question, { signal, timeoutMs: ASK_MS });
-      if (logId.index >= from) {
-        return { requests: entriesIn(payload), nextIndex: logId.index + 1 };
+      const { payload, nextIndex } = (await asker.call(question, { signal, timeoutMs: ASK_MS })).result;
+      if (nextIndex > from) {
+        return { requests: entriesIn(payload), nextIndex };
       }
     } catch (error) {
       const mayPass = ConsensusError.is(error) && error.retry === 'safe' && error.code !== 'STOPPED';

@@ -123,6 +123,7 @@ export class Lines {
       admit: refuse,
       receive: () => undefined,
       request: async () => refuse(),
+      undeliverable: refuse,
     };
   }
 }

@@ -6,15 +6,23 @@ import { CALL_OPTIONS, type CallOptions, NO_OPTIONS, pendingOptions } from '../b
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from '../cluster/members.ts';
 import type { NodeId } from '../core/ids.ts';
+import type { JsonValue } from '../core/membership/membership.ts';
 import type { PendingOptions } from '../engine/calls.ts';
 import type { ChangeMembershipOptions } from '../node/raft-calls.ts';
-import type { TraceCarrier, Tracing } from '../ports/telemetry.ts';
-import { type ChangeArgs, type ChangeName, changeCall } from '../rpc/change-call.ts';
+import type { Tracing } from '../ports/telemetry.ts';
+import {
+  ADMIN_OPTIONS,
+  type AdminMethod,
+  type AdminOptions,
+  adminRequest,
+  type Reply,
+  type RequestOf,
+} from '../rpc/methods.ts';
 import type { ReadOptions } from '../rpc/reader.ts';
 import type { ClusterStatus } from '../telemetry/cluster-status.ts';
 import { askNow, askPiece } from './changes.ts';
 import { type ClientOptions, type ClientParts, resolveClientOptions } from './options.ts';
-import { type Answered, Asker, closedError, type Freshness } from './retrying-client.ts';
+import { Asker, closedError, type Freshness } from './retrying-client.ts';
 import {
   DEFAULT_SESSION_TTL_MS,
   SESSION_OPTIONS,
@@ -34,17 +42,8 @@ export interface ClientCallOptions extends CallOptions {
   readonly isLongPoll?: boolean | undefined;
 }
 
-const NOTHING = new Uint8Array(0);
-
 const ASK_OPTIONS: OptionNames<ClientCallOptions> = { ...CALL_OPTIONS, address: 'text?', isLongPoll: 'flag?' };
 const QUERY_OPTIONS: OptionNames<ReadOptions> = { ...CALL_OPTIONS, consistency: true, maxAgeMs: true };
-const CHANGE_OPTIONS: OptionNames<AddLearnerOptions & ChangeMembershipOptions> = {
-  ...CALL_OPTIONS,
-  metadata: true,
-  blocking: 'flag?',
-  force: 'flag?',
-  retain: 'flag?',
-};
 
 /**
  * Uses a cluster from outside. Its methods match those of a node. Calls go to the leader, and fail over to other nodes
@@ -120,8 +119,10 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
     const { codec, timeoutMs } = this.#parts;
     const pending = pendingOptions(options, timeoutMs, QUERY_OPTIONS);
     const { consistency = 'linearizable', maxAgeMs } = options;
-    const call = { type: 'query', consistency, ...(maxAgeMs !== undefined && { maxAgeMs }) } as const;
-    const { payload } = await this.#asker.call({ call, payload: codec.encodeRequest(question), isRead: true }, pending);
+    // Safe: a consistency level is plain data.
+    const request = { payload: codec.encodeRequest(question), consistency: consistency as JsonValue, maxAgeMs };
+    const provesFreshness = consistency !== 'stale' && typeof consistency !== 'object';
+    const { payload } = (await this.#asker.call({ method: 'query', request, provesFreshness }, pending)).result;
     // What the application answers to this question is an Answer.
     return codec.decodeResponse(payload) as Answer;
   }
@@ -134,9 +135,9 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
     this.#assertOpen();
     const { codec, timeoutMs } = this.#parts;
     const pending = pendingOptions(options, timeoutMs, ASK_OPTIONS);
-    const asked = { call: { type: 'ask' }, payload: codec.encodeRequest(question), isRead: true } as const;
+    const request = { payload: codec.encodeRequest(question) };
     const { address, isLongPoll } = options;
-    const { payload } = await this.#asker.call({ ...asked, address, isLongPoll }, pending);
+    const { payload } = (await this.#asker.call({ method: 'call', request, address, isLongPoll }, pending)).result;
     // What the application answers to this question is an Answer.
     return codec.decodeResponse(payload) as Answer;
   }
@@ -168,35 +169,35 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
   async status(options: CallOptions = NO_OPTIONS): Promise<ClusterStatus> {
     this.#assertOpen();
     const pending = pendingOptions(options, this.#parts.timeoutMs);
-    const isLastResort = (answer: Answered): boolean => statusIn(answer).leader === null;
-    const question = { call: { type: 'status' }, payload: NOTHING, isRead: true, isLastResort } as const;
+    const isLastResort = (answer: Reply<'status'>): boolean => statusIn(answer).leader === null;
+    const question = { method: 'status', request: {}, provesFreshness: false, isLastResort } as const;
     const first = await this.#asker.call(question, pending);
     return statusIn(first.leader === null ? first : await this.#asker.call(question, pending));
   }
 
   /** As `ConsensusNode.addLearner`. */
   async addLearner(nodeId: NodeId, address: string, options: AddLearnerOptions = NO_OPTIONS): Promise<void> {
-    await this.#change('addLearner', [nodeId, address], options);
+    await this.#change('addLearner', { id: nodeId, address }, options);
   }
 
   /** As `ConsensusNode.addVoter`. */
   async addVoter(nodeId: NodeId, address: string, options: AddMemberOptions = NO_OPTIONS): Promise<void> {
-    await this.#change('addVoter', [nodeId, address], options);
+    await this.#change('addVoter', { id: nodeId, address }, options);
   }
 
   /** As `ConsensusNode.changeMembership`. */
   async changeMembership(voterIds: readonly NodeId[], options: ChangeMembershipOptions = NO_OPTIONS): Promise<void> {
-    await this.#change('changeMembership', [voterIds], options);
+    await this.#change('changeMembership', { ids: voterIds }, options);
   }
 
   /** As `ConsensusNode.removeMember`. */
   async removeMember(nodeId: NodeId, options: RemoveMemberOptions = NO_OPTIONS): Promise<void> {
-    await this.#change('removeMember', [nodeId], options);
+    await this.#change('removeMember', { id: nodeId }, options);
   }
 
   /** As `ConsensusNode.transferLeadership`. */
   async transferLeadership(to: NodeId | null = null, options: CallOptions = NO_OPTIONS): Promise<void> {
-    await this.#change('transferLeadership', [to], options);
+    await this.#change('transferLeadership', { id: to ?? undefined }, options);
   }
 
   /** Ends all connections; calls that wait fail. Safe to call twice. */
@@ -214,16 +215,16 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
 
   async #propose<T>(payload: Uint8Array, options: PendingOptions, answer: SessionAnswer<T>): Promise<T> {
     const { tracing } = this;
-    const call = (trace?: TraceCarrier): ReturnType<Asker['call']> =>
-      this.#asker.call({ call: { type: 'propose', ...(trace && { trace }) }, payload, isRead: false }, options);
-    const answered = await (tracing === null ? call() : tracing.trace('propose', null, () => call(tracing.carrier())));
-    return answer(answered.logId, this.#parts.codec.decodeResponse(answered.payload), payload);
+    const send = (): Promise<Reply<'propose'>> =>
+      this.#asker.call({ method: 'propose', request: { payload, trace: tracing?.carrier() } }, options);
+    const { result } = await (tracing === null ? send() : tracing.trace('propose', null, send));
+    return answer(result.logId, this.#parts.codec.decodeResponse(result.payload), payload);
   }
 
-  async #change(name: ChangeName, args: ChangeArgs, options: CallOptions): Promise<void> {
+  async #change<Name extends AdminMethod>(method: Name, args: RequestOf<Name>, options: AdminOptions): Promise<void> {
     this.#assertOpen();
-    const pending = pendingOptions(options, this.#parts.timeoutMs, CHANGE_OPTIONS);
-    await this.#asker.call({ call: changeCall(name, args, options), payload: NOTHING, isRead: false }, pending);
+    const pending = pendingOptions(options, this.#parts.timeoutMs, ADMIN_OPTIONS);
+    await this.#asker.call({ method, request: adminRequest<Name>(args, options) }, pending);
   }
 
   #assertOpen(): void {
@@ -233,7 +234,7 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
   }
 }
 
-function statusIn({ payload }: Answered): ClusterStatus {
+function statusIn({ result }: Reply<'status'>): ClusterStatus {
   // A cast: nodes of this release send this shape.
-  return JSON.parse(Buffer.from(payload).toString()) as ClusterStatus;
+  return result as unknown as ClusterStatus;
 }

@@ -11,28 +11,32 @@ import {
   TimeoutError,
   type UnreachableError,
 } from '../base/errors.ts';
-import { fromRemoteFailure } from '../codec/remote-error.ts';
-import type { JsonValue } from '../core/membership/membership.ts';
 import type { PendingOptions } from '../engine/calls.ts';
-import type { PeerRequest, PeerResponse } from '../ports/network.ts';
-import type { ClusterCall } from '../rpc/cluster-calls.ts';
+import type { PeerResponse } from '../ports/network.ts';
+import {
+  callError,
+  encodeRequest,
+  METHODS,
+  type MethodName,
+  type Reply,
+  type RequestOf,
+  unwrapResponse,
+} from '../rpc/methods.ts';
 import { Lines } from './connection-pool.ts';
 import { Nodes } from './nodes.ts';
 import type { ClientParts } from './options.ts';
 
-export type Answered = Extract<PeerResponse, { type: 'answered' }>;
-
-export interface Question {
-  readonly call: ClusterCall;
-  readonly payload: Uint8Array;
-  /** A read changes nothing, so it is retried when its answer is lost. */
-  readonly isRead: boolean;
+export interface Question<Name extends MethodName> {
+  readonly method: Name;
+  readonly request: RequestOf<Name>;
+  /** False if a partitioned node responds too, so that a response does not show that the node is current. */
+  readonly provesFreshness?: boolean;
   /** If set, only this node may answer. */
   readonly address?: string | undefined;
   /** See `ClientCallOptions.isLongPoll`. */
   readonly isLongPoll?: boolean | undefined;
   /** For reads: such an answer is taken only if no other node has a better one. */
-  readonly isLastResort?: (answer: Answered) => boolean;
+  readonly isLastResort?: (answer: Reply<Name>) => boolean;
 }
 
 /** How current the results of feeds and watches are. They retry indefinitely, so an outage does not end them. */
@@ -81,7 +85,7 @@ export class Asker {
    * @throws IndeterminateError when something may have been changed, but the answer is missing
    * @throws the signal's reason, before that
    */
-  async call(question: Question, options: PendingOptions): Promise<Answered> {
+  async call<Name extends MethodName>(question: Question<Name>, options: PendingOptions): Promise<Reply<Name>> {
     options.signal?.throwIfAborted();
     const { clock, timers } = this.#parts;
     const { signal, release } = deadlineSignal(timers, options);
@@ -95,7 +99,7 @@ export class Asker {
           }
           const address = question.address ?? (await this.#whom(signal));
           const answer = await this.#askOne(address, question, attempt);
-          if (!isServedWhenCutOff(question.call)) {
+          if (question.provesFreshness !== false) {
             this.#lastFailure = null;
             this.#servedAtMs = clock.nowMs();
           }
@@ -106,7 +110,7 @@ export class Asker {
           if (signal.aborted) {
             throw gaveUp(question, options, attempt.isSent, error === signal.reason ? failure : error);
           }
-          if (this.#isClosed && question.isRead) {
+          if (this.#isClosed && METHODS[question.method].idempotent) {
             throw closedError();
           }
           if (this.#isClosed || attempt.isFinal || !mayGoOn(question, error)) {
@@ -160,7 +164,7 @@ export class Asker {
   }
 
   /** Asks each node once that was not asked yet, until one has more than a last resort or the time is over. */
-  async #askRest(question: Question, attempt: Attempt): Promise<Answered | null> {
+  async #askRest<Name extends MethodName>(question: Question<Name>, attempt: Attempt): Promise<Reply<Name> | null> {
     for (const address of this.#nodes.addresses.filter((other) => !attempt.asked.has(other))) {
       if (attempt.signal.aborted || this.#isClosed) {
         break;
@@ -174,15 +178,18 @@ export class Asker {
     return null;
   }
 
-  async #askOne(address: string, question: Question, attempt: Attempt): Promise<Answered> {
-    const { call, payload, isRead } = question;
+  async #askOne<Name extends MethodName>(
+    address: string,
+    question: Question<Name>,
+    attempt: Attempt,
+  ): Promise<Reply<Name>> {
+    const { method } = question;
     const { signal } = attempt;
     const leftMs = Math.max(1, attempt.deadlineMs - this.#parts.clock.nowMs());
     const isShortened = question.isLongPoll === true && this.#lastFailure !== null;
     const timeoutMs = isShortened ? Math.min(leftMs, POLL_AFTER_FAILURE_MS) : leftMs;
     attempt.asked.add(address);
-    // A cast: the compiler can't see that an interface is JSON.
-    const request: PeerRequest = { type: 'call', call: call as unknown as JsonValue, payload, timeoutMs };
+    const request = encodeRequest(method, question.request, timeoutMs);
     const line = this.#lines.to(address, ({ addresses }) => this.#nodes.learn(addresses));
     let answer: PeerResponse;
     try {
@@ -202,19 +209,21 @@ export class Asker {
         this.#lines.drop(address, line);
         this.#nodes.onFailure(address, { isUnreachable: true, leader: null });
       }
-      throw error;
+      throw callError(method, error, address);
     }
     attempt.isSent = false;
-    if (answer.type === 'answered') {
-      this.#nodes.onAnswer(address, answer.leader);
-      return answer;
+    try {
+      const reply = unwrapResponse(method, answer, address);
+      this.#nodes.onAnswer(address, reply.leader);
+      return reply;
+    } catch (error) {
+      // Safe: `unwrapResponse` throws nothing else.
+      this.#onRemoteError(address, error as ConsensusError, METHODS[method].access === 'admin', attempt);
+      throw error;
     }
-    if (answer.type !== 'failed') {
-      throw new IndeterminateError(`${address} answered "${answer.type}" to a call`);
-    }
-    const isChange = call.type === 'change';
-    const context = { nodeId: 0, peerAddr: address, mayHaveAppended: !isRead, isChange };
-    const failure = fromRemoteFailure(answer.error, context);
+  }
+
+  #onRemoteError(address: string, failure: ConsensusError, isChange: boolean, attempt: Attempt): void {
     // The leader says this of the node that it was to add.
     attempt.isFinal = isChange && failure.code === 'PEER_REFUSED';
     attempt.compacted = failure.code === 'COMPACTED' ? (failure as CompactedError) : attempt.compacted;
@@ -224,10 +233,9 @@ export class Asker {
       // Only a NotLeaderError has one.
       const leader = (failure as Partial<NotLeaderError>).leaderNode?.addr ?? null;
       this.#nodes.onFailure(address, { isUnreachable: false, leader });
-    } else if (failure.code === 'TIMEOUT') {
+    } else if (failure.code === 'TIMEOUT' || failure.code === 'INDETERMINATE') {
       this.#nodes.passOver(address);
     }
-    throw failure;
   }
 }
 
@@ -249,34 +257,27 @@ function newAttempt(signal: AbortSignal, callerSignal: AbortSignal | undefined, 
   return { signal, callerSignal, deadlineMs, isSent: false, isFinal: false, asked: new Set(), compacted: null };
 }
 
-/** The answer to such a call does not show that the node is current. */
-function isServedWhenCutOff(call: ClusterCall): boolean {
-  return call.type === 'query'
-    ? call.consistency === 'stale' || typeof call.consistency === 'object'
-    : call.type === 'status';
-}
-
-function mayGoOn({ call, isRead }: Question, error: unknown): boolean {
+function mayGoOn<Name extends MethodName>({ request }: Question<Name>, error: unknown): boolean {
   if (!ConsensusError.is(error)) {
     return false;
   }
-  if (error.code === 'UNREACHABLE' && call.type === 'change') {
+  if (error.code === 'UNREACHABLE' && typeof request === 'object' && 'address' in request) {
     // The leader does not reach the node that it was to add.
-    return (error as UnreachableError).addr !== call.args[1];
+    return (error as UnreachableError).addr !== request.address;
   }
   const isUnderWay = error.code === 'BUSY' && (error as BusyError).limit === 'transfer';
-  return ELSEWHERE.has(error.code) || isUnderWay || (isRead && error.code === 'INDETERMINATE');
+  return ELSEWHERE.has(error.code) || isUnderWay;
 }
 
 /** The deadline passed, or the caller aborted. */
 function gaveUp(
-  { isRead }: Question,
+  { method }: { readonly method: MethodName },
   { signal, timeoutMs }: PendingOptions,
   isSent: boolean,
   failure: unknown,
 ): unknown {
   const isAborted = signal?.aborted === true;
-  if (isSent && !isRead) {
+  if (isSent && !METHODS[method].idempotent) {
     const reason = isAborted ? 'the caller aborted' : `no node answered within ${timeoutMs} ms`;
     return new IndeterminateError(reason, { cause: signal?.reason ?? failure });
   }

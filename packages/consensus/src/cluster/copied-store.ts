@@ -13,6 +13,7 @@ import type { RuntimeParts } from '../engine/runtime-parts.ts';
 import type { Switches } from '../engine/switches.ts';
 import type { TimerHandle } from '../ports/clock.ts';
 import type { LocalIdentity, PeerConnection } from '../ports/network.ts';
+import { callPeer } from '../rpc/methods.ts';
 import type { Events } from '../telemetry/events.ts';
 import type { Health } from '../telemetry/health.ts';
 
@@ -113,7 +114,7 @@ export class CopiedStore {
       switches.forbidLeading('COPIED_STORE');
       line = network.connect({ nodeId, addr, instanceId }, { onMessage: ignore, onUnreachable: ignore });
       // It refuses whatever comes from its own id, and knows why.
-      await line.request({ type: 'read-index', timeoutMs: config.rpcTimeoutMs }, { signal });
+      await callPeer(line, 'readIndex', {}, { signal, timeoutMs: config.rpcTimeoutMs });
     } finally {
       line?.close();
       release();

@@ -12,7 +12,8 @@ import type { NodeId } from '../core/ids.ts';
 import { isQuorum } from '../core/quorum.ts';
 import type { Group } from '../engine/group.ts';
 import type { RuntimeParts } from '../engine/runtime-parts.ts';
-import type { PeerConnection, PeerRequest, PeerResponse } from '../ports/network.ts';
+import type { PeerConnection } from '../ports/network.ts';
+import { callPeer } from '../rpc/methods.ts';
 import type { Health } from '../telemetry/health.ts';
 
 /** The sizes of all files are looked at less often than the room that is left. */
@@ -20,8 +21,6 @@ const SIZES_EVERY_MS = 10_000;
 
 /** For so many election timeouts a node says that it has room again. Its leader may have longer ones, and a long memory. */
 const RECALL_TIMEOUTS = 20;
-
-export type RoomRequest = Extract<PeerRequest, { type: 'disk-room' }>;
 
 export interface DiskRoomParts
   extends Pick<RuntimeParts, 'nodeId' | 'config' | 'clock' | 'timers' | 'logger' | 'logStore' | 'snapshotStore'> {
@@ -80,7 +79,7 @@ export class DiskRoom {
   }
 
   /** Another member tells this node, as leader. */
-  onTold(from: NodeId, { hasRoom }: RoomRequest): PeerResponse {
+  onTold(from: NodeId, hasRoom: boolean): void {
     const { clock } = this.#parts;
     if (hasRoom) {
       this.#fullUntilMs.delete(from);
@@ -88,7 +87,6 @@ export class DiskRoom {
       this.#fullUntilMs.set(from, clock.nowMs() + this.#forgottenAfterMs);
     }
     this.#judge();
-    return { type: 'noted' };
   }
 
   /** So long a node counts as full after it said so. */
@@ -196,7 +194,7 @@ export class DiskRoom {
     const timeoutMs = config.rpcTimeoutMs;
     const { signal, release } = deadlineSignal(timers, { timeoutMs, signal: stopSignal });
     try {
-      await line.request({ type: 'disk-room', hasRoom, timeoutMs }, { signal });
+      await callPeer(line, 'diskSpace', { hasSpace: hasRoom }, { signal, timeoutMs });
     } finally {
       release();
     }

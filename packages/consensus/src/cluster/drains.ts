@@ -9,7 +9,8 @@ import { voterIds } from '../core/membership/membership.ts';
 import type { Group } from '../engine/group.ts';
 import type { RuntimeParts } from '../engine/runtime-parts.ts';
 import type { Switches } from '../engine/switches.ts';
-import type { PeerConnection, PeerResponse } from '../ports/network.ts';
+import type { PeerConnection } from '../ports/network.ts';
+import { callPeer } from '../rpc/methods.ts';
 import type { Health } from '../telemetry/health.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
 import { canStop, takesPart } from './cluster-view.ts';
@@ -113,14 +114,14 @@ export class Drains {
   }
 
   /** Another member asks this node, as leader. If it may be stopped, no member that is needed in its absence may be. */
-  onAsked(from: NodeId, wasGranted: boolean): PeerResponse {
+  onAsked(from: NodeId, wasGranted: boolean): boolean {
     const { clock, config } = this.#parts;
     this.#noteOffice();
     const isGranted = wasGranted || this.granted.includes(from) || this.#maySpare(from);
     // One that is stopped is silent for long enough before this ends.
     const untilMs = clock.nowMs() + config.electionTimeoutMinMs + config.electionTimeoutMaxMs;
     this.#asking.set(from, { isGranted, untilMs });
-    return { type: 'drain', isSafe: isGranted };
+    return isGranted;
   }
 
   /** It leads after all. Until it may be stopped, the call of `drain` hands over. */
@@ -185,8 +186,7 @@ export class Drains {
     const timeoutMs = config.rpcTimeoutMs;
     const { signal, release } = deadlineSignal(timers, { timeoutMs, signal: stopSignal });
     try {
-      const response = await line.request({ type: this.#isGranted ? 'drained' : 'drain', timeoutMs }, { signal });
-      return response.type === 'drain' && response.isSafe;
+      return (await callPeer(line, 'requestStop', { wasGranted: this.#isGranted }, { signal, timeoutMs })).isGranted;
     } finally {
       release();
     }

@@ -12,7 +12,7 @@ import type { Group } from '../engine/group.ts';
 import type { RuntimeParts } from '../engine/runtime-parts.ts';
 import type { Switches } from '../engine/switches.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { Forwarder } from '../rpc/forwarding.ts';
+import type { Forwarder } from '../rpc/forwarder.ts';
 import type { Events } from '../telemetry/events.ts';
 import { catchingUpMessage, type Health } from '../telemetry/health.ts';
 
@@ -160,7 +160,7 @@ function unmatched(nodeId: number, leaderId: number): string {
 
 export interface LeaderConnectionCheckDeps extends Pick<RuntimeParts, 'nodeId' | 'clock' | 'config'> {
   readonly group: Group;
-  readonly forwarder: Pick<Forwarder, 'unreached' | 'readPosition'>;
+  readonly forwarder: Pick<Forwarder, 'unreached' | 'call'>;
   readonly health: Pick<Health, 'state' | 'withdraw'>;
 }
 
@@ -196,7 +196,7 @@ export class LeaderConnectionCheck {
     const { forwarder, config } = this.#parts;
     this.#isTrying = true;
     // The forwarder notes what came of it.
-    await forwarder.readPosition({ timeoutMs: config.rpcTimeoutMs }).catch(() => undefined);
+    await forwarder.call('readIndex', {}, { timeoutMs: config.rpcTimeoutMs }).catch(() => undefined);
     this.#isTrying = false;
   }
 }

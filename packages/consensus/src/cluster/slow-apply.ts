@@ -4,11 +4,12 @@
  */
 
 import { deadlineSignal } from '../base/deadline-signal.ts';
-import type { LogId, NodeId } from '../core/ids.ts';
+import type { NodeId } from '../core/ids.ts';
 import { voterIds } from '../core/membership/membership.ts';
 import type { Group } from '../engine/group.ts';
 import type { CheckedParts } from '../engine/runtime-parts.ts';
-import type { PeerConnection, PeerRequest, PeerResponse } from '../ports/network.ts';
+import type { PeerConnection } from '../ports/network.ts';
+import { callPeer } from '../rpc/methods.ts';
 import type { Events } from '../telemetry/events.ts';
 import type { MetricsRegistry } from '../telemetry/metrics-registry.ts';
 
@@ -18,15 +19,8 @@ export interface SlowApplyParts extends Pick<CheckedParts, 'nodeId' | 'clock' | 
   readonly connection: (peer: NodeId) => PeerConnection | null;
 }
 
-/** The call that asks a node how many ms it has spent applying. */
-export const APPLY_TIME = 'apply-time';
-
 /** In election timeouts. One busy period makes the leader ask; after the second it compares. */
 const PERIOD = 5;
-
-export function answerApplyTime(observer: MetricsRegistry, applied: LogId): PeerResponse {
-  return { type: 'answered', leader: null, logId: applied, payload: Buffer.from(String(applyTimeMs(observer))) };
-}
 
 export class SlowApply {
   readonly #parts: SlowApplyParts;
@@ -75,18 +69,17 @@ export class SlowApply {
   async #ask(voter: NodeId): Promise<number> {
     const { timers, config, connection, group } = this.#parts;
     const [ownIndex, timeoutMs] = [group.applyQueue.applied.index, config.rpcTimeoutMs];
-    const request: PeerRequest = { type: 'call', call: APPLY_TIME, payload: new Uint8Array(), timeoutMs };
     const { signal, release } = deadlineSignal(timers, { timeoutMs });
     try {
-      const answer = await connection(voter)?.request(request, { signal });
-      const isAhead = answer?.type === 'answered' && answer.logId.index >= ownIndex;
-      return isAhead ? Number(Buffer.from(answer.payload).toString()) : Number.NaN;
+      const peer = connection(voter);
+      const response = peer && (await callPeer(peer, 'applyTime', {}, { signal, timeoutMs }));
+      return response !== null && response.appliedIndex >= ownIndex ? (response.totalMs ?? Number.NaN) : Number.NaN;
     } finally {
       release();
     }
   }
 }
 
-function applyTimeMs({ durations }: MetricsRegistry): number {
+export function applyTimeMs({ durations }: MetricsRegistry): number {
   return durations.get('apply.ms')?.sumMs ?? 0;
 }

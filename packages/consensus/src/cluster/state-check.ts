@@ -7,6 +7,7 @@
  * hands over if it leads, and has its state replaced by the leader's. Without a majority nobody can say who is right:
  * that is an event, and changes nothing.
  */
+
 import { deadlineSignal } from '../base/deadline-signal.ts';
 import {
   compareLogIds,
@@ -22,7 +23,9 @@ import { isQuorum } from '../core/quorum.ts';
 import type { Group } from '../engine/group.ts';
 import type { RuntimeParts } from '../engine/runtime-parts.ts';
 import type { TimerHandle } from '../ports/clock.ts';
-import type { PeerConnection, PeerRequest, PeerResponse, StateChecksum } from '../ports/network.ts';
+import type { PeerConnection } from '../ports/network.ts';
+import type { StateChecksum } from '../ports/state-machine.ts';
+import { callPeer, type RequestOf, type ResponseOf } from '../rpc/methods.ts';
 import type { SnapshotSender } from '../snapshot/snapshot-sender.ts';
 import type { Events } from '../telemetry/events.ts';
 import type { Health } from '../telemetry/health.ts';
@@ -75,8 +78,6 @@ export function wasNeeded(
 function areEnough(agreeing: readonly NodeId[], configs: Membership['configs']): boolean {
   return agreeing.length >= 2 && isQuorum(configs, (id) => agreeing.includes(id));
 }
-
-export type StateRequest = Extract<PeerRequest, { type: 'compare-state' | 'want-state' }>;
 
 export interface StateCheckParts
   extends Pick<RuntimeParts, 'nodeId' | 'timers' | 'config' | 'snapshotStore' | 'stateMachine'> {
@@ -135,13 +136,13 @@ export class StateCheck {
   }
 
   /** Another member asks this node, as leader. */
-  answer(from: NodeId, request: StateRequest): PeerResponse {
+  answer(from: NodeId, request: RequestOf<'compareState'>): ResponseOf<'compareState'> {
     const { group, sender } = this.#parts;
     const { role, term } = group.status;
     if (role !== 'leader') {
-      return { type: 'state-compared', majority: null };
+      return { majority: null };
     }
-    if (request.type === 'want-state') {
+    if (request.isDiverged) {
       this.#wanting.set(from, term);
       if (this.#mayGiveState(from, request.checksum)) {
         sender().sendState(from, term);
@@ -149,7 +150,7 @@ export class StateCheck {
         // It asks again, and if the snapshot can't be read the next comparison tells.
         this.#recall(request.checksum).catch(() => undefined);
       }
-      return { type: 'state-compared', majority: null };
+      return { majority: null };
     }
     this.#wanting.delete(from);
     this.#known.set(from, request.checksum);
@@ -158,7 +159,7 @@ export class StateCheck {
     if (majority !== null && own !== undefined) {
       this.#judge(own, majority);
     }
-    return { type: 'state-compared', majority: majority ?? this.#lastMajority };
+    return { majority: majority ?? this.#lastMajority };
   }
 
   stop(): void {
@@ -202,12 +203,10 @@ export class StateCheck {
     }
     const { signal, release } = deadlineSignal(timers, { timeoutMs, signal: stopSignal });
     try {
-      const type = this.#isWrong ? 'want-state' : 'compare-state';
-      const answer = await line.request({ type, checksum, timeoutMs }, { signal });
-      if (answer.type === 'state-compared') {
-        this.#judge(checksum, answer.majority);
-        this.#judge(this.#ownBefore ?? checksum, answer.majority);
-      }
+      const request = { checksum, isDiverged: this.#isWrong };
+      const { majority } = await callPeer(line, 'compareState', request, { signal, timeoutMs });
+      this.#judge(checksum, majority);
+      this.#judge(this.#ownBefore ?? checksum, majority);
     } finally {
       release();
     }

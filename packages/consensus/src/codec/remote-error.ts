@@ -1,4 +1,4 @@
-/** Errors across the network: what a peer threw comes out at the other end as an error of the same kind. */
+/** Converts errors to and from `{ code, message, details }`, so that a caller receives the error that the peer threw. */
 
 import type { ErrorCode } from '../base/error-codes.ts';
 import {
@@ -10,11 +10,9 @@ import {
   InvalidRequestError,
   type LeaderNode,
   LeaseExpiredError,
-  MembershipError,
   NoSpaceError,
   NotLeaderError,
   PayloadTooLargeError,
-  type PeerRefusal,
   PeerRefusedError,
   ProtocolError,
   QuorumNotEnoughError,
@@ -27,230 +25,160 @@ import {
   UnauthenticatedError,
   UnreachableError,
 } from '../base/errors.ts';
-import { isCounter, isNodeId, type LogId, logId, NO_LOG_ID, type NodeId } from '../core/ids.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
 import type { RemoteFailure } from '../ports/network.ts';
+import * as is from './schema.ts';
 
-/** Who failed, doing what. */
+/** The call that failed. */
 export interface RemoteContext {
-  /** The peer that answered. */
-  readonly nodeId: NodeId;
+  /** The address or name of the peer, for messages. */
   readonly peerAddr: string;
-  /**
-   * Whether the failed request may have appended anything: `true` (the default) for a proposal, `false` for all that
-   * only reads or offers. It decides what a peer's breakdown means.
-   */
+  /** False if the call cannot have changed anything, or is safe to repeat. Default true. */
   readonly mayHaveAppended?: boolean;
-  /** For a membership change, `UNREACHABLE` refers to the node being added. */
+  /** True for administrative calls, where `UNREACHABLE` refers to the node being added and not to the peer. */
   readonly isChange?: boolean;
 }
 
-/** The code for anything other than a `ConsensusError`. */
+/** The error fields that are sent as `details`, and a function that creates the error from them. */
+interface ErrorKind {
+  readonly fields: readonly string[];
+  /** @throws ProtocolError if the details are invalid */
+  readonly create: (details: JsonValue, message: string) => ConsensusError;
+}
+
+export const remoteFailure: is.Schema<RemoteFailure> = is.object({
+  code: is.string,
+  message: is.string,
+  details: is.json,
+});
+
+/** The code of anything that is not a `ConsensusError`. */
 const UNEXPECTED = 'UNEXPECTED';
 
-/** A message is cut to this many characters. */
+/** Longer messages are truncated. */
 const MESSAGE_LENGTH_MAX = 4096;
 
-/** The fields that make an error of this code what it is, besides message and leader. */
-const DETAIL_FIELDS: { readonly [code in ErrorCode]?: readonly string[] } = {
-  BUSY: ['limit', 'retryAfterMs'],
-  NO_SPACE: ['nodes', 'minFreeBytes'],
-  PAYLOAD_TOO_LARGE: ['sizeBytes', 'limitBytes'],
-  INVALID_REQUEST: ['thrown'],
-  APPLY_FAILED: ['logId', 'isUndone', 'thrown'],
-  TIMEOUT: ['timeoutMs'],
-  QUORUM_NOT_ENOUGH: ['voters', 'confirmed'],
-  INDETERMINATE: ['logId', 'isApplied'],
-  COMPACTED: ['oldestIndex'],
-  UNREACHABLE: ['addr'],
-  PEER_REFUSED: ['reason'],
-  MEMBERSHIP: ['refusal'],
+const leader = {
+  leaderId: is.nullable(is.nodeId),
+  leaderNode: is.nullable(is.object<LeaderNode>({ addr: is.string })),
 };
+const nodeIds = is.array(is.nodeId);
+const thrown = is.object<ThrownError>({
+  name: is.string,
+  message: is.string,
+  fields: is.record,
+});
 
-/** Anything that was thrown, ready to be sent. */
+/** The errors that keep their code on the caller's side. All others are failures of the peer itself. */
+const KINDS: ReadonlyMap<string, ErrorKind> = new Map(
+  Object.entries({
+    NOT_LEADER: kind({ nodeId: is.nodeId, ...leader }, (d) => new NotLeaderError(d.nodeId, d.leaderId, d.leaderNode)),
+    BUSY: kind(
+      { limit: is.string, retryAfterMs: is.nullable(is.number) },
+      (d, message) => new BusyError(d.limit, message, d.retryAfterMs),
+    ),
+    NO_SPACE: kind({ nodes: nodeIds, minFreeBytes: is.number }, (d) => new NoSpaceError(d.nodes, d.minFreeBytes)),
+    PAYLOAD_TOO_LARGE: kind(
+      { sizeBytes: is.number, limitBytes: is.number },
+      (d) => new PayloadTooLargeError(d.sizeBytes, d.limitBytes),
+    ),
+    INVALID_REQUEST: kind({ thrown }, (d) => new InvalidRequestError(d.thrown)),
+    APPLY_FAILED: kind(
+      { logId: is.logId, isUndone: is.boolean, thrown },
+      (d) => new ApplyFailedError(d.logId, d.isUndone, d.thrown),
+    ),
+    TIMEOUT: kind({ timeoutMs: is.number }, (d) => new TimeoutError('the request', d.timeoutMs)),
+    COMPACTED: kind({ oldestIndex: is.counter }, (d) => new CompactedError(0, d.oldestIndex)),
+    QUORUM_NOT_ENOUGH: kind(
+      { voters: nodeIds, confirmed: nodeIds },
+      (d) => new QuorumNotEnoughError(d.voters, d.confirmed),
+    ),
+    INDETERMINATE: kind(
+      { logId: is.nullable(is.logId), isApplied: is.boolean, ...leader },
+      (d, message) => new IndeterminateError(message, d),
+    ),
+    UNREACHABLE: kind({ addr: is.string }, (d, message) => new UnreachableError(d.addr, message)),
+    PEER_REFUSED: kind(
+      { reason: is.oneOf('version', 'cluster', 'superseded', 'node', 'instance', 'address') },
+      (d, message) => new PeerRefusedError(d.reason, message),
+    ),
+    SERIALIZATION: plain((message) => new SerializationError(message)),
+    LEASE_EXPIRED: plain((message) => new LeaseExpiredError(message)),
+    SESSION_EXPIRED: plain((message) => new SessionExpiredError(message)),
+    TRANSFER: plain((message) => new TransferError(message)),
+    UNAUTHENTICATED: plain((message) => new UnauthenticatedError(message)),
+    PROTOCOL: plain((message) => new ProtocolError(message)),
+    SNAPSHOT: plain((message) => new SnapshotError(message)),
+    CONFIG: plain((message) => new ConsensusError('CONFIG', message)),
+    NO_CLUSTER: plain((message) => new ConsensusError('NO_CLUSTER', message)),
+    MEMBERSHIP: plain((message) => new ConsensusError('MEMBERSHIP', message)),
+    CHANGE_IN_PROGRESS: plain((message) => new ConsensusError('CHANGE_IN_PROGRESS', message)),
+    ALREADY_INITIALIZED: plain((message) => new ConsensusError('ALREADY_INITIALIZED', message)),
+    IDENTITY: plain((message) => new ConsensusError('IDENTITY', message)),
+  } satisfies { readonly [Code in ErrorCode]?: ErrorKind }),
+);
+
+/** Converts anything that was thrown into the form that is sent to the caller. */
 export function toRemoteFailure(error: unknown): RemoteFailure {
   if (!ConsensusError.is(error)) {
     const message = error instanceof Error ? `${error.name}: ${error.message}` : String(error);
-    return { code: UNEXPECTED, message: clean(message), leaderId: null, leaderAddr: null };
+    return { code: UNEXPECTED, message: sanitize(message), details: {} };
   }
-  // By field, not by class: the error may come from another copy of this package.
-  const fields = error as ConsensusError & Partial<Pick<NotLeaderError, 'leaderId' | 'leaderNode'>>;
-  const failure: RemoteFailure = {
-    code: error.code,
-    message: clean(error.message),
-    leaderId: fields.leaderId ?? null,
-    leaderAddr: fields.leaderNode?.addr ?? null,
-  };
-  const names = DETAIL_FIELDS[error.code];
-  return names === undefined ? failure : { ...failure, details: pick(error, names) };
+  const details: Record<string, JsonValue> = {};
+  for (const name of KINDS.get(error.code)?.fields ?? []) {
+    const value = Reflect.get(error, name) ?? null;
+    // `leaderNode` may be a complete member record, including its metadata.
+    details[name] = name === 'leaderNode' && value !== null ? { addr: value.addr } : value;
+  }
+  return { code: error.code, message: sanitize(error.message), details };
 }
 
 /**
- * The error that the caller of a remote request gets: with the code, the message, the leader and the details that the
- * peer sent.
+ * Recreates the error that a peer sent.
  *
- * A stopped peer reports that only for requests it did not append, so this becomes `UNREACHABLE`: safe to retry
- * elsewhere. If it failed in another way (its storage failed, or it says something that this release does not know),
- * the code alone would not say whether the request took effect. Then the error is `INDETERMINATE` if anything may have
- * been appended.
+ * A failure of the peer itself (a storage error, a bug, an unknown code, invalid details) does not say whether the
+ * request took effect. It becomes `INDETERMINATE` if the call may have appended an entry, and otherwise `UNREACHABLE`,
+ * which is safe to retry on another node. A node reports `STOPPED` and `FATAL` only for requests that it did not append.
  */
 export function fromRemoteFailure(failure: RemoteFailure, context: RemoteContext): ConsensusError {
-  const error = rebuild(failure, context);
+  const { peerAddr, mayHaveAppended = true, isChange = false } = context;
+  const { code, message } = failure;
+  const error = code === 'UNREACHABLE' && !isChange ? null : tryCreate(failure);
   if (error === null) {
-    return breakdown(failure, context);
+    const reason = `${peerAddr} failed (${code}): ${message}`;
+    const isUnknown = code === 'INDETERMINATE' || (mayHaveAppended && code !== 'STOPPED' && code !== 'FATAL');
+    return isUnknown ? new IndeterminateError(reason) : new UnreachableError(peerAddr, reason);
   }
-  error.message = failure.message;
-  // The stack begins with the message. A BusyError has none.
-  if (error.code !== 'BUSY') {
+  error.message = message;
+  // The stack starts with the message, so capture it again. A BusyError has no stack.
+  if (code !== 'BUSY') {
     Error.captureStackTrace(error, fromRemoteFailure);
   }
   return error;
 }
 
-function rebuild(failure: RemoteFailure, { nodeId, isChange = false }: RemoteContext): ConsensusError | null {
-  const { message, leaderId } = failure;
-  const details = fieldsOf(failure.details);
-  switch (failure.code) {
-    case 'NOT_LEADER':
-      return new NotLeaderError(nodeId, leaderId, leaderNodeOf(failure));
-    case 'BUSY':
-      return new BusyError(textOf(details['limit']), message, retryAfterOf(details['retryAfterMs']));
-    case 'NO_SPACE':
-      return new NoSpaceError(nodeIdsOf(details['nodes']), numberOf(details['minFreeBytes']));
-    case 'PAYLOAD_TOO_LARGE':
-      return new PayloadTooLargeError(numberOf(details['sizeBytes']), numberOf(details['limitBytes']));
-    case 'INVALID_REQUEST':
-      return new InvalidRequestError(thrownOf(details['thrown']));
-    case 'APPLY_FAILED':
-      return new ApplyFailedError(
-        logIdOf(details['logId']) ?? NO_LOG_ID,
-        details['isUndone'] === true,
-        thrownOf(details['thrown']),
-      );
-    case 'TIMEOUT':
-      return new TimeoutError('the request', numberOf(details['timeoutMs']));
-    case 'COMPACTED':
-      return new CompactedError(0, numberOf(details['oldestIndex']));
-    case 'QUORUM_NOT_ENOUGH':
-      return new QuorumNotEnoughError(nodeIdsOf(details['voters']), nodeIdsOf(details['confirmed']));
-    case 'INDETERMINATE':
-      return new IndeterminateError(message, {
-        logId: logIdOf(details['logId']),
-        isApplied: details['isApplied'] === true,
-        leaderId,
-        leaderNode: leaderNodeOf(failure),
-      });
-    case 'UNREACHABLE':
-      return isChange ? new UnreachableError(textOf(details['addr']), message) : null;
-    case 'PEER_REFUSED':
-      return new PeerRefusedError(refusalOf(details['reason']), message);
-    case 'MEMBERSHIP':
-      return membershipErrorOf(message, details['refusal']);
-    default:
-      return rebuildPlain(failure);
+function tryCreate({ code, message, details }: RemoteFailure): ConsensusError | null {
+  try {
+    return KINDS.get(code)?.create(details, message) ?? null;
+  } catch {
+    return null;
   }
 }
 
-/** Restores the details of `no-majority`, which name the voters that the operator has to repair or remove. */
-function membershipErrorOf(message: string, details: JsonValue | undefined): MembershipError {
-  const { code, voters, responsive } = fieldsOf(details);
-  return code === 'no-majority'
-    ? new MembershipError(message, { code, voters: nodeIdsOf(voters), responsive: nodeIdsOf(responsive) })
-    : new MembershipError(message);
+function kind<Details>(
+  fields: { readonly [Name in keyof Details]: is.Schema<Details[Name]> },
+  create: (details: Details, message: string) => ConsensusError,
+): ErrorKind {
+  // Safe: details have no optional fields.
+  const schema = is.object(fields as is.Fields<Details>);
+  return { fields: Object.keys(fields), create: (details, message) => create(is.validate(schema, details), message) };
 }
 
-/** Errors that are nothing but code and message. */
-function rebuildPlain({ code, message }: RemoteFailure): ConsensusError | null {
-  switch (code) {
-    case 'SERIALIZATION':
-      return new SerializationError(message);
-    case 'LEASE_EXPIRED':
-      return new LeaseExpiredError(message);
-    case 'SESSION_EXPIRED':
-      return new SessionExpiredError(message);
-    case 'TRANSFER':
-      return new TransferError(message);
-    case 'UNAUTHENTICATED':
-      return new UnauthenticatedError(message);
-    case 'PROTOCOL':
-      return new ProtocolError(message);
-    case 'SNAPSHOT':
-      return new SnapshotError(message);
-    case 'CONFIG':
-    case 'NO_CLUSTER':
-    case 'CHANGE_IN_PROGRESS':
-    case 'ALREADY_INITIALIZED':
-    case 'IDENTITY':
-      // Code and message say it all.
-      return new ConsensusError(code, message);
-    default:
-      return null;
-  }
+function plain(create: (message: string) => ConsensusError): ErrorKind {
+  return { fields: [], create: (_details, message) => create(message) };
 }
 
-/** A node uses these codes only for requests that it did not append. */
-const NOT_TAKEN: ReadonlySet<string> = new Set<ErrorCode>(['STOPPED', 'FATAL']);
-
-function breakdown(
-  failure: RemoteFailure,
-  { nodeId, peerAddr, mayHaveAppended = true }: RemoteContext,
-): ConsensusError {
-  const what = `node ${nodeId} at ${peerAddr} failed (${failure.code}): ${failure.message}`;
-  if (mayHaveAppended && !NOT_TAKEN.has(failure.code)) {
-    return new IndeterminateError(what, { leaderId: failure.leaderId, leaderNode: leaderNodeOf(failure) });
-  }
-  return new UnreachableError(peerAddr, what);
-}
-
-function leaderNodeOf({ leaderAddr }: RemoteFailure): LeaderNode | null {
-  return leaderAddr === null ? null : { addr: leaderAddr };
-}
-
-function pick(error: ConsensusError, names: readonly string[]): JsonValue {
-  const fields = error as unknown as Readonly<Record<string, JsonValue | undefined>>;
-  return Object.fromEntries(names.map((name) => [name, fields[name] ?? null]));
-}
-
-function fieldsOf(details: JsonValue | undefined): Readonly<Record<string, JsonValue | undefined>> {
-  const isObject = typeof details === 'object' && details !== null && !Array.isArray(details);
-  // An array was excluded, which the type of a readonly array hides from the compiler.
-  return isObject ? (details as Readonly<Record<string, JsonValue>>) : {};
-}
-
-function textOf(value: JsonValue | undefined): string {
-  return typeof value === 'string' ? value : '';
-}
-
-function numberOf(value: JsonValue | undefined): number {
-  return typeof value === 'number' ? value : 0;
-}
-
-function retryAfterOf(value: JsonValue | undefined): number | null {
-  return typeof value === 'number' ? value : null;
-}
-
-function nodeIdsOf(value: JsonValue | undefined): readonly NodeId[] {
-  return Array.isArray(value) ? value.filter(isNodeId) : [];
-}
-
-function logIdOf(value: JsonValue | undefined): LogId | null {
-  const { term, index } = fieldsOf(value);
-  return isCounter(term) && isCounter(index) ? logId(term, index) : null;
-}
-
-function thrownOf(value: JsonValue | undefined): ThrownError {
-  const { name, message, fields } = fieldsOf(value);
-  return { name: textOf(name), message: textOf(message), fields: fieldsOf(fields) as ThrownError['fields'] };
-}
-
-const REFUSALS: readonly PeerRefusal[] = ['version', 'cluster', 'superseded', 'node', 'instance', 'address'];
-
-/** An unknown reason is one that a newer release has: a matter of versions. */
-function refusalOf(value: JsonValue | undefined): PeerRefusal {
-  return REFUSALS.find((reason) => reason === value) ?? 'version';
-}
-
-/** Messages may hold what applications and other machines put there. */
-function clean(message: string): string {
+/** Messages may contain arbitrary text from applications and other machines. */
+function sanitize(message: string): string {
   return message.slice(0, MESSAGE_LENGTH_MAX).toWellFormed();
 }

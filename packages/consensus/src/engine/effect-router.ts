@@ -2,7 +2,7 @@
 
 import type { Applier } from '../apply/applier.ts';
 import type { Effect, OutgoingMessage, PersistEffect } from '../core/effect.ts';
-import type { LogId } from '../core/ids.ts';
+import type { LogId, NodeId } from '../core/ids.ts';
 import { assertNever } from '../core/invariants.ts';
 import type { Snapshots } from '../snapshot/snapshots.ts';
 import type { Events } from '../telemetry/events.ts';
@@ -19,6 +19,8 @@ export interface EffectRouterDeps {
   readonly persister: Persister;
   readonly applier: Applier;
   readonly snapshots: Snapshots;
+  /** True while a call to the peer is in flight. */
+  readonly hasCallsTo: (peer: NodeId) => boolean;
   readonly onDivergedLog: (effect: Extract<Effect, { type: 'committed-contradicted' }>) => void;
   readonly onRejectedClaim: (effect: Extract<Effect, { type: 'claim-rejected' }>) => void;
 }
@@ -97,9 +99,9 @@ export class EffectRouter {
 
   /** Connects to new members. A removed member keeps its connection while the leader still replicates to it. */
   syncPeers(): void {
-    const { group, peers } = this.#deps;
+    const { group, peers, hasCallsTo } = this.#deps;
     const replicated = group.core.peers();
-    peers.sync(group.status.membership.membership.nodes, (peer) => replicated.has(peer));
+    peers.sync(group.status.membership.membership.nodes, (peer) => replicated.has(peer) || hasCallsTo(peer));
   }
 
   /** A response returns on the connection of its request. Other messages use this node's connection to the peer. */

@@ -16,7 +16,8 @@ import type { LogId } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
 import type { Status } from '../core/status.ts';
 import type { InboundHandler } from '../ports/network.ts';
-import type { Forwarder } from '../rpc/forwarding.ts';
+import type { Forwarder } from '../rpc/forwarder.ts';
+import type { RpcServer } from '../rpc/server.ts';
 import type { Snapshots } from '../snapshot/snapshots.ts';
 import { Events, type NodeEvent } from '../telemetry/events.ts';
 import { Health } from '../telemetry/health.ts';
@@ -40,6 +41,7 @@ export class Runtime {
   readonly context: NodeContext;
   readonly inbound: InboundHandler;
   readonly forwarder: Forwarder;
+  readonly server: RpcServer;
   readonly snapshots: Snapshots;
   readonly movedMembers: MovedMembers;
   readonly drains: Drains;
@@ -79,6 +81,7 @@ export class Runtime {
     this.#components = components;
     this.inbound = components.inbound;
     this.forwarder = components.forwarder;
+    this.server = components.server;
     this.snapshots = components.snapshots;
     this.movedMembers = components.movedMembers;
     this.drains = components.drains;
@@ -147,7 +150,7 @@ export class Runtime {
           stateMachine.checkVersionAccepted(payload);
           codec.check(peers.requireFitting(payload));
         },
-        forward: (proposal) => this.forwarder.place(proposal),
+        forward: (proposal) => this.forwarder.enqueue(proposal),
         onInput: () => this.#components.scheduler.schedule(),
       },
       initial,

@@ -30,17 +30,17 @@ import {
   StalledLog,
 } from '../cluster/health-checks.ts';
 import { MovedMembers } from '../cluster/moved-members.ts';
-import { SlowApply } from '../cluster/slow-apply.ts';
+import { applyTimeMs, SlowApply } from '../cluster/slow-apply.ts';
 import { SlowLeader } from '../cluster/slow-leader.ts';
 import { VersionSwitch } from '../cluster/version-switch.ts';
 import { Watchdog } from '../cluster/watchdog.ts';
 import type { NodeId } from '../core/ids.ts';
 import { FailedRequest } from '../ports/apply-function.ts';
 import type { InboundHandler, PeerConnection } from '../ports/network.ts';
-import { Forwarder } from '../rpc/forwarding.ts';
+import { Forwarder } from '../rpc/forwarder.ts';
 import { Inbound } from '../rpc/inbound.ts';
-import { isFollowing } from '../rpc/is-following.ts';
-import { routeRequest } from '../rpc/request-router.ts';
+import { leaderHandlers } from '../rpc/leader-handlers.ts';
+import { RpcServer } from '../rpc/server.ts';
 import { type FoundSnapshot, Snapshots } from '../snapshot/snapshots.ts';
 import { EventLog } from '../telemetry/event-log.ts';
 import type { NodeContext } from './context.ts';
@@ -68,6 +68,7 @@ export interface Components {
   readonly applier: Applier;
   readonly snapshots: Snapshots;
   readonly forwarder: Forwarder;
+  readonly server: RpcServer;
 }
 
 /** Constructs all components without starting them. Callbacks may refer to components that are constructed later. */
@@ -79,10 +80,11 @@ export function createComponents(context: NodeContext, found: FoundSnapshot): Co
   const applier = createApplier(context, () => snapshots);
   const snapshots: Snapshots = createSnapshots(context, applier, connection, found);
   const persister = createPersister(context, snapshots, () => router);
-  const router: EffectRouter = createRouter(context, { peers, persister, applier, snapshots });
-  const forwarder = createForwarder(context, movedMembers, connection);
+  const forwarder = createForwarder(context, movedMembers, connection, () => router.syncPeers());
+  const router: EffectRouter = createRouter(context, { peers, persister, applier, snapshots, forwarder });
   const { diskRoom, drains, copiedStore } = createClusterServices(context, connection);
-  const inbound = createInbound(context, { movedMembers, copiedStore, snapshots, diskRoom, drains, forwarder });
+  const server = createServer(context, { movedMembers, snapshots, diskRoom, drains, forwarder });
+  const inbound = createInbound(context, { movedMembers, copiedStore, server });
   const checks = createChecks(context, { peers, persister, movedMembers, diskRoom, drains, forwarder });
   const watchdog = createWatchdog(context, checks, { persister, snapshots });
   const ticker = new Ticker(clock, timers, () => group.post({ type: 'tick' }));
@@ -102,6 +104,7 @@ export function createComponents(context: NodeContext, found: FoundSnapshot): Co
     applier,
     snapshots,
     forwarder,
+    server,
   };
 }
 
@@ -119,7 +122,7 @@ function createScheduler(
     onTurn: () => {
       ticker.arm(group.core.deadlineMs);
       applier.advance();
-      forwarder.onTurn();
+      forwarder.onStep();
       waiters.onChange();
     },
     onFailure: fail,
@@ -128,8 +131,9 @@ function createScheduler(
 
 function createRouter(
   { nodeId, observer, group, cache, events, health, switches }: NodeContext,
-  { peers, persister, applier, snapshots }: Pick<Components, 'peers' | 'persister' | 'applier' | 'snapshots'>,
+  components: Pick<Components, 'peers' | 'persister' | 'applier' | 'snapshots' | 'forwarder'>,
 ): EffectRouter {
+  const { peers, persister, applier, snapshots, forwarder } = components;
   const rejectedClaims = new RejectedClaims({ nodeId, observer, events });
   return new EffectRouter({
     group,
@@ -139,6 +143,7 @@ function createRouter(
     persister,
     applier,
     snapshots,
+    hasCallsTo: (peer) => forwarder.hasCallsTo(peer),
     onDivergedLog: (effect) => reportDivergedLog({ nodeId, observer, health, switches }, effect),
     onRejectedClaim: (effect) => rejectedClaims.report(effect),
   });
@@ -249,34 +254,74 @@ function createSnapshots(
 }
 
 function createForwarder(
-  { config, clock, timers, group, responses }: NodeContext,
+  { config, clock, timers, group, stopped }: NodeContext,
   movedMembers: MovedMembers,
   connection: ConnectionLookup,
+  syncPeers: () => void,
 ): Forwarder {
-  const { calls, proposals, reads, admission } = group;
+  const { core, calls, proposals, admission } = group;
   return new Forwarder({
     config,
     clock,
     timers,
-    responses,
     calls,
     proposals,
-    reads,
     connection,
     hint: () => movedMembers.locateLeader(group.status),
-    isFollowing: (peer) => isFollowing(group.core, config, peer),
+    contactMs: () => {
+      if (core.isLeader) {
+        return core.quorumContactMs(clock.nowMs());
+      }
+      return core.leaderId === null ? null : group.status.electionResetMs;
+    },
     onLeaderBusy: (error) => admission.onLeaderBusy(error),
+    onFormerLeaderCallEnd: () => {
+      if (stopped() === null) {
+        syncPeers();
+      }
+    },
+  });
+}
+
+function createServer(
+  { address, config, clock, observer, events, group, responses, stateMachine, switches }: NodeContext,
+  components: Pick<Components, 'movedMembers' | 'snapshots' | 'diskRoom' | 'drains' | 'forwarder'>,
+): RpcServer {
+  const { movedMembers, snapshots, diskRoom, drains, forwarder } = components;
+  return new RpcServer({
+    group,
+    events,
+    forwarder,
+    leaderHint: () => movedMembers.locateLeader(group.status),
+    handlers: {
+      ...leaderHandlers({
+        address,
+        config,
+        clock,
+        group,
+        responses,
+        supportsSessions: stateMachine.supportsSessions,
+        tracing: () => forwarder.tracing,
+      }),
+      snapshot: (chunk, { from, timeoutMs }) => snapshots.receiver.take(from, chunk, timeoutMs),
+      compareState: (request, { from }) => snapshots.stateCheck.answer(from, request),
+      diskSpace: ({ hasSpace }, { from }) => {
+        diskRoom.onTold(from, hasSpace);
+        return {};
+      },
+      requestStop: ({ wasGranted }, { from }) => ({ isGranted: drains.onAsked(from, wasGranted) }),
+      applyTime: () => ({
+        totalMs: switches.mayLead ? applyTimeMs(observer) : null,
+        appliedIndex: group.applyQueue.applied.index,
+      }),
+    },
   });
 }
 
 function createInbound(
-  context: NodeContext,
-  components: Pick<Components, 'movedMembers' | 'copiedStore' | 'snapshots' | 'diskRoom' | 'drains' | 'forwarder'>,
+  { nodeId, config, timers, network, logger, identity, events, stopped, group, stateMachine, post }: NodeContext,
+  { movedMembers, copiedStore, server }: Pick<Components, 'movedMembers' | 'copiedStore' | 'server'>,
 ): Inbound {
-  const { nodeId, config, timers, network, logger, observer, identity, events, stopped } = context;
-  const { group, stateMachine, switches, post } = context;
-  const { movedMembers, copiedStore, snapshots, diskRoom, drains, forwarder } = components;
-  const handlers = { group, observer, switches, snapshots, diskRoom, drains, forwarder };
   return new Inbound({
     nodeId,
     config,
@@ -289,8 +334,9 @@ function createInbound(
     group,
     stateMachine,
     post,
-    peers: { moved: movedMembers, copiedStore },
-    request: (from, request, signal) => routeRequest(handlers, from, request, signal),
+    movedMembers,
+    copiedStore,
+    server,
   });
 }
 
@@ -373,7 +419,7 @@ function createChecks(
     { look: () => checkClockSkew({ nodeId, clock, group, health }) },
     new SlowDisk({ nodeId, config, clock, health, oldestWriteMs: () => persister.oldestWriteMs }),
     new VersionSwitch({ nodeId, config, clock, timers, network, logger, stateMachine, group }),
-    forwarder,
+    { look: () => forwarder.tick() },
     new LeaderConnectionCheck({ nodeId, config, clock, group, health, forwarder }),
     movedMembers,
     diskRoom,

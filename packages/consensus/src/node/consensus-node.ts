@@ -13,11 +13,10 @@ import { NotLeaderError, ProtocolError, StoppedError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
 import { openSession } from '../client/node-session.ts';
 import type { Session, SessionOptions } from '../client/session.ts';
-import { acceptLogLoss } from '../cluster/accept-risk.ts';
 import { type BootstrapIfNeededOptions, bootstrapIfNeeded } from '../cluster/auto-bootstrap.ts';
 import { bootstrap } from '../cluster/bootstrap.ts';
 import { canStop } from '../cluster/cluster-view.ts';
-import { drain, prepareShutdown } from '../cluster/graceful-shutdown.ts';
+import { prepareShutdown } from '../cluster/graceful-shutdown.ts';
 import type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from '../cluster/members.ts';
 import { checkNodeInfo } from '../cluster/node-info.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
@@ -26,11 +25,10 @@ import { assertInCluster } from '../engine/group.ts';
 import type { ResultMapper } from '../engine/proposals.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import type { DeepReadonly } from '../ports/apply-function.ts';
-import { type CallHandler, ClusterCalls, type OnCallOptions } from '../rpc/cluster-calls.ts';
-import { ClusterChanges } from '../rpc/cluster-changes.ts';
 import { isLiveLeader, type LeaderInfo, leaderInfo } from '../rpc/leadership.ts';
 import { type ProposeOptions, Proposer } from '../rpc/proposer.ts';
 import { Reader, type ReadOptions } from '../rpc/reader.ts';
+import { type CallHandler, NodeService, type OnCallOptions } from '../rpc/service.ts';
 import type { NodeEvent } from '../telemetry/events.ts';
 import type { NodeHealth } from '../telemetry/health-reason.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
@@ -69,9 +67,8 @@ export class ConsensusNode<Request, Response, out View = unknown> {
   readonly #runtime: Runtime;
   readonly #proposer: Proposer;
   readonly #reader: Reader;
-  readonly #changes: ClusterChanges;
   readonly #log: AppliedRequests;
-  readonly #calls: ClusterCalls;
+  readonly #service: NodeService;
   #answer: AnyQueryFunction | null = null;
   #closing: Promise<void> | null = null;
 
@@ -85,13 +82,14 @@ export class ConsensusNode<Request, Response, out View = unknown> {
     this.#runtime = runtime;
     this.#proposer = new Proposer(runtime);
     this.#reader = new Reader(runtime);
-    this.#changes = new ClusterChanges(runtime);
     this.#log = logOf(runtime);
-    this.#calls = new ClusterCalls({ node: this, changes: this.#changes, log: this.#log });
-    runtime.forwarder.onCall = (request, signal) => {
-      this.#assertMember();
-      return this.#calls.answer(request, signal);
-    };
+    this.#service = new NodeService({
+      raft,
+      log: this.#log,
+      query: (query, options) => this.query(query, options),
+      assertAvailable: () => this.#assertMember(),
+    });
+    runtime.server.serve(this.#service);
   }
 
   get nodeId(): NodeId {
@@ -208,14 +206,14 @@ export class ConsensusNode<Request, Response, out View = unknown> {
   /** What the application does for `ask` of clients and nodes, on whichever node is asked. The same on all nodes. */
   onCall<Question>(answer: CallHandler<Question>, options?: OnCallOptions): void {
     // What clients ask is for the application to know.
-    this.#calls.answerAsksBy(answer as CallHandler<unknown>, options);
+    this.#service.onCall(answer as CallHandler<unknown>, options);
   }
 
   /** Has the leader's application answer, without an entry: see `onCall`. It must do no harm to be asked twice. */
   async call<Answer = unknown>(question: unknown, options: CallOptions = NO_OPTIONS): Promise<Answer> {
     this.#assertMember();
     // What the application answers to this question is an Answer.
-    return (await this.#calls.call(question, this.#budget(options))) as Answer;
+    return (await this.#service.call(question, this.#budget(options))) as Answer;
   }
 
   /**
@@ -312,8 +310,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * @throws TimeoutError: when it says so, the node is a learner and goes on catching up
    */
   async addLearner(nodeId: NodeId, address: string, options: AddLearnerOptions = NO_OPTIONS): Promise<void> {
-    this.#assertMember();
-    await this.#changes.make('addLearner', [nodeId, address], options);
+    await this.#service.admin('addLearner', { id: nodeId, address }, options);
   }
 
   /**
@@ -321,8 +318,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * stays a learner, and the error says so.
    */
   async addVoter(nodeId: NodeId, address: string, options: AddMemberOptions = NO_OPTIONS): Promise<void> {
-    this.#assertMember();
-    await this.#changes.make('addVoter', [nodeId, address], options);
+    await this.#service.admin('addVoter', { id: nodeId, address }, options);
   }
 
   /**
@@ -330,8 +326,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * @throws MembershipError when the voters that answer would be no majority afterwards, unless `force` is given
    */
   async changeMembership(voterIds: readonly NodeId[], options: ChangeMembershipOptions = NO_OPTIONS): Promise<void> {
-    this.#assertMember();
-    await this.#changes.make('changeMembership', [voterIds], options);
+    await this.#service.admin('changeMembership', { ids: voterIds }, options);
   }
 
   /**
@@ -340,14 +335,12 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    *   no majority afterwards, unless `force` is given
    */
   async removeMember(nodeId: NodeId, options: RemoveMemberOptions = NO_OPTIONS): Promise<void> {
-    this.#assertMember();
-    await this.#changes.make('removeMember', [nodeId], options);
+    await this.#service.admin('removeMember', { id: nodeId }, options);
   }
 
   /** Hands leadership to `to`, or to the voter that is furthest. Resolves when it leads. */
   async transferLeadership(to: NodeId | null = null, options: CallOptions = NO_OPTIONS): Promise<void> {
-    this.#assertMember();
-    await this.#changes.make('transferLeadership', [to], options);
+    await this.#service.admin('transferLeadership', { id: to ?? undefined }, options);
   }
 
   /**
@@ -357,7 +350,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * @throws ProtocolError if this node has lost no entries, or follows a leader
    */
   async acceptLogLoss(options: CallOptions = NO_OPTIONS): Promise<void> {
-    await acceptLogLoss(this.#runtime, options);
+    await this.#service.admin('acceptLogLoss', {}, options);
   }
 
   /**
@@ -367,8 +360,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * @throws NotLeaderError if there is no leader within `timeoutMs`
    */
   async acceptClockJump(options: CallOptions = NO_OPTIONS): Promise<void> {
-    this.#assertMember();
-    await this.#changes.make('acceptClockJump', [], options);
+    await this.#service.admin('acceptClockJump', {}, options);
   }
 
   /**
@@ -397,8 +389,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * @throws MembershipError on the only voter
    */
   async drain(options: CallOptions = NO_OPTIONS): Promise<void> {
-    this.#assertMember();
-    await drain(this.#runtime, this.#budget(options));
+    await this.#service.admin('drain', {}, options);
   }
 
   /**

@@ -19,7 +19,7 @@ import type {
 } from '../core/message.ts';
 import type { CallKind } from '../engine/calls.ts';
 import type { Runtime } from '../engine/runtime.ts';
-import type { SnapshotHeader } from '../ports/network.ts';
+import type { SnapshotHeader } from '../ports/snapshot-store.ts';
 import { streamSnapshot } from '../snapshot/snapshot-stream.ts';
 
 type Question = AppendRequest | VoteRequest | PreVoteRequest | HeartbeatRequest;
@@ -81,7 +81,7 @@ export class RpcCalls {
         header: checked,
         chunks: (fromOffset) => checkedChunks(chunks(fromOffset)),
         maxPieceBytes: () => snapshotChunkBytes,
-        send: (piece) => snapshots.receiver.take(from, { type: 'snapshot', piece, timeoutMs }),
+        send: (piece) => snapshots.receiver.take(from, piece, timeoutMs),
       });
     } catch (error) {
       this.#runtime.assertRunning();

@@ -1,24 +1,136 @@
-/** How nodes reach each other. Delivery may fail, duplicate, delay and reorder: the core copes. */
-import type { LogId, NodeId } from '../core/ids.ts';
+/** The network port: how nodes reach each other. Messages may be lost, duplicated, delayed and reordered. */
+import type { ConsensusError } from '../base/errors.ts';
+import type { NodeId } from '../core/ids.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
-import type { Message, SnapshotOffer } from '../core/message.ts';
-import type { StoredSnapshot } from './snapshot-store.ts';
-import type { ContentChecksum, RequestVersions } from './state-machine.ts';
+import type { Message } from '../core/message.ts';
+import type { RequestVersions } from './state-machine.ts';
 
-/** Clients pick a random id at or above this. */
+/** The oldest peer protocol version that this release supports. Nodes connect only if their version ranges overlap. */
+export const PROTOCOL_MIN = 1;
+/** The newest peer protocol version that this release supports. */
+export const PROTOCOL_MAX = 1;
+
+/** The most bytes that a message or a remote call adds to its payload. */
+export const MESSAGE_OVERHEAD_BYTES = 256;
+
+/** Clients pick a random ID at or above this value. */
 const CLIENT_IDS_FROM = 2 ** 52;
 
-/** Does the id belong to a client rather than a node? */
-export function isClientId(id: NodeId): boolean {
-  return id >= CLIENT_IDS_FROM;
+/** The transport of one node or client. */
+export interface Network {
+  /** Returns the rule that a malformed address breaks, or `null` if the address is well-formed. */
+  addressProblem(address: string): string | null;
+  /** Starts delivering inbound traffic to `inbound`. Called once, before `connect` and `handshake`. */
+  open(inbound: InboundHandler, settings: NetworkSettings): Promise<void>;
+  /** Creates a connection to a peer. */
+  connect(peer: Peer, events: PeerEvents): PeerConnection;
+  /**
+   * Requests the identity of the node at an address.
+   * @throws UnreachableError with the address and the cause
+   * @throws PeerRefusedError (`address`) if that node cannot reach `options.caller`
+   */
+  handshake(addr: string, options: HandshakeOptions): Promise<HandshakeResponse>;
+  /** Closes all connections and stops accepting new ones. */
+  close(): Promise<void>;
 }
 
-/** `fraction` is in [0, 1). */
-export function clientId(fraction: number): NodeId {
-  return CLIENT_IDS_FROM + Math.floor(fraction * CLIENT_IDS_FROM);
+/** Settings from the node's configuration. The adapter's own options override them. */
+export interface NetworkSettings {
+  /** How long a peer may stay silent while a response is outstanding, in ms. */
+  readonly rpcTimeoutMs: number;
+  /** The size of the largest proposal. It is sent in one message, plus `MESSAGE_OVERHEAD_BYTES`. */
+  readonly maxRequestBytes: number;
+  /** The maximum total size of the entries in a message that has more than one. */
+  readonly maxPayloadBytes: number;
 }
 
-/** Sent with every message, or once for a connection that is bound to it. */
+/** The target of a connection. The peer rejects the connection if the ID of its store is not `instanceId`. */
+export interface Peer {
+  readonly nodeId: NodeId;
+  readonly addr: string;
+  readonly instanceId: string;
+}
+
+/** A connection to one peer. It connects on first use and reconnects after a failure. */
+export interface PeerConnection {
+  /** The largest encoded message that the peer accepts; `null` while unknown. Omit it if there is no limit. */
+  readonly maxMessageBytes?: number | null;
+  /**
+   * Sends a Raft message without waiting. Messages stay in order, except that others may overtake appends with entries.
+   * @returns `false` if the queue is full and the message was dropped
+   */
+  send(message: Message): boolean;
+  /**
+   * Makes a remote call. The request must be delivered at most once. An error from the peer is a `failed` response.
+   * @throws UnreachableError if the request certainly did not reach the peer
+   * @throws IndeterminateError if it may have reached the peer
+   * @throws the signal's reason on abort; the request may have reached the peer
+   */
+  request(request: PeerRequest, options: { readonly signal: AbortSignal }): Promise<PeerResponse>;
+  /** Closes the connection immediately and rejects its pending requests. */
+  close(): void;
+}
+
+/** Callbacks for the events of a connection. */
+export interface PeerEvents {
+  /** Called with the peer's reply to a Raft message. */
+  onMessage(message: Message): void;
+  /** Called when messages may have been lost. A `PeerRefusedError` persists until the configuration changes. */
+  onUnreachable(error: Error): void;
+}
+
+/** A remote call. The network delivers it unchanged, and interprets neither the method nor the body. */
+export interface PeerRequest {
+  readonly method: string;
+  /** Must not be modified by either side. */
+  readonly body: Uint8Array;
+  /** The time limit of the handler, in ms. The caller enforces its own deadline through the signal. */
+  readonly timeoutMs: number;
+  /** True if the request is small and should overtake queued bulk data, as a heartbeat does. */
+  readonly isUrgent: boolean;
+}
+
+/** The outcome of a `PeerRequest`: the bytes that the handler returned, or the error that it threw. */
+export type PeerResponse =
+  | { readonly type: 'ok'; readonly body: Uint8Array }
+  | { readonly type: 'failed'; readonly error: RemoteFailure };
+
+/** An error as it is sent over the network. */
+export interface RemoteFailure {
+  readonly code: string;
+  readonly message: string;
+  /** The error's fields, such as the leader of a `NotLeaderError`. */
+  readonly details: JsonValue;
+}
+
+/** The receiving side of a node. The library implements it, and network adapters call it. */
+export interface InboundHandler {
+  /** Returns this node's identity, for envelopes. */
+  identity(): LocalIdentity;
+  /** Returns the response to a handshake. */
+  handshakeResponse(): HandshakeResponse;
+  /**
+   * Checks that this node can reach the `caller` of a handshake. Await it before responding to that handshake.
+   * @throws PeerRefusedError (`address`) with both addresses and the cause
+   */
+  callBack(caller: Peer, options: { readonly signal: AbortSignal }): Promise<void>;
+  /**
+   * Checks that an envelope is addressed to this node. Call it before delivering anything, at least once per connection.
+   * @throws PeerRefusedError if the version, cluster, node or store does not match; the sender must not retry
+   */
+  admit(envelope: Envelope): void;
+  /** Delivers a Raft message. `reply` is called at most once, possibly synchronously. */
+  receive(from: NodeId, message: Message, reply: (message: Message) => void): void;
+  /** Handles a remote call and resolves with the response body. The network sends a rejection as a `failed` response. */
+  request(from: NodeId, request: PeerRequest, options: { readonly signal: AbortSignal }): Promise<Uint8Array>;
+  /**
+   * Returns the error to send instead of a `response` that exceeds a limit of the network. The handler has already run,
+   * so the network must not send `cause` itself, which would tell the caller that nothing happened.
+   */
+  undeliverable(request: PeerRequest, response: Uint8Array, cause: ConsensusError): ConsensusError;
+}
+
+/** Identifies sender and receiver. It is sent with every message, or once per connection. */
 export interface Envelope {
   readonly protocolMin: number;
   readonly protocolMax: number;
@@ -27,229 +139,51 @@ export interface Envelope {
   readonly from: NodeId;
   readonly fromInstanceId: string;
   readonly to: NodeId;
-  /** The receiver's store, according to the sender's membership. */
+  /** The ID of the receiver's store, according to the sender's membership. */
   readonly toInstanceId: string;
 }
 
-/** Who this node is, as it says in a handshake. */
+/** The identity of a node or client. */
 export interface LocalIdentity {
   readonly nodeId: NodeId;
+  /** The ID of the node's store. */
   readonly instanceId: string;
   readonly clusterId: string | null;
   readonly clusterName: string;
-  /** New at each start, to tell apart two processes that run on copies of one store. */
+  /** Changes at every start, to distinguish two processes that run on copies of one store. */
   readonly startId: string;
 }
 
-/** What a node knows about the cluster that it is to form together with others. */
-export interface BootstrapInfo {
-  /** The addresses of all initial voters, as given to this node, sorted. */
-  readonly peers: readonly string[];
-  /** Those of them that this node has not reached. */
-  readonly unreached: readonly string[];
-  /** The application's data about this node. */
-  readonly metadata: JsonValue | null;
-}
-
-/** What a node tells anybody who asks at its address. */
-export interface HandshakeResponse extends LocalIdentity {
-  /** The stores of the members of its cluster; none while it knows no membership. */
-  readonly members: ReadonlyMap<NodeId, string>;
-  /** The members' addresses. */
-  readonly addresses: readonly string[];
-  /** `null` unless it waits for its first membership with `bootstrapIfNeeded`. */
-  readonly founding: BootstrapInfo | null;
-  /** Which requests it can apply. */
-  readonly versions: RequestVersions;
-}
-
-/** The target of a connection. It is refused if its store is not `instanceId`. */
-export interface Peer {
-  readonly nodeId: NodeId;
-  readonly addr: string;
-  readonly instanceId: string;
-}
-
-/** The checksum of a node's state after an entry. */
-export interface StateChecksum extends ContentChecksum {
-  readonly at: LogId;
-}
-
-/** What describes a snapshot that is sent. */
-export interface SnapshotHeader {
-  /**
-   * - `install`: the receiver is too far behind, and replaces its state and its log (§7).
-   * - `repair`: the receiver's state has diverged. It replaces its state and keeps its log.
-   */
-  readonly purpose: 'install' | 'repair';
-  readonly offer: SnapshotOffer;
-  readonly snapshot: StoredSnapshot;
-}
-
-/** Bytes of a snapshot, as many as fit. */
-export interface SnapshotChunk {
-  readonly header: SnapshotHeader;
-  /** Where in the snapshot they begin. */
-  readonly offsetBytes: number;
-  /** Empty to ask how much the receiver has or, once it has everything, for the outcome. */
-  readonly bytes: Uint8Array;
-}
-
-/** What nodes ask each other, for themselves or on behalf of their clients. */
-export type PeerRequest =
-  | { readonly type: 'propose'; readonly payload: Uint8Array; readonly timeoutMs: number }
-  /** Up to `PLACED_MAX` forwarded requests. The sender gets the responses by applying them itself. */
-  | { readonly type: 'place'; readonly payloads: readonly Uint8Array[]; readonly timeoutMs: number }
-  /** Only to the leader of the sender's current term, for reads that have begun: the sender confirms it by asking. */
-  | { readonly type: 'read-index'; readonly timeoutMs: number }
-  /** Does the sender's state match that of a majority? */
-  | { readonly type: 'compare-state'; readonly checksum: StateChecksum; readonly timeoutMs: number }
-  /** The sender has diverged from the majority's `checksum`, and needs a snapshot. */
-  | { readonly type: 'want-state'; readonly checksum: StateChecksum; readonly timeoutMs: number }
-  /** Reports whether the sender has disk space; repeated while it has none. */
-  | { readonly type: 'disk-room'; readonly hasRoom: boolean; readonly timeoutMs: number }
-  /** May the sender stop? Repeated until it does. */
-  | { readonly type: 'drain'; readonly timeoutMs: number }
-  /** In place of `drain`, once a leader has said yes: no later one may count on the sender. */
-  | { readonly type: 'drained'; readonly timeoutMs: number }
-  /** From a leader whose log does not reach back far enough for the receiver. */
-  | { readonly type: 'snapshot'; readonly piece: SnapshotChunk; readonly timeoutMs: number }
-  /** From whoever uses the cluster: a client, which is no member, or a member that does not lead. */
-  | { readonly type: 'call'; readonly call: JsonValue; readonly payload: Uint8Array; readonly timeoutMs: number };
-
-/** Read-only calls. Any other may write, including those that only a newer release knows. */
-const READS: ReadonlySet<unknown> = new Set(['query', 'ask', 'status', 'changes']);
-
-/** Is it free of side effects, so that a lost answer leaves no doubt? */
-export function isRead(request: PeerRequest): boolean {
-  // A cast: reading a field is safe on any value but `null`.
-  return request.type === 'call' && READS.has((request.call as { readonly type?: unknown } | null)?.type);
-}
-
-/** A larger count is treated as damage. */
-export const PLACED_MAX = 1024;
-
-/** What a node answers to a `PeerRequest`, by its type. */
-export type PeerResponse =
-  | { readonly type: 'proposed'; readonly logId: LogId; readonly response: Uint8Array }
-  /** Each request's position in the log, or why it was refused. */
-  | { readonly type: 'placed'; readonly places: readonly (LogId | RemoteFailure)[] }
-  | { readonly type: 'read-index'; readonly readLogId: LogId }
-  /** The majority's checksum there, or else the last that a majority was known to agree on, if any. */
-  | { readonly type: 'state-compared'; readonly majority: StateChecksum | null }
-  | { readonly type: 'noted' }
-  | { readonly type: 'drain'; readonly isSafe: boolean }
-  /** All bytes before this offset have arrived. Continue from there or, at the end, ask for the outcome. */
-  | { readonly type: 'snapshot-arrived'; readonly offsetBytes: number }
-  /** The snapshot is installed, or not wanted: this is the receiver's answer to its sender. */
-  | { readonly type: 'snapshot-settled'; readonly message: Message }
-  /** Answers a `call`. `leader` is the address to use next; `null` if it is this node or unknown. */
-  | { readonly type: 'answered'; readonly leader: string | null; readonly logId: LogId; readonly payload: Uint8Array }
-  | { readonly type: 'failed'; readonly error: RemoteFailure };
-
-/** A typed error as it crosses the network. */
-export interface RemoteFailure {
-  readonly code: string;
-  readonly message: string;
-  readonly leaderId: NodeId | null;
-  readonly leaderAddr: string | null;
-  /** The typed details of the error, e.g. its limit, where it has any. */
-  readonly details?: JsonValue;
-}
-
-/** What a node offers to its peers. Implemented by the runtime, called by network adapters. */
-export interface InboundHandler {
-  /** Who this node is, for handshakes. */
-  identity(): LocalIdentity;
-  /** The answer to a handshake. */
-  handshakeResponse(): HandshakeResponse;
-  /**
-   * Resolves once this node can reach a handshake's `caller` at its address. The answer waits for it.
-   * @throws PeerRefusedError (`address`) saying who can't reach whom, and why
-   */
-  callBack(caller: Peer, options: { readonly signal: AbortSignal }): Promise<void>;
-  /**
-   * Checks that a message is meant for this node. Call it first for each envelope, or once per connection.
-   * @throws PeerRefusedError (version, cluster, node or instance mismatch), which the sender must not retry
-   */
-  admit(envelope: Envelope): void;
-  /** Takes one message. `reply` is called at most once, perhaps never, perhaps at once. */
-  receive(from: NodeId, message: Message, reply: (message: Message) => void): void;
-  /** Answers another node. Rejects with an error of the library, which the network carries back. */
-  request(from: NodeId, request: PeerRequest, options: { readonly signal: AbortSignal }): Promise<PeerResponse>;
-}
-
-/** Events that a connection reports on its own. */
-export interface PeerEvents {
-  /** An answer to a message that was sent. */
-  onMessage(message: Message): void;
-  /** Messages may have been lost. A `PeerRefusedError` lasts until the configuration changes. */
-  onUnreachable(error: Error): void;
-}
-
-/** A line to one peer. Connects by itself, lazily, and again after a failure. */
-export interface PeerConnection {
-  /** The largest encoded message that the peer accepts; `null` while unknown. Omit it if there is no limit. */
-  readonly maxMessageBytes?: number | null;
-  /**
-   * Sends without waiting; in order, but small messages (anything but appends with entries) may overtake large ones.
-   * `false` when the queue is full: the message is dropped.
-   */
-  send(message: Message): boolean;
-  /**
-   * @throws UnreachableError when the request certainly did not reach the peer
-   * @throws IndeterminateError when it may have
-   * @throws the signal's reason when that ended the call: then it may have, too
-   */
-  request(request: PeerRequest, options: { readonly signal: AbortSignal }): Promise<PeerResponse>;
-  /** Never waits for a hanging peer. */
-  close(): void;
-}
-
-/** Settings from the node's configuration; the adapter's own options override them. */
-export interface NetworkSettings {
-  /** How long to wait for a silent peer's answer. */
-  readonly rpcTimeoutMs: number;
-  /** The largest request: it travels in one message, with `MESSAGE_OVERHEAD_BYTES` around it. */
-  readonly maxRequestBytes: number;
-  /** The maximum total size of the entries in one message, if it has several. */
-  readonly maxPayloadBytes: number;
-}
-
-/** The most that a message adds to its request or entries. */
-export const MESSAGE_OVERHEAD_BYTES = 256;
-
-/** Who asks, and for how long. */
+/** The options of `Network.handshake`. */
 export interface HandshakeOptions {
   readonly signal: AbortSignal;
-  /** Set to this node if the other should answer only once it can reach back. */
+  /** This node, if the other node should verify that it can connect back before it responds. */
   readonly caller?: Peer | undefined;
 }
 
-/** One per node. */
-export interface Network {
-  /** The rule that a malformed address breaks; `null` if it is well-formed. */
-  addressProblem(address: string): string | null;
-  /** Called once, before anything else. */
-  open(inbound: InboundHandler, settings: NetworkSettings): Promise<void>;
-  /** Makes the connection to a peer, which sends what it is given and connects again by itself. */
-  connect(peer: Peer, events: PeerEvents): PeerConnection;
-  /**
-   * Asks who answers at an address.
-   * @throws UnreachableError naming the address and the cause
-   * @throws PeerRefusedError (`address`) when the other node does not reach the `caller`
-   */
-  handshake(addr: string, options: HandshakeOptions): Promise<HandshakeResponse>;
-  /** Ends all connections, and takes nothing more. */
-  close(): Promise<void>;
+/** A node's response to a handshake. */
+export interface HandshakeResponse extends LocalIdentity {
+  /** The store ID of each member; empty while the node has no membership. */
+  readonly members: ReadonlyMap<NodeId, string>;
+  /** The addresses of the members. */
+  readonly addresses: readonly string[];
+  /** `null` unless the node is waiting in `bootstrapIfNeeded`. */
+  readonly founding: BootstrapInfo | null;
+  /** The request versions that the node can apply. */
+  readonly versions: RequestVersions;
 }
 
-/** The oldest peer protocol version that this release supports. Nodes connect only if their version ranges overlap. */
-export const PROTOCOL_MIN = 1;
-/** The newest peer protocol version that this release supports. */
-export const PROTOCOL_MAX = 1;
+/** The progress of a node that is bootstrapping a cluster together with others. */
+export interface BootstrapInfo {
+  /** The configured addresses of all initial voters, sorted. */
+  readonly peers: readonly string[];
+  /** The subset of `peers` that this node has not reached. */
+  readonly unreached: readonly string[];
+  /** The application's metadata for this node. */
+  readonly metadata: JsonValue | null;
+}
 
-/** The envelope that `own` sends to a peer first. */
+/** Returns the envelope for traffic from `own` to `peer`. */
 export function envelopeTo(peer: Peer, own: LocalIdentity): Envelope {
   return {
     protocolMin: PROTOCOL_MIN,
@@ -260,4 +194,14 @@ export function envelopeTo(peer: Peer, own: LocalIdentity): Envelope {
     to: peer.nodeId,
     toInstanceId: peer.instanceId,
   };
+}
+
+/** True if the ID belongs to a client rather than a node. */
+export function isClientId(id: NodeId): boolean {
+  return id >= CLIENT_IDS_FROM;
+}
+
+/** Maps a random number in [0, 1) to a client ID. */
+export function clientId(fraction: number): NodeId {
+  return CLIENT_IDS_FROM + Math.floor(fraction * CLIENT_IDS_FROM);
 }

@@ -1,5 +1,5 @@
 /** Where snapshots live: streams of bytes with metadata, complete and verified or not there at all. */
-import type { SnapshotMeta } from '../core/message.ts';
+import type { SnapshotMeta, SnapshotOffer } from '../core/message.ts';
 import type { StoreIdentity, StoreOptions } from './log-store.ts';
 
 /** Describes a snapshot whose bytes are complete. */
@@ -73,4 +73,15 @@ export interface SnapshotStore {
   usedBytes?(): Promise<number>;
   /** Ends everything that is under way. */
   close(): Promise<void>;
+}
+
+/** Describes a snapshot that a leader sends to a follower. */
+export interface SnapshotHeader {
+  /**
+   * - `install`: the receiver is too far behind, and replaces its state and its log (§7).
+   * - `repair`: the receiver's state has diverged. It replaces its state and keeps its log.
+   */
+  readonly purpose: 'install' | 'repair';
+  readonly offer: SnapshotOffer;
+  readonly snapshot: StoredSnapshot;
 }

@@ -166,3 +166,8 @@ export interface StateMachine<Request, Response, View = unknown> {
   /** Ends everything: calls after it fail. Safe to call twice. */
   close(): Promise<void>;
 }
+
+/** The checksum of a node's state after the entry `at`. */
+export interface StateChecksum extends ContentChecksum {
+  readonly at: LogId;
+}

@@ -1,6 +1,7 @@
-/** What a node offers to its peers, and to clients, through the network adapters. */
+/** The `InboundHandler` of a node: receives handshakes, Raft messages and remote calls from the network adapter. */
 
-import { PeerRefusedError, ProtocolError } from '../base/errors.ts';
+import type { ConsensusError } from '../base/errors.ts';
+import { PeerRefusedError } from '../base/errors.ts';
 import type { CopiedStore } from '../cluster/copied-store.ts';
 import { callBack } from '../cluster/handshake.ts';
 import { checkEnvelope, isForEarlierStore } from '../cluster/identity.ts';
@@ -17,13 +18,13 @@ import {
   type LocalIdentity,
   type Peer,
   type PeerRequest,
-  type PeerResponse,
 } from '../ports/network.ts';
+import { type RpcServer, undeliverableError } from './server.ts';
 
-/** A caller may name itself as it likes. */
-const TOLD_MAX = 100;
+/** Bounds the set of reported nodes, since a caller can claim any ID. */
+const REPORTED_MAX = 100;
 
-export interface InboundParts
+export interface InboundDeps
   extends Pick<
     NodeContext,
     | 'nodeId'
@@ -38,50 +39,51 @@ export interface InboundParts
     | 'stateMachine'
     | 'post'
   > {
-  readonly peers: { readonly moved: MovedMembers; readonly copiedStore: CopiedStore };
-  readonly request: (from: NodeId, request: PeerRequest, signal: AbortSignal) => Promise<PeerResponse>;
+  readonly movedMembers: MovedMembers;
+  readonly copiedStore: CopiedStore;
+  readonly server: RpcServer;
 }
 
 export class Inbound implements InboundHandler {
-  readonly #parts: InboundParts;
-  /** Nodes of a cluster that this one has taken over, and that were refused. */
+  readonly #deps: InboundDeps;
+  /** The nodes of a superseded cluster whose rejection has been reported. */
   readonly #superseded = new Set<NodeId>();
 
-  constructor(parts: InboundParts) {
-    this.#parts = parts;
+  constructor(deps: InboundDeps) {
+    this.#deps = deps;
   }
 
   identity(): LocalIdentity {
-    return this.#parts.identity.local;
+    return this.#deps.identity.local;
   }
 
   handshakeResponse(): HandshakeResponse {
-    const { identity, peers, stateMachine } = this.#parts;
+    const { identity, movedMembers, stateMachine } = this.#deps;
     const { nodes } = this.#membership;
     const members = new Map([...nodes].map(([id, node]) => [id, node.instanceId]));
-    const addresses = [...nodes].map(([id, node]) => peers.moved.locate(id, node).addr);
+    const addresses = [...nodes].map(([id, node]) => movedMembers.locate(id, node).addr);
     return { ...identity.local, members, addresses, founding: identity.founding, versions: stateMachine.versions };
   }
 
   async callBack(caller: Peer, { signal }: { readonly signal: AbortSignal }): Promise<void> {
     this.#assertRunning();
-    await callBack(this.#parts, caller, signal);
-    await this.#parts.peers.moved.onFound(caller, caller.addr);
+    await callBack(this.#deps, caller, signal);
+    await this.#deps.movedMembers.onFound(caller, caller.addr);
   }
 
   admit(envelope: Envelope): void {
-    const { identity, peers } = this.#parts;
+    const { identity, copiedStore } = this.#deps;
     this.#assertRunning();
     const { local } = identity;
-    // One that is meant for another member is its own: it looks for that member where this node is now.
+    // An envelope from this ID to another member can be this node's own, sent to an address that it has taken over.
     const isOwnId = envelope.from === local.nodeId && envelope.to === local.nodeId;
     if (isOwnId && envelope.fromInstanceId === local.instanceId) {
-      peers.copiedStore.met('which sent a message to this one');
+      copiedStore.met('which sent a message to this one');
       throw new PeerRefusedError('instance', `another process runs as node ${local.nodeId} with a copy of its store`);
     }
     if (isClientId(envelope.from) && local.clusterId === null) {
-      // It can't tell this node where it belongs: only a member can.
-      throw new PeerRefusedError('cluster', `node ${local.nodeId} belongs to no cluster yet: ask another one`);
+      // Only a member may assign a cluster ID to this node.
+      throw new PeerRefusedError('cluster', `node ${local.nodeId} belongs to no cluster yet; use another node`);
     }
     const { toInstanceId: instanceId, clusterId } = envelope;
     if (clusterId !== null && isForEarlierStore(envelope, local)) {
@@ -91,7 +93,7 @@ export class Inbound implements InboundHandler {
       checkEnvelope(envelope, local, this.#membership);
     } catch (error) {
       if (error instanceof PeerRefusedError && error.reason === 'superseded') {
-        this.#tellOf(envelope.from, error);
+        this.#reportSuperseded(envelope.from, error);
       }
       throw error;
     }
@@ -101,38 +103,30 @@ export class Inbound implements InboundHandler {
   }
 
   receive(from: NodeId, message: Message, reply: (message: Message) => void): void {
-    if (this.#parts.stopped() !== null || isClientId(from)) {
+    if (this.#deps.stopped() !== null || isClientId(from)) {
       return;
     }
-    const isQuestion = message.type.endsWith('-request');
-    const replyId = isQuestion ? this.#parts.group.calls.registerPeerRequest(reply) : 0;
-    this.#parts.post({ type: 'message', from, message, replyId });
+    const isRequest = message.type.endsWith('-request');
+    const replyId = isRequest ? this.#deps.group.calls.registerPeerRequest(reply) : 0;
+    this.#deps.post({ type: 'message', from, message, replyId });
   }
 
-  async request(
-    from: NodeId,
-    request: PeerRequest,
-    { signal }: { readonly signal: AbortSignal },
-  ): Promise<PeerResponse> {
+  async request(from: NodeId, request: PeerRequest, { signal }: { readonly signal: AbortSignal }): Promise<Uint8Array> {
     this.#assertRunning();
-    if (isClientId(from)) {
-      if (request.type !== 'call') {
-        throw new ProtocolError(`a client may not ask for ${request.type}`);
-      }
-    } else if (request.type !== 'snapshot' && !this.#membership.nodes.has(from)) {
-      // A new node learns only from its first snapshot who is a member.
-      throw new PeerRefusedError('node', `node ${from} is no member of this cluster: its clients must ask a member`);
-    }
-    return await this.#parts.request(from, request, signal);
+    return await this.#deps.server.handle(from, request, signal);
   }
 
-  /** A node goes on with the cluster whose data this one took over. Told once for each: it goes on asking. */
-  #tellOf(peer: NodeId, error: PeerRefusedError): void {
-    const { nodeId, logger, events } = this.#parts;
+  undeliverable({ method }: PeerRequest, response: Uint8Array, cause: ConsensusError): ConsensusError {
+    return undeliverableError(method, response, cause);
+  }
+
+  /** Reports, once per node, that a node still runs the cluster from whose data this one was restored. */
+  #reportSuperseded(peer: NodeId, error: PeerRefusedError): void {
+    const { nodeId, logger, events } = this.#deps;
     if (this.#superseded.has(peer)) {
       return;
     }
-    if (this.#superseded.size >= TOLD_MAX) {
+    if (this.#superseded.size >= REPORTED_MAX) {
       this.#superseded.clear();
     }
     this.#superseded.add(peer);
@@ -141,11 +135,11 @@ export class Inbound implements InboundHandler {
   }
 
   get #membership(): Membership {
-    return this.#parts.group.status.membership.membership;
+    return this.#deps.group.status.membership.membership;
   }
 
   #assertRunning(): void {
-    const stopped = this.#parts.stopped();
+    const stopped = this.#deps.stopped();
     if (stopped !== null) {
       throw stopped;
     }

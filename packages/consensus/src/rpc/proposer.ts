@@ -127,6 +127,12 @@ export class Proposer {
     return await this.#follow(payload, { signal: pending.signal, timeoutMs }, answer, isAwaitedHere);
   }
 
+  async #onLeader(payload: Uint8Array, options: PendingOptions): Promise<ReturnType<typeof asProposed>> {
+    const { forwarder, context } = this.#runtime;
+    const result = await forwarder.call('propose', { payload, trace: forwarder.tracing?.carrier() }, options);
+    return asProposed(result.logId, context.responses.decode(result.logId, result.payload));
+  }
+
   #leave(): void {
     this.#following -= 1;
     if (this.#following === 0) {
@@ -155,7 +161,7 @@ export class Proposer {
       const { logId, response } = await retry({ runtime, budget, mayRetry }, () =>
         isCoreLeader(runtime)
           ? this.#here(payload, { ...budget.rest, isCounted: true }, asProposed)
-          : runtime.forwarder.propose(payload, budget.rest),
+          : this.#onLeader(payload, budget.rest),
       );
       if (isAwaitedHere) {
         await this.#whenAppliedHere(logId, budget);

@@ -40,7 +40,7 @@ export class SharedPosition {
     }
     this.#isAsking = true;
     // A leader that does not answer for so long will be replaced.
-    forwarder.readPosition({ timeoutMs: context.config.electionTimeoutMinMs }).then(
+    forwarder.call('readIndex', {}, { timeoutMs: context.config.electionTimeoutMinMs }).then(
       (readLogId) => this.#settle(() => this.#answer(ids, readLogId)),
       (error: unknown) => this.#settle(() => this.#fail(ids, error)),
     );

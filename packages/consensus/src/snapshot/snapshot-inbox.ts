@@ -4,8 +4,8 @@ import { BusyError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Message } from '../core/message.ts';
 import type { Timers } from '../ports/clock.ts';
-import type { PeerRequest, SnapshotChunk, SnapshotHeader } from '../ports/network.ts';
-import type { SnapshotAnswer } from './snapshot-stream.ts';
+import type { SnapshotHeader } from '../ports/snapshot-store.ts';
+import type { SnapshotChunk, SnapshotResponse } from '../rpc/methods.ts';
 
 /** Where the bytes of one snapshot go. */
 export interface SnapshotSink {
@@ -55,7 +55,7 @@ export class SnapshotInbox {
     this.#parts = parts;
   }
 
-  async take(from: NodeId, { piece, timeoutMs }: Extract<PeerRequest, { type: 'snapshot' }>): Promise<SnapshotAnswer> {
+  async take(from: NodeId, piece: SnapshotChunk, timeoutMs: number): Promise<SnapshotResponse> {
     const { byteLength } = piece.bytes;
     const isFull = this.#waitingBytes > 0 && this.#waitingBytes + byteLength > WAITING_BYTES_MAX;
     if (this.#waiting === WAITING_MAX || isFull) {
@@ -146,7 +146,7 @@ export class SnapshotInbox {
     await incoming.sink.abort();
   }
 
-  #outcomeOr(arrived: SnapshotAnswer, outcome: Promise<Message>, afterMs: number): Promise<SnapshotAnswer> {
+  #outcomeOr(arrived: SnapshotResponse, outcome: Promise<Message>, afterMs: number): Promise<SnapshotResponse> {
     return new Promise((resolve, reject) => {
       const timer = this.#parts.timers.setTimer(afterMs, () => resolve(arrived));
       outcome.then((message) => resolve({ type: 'snapshot-settled', message }), reject).finally(() => timer.cancel());

@@ -2,7 +2,6 @@
  * Receives a snapshot from the leader (§7): writes it to the store as an unfinished snapshot, verifies it, and then
  * replaces the state and the log with it. A snapshot that this node cannot use never replaces a good one.
  */
-
 import type { Applier } from '../apply/applier.ts';
 import { SnapshotError } from '../base/errors.ts';
 import type { InstallSnapshotEffect, SnapshotDecision } from '../core/effect.ts';
@@ -14,11 +13,10 @@ import type { CallKind, Calls } from '../engine/calls.ts';
 import type { LogCache } from '../engine/log-cache.ts';
 import { restoreWithTimeout, type StorageTimeoutDeps } from '../engine/storage-timeout.ts';
 import type { LogStore } from '../ports/log-store.ts';
-import type { PeerRequest, SnapshotHeader } from '../ports/network.ts';
-import type { SnapshotWriter, StoredSnapshot } from '../ports/snapshot-store.ts';
+import type { SnapshotHeader, SnapshotWriter, StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
+import type { SnapshotChunk, SnapshotResponse } from '../rpc/methods.ts';
 import { SnapshotInbox, type SnapshotReception, type SnapshotSink } from './snapshot-inbox.ts';
-import type { SnapshotAnswer } from './snapshot-stream.ts';
 import type { StoreLease, StoreLock, WritableSnapshotStore } from './store-access.ts';
 
 export interface SnapshotReceiverDeps extends StorageTimeoutDeps {
@@ -66,8 +64,8 @@ export class SnapshotReceiver {
   }
 
   /** Handles the next chunk of a snapshot from a peer. */
-  async take(from: NodeId, request: Extract<PeerRequest, { type: 'snapshot' }>): Promise<SnapshotAnswer> {
-    return await this.#inbox.take(from, request);
+  async take(from: NodeId, chunk: SnapshotChunk, timeoutMs: number): Promise<SnapshotResponse> {
+    return await this.#inbox.take(from, chunk, timeoutMs);
   }
 
   async stop(): Promise<void> {

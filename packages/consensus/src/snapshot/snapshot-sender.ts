@@ -1,21 +1,17 @@
 /** Streams the newest snapshot to peers that the log can't help any more. */
 
-import { ConsensusError, ProtocolError, SnapshotError } from '../base/errors.ts';
+import { ConsensusError, SnapshotError } from '../base/errors.ts';
 import { encodeSnapshotHeader } from '../codec/peer-bytes.ts';
-import { fromRemoteFailure } from '../codec/remote-error.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { LogIndex, NodeId, Term } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
 import type { Message } from '../core/message.ts';
 import type { Clock, TimerHandle, Timers } from '../ports/clock.ts';
-import {
-  MESSAGE_OVERHEAD_BYTES,
-  type PeerConnection,
-  type SnapshotChunk,
-  type SnapshotHeader,
-} from '../ports/network.ts';
-import type { SnapshotReader, SnapshotStore } from '../ports/snapshot-store.ts';
-import { type SnapshotAnswer, streamSnapshot } from './snapshot-stream.ts';
+import { MESSAGE_OVERHEAD_BYTES, type PeerConnection } from '../ports/network.ts';
+import type { SnapshotHeader, SnapshotReader, SnapshotStore } from '../ports/snapshot-store.ts';
+import type { SnapshotChunk, SnapshotResponse } from '../rpc/methods.ts';
+import { callPeer } from '../rpc/methods.ts';
+import { streamSnapshot } from './snapshot-stream.ts';
 
 export interface SnapshotSenderParts {
   readonly snapshotStore: SnapshotStore;
@@ -127,7 +123,7 @@ export class SnapshotSender {
     const header = { purpose, offer: { term, epoch, meta: snapshot.meta }, snapshot };
     const progress = this.#watchProgress(to);
     let arrivedBytes = 0;
-    const send = async (piece: SnapshotChunk): Promise<SnapshotAnswer> => {
+    const send = async (piece: SnapshotChunk): Promise<SnapshotResponse> => {
       const answer = await this.#ask(to, piece, signal);
       progress.note();
       if (answer.type === 'snapshot-arrived') {
@@ -154,20 +150,14 @@ export class SnapshotSender {
     }
   }
 
-  async #ask(to: NodeId, piece: SnapshotChunk, signal: AbortSignal): Promise<SnapshotAnswer> {
+  async #ask(to: NodeId, piece: SnapshotChunk, signal: AbortSignal): Promise<SnapshotResponse> {
     const { connection, config } = this.#parts;
     const line = connection(to);
     if (line === null) {
       throw new SnapshotError(`there is no line to node ${to} any more`);
     }
-    const answer = await line.request({ type: 'snapshot', piece, timeoutMs: config.snapshotTimeoutMs }, { signal });
-    if (answer.type === 'snapshot-arrived' || answer.type === 'snapshot-settled') {
-      return answer;
-    }
-    if (answer.type !== 'failed') {
-      throw new ProtocolError(`node ${to} answered "${answer.type}" to a snapshot`);
-    }
-    throw fromRemoteFailure(answer.error, { nodeId: to, peerAddr: `node ${to}`, mayHaveAppended: false });
+    const options = { signal, timeoutMs: config.snapshotTimeoutMs, peerAddr: `node ${to}` };
+    return await callPeer(line, 'snapshot', piece, options);
   }
 
   /** The peer may take less in one message than this node would send. */

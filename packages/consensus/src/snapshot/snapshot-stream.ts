@@ -7,10 +7,10 @@
  *   nothing more       ->  <- arrived: all of it, ask again                   or settled: installed
  * ```
  */
-import { SnapshotError } from '../base/errors.ts';
-import type { PeerResponse, SnapshotChunk, SnapshotHeader } from '../ports/network.ts';
 
-export type SnapshotAnswer = Extract<PeerResponse, { type: 'snapshot-arrived' | 'snapshot-settled' }>;
+import { SnapshotError } from '../base/errors.ts';
+import type { SnapshotHeader } from '../ports/snapshot-store.ts';
+import type { SnapshotChunk, SnapshotResponse } from '../rpc/methods.ts';
 
 export interface SnapshotStreamOptions {
   readonly header: SnapshotHeader;
@@ -18,7 +18,7 @@ export interface SnapshotStreamOptions {
   readonly chunks: (fromOffset: number) => AsyncIterable<Uint8Array>;
   /** The largest piece that the receiver takes, as far as that is known by now. */
   readonly maxPieceBytes: () => number;
-  readonly send: (piece: SnapshotChunk) => Promise<SnapshotAnswer>;
+  readonly send: (piece: SnapshotChunk) => Promise<SnapshotResponse>;
 }
 
 /** So many pieces may be unanswered: enough for a peer far away, little enough for its memory. */
@@ -38,15 +38,15 @@ export async function streamSnapshot(options: SnapshotStreamOptions): Promise<Sn
   return answer.message;
 }
 
-type SnapshotSettled = Extract<SnapshotAnswer, { type: 'snapshot-settled' }>;
+type SnapshotSettled = Extract<SnapshotResponse, { type: 'snapshot-settled' }>;
 
 interface Sent {
   readonly endOffset: number;
-  readonly answer: Promise<SnapshotAnswer>;
+  readonly answer: Promise<SnapshotResponse>;
 }
 
 /** Resolves with the answer to the last piece, or to the first one that did not arrive in its place. */
-async function sendFrom(options: SnapshotStreamOptions, fromOffset: number): Promise<SnapshotAnswer> {
+async function sendFrom(options: SnapshotStreamOptions, fromOffset: number): Promise<SnapshotResponse> {
   const { header, chunks, maxPieceBytes, send } = options;
   const underWay: Sent[] = [];
   let offsetBytes = fromOffset;
@@ -68,7 +68,7 @@ async function sendFrom(options: SnapshotStreamOptions, fromOffset: number): Pro
   return await last.answer;
 }
 
-function hasArrived(answer: SnapshotAnswer, { endOffset }: Sent): boolean {
+function hasArrived(answer: SnapshotResponse, { endOffset }: Sent): boolean {
   return answer.type === 'snapshot-arrived' && answer.offsetBytes >= endOffset;
 }
 

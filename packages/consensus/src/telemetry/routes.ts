@@ -1,10 +1,12 @@
 /** What is served below the prefix to those with a credential. */
+
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ConsensusError, ProtocolError, UnauthenticatedError } from '../base/errors.ts';
 import { toRemoteFailure } from '../codec/remote-error.ts';
+import * as is from '../codec/schema.ts';
 import { HttpRefusal } from '../network/http/rejection.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
-import { ACTIONS, act } from '../rpc/actions.ts';
+import { type AdminMethod, isAdminMethod, METHODS } from '../rpc/methods.ts';
 import type { Access } from './access.ts';
 import { clusterStatus } from './cluster-status.ts';
 import { sampleNode } from './measured.ts';
@@ -27,6 +29,9 @@ export interface Route {
   readonly run: (call: OperationsCall) => void | Promise<void>;
 }
 
+/** The size limit of an action's request body. */
+const ACTION_BYTES_MAX = 4096;
+
 const JSON_TYPE = 'application/json';
 
 export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
@@ -39,10 +44,12 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
     '/watch',
     look(({ node, access, allowActions, response }) => streamStatus(node, access === 'act' && allowActions, response)),
   ],
-  ...[...ACTIONS.keys()].map((name): [string, Route] => [
-    `/actions/${name}`,
-    { method: 'POST', needs: 'act', run: (call) => answerAction(name, call) },
-  ]),
+  ...Object.keys(METHODS)
+    .filter(isAdminMethod)
+    .map((name): [string, Route] => [
+      `/actions/${name}`,
+      { method: 'POST', needs: 'act', run: (call) => answerAction(name, call) },
+    ]),
 ]);
 
 function look(run: Route['run']): Route {
@@ -50,7 +57,10 @@ function look(run: Route['run']): Route {
 }
 
 /** Whoever may act also learns what went wrong, and who leads. */
-async function answerAction(name: string, { node, allowActions, request, response }: OperationsCall): Promise<void> {
+async function answerAction(
+  name: AdminMethod,
+  { node, allowActions, request, response }: OperationsCall,
+): Promise<void> {
   // Browsers say for each page where it came from; nothing else does.
   if (request.headers.origin !== undefined && !allowActions) {
     const message = 'pages in browsers may only look: start the nodes with allowActions, or use the command line';
@@ -64,6 +74,47 @@ async function answerAction(name: string, { node, allowActions, request, respons
     const status = isWrong ? 400 : ConsensusError.is(error) ? 409 : 500;
     answer(response, status, JSON_TYPE, JSON.stringify({ error: toRemoteFailure(error) }));
   }
+}
+
+/** Calls an `admin` method. The JSON body holds its request and an optional `timeoutMs`. A disconnect aborts the call. */
+async function act<Name extends AdminMethod>(
+  node: ConsensusNode<unknown, unknown>,
+  method: Name,
+  from: IncomingMessage,
+): Promise<void> {
+  const { timeoutMs, ...fields } = await readJsonObject(from);
+  const request = is.validate(METHODS[method].request, fields);
+  const disconnected = new AbortController();
+  const options = {
+    timeoutMs: is.validate(is.optional(is.number), timeoutMs, 'timeoutMs'),
+    signal: disconnected.signal,
+  };
+  const abort = (): void => disconnected.abort();
+  from.socket.once('close', abort);
+  try {
+    await node.raft.runtime.server.handleAction(from.socket.remoteAddress ?? 'unknown', method, request, options);
+  } finally {
+    from.socket.off('close', abort);
+  }
+}
+
+async function readJsonObject(from: IncomingMessage): Promise<Record<string, unknown>> {
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  for await (const chunk of from as AsyncIterable<Buffer>) {
+    bytes += chunk.byteLength;
+    if (bytes > ACTION_BYTES_MAX) {
+      throw new ProtocolError(`the request body exceeds ${ACTION_BYTES_MAX} bytes`);
+    }
+    chunks.push(chunk);
+  }
+  let value: unknown;
+  try {
+    value = JSON.parse(Buffer.concat(chunks).toString() || '{}');
+  } catch {
+    throw new ProtocolError('the request body is not valid JSON');
+  }
+  return is.validate(is.record, value);
 }
 
 export function answer(response: ServerResponse, status: number, type: string, body: string): void {

@@ -1,38 +1,17 @@
 /** A client leaves a node that can't help it. In virtual time, with the default timeouts. */
+
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { describe, type TestContext, test } from 'node:test';
+import { describe, test } from 'node:test';
 import { TimeoutError } from '../../src/base/errors.ts';
-import { ConsensusClient } from '../../src/client/index.ts';
-import { addressOf, Cluster, type KvRequest, type KvResponse } from '../support/cluster.ts';
+import { addressOf, type Cluster } from '../support/cluster.ts';
 import { watch } from '../support/fake-node.ts';
-import { FakeTime } from '../support/fake-time.ts';
-
-/** Node 1 leads, and is the first that the client asks. Node 4 is a learner. */
-async function start(t: TestContext, endpoints: readonly number[] = [1, 2, 3]) {
-  const time = new FakeTime();
-  const ports = { clock: time, timers: time };
-  const run = async <T>(work: Promise<T>): Promise<T> => {
-    const watched = watch(work);
-    await time.until(() => watched.result !== null);
-    return await work;
-  };
-  const cluster = new Cluster({ ids: [1, 2, 3], learners: [4], ports });
-  const network = cluster.hub.network('client:1');
-  const options = { endpoints: endpoints.map(addressOf), clusterName: 'test', network, ...ports };
-  const client = new ConsensusClient<KvRequest, KvResponse>(options);
-  t.after(() => run(client.close().then(() => cluster.close())));
-  await run(cluster.start());
-  for (const id of cluster.ids) {
-    cluster.node(id).onQuery(() => id);
-  }
-  return { cluster, client, time, run };
-}
+import { startVirtualCluster } from './virtual-cluster.ts';
 
 describe('after a call that a silent node left unanswered, the next goes elsewhere', () => {
   for (const isConnected of [true, false]) {
     test(isConnected ? 'with a connection to that node' : 'without a connection to that node', async (t) => {
-      const { cluster, client, run } = await start(t);
+      const { cluster, client, run } = await startVirtualCluster(t);
       if (isConnected) {
         assert.equal(await run(client.query('who')), 1);
       }
@@ -44,7 +23,7 @@ describe('after a call that a silent node left unanswered, the next goes elsewhe
   }
 
   test('also when a signal ended it before it was sent', async (t) => {
-    const { cluster, client, time, run } = await start(t);
+    const { cluster, client, time, run } = await startVirtualCluster(t);
     cluster.hang(1);
     await run(cluster.leader([2, 3]));
     const abort = new AbortController();
@@ -54,7 +33,7 @@ describe('after a call that a silent node left unanswered, the next goes elsewhe
   });
 
   test('and the one after it to the leader again, if that was only slow', async (t) => {
-    const { cluster, client, run } = await start(t);
+    const { cluster, client, run } = await startVirtualCluster(t);
     cluster.node(1).onCall(() => new Promise(() => undefined));
     await assert.rejects(run(client.call(null, { timeoutMs: 100 })), { code: 'TIMEOUT' });
     assert.deepEqual([await run(client.query('who')), await run(client.query('who'))], [2, 1]);
@@ -62,7 +41,7 @@ describe('after a call that a silent node left unanswered, the next goes elsewhe
 });
 
 test('after a node said that its time was over, the next call goes elsewhere', async (t) => {
-  const { cluster, client, run } = await start(t);
+  const { cluster, client, run } = await startVirtualCluster(t);
   cluster.node(1).onCall(() => Promise.reject(new TimeoutError('waiting', 100)));
   await assert.rejects(run(client.call(null)), { code: 'TIMEOUT' });
   assert.equal(await run(client.query('who')), 2);
@@ -78,7 +57,7 @@ describe('a client leaves a node that cannot serve', () => {
   };
   for (const [what, cause] of Object.entries(causes)) {
     test(`for a call that waits, if the node ${what}`, async (t) => {
-      const { cluster, client, time, run } = await start(t, [2]);
+      const { cluster, client, time, run } = await startVirtualCluster(t, [2]);
       for (const id of cluster.ids) {
         const answer = (_: unknown, { signal }: { signal: AbortSignal }) =>
           id === 2 ? once(signal, 'abort').then(() => signal.throwIfAborted()) : id;
@@ -92,7 +71,7 @@ describe('a client leaves a node that cannot serve', () => {
   }
 
   test('even for stale queries, if the node was removed', async (t) => {
-    const { cluster, client, time, run } = await start(t);
+    const { cluster, client, time, run } = await startVirtualCluster(t);
     assert.equal(await run(client.query('who', { consistency: 'stale' })), 1);
     await run(cluster.node(1).removeMember(1));
     await time.until(() => cluster.node(1).leaderId() === null);
@@ -101,7 +80,7 @@ describe('a client leaves a node that cannot serve', () => {
 });
 
 test('freshness shows for how long a feed has been retrying, and why', async (t) => {
-  const { cluster, client, time, run } = await start(t);
+  const { cluster, client, time, run } = await startVirtualCluster(t);
   assert.equal(client.freshness().staleMs, Number.POSITIVE_INFINITY);
   const feed = new AbortController();
   const next = client.changes({ signal: feed.signal }).next();
@@ -129,7 +108,7 @@ describe('a client leaves a node that is cut off from the others', () => {
 
   for (const options of [{}, { consistency: 'lease' }, { consistency: 'stale', maxAgeMs: 0 }] as const) {
     test(`within one query with ${JSON.stringify(options)}`, async (t) => {
-      const { cluster, client, run } = await start(t);
+      const { cluster, client, run } = await startVirtualCluster(t);
       assert.equal(await run(client.query('who')), 1);
       cutOff(cluster, 1);
       await run(cluster.leader([2, 3]));
@@ -137,8 +116,19 @@ describe('a client leaves a node that is cut off from the others', () => {
     });
   }
 
+  test('and completes a write within an election timeout of the next election', async (t) => {
+    const { cluster, client, time, run } = await startVirtualCluster(t);
+    await run(client.propose({ key: 'a', value: 1 }));
+    cutOff(cluster, 1);
+    const writing = client.propose({ key: 'a', value: 2 });
+    await run(cluster.leader([2, 3]));
+    const electedMs = time.nowMs();
+    assert.equal(await run(writing), 1);
+    assert.ok(time.nowMs() - electedMs <= 300, `the write took ${time.nowMs() - electedMs} ms`);
+  });
+
   test('within a query that the node took while it still led', async (t) => {
-    const { cluster, client, run } = await start(t);
+    const { cluster, client, run } = await startVirtualCluster(t);
     assert.equal(await run(client.query('who')), 1);
     cutOff(cluster, 1);
     assert.notEqual(await run(client.query('who')), 1);
@@ -146,7 +136,7 @@ describe('a client leaves a node that is cut off from the others', () => {
 
   for (const [who, id] of [['the leader', 1] as const, ['a learner, which never campaigns', 4] as const]) {
     test(`for changes that it waits for, if that is ${who}`, async (t) => {
-      const { cluster, client, time, run } = await start(t, [id]);
+      const { cluster, client, time, run } = await startVirtualCluster(t, [id]);
       const next = client.changes({ from: cluster.node(id).metrics().lastApplied.index + 1 }).next();
       await time.runTurns();
       cutOff(cluster, id);
@@ -160,7 +150,7 @@ describe('a client leaves a node that is cut off from the others', () => {
   }
 
   test('for the status, which comes from the new leader', async (t) => {
-    const { cluster, client, time, run } = await start(t);
+    const { cluster, client, time, run } = await startVirtualCluster(t);
     assert.equal((await run(client.status())).nodeId, 1);
     cutOff(cluster, 1);
     const leader = await run(cluster.leader([2, 3]));
@@ -169,7 +159,7 @@ describe('a client leaves a node that is cut off from the others', () => {
   });
 
   test('for a call whose handler needs a leader, and for no other', async (t) => {
-    const { cluster, client, time, run } = await start(t);
+    const { cluster, client, time, run } = await startVirtualCluster(t);
     const answer = async (id: number, signal: AbortSignal): Promise<number> => {
       await new Promise<void>((resolve) => time.setTimer(1000, resolve));
       signal.throwIfAborted();
@@ -186,7 +176,7 @@ describe('a client leaves a node that is cut off from the others', () => {
   });
 
   test('but takes from it what it has, where nobody has a leader', async (t) => {
-    const { cluster, client, time, run } = await start(t);
+    const { cluster, client, time, run } = await startVirtualCluster(t);
     await run(client.propose({ key: 'a', value: 1 }));
     cluster.hang(2);
     cluster.isolate(3);
@@ -200,7 +190,7 @@ describe('a client leaves a node that is cut off from the others', () => {
 });
 
 test('an empty answer of a node without a leader does not make a feed fresh', async (t) => {
-  const { cluster, client, time, run } = await start(t, [1]);
+  const { cluster, client, time, run } = await startVirtualCluster(t, [1]);
   const feed = new AbortController();
   const next = client.changes({ signal: feed.signal }).next();
   await time.advance(1000);
@@ -216,7 +206,7 @@ test('an empty answer of a node without a leader does not make a feed fresh', as
 });
 
 test('the error of a feed is cleared soon after a node serves it again', async (t) => {
-  const { cluster, client, time, run } = await start(t);
+  const { cluster, client, time, run } = await startVirtualCluster(t);
   const feed = new AbortController();
   const next = client.changes({ signal: feed.signal }).next();
   await time.advance(1000);
@@ -229,4 +219,15 @@ test('the error of a feed is cleared soon after a node serves it again', async (
   assert.equal(client.freshness().error, null);
   feed.abort();
   await run(next);
+});
+
+test('rejects a query with a safe error when its connection is lost and the retry times out', async (t) => {
+  const { cluster, client, run } = await startVirtualCluster(t);
+  cluster.node(1).onQuery(() => {
+    cluster.hub.cut(addressOf(1), 'client:1');
+    for (const id of [2, 3, 4]) {
+      cluster.hang(id);
+    }
+  });
+  await assert.rejects(run(client.query('who', { timeoutMs: 1000 })), { code: 'UNREACHABLE', retry: 'safe' });
 });

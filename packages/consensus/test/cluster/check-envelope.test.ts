@@ -4,6 +4,7 @@ import { type PeerRefusal, PeerRefusedError, StoppedError } from '../../src/base
 import { checkEnvelope } from '../../src/cluster/identity.ts';
 import { EMPTY_MEMBERSHIP, type Membership } from '../../src/core/membership/membership.ts';
 import { type Envelope, type LocalIdentity, PROTOCOL_MAX, PROTOCOL_MIN } from '../../src/ports/network.ts';
+import { encodeRequest } from '../../src/rpc/methods.ts';
 import { basicNode, drive } from '../support/fake-node.ts';
 import { ScriptedPeers } from '../support/scripted-peers.ts';
 
@@ -131,7 +132,7 @@ test('a stopped node admits nobody and answers nothing', async () => {
   const { node, network, time } = await new ScriptedPeers().form();
   await node.shutdown();
   assert.throws(() => network.inbound.admit(ENVELOPE), StoppedError);
-  const request = { type: 'read-index', timeoutMs: 10 } as const;
+  const request = encodeRequest('readIndex', {}, 10);
   await assert.rejects(network.inbound.request(2, request, { signal: new AbortController().signal }), StoppedError);
   const replies: unknown[] = [];
   const vote = { type: 'vote-request', term: 9, lastLogId: { term: 9, index: 9 }, transfer: false } as const;

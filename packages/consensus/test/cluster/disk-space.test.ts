@@ -59,7 +59,7 @@ for (const lateMs of [100, 3000]) {
     free.clear();
     await time.advance(lateMs);
     for (const { id } of cluster.followers) {
-      leader.runtime.diskRoom.onTold(id, { type: 'disk-room', hasRoom: false, timeoutMs: 1 });
+      leader.runtime.diskRoom.onTold(id, false);
     }
     await assert.rejects(leader.propose('a'), { code: 'NO_SPACE' });
     await time.advance(leader.runtime.context.config.electionTimeoutMaxMs);

@@ -22,7 +22,10 @@ test('a follower that hears its leader, but cannot call it, is not ready until i
   const { context } = runtime;
   const codes = (): string[] => context.health.read().reasons.map(({ code }) => code);
   await cluster.time.advance(2 * context.config.heartbeatIntervalMs);
-  await assert.rejects(drive(cluster.time, runtime.forwarder.readPosition({ timeoutMs: 1000 })), UnreachableError);
+  await assert.rejects(
+    drive(cluster.time, runtime.forwarder.call('readIndex', {}, { timeoutMs: 1000 })),
+    UnreachableError,
+  );
   await cluster.time.advance(context.config.electionTimeoutMaxMs);
   assert.deepEqual(codes(), []);
   await cluster.time.advance(2 * context.config.electionTimeoutMaxMs);

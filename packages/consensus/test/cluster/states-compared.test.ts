@@ -179,7 +179,7 @@ test('a leader that one wrong node has shown to be right repairs another, too (s
   const right = asked.mock.calls.findLast(({ arguments: [from] }) => from === 3)?.arguments[1];
   assert.equal(right?.checksum.at.index, 20);
   // As from a node that an earlier leader told what the majority had.
-  stateCheck.answer(3, { ...right, type: 'want-state' });
+  stateCheck.answer(3, { ...right, isDiverged: true });
   await cluster.time.until(() => codes(cluster.node(2)).length === 0);
   for (const gate of late) {
     gate.release();

@@ -1,4 +1,5 @@
 /** Arbitrary values of everything that has a format, all fields and all sizes of integers included. */
+
 import fc from 'fast-check';
 import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
 import { COUNTER_MAX, type LogId, type NodeId } from '../../src/core/ids.ts';
@@ -11,10 +12,8 @@ import type {
   PeerRequest,
   PeerResponse,
   RemoteFailure,
-  SnapshotHeader,
-  StateChecksum,
 } from '../../src/ports/network.ts';
-import type { StoredSnapshot } from '../../src/ports/snapshot-store.ts';
+import type { SnapshotHeader, StoredSnapshot } from '../../src/ports/snapshot-store.ts';
 
 /** Objects as programs make them. */
 function record<T>(fields: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<T> {
@@ -191,45 +190,16 @@ export const introductions: fc.Arbitrary<HandshakeResponse> = record({
 
 const durations = fc.double({ min: 0, noNaN: true, noDefaultInfinity: true }).map((ms) => ms + 0);
 
-const stateChecksums: fc.Arbitrary<StateChecksum> = record({ at: logIds, method: texts, value: texts });
+export const peerRequests: fc.Arbitrary<PeerRequest> = record({
+  method: texts,
+  timeoutMs: durations,
+  isUrgent: fc.boolean(),
+  body: payloads,
+});
 
-export const peerRequests: fc.Arbitrary<PeerRequest> = fc.oneof(
-  record({ type: type('propose'), payload: payloads, timeoutMs: durations }),
-  record({ type: type('place'), payloads: fc.array(payloads), timeoutMs: durations }),
-  record({ type: type('read-index'), timeoutMs: durations }),
-  record({ type: type('compare-state'), checksum: stateChecksums, timeoutMs: durations }),
-  record({ type: type('want-state'), checksum: stateChecksums, timeoutMs: durations }),
-  record({ type: type('disk-room'), hasRoom: fc.boolean(), timeoutMs: durations }),
-  record({ type: type('drain'), timeoutMs: durations }),
-  record({ type: type('drained'), timeoutMs: durations }),
-  record({
-    type: type('snapshot'),
-    piece: record({ header: snapshotHeaders, offsetBytes: counters, bytes: payloads }),
-    timeoutMs: durations,
-  }),
-  record({ type: type('call'), call: jsonValues, payload: payloads, timeoutMs: durations }),
-);
-
-export const remoteFailures: fc.Arbitrary<RemoteFailure> = fc.record(
-  {
-    code: texts,
-    message: texts,
-    leaderId: fc.option(nodeIds),
-    leaderAddr: optionalTexts,
-    details: jsonValues,
-  },
-  { requiredKeys: ['code', 'message', 'leaderId', 'leaderAddr'], noNullPrototype: true },
-);
+export const remoteFailures: fc.Arbitrary<RemoteFailure> = record({ code: texts, message: texts, details: jsonValues });
 
 export const peerResponses: fc.Arbitrary<PeerResponse> = fc.oneof(
-  record({ type: type('proposed'), logId: logIds, response: payloads }),
-  record({ type: type('placed'), places: fc.array(fc.oneof(logIds, remoteFailures)) }),
-  record({ type: type('read-index'), readLogId: logIds }),
-  record({ type: type('state-compared'), majority: fc.option(stateChecksums) }),
-  record({ type: type('noted') }),
-  record({ type: type('drain'), isSafe: fc.boolean() }),
-  record({ type: type('snapshot-arrived'), offsetBytes: counters }),
-  record({ type: type('snapshot-settled'), message: messages }),
-  record({ type: type('answered'), leader: optionalTexts, logId: logIds, payload: payloads }),
+  record({ type: type('ok'), body: payloads }),
   record({ type: type('failed'), error: remoteFailures }),
 );

@@ -27,7 +27,7 @@ import {
 import { decodeRemoteFailure, encodeRemoteFailure } from '../../src/codec/peer-bytes.ts';
 import { fromRemoteFailure, toRemoteFailure } from '../../src/codec/remote-error.ts';
 
-const peer = { nodeId: 2, peerAddr: 'b:9000' };
+const peer = { peerAddr: 'b:9000' };
 const leaderNode = { addr: 'c:9000' };
 
 /** As over a wire. */
@@ -97,7 +97,7 @@ describe('a remote error', () => {
       const arrived = afterTransfer(error);
       assert.ok(arrived instanceof IndeterminateError);
       assert.equal(arrived.retry, 'unsafe');
-      assert.match(arrived.message, /node 2 at b:9000 failed \([A-Z]+\): /);
+      assert.match(arrived.message, /b:9000 failed \([A-Z]+\): /);
       assert.deepStrictEqual(fieldsOf(afterTransfer(error, true)), fieldsOf(arrived));
     });
 
@@ -110,11 +110,9 @@ describe('a remote error', () => {
   }
 
   test('of a newer release is judged like a breakdown', () => {
-    const failure = { code: 'NEWER', message: 'what happened', leaderId: 3, leaderAddr: 'c:9000' };
+    const failure = { code: 'NEWER', message: 'what happened', details: {} };
     const arrived = fromRemoteFailure(failure, peer);
     assert.ok(arrived instanceof IndeterminateError);
-    assert.equal(arrived.leaderId, 3);
-    assert.deepStrictEqual(arrived.leaderNode, leaderNode);
     assert.ok(fromRemoteFailure(failure, { ...peer, mayHaveAppended: false }) instanceof UnreachableError);
   });
 
@@ -132,18 +130,18 @@ describe('a remote error', () => {
     assert.equal(afterTransfer(new IndeterminateError('lost'), false).code, 'INDETERMINATE');
   });
 
-  test('does without details that are missing or wrong', () => {
-    const base = { message: 'm', leaderId: null, leaderAddr: null };
-    for (const details of [null, [], 'x', { logId: 7, limit: 7, voters: [0, 'a'], sizeBytes: 'x', reason: 'new' }]) {
-      for (const code of Object.keys(ERROR_CODES)) {
-        assert.equal(ConsensusError.is(fromRemoteFailure({ ...base, code, details }, peer)), true);
+  test('counts as a failure of the peer when its details are invalid', () => {
+    for (const details of [
+      null,
+      [],
+      'x',
+      {},
+      { logId: 7, limit: 7, voters: [0, 'a'], sizeBytes: 'x', reason: 'new' },
+    ]) {
+      for (const code of ['NOT_LEADER', 'BUSY', 'PAYLOAD_TOO_LARGE', 'QUORUM_NOT_ENOUGH', 'PEER_REFUSED']) {
+        assert.equal(fromRemoteFailure({ code, message: 'm', details }, peer).code, 'INDETERMINATE');
       }
     }
-    const refused = fromRemoteFailure({ ...base, code: 'PEER_REFUSED' }, peer);
-    assert.ok(refused instanceof PeerRefusedError && refused.reason === 'version');
-    const quorum = fromRemoteFailure({ ...base, code: 'QUORUM_NOT_ENOUGH', details: { voters: [1, 0] } }, peer);
-    assert.ok(quorum instanceof QuorumNotEnoughError);
-    assert.deepEqual([quorum.voters, quorum.confirmed], [[1], []]);
   });
 
   test('has a message that fits a frame and is text, whatever was thrown', () => {

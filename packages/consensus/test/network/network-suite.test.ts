@@ -79,7 +79,7 @@ const SABOTEURS: Readonly<Record<string, Saboteur>> = {
     connection: (good) => ({
       request: async (request, options) => {
         const response = await good.request(request, options);
-        return response.type === 'failed' ? { ...response, error: { ...response.error, leaderId: null } } : response;
+        return response.type === 'failed' ? { ...response, error: { ...response.error, details: {} } } : response;
       },
     }),
     noticedBy: 'an error of the peer arrives with its code and leader',

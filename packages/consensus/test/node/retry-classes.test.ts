@@ -1,15 +1,22 @@
 /** What calls try again by themselves is what docs/reference/errors.md promises, and never what may have been applied. */
+
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { findSections, readRepositoryFile } from '../../../../test/docs/markdown.ts';
 import { ERROR_CODES, type ErrorCode } from '../../src/base/error-codes.ts';
-import { BusyError, ConsensusError, IndeterminateError } from '../../src/base/errors.ts';
+import {
+  BusyError,
+  ConsensusError,
+  IndeterminateError,
+  NotLeaderError,
+  QuorumNotEnoughError,
+} from '../../src/base/errors.ts';
 import { Members } from '../../src/cluster/members.ts';
-import { fromRemoteFailure, toRemoteFailure } from '../../src/codec/remote-error.ts';
 import { logId, NO_LOG_ID } from '../../src/core/ids.ts';
-import type { PeerResponse } from '../../src/ports/network.ts';
+import { type MethodName, unwrapResponse } from '../../src/rpc/methods.ts';
 import { Proposer } from '../../src/rpc/proposer.ts';
 import { Reader } from '../../src/rpc/reader.ts';
+import { failed, ok } from '../support/fake-network.ts';
 import { watch } from '../support/fake-node.ts';
 import { heartbeat, ScriptedPeers } from '../support/scripted-peers.ts';
 
@@ -23,6 +30,9 @@ const promised = (code: ErrorCode): string =>
   /^- Retry: `safe`, done by ([^.]+)\./m.exec(sections.get(code) ?? '')?.[1] ?? '';
 
 function errorOf(code: ErrorCode): ConsensusError {
+  if (code === 'NOT_LEADER' || code === 'QUORUM_NOT_ENOUGH') {
+    return code === 'NOT_LEADER' ? new NotLeaderError(2, null, null) : new QuorumNotEnoughError([1, 2, 3], [2]);
+  }
   return code === 'BUSY' ? new BusyError('transfer', 'leadership moves') : new ConsensusError(code, 'for a moment');
 }
 
@@ -31,13 +41,12 @@ async function askLeader(error: ConsensusError, type: 'propose' | 'read'): Promi
   const { node, network, time } = await new ScriptedPeers().follow();
   const { runtime } = node;
   const { codec } = runtime.context;
-  const answer: PeerResponse =
+  const answer =
     type === 'read'
-      ? { type: 'read-index', readLogId: NO_LOG_ID }
-      : { type: 'proposed', logId: logId(5, 9), response: codec.encodeResponse('done') };
+      ? ok('readIndex', NO_LOG_ID)
+      : ok('propose', { logId: logId(5, 9), payload: codec.encodeResponse('done') });
   const line = network.to(2);
-  line.onRequest = async () =>
-    line.requests.length === 1 ? { type: 'failed', error: toRemoteFailure(error) } : answer;
+  line.onRequest = async () => (line.requests.length === 1 ? failed(error) : answer);
   const options = { timeoutMs: 1000 };
   const call =
     type === 'read'
@@ -52,6 +61,17 @@ async function askLeader(error: ConsensusError, type: 'propose' | 'read'): Promi
   return { asked: line.requests.length, isDone: watched.status() === 'fulfilled' };
 }
 
+/** The error that the caller of `method` receives when the leader throws `error`. */
+function arrivalOf(error: ConsensusError, method: MethodName): ConsensusError {
+  try {
+    unwrapResponse(method, failed(error), 'n2:1');
+  } catch (arrived) {
+    assert.ok(ConsensusError.is(arrived));
+    return arrived;
+  }
+  assert.fail('a failed response must throw');
+}
+
 describe('a failure of the leader', () => {
   for (const code of CODES) {
     test(`${code}: propose and reads try again as the document says`, async () => {
@@ -59,8 +79,7 @@ describe('a failure of the leader', () => {
         ['propose', '`propose`'],
         ['read', 'reads'],
       ] as const) {
-        const context = { nodeId: 2, peerAddr: 'n2:1', mayHaveAppended: type === 'propose' };
-        const arrived = fromRemoteFailure(toRemoteFailure(errorOf(code)), context);
+        const arrived = arrivalOf(errorOf(code), type === 'read' ? 'readIndex' : 'propose');
         const isPromised = promised(arrived.code).includes(name);
         const expected = { asked: isPromised ? 2 : 1, isDone: isPromised };
         assert.deepEqual(await askLeader(errorOf(code), type), expected, type);

@@ -7,6 +7,7 @@ import { backupStorage } from '../../src/offline/backup.ts';
 import { verifyStorage } from '../../src/offline/inspect.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { type RestoreOptions, restoreBackup } from '../../src/offline/restore.ts';
+import { encodeRequest } from '../../src/rpc/methods.ts';
 import { FileSnapshotStore } from '../../src/storage/snapshots/index.ts';
 import { FileLogStore } from '../../src/storage/wal/index.ts';
 import { systemClock } from '../../src/system/system-ports.ts';
@@ -156,8 +157,8 @@ describe('bumpIndex', () => {
   test('cannot be proposed to a running cluster', async (t) => {
     const workspace = await Workspace.prepare(t);
     const { node } = await workspace.single(1);
-    const request = { type: 'propose', payload: encodeRecovery(5000), timeoutMs: 1000 } as const;
-    const answer = node.raft.runtime.forwarder.answer(2, request, new AbortController().signal);
-    assert.match(JSON.stringify(await answer), /"failed".*only an offline recovery/);
+    const request = encodeRequest('propose', { payload: encodeRecovery(5000) }, 1000);
+    const answer = node.raft.runtime.server.handle(1, request, new AbortController().signal);
+    await assert.rejects(answer, /only an offline recovery/);
   });
 });

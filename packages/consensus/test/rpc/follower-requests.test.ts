@@ -1,12 +1,12 @@
-/** A follower whose own callers wait is not kept waiting by the leader. No time passes in `drive`. */
+/** The leader stops deferring appends to a follower whose callers are waiting. No time passes in `drive`. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { drive, FakeCluster } from '../support/fake-node.ts';
 
 const CALL = { timeoutMs: 5000 };
 
-/** Node 3 has answered a write late, and lacks the next one. */
-async function clusterWithSpare3(): Promise<FakeCluster> {
+/** Node 3 acknowledged a write late, so the leader has deferred sending it the next one. */
+async function clusterWithDeferredNode3(): Promise<FakeCluster> {
   const cluster = await new FakeCluster({ config: { deferredAppendIntervalMs: 20 } }).form();
   const { time, leader } = cluster;
   const { logStore, runtime } = cluster.node(3);
@@ -22,43 +22,37 @@ async function clusterWithSpare3(): Promise<FakeCluster> {
   return cluster;
 }
 
-test('a spare follower gets its own write at once', async () => {
-  const cluster = await clusterWithSpare3();
+test('sends a deferred follower its own write immediately', async () => {
+  const cluster = await clusterWithDeferredNode3();
   const { proposals } = cluster.node(3).runtime.group;
   const writing = proposals.forward(new TextEncoder().encode('c'), CALL, ({ index }) => index);
   assert.equal(await drive(cluster.time, writing), cluster.leader.runtime.appliedLogId.index);
   await cluster.close();
 });
 
-test('a spare follower gets what was held back as soon as it makes a call, as a traced write does', async () => {
-  const cluster = await clusterWithSpare3();
+test('sends the deferred entries as soon as the follower makes a call', async () => {
+  const cluster = await clusterWithDeferredNode3();
   const { runtime } = cluster.node(3);
   const { group } = runtime;
-  const call = { type: 'call', call: null, payload: new Uint8Array(), ...CALL } as const;
-  await assert.rejects(
-    drive(
-      cluster.time,
-      runtime.forwarder.relay(() => call, CALL),
-    ),
-    /without clients/,
-  );
+  const call = runtime.forwarder.call('call', { payload: new Uint8Array() }, CALL);
+  await assert.rejects(drive(cluster.time, call), /serves no clients/);
   await drive(cluster.time, group.reads.whenApplied(cluster.leader.runtime.appliedLogId.index, CALL));
   await cluster.close();
 });
 
-test('a spare follower reads at once, without a round of heartbeats', async () => {
-  const cluster = await clusterWithSpare3();
+test('serves a read on a deferred follower without a heartbeat round', async () => {
+  const cluster = await clusterWithDeferredNode3();
   const { runtime } = cluster.node(3);
   const { group } = runtime;
   const { inbound } = cluster.node(2).runtime;
-  const heard: string[] = [];
+  const received: string[] = [];
   const receive = inbound.receive.bind(inbound);
   inbound.receive = (from, message, reply) => {
-    heard.push(message.type);
+    received.push(message.type);
     receive(from, message, reply);
   };
-  const { index } = await drive(cluster.time, runtime.forwarder.readPosition(CALL));
+  const { index } = await drive(cluster.time, runtime.forwarder.call('readIndex', {}, CALL));
   await drive(cluster.time, group.reads.whenApplied(index, CALL));
-  assert.deepEqual([index, heard], [cluster.leader.runtime.appliedLogId.index, []]);
+  assert.deepEqual([index, received], [cluster.leader.runtime.appliedLogId.index, []]);
   await cluster.close();
 });

@@ -7,7 +7,8 @@ import { logId } from '../../src/core/ids.ts';
 import type { Input } from '../../src/core/input.ts';
 import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import type { Message } from '../../src/core/message.ts';
-import { MESSAGE_OVERHEAD_BYTES, type PeerResponse } from '../../src/ports/network.ts';
+import { MESSAGE_OVERHEAD_BYTES } from '../../src/ports/network.ts';
+import type { SnapshotResponse } from '../../src/rpc/methods.ts';
 import { SnapshotSender } from '../../src/snapshot/snapshot-sender.ts';
 import { FakeConnection } from '../support/fake-network.ts';
 import { LIST_CODEC_ID } from '../support/fake-state-machine.ts';
@@ -15,7 +16,7 @@ import { FakeSnapshotStore } from '../support/fake-stores.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
 const ANSWER: Message = { type: 'snapshot-response', term: 3, epoch: 9, matchIndex: 20 };
-const SETTLED: PeerResponse = { type: 'snapshot-settled', message: ANSWER };
+const SETTLED: SnapshotResponse = { type: 'snapshot-settled', message: ANSWER };
 
 async function store(snapshots: FakeSnapshotStore, index = 20): Promise<void> {
   const meta = { id: `s${index}`, lastLogId: logId(2, index), lastTimeMs: 0, membership: NO_MEMBERSHIP };

@@ -1,13 +1,15 @@
 /** `streamSnapshot` and `SnapshotInbox`, connected to each other. */
+
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { SnapshotError, StorageError } from '../../src/base/errors.ts';
 import { logId } from '../../src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import type { Message } from '../../src/core/message.ts';
-import type { SnapshotChunk, SnapshotHeader } from '../../src/ports/network.ts';
+import type { SnapshotHeader } from '../../src/ports/snapshot-store.ts';
+import type { SnapshotChunk, SnapshotResponse } from '../../src/rpc/methods.ts';
 import { SnapshotInbox, type SnapshotReception } from '../../src/snapshot/snapshot-inbox.ts';
-import { PIECES_UNDER_WAY, type SnapshotAnswer, streamSnapshot } from '../../src/snapshot/snapshot-stream.ts';
+import { PIECES_UNDER_WAY, streamSnapshot } from '../../src/snapshot/snapshot-stream.ts';
 import { watch } from '../support/fake-node.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
@@ -41,8 +43,8 @@ class Receiver {
   beforeInstalled: () => Promise<void> = async () => undefined;
   readonly inbox = new SnapshotInbox({ timers: this.time, receive: async (_from, header) => this.#receive(header) });
 
-  readonly send = async (piece: SnapshotChunk, from = 1): Promise<SnapshotAnswer> =>
-    await this.inbox.take(from, { type: 'snapshot', piece, timeoutMs: TIMEOUT_MS });
+  readonly send = async (piece: SnapshotChunk, from = 1): Promise<SnapshotResponse> =>
+    await this.inbox.take(from, piece, TIMEOUT_MS);
 
   #receive({ offer }: SnapshotHeader): SnapshotReception {
     if (this.refusal !== null) {
@@ -134,7 +136,7 @@ describe('a snapshot transfer', () => {
     const receiver = new Receiver();
     const source = new Source(bytesOf(1000));
     let pieces = 0;
-    const breaking = async (piece: SnapshotChunk): Promise<SnapshotAnswer> => {
+    const breaking = async (piece: SnapshotChunk): Promise<SnapshotResponse> => {
       pieces += 1;
       if (pieces > 5) {
         throw new StorageError('broken off');
@@ -155,7 +157,7 @@ describe('a snapshot transfer', () => {
     const source = new Source(bytesOf(2000));
     let held: (() => void) | null = null;
     let pieces = 0;
-    const shuffling = async (piece: SnapshotChunk): Promise<SnapshotAnswer> => {
+    const shuffling = async (piece: SnapshotChunk): Promise<SnapshotResponse> => {
       pieces += 1;
       if (pieces % 7 === 3 && held === null) {
         await new Promise<void>((resolve) => (held = resolve));
@@ -178,7 +180,7 @@ describe('a snapshot transfer', () => {
     const installing = Promise.withResolvers<void>();
     receiver.beforeInstalled = () => installing.promise;
     let answers = 0;
-    const send = async (piece: SnapshotChunk): Promise<SnapshotAnswer> => {
+    const send = async (piece: SnapshotChunk): Promise<SnapshotResponse> => {
       const answer = await receiver.send(piece);
       answers += 1;
       return answer;

@@ -1,6 +1,7 @@
 /** A network port that records outgoing messages and returns scripted responses. */
 
 import { UnreachableError } from '../../src/base/errors.ts';
+import { toRemoteFailure } from '../../src/codec/remote-error.ts';
 import type { Message } from '../../src/core/message.ts';
 import type {
   HandshakeResponse,
@@ -12,10 +13,27 @@ import type {
   PeerEvents,
   PeerRequest,
   PeerResponse,
-  SnapshotChunk,
 } from '../../src/ports/network.ts';
+import {
+  decodeRequest,
+  encodeReply,
+  type MethodName,
+  type ResponseOf,
+  type SnapshotChunk,
+  type SnapshotResponse,
+} from '../../src/rpc/methods.ts';
 
 type Options = { readonly signal: AbortSignal };
+
+/** The response of a peer whose handler returned `result`. */
+export function ok<Name extends MethodName>(method: Name, result: ResponseOf<Name>): PeerResponse {
+  return { type: 'ok', body: encodeReply(method, { result, leader: null }) };
+}
+
+/** The response of a peer whose handler threw `error`. */
+export function failed(error: unknown): PeerResponse {
+  return { type: 'failed', error: toRemoteFailure(error) };
+}
 
 /** A connection without a remote end. */
 export class FakeConnection implements PeerConnection {
@@ -30,7 +48,7 @@ export class FakeConnection implements PeerConnection {
   onRequest: (request: PeerRequest, options: Options) => Promise<PeerResponse> = async () => {
     throw new UnreachableError(this.peer.addr, 'nobody answers');
   };
-  onSnapshot: (piece: SnapshotChunk, options: Options) => Promise<PeerResponse> = async () => {
+  onSnapshot: (piece: SnapshotChunk, options: Options) => Promise<SnapshotResponse | PeerResponse> = async () => {
     throw new UnreachableError(this.peer.addr, 'nobody takes a snapshot');
   };
 
@@ -49,8 +67,9 @@ export class FakeConnection implements PeerConnection {
   }
 
   async request(request: PeerRequest, options: Options): Promise<PeerResponse> {
-    if (request.type === 'snapshot') {
-      return await this.onSnapshot(request.piece, options);
+    if (request.method === 'snapshot') {
+      const response = await this.onSnapshot(decodeRequest('snapshot', request.body), options);
+      return response.type === 'ok' || response.type === 'failed' ? response : ok('snapshot', response);
     }
     this.requests.push(request);
     return await this.onRequest(request, options);

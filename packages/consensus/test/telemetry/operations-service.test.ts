@@ -126,7 +126,7 @@ describe('operationsService', () => {
     const remove = async (url: string, token: string, headers: Record<string, string> = {}): Promise<number> => {
       const authorization = `Bearer ${token}`;
       const options = { method: 'POST', body: '{"id":3}', headers: { authorization, ...headers } };
-      return (await fetch(`${url}/raft/actions/remove`, options)).status;
+      return (await fetch(`${url}/raft/actions/removeMember`, options)).status;
     };
     const origin = { origin: 'http://127.0.0.1' };
     assert.equal(await remove(shown, 'wrong'), 401);
@@ -137,10 +137,10 @@ describe('operationsService', () => {
     assert.equal(await remove(acting, 'secret', origin), 200);
     assert.equal(cluster.node(1).voterCount(), 2);
     const wrong = { method: 'POST', body: '{"id":"3"}', headers: { authorization: 'Bearer secret' } };
-    const refused = await fetch(`${acting}/raft/actions/remove`, wrong);
+    const refused = await fetch(`${acting}/raft/actions/removeMember`, wrong);
     assert.equal(refused.status, 400);
-    assert.match(await refused.text(), /the request may have id, force, timeoutMs/);
-    assert.equal(await statusOf(`${acting}/raft/actions/remove`, 'secret'), 405);
+    assert.match(await refused.text(), /id must be a node ID/);
+    assert.equal(await statusOf(`${acting}/raft/actions/removeMember`, 'secret'), 405);
   });
 
   test('streams the status until the node stops or the reader disconnects', async (t) => {

@@ -7,103 +7,74 @@ import {
   type PeerRequest,
   type PeerResponse,
 } from 'zlayer-consensus';
-import { logId } from 'zlayer-consensus/core';
-import { COUNTER_MAX } from 'zlayer-consensus/internal';
 import { expectRejection } from './expect.ts';
 import { RecordingHandler } from './network-handler.ts';
 import {
+  bulkRequest,
   heartbeat,
   heartbeatAnswer,
   type NetworkWorld,
   neverAborted,
   RecordingEvents,
-  snapshotRequest,
   startNode,
   startPair,
+  URGENT_REQUEST,
 } from './network-world.ts';
-
-const READ_INDEX: PeerRequest = { type: 'read-index', timeoutMs: 5000 };
 
 export async function answersRequests(world: NetworkWorld): Promise<void> {
   const { two, connection } = await startPair(world);
-  const exchanges: readonly { request: PeerRequest; response: PeerResponse }[] = [
-    {
-      request: { type: 'propose', payload: new Uint8Array([1, 0, 255]), timeoutMs: 1000 },
-      response: { type: 'proposed', logId: logId(2, COUNTER_MAX), response: new Uint8Array([9]) },
-    },
-    {
-      request: { type: 'propose', payload: new Uint8Array(3 * 1024 * 1024).fill(7), timeoutMs: 1 },
-      response: { type: 'proposed', logId: logId(2, 3), response: new Uint8Array(0) },
-    },
-    { request: READ_INDEX, response: { type: 'read-index', readLogId: logId(3, 4) } },
-    { request: snapshotRequest(new Uint8Array(0)), response: { type: 'snapshot-arrived', offsetBytes: COUNTER_MAX } },
-    {
-      request: snapshotRequest(new Uint8Array(256 * 1024).fill(8)),
-      response: {
-        type: 'snapshot-settled',
-        message: { type: 'snapshot-response', term: 3, epoch: 5, matchIndex: COUNTER_MAX },
-      },
-    },
-    {
-      request: READ_INDEX,
-      response: { type: 'failed', error: { code: 'NOT_LEADER', message: 'm', leaderId: 3, leaderAddr: 'c:3' } },
-    },
-    {
-      request: READ_INDEX,
-      response: { type: 'failed', error: { code: 'BUSY', message: '', leaderId: null, leaderAddr: null } },
-    },
+  const exchanges: readonly (readonly [PeerRequest, Uint8Array])[] = [
+    [{ method: 'größe', body: Uint8Array.of(1, 0, 255), timeoutMs: 1.5, isUrgent: false }, Uint8Array.of(9)],
+    [bulkRequest(new Uint8Array(3 * 1024 * 1024).fill(7)), new Uint8Array(0)],
+    [URGENT_REQUEST, new Uint8Array(256 * 1024).fill(8)],
   ];
-  for (const { request, response } of exchanges) {
+  for (const [request, body] of exchanges) {
     two.handler.onRequest = (received) => {
       assert.equal(received.from, 1);
-      assert.deepEqual(plainRequest(received.request), plainRequest(request));
-      received.respond(response);
+      assert.deepEqual(plain(received.request), plain(request));
+      received.respond(body);
     };
-    const answer = await connection.request(request, { signal: neverAborted() });
-    assert.deepEqual(plainResponse(answer), plainResponse(response));
+    const response = await connection.request(request, { signal: neverAborted() });
+    assert.deepEqual(plain(response), plain({ type: 'ok', body }));
   }
 }
 
 export async function answersOutOfOrder(world: NetworkWorld): Promise<void> {
   const { two, connection } = await startPair(world);
   const signal = neverAborted();
-  const calls = [1, 2, 3].map((byte) =>
-    connection.request({ type: 'propose', payload: new Uint8Array([byte]), timeoutMs: 5000 }, { signal }),
-  );
+  const calls = [1, 2, 3].map((byte) => connection.request(bulkRequest(Uint8Array.of(byte)), { signal }));
   const requests = await two.handler.requests.reach(3);
   for (const { request, respond } of [...requests].reverse()) {
-    const index = request.type === 'propose' ? (request.payload[0] ?? 0) : 0;
-    respond({ type: 'read-index', readLogId: logId(1, index) });
+    respond(request.body);
   }
   const responses = await Promise.all(calls);
   assert.deepEqual(
-    responses,
-    [1, 2, 3].map((index) => ({ type: 'read-index', readLogId: { term: 1, index } })),
+    responses.map(plain),
+    [1, 2, 3].map((byte) => plain({ type: 'ok', body: Uint8Array.of(byte) })),
   );
 }
 
 export async function failedRequestNamesTheError(world: NetworkWorld): Promise<void> {
   const { two, connection } = await startPair(world);
   two.handler.onRequest = ({ fail }) => fail(new NotLeaderError(2, 3, { addr: 'c:3' }));
-  const response = await connection.request(READ_INDEX, { signal: neverAborted() });
+  const response = await connection.request(URGENT_REQUEST, { signal: neverAborted() });
   assert.equal(response.type, 'failed');
   assert.ok(response.type === 'failed');
   assert.equal(response.error.code, 'NOT_LEADER');
-  assert.equal(response.error.leaderId, 3);
-  assert.equal(response.error.leaderAddr, 'c:3');
+  assert.deepEqual(response.error.details, { nodeId: 2, leaderId: 3, leaderNode: { addr: 'c:3' } });
 }
 
 export async function abortedRequestEndsOnBothSides(world: NetworkWorld): Promise<void> {
   const { two, connection } = await startPair(world);
   const abort = new AbortController();
-  const call = connection.request(READ_INDEX, { signal: abort.signal });
+  const call = connection.request(URGENT_REQUEST, { signal: abort.signal });
   const { signal } = await two.handler.requests.first();
   const ended = new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve(), { once: true }));
   const reason = new Error('the user gave up');
   abort.abort(reason);
   await assert.rejects(call, (error) => error === reason);
   await ended;
-  const call2 = connection.request(READ_INDEX, { signal: abort.signal });
+  const call2 = connection.request(URGENT_REQUEST, { signal: abort.signal });
   await assert.rejects(call2, (error) => error === reason, 'an aborted signal starts nothing');
   assert.equal(two.handler.requests.items.length, 1);
 }
@@ -112,12 +83,12 @@ export async function requestToNobodyIsSafeToRetry(world: NetworkWorld): Promise
   const one = await startNode(world, new RecordingHandler(1));
   const peer = { nodeId: 2, addr: await world.reserveAddr(), instanceId: 'instance-2' };
   const connection = one.network.connect(peer, new RecordingEvents());
-  await expectRejection(() => connection.request(READ_INDEX, { signal: neverAborted() }), 'UNREACHABLE');
+  await expectRejection(() => connection.request(URGENT_REQUEST, { signal: neverAborted() }), 'UNREACHABLE');
 }
 
 export async function requestCutOffIsIndeterminate(world: NetworkWorld): Promise<void> {
   const { two, connection } = await startPair(world);
-  const call = connection.request(READ_INDEX, { signal: neverAborted() });
+  const call = connection.request(URGENT_REQUEST, { signal: neverAborted() });
   const rejected = expectRejection(() => call, 'INDETERMINATE');
   await two.handler.requests.first();
   await two.close();
@@ -128,20 +99,20 @@ export async function requestCutOffIsIndeterminate(world: NetworkWorld): Promise
 export async function messagesPassLargeRequests(world: NetworkWorld): Promise<void> {
   const { two, connection, events } = await startPair(world);
   two.handler.onMessage = ({ reply }) => reply(heartbeatAnswer(1));
-  const piece = snapshotRequest(new Uint8Array(256 * 1024));
+  const piece = bulkRequest(new Uint8Array(256 * 1024));
   const calls = [1, 2, 3, 4].map(async () => await connection.request(piece, { signal: neverAborted() }));
   await two.handler.requests.first();
   connection.send(heartbeat(1));
   await events.messages.first();
   for (const { respond } of await two.handler.requests.reach(4)) {
-    respond({ type: 'noted' });
+    respond(new Uint8Array(0));
   }
   await Promise.all(calls);
 }
 
 export async function closingEndsWhatHangs(world: NetworkWorld): Promise<void> {
   const { one, two, connection } = await startPair(world);
-  const call = connection.request(READ_INDEX, { signal: neverAborted() });
+  const call = connection.request(URGENT_REQUEST, { signal: neverAborted() });
   const rejected = expectRejection(() => call, 'INDETERMINATE');
   await two.handler.requests.first();
   const hangingAddr = await world.hangingAddr();
@@ -150,7 +121,7 @@ export async function closingEndsWhatHangs(world: NetworkWorld): Promise<void> {
     new RecordingEvents(),
   );
   hanging.send(heartbeat(1));
-  const started = hanging.request(READ_INDEX, { signal: neverAborted() });
+  const started = hanging.request(URGENT_REQUEST, { signal: neverAborted() });
   const ended = assert.rejects(started, (error) => ConsensusError.is(error));
   hanging.close();
   await ended;
@@ -200,18 +171,7 @@ export async function handshakeFailsClearly(world: NetworkWorld): Promise<void> 
   await rejected;
 }
 
-function plainRequest(request: PeerRequest): unknown {
-  if (request.type === 'snapshot') {
-    const { piece } = request;
-    return { ...request, piece: { ...piece, bytes: Buffer.from(piece.bytes).toString('base64') } };
-  }
-  return request.type === 'propose'
-    ? { ...request, payload: Buffer.from(request.payload).toString('base64') }
-    : request;
-}
-
-function plainResponse(response: PeerResponse): unknown {
-  return response.type === 'proposed'
-    ? { ...response, response: Buffer.from(response.response).toString('base64') }
-    : response;
+/** An adapter may deliver a body as a `Buffer` or as a plain `Uint8Array`. */
+function plain(value: PeerRequest | PeerResponse): unknown {
+  return 'body' in value ? { ...value, body: Buffer.from(value.body).toString('base64') } : value;
 }

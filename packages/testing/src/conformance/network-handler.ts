@@ -1,15 +1,16 @@
 /** A node's inbound side for the network suite: checks and records everything, and answers as a case tells it. */
 import {
+  type ConsensusError,
   type Envelope,
   type HandshakeResponse,
   type InboundHandler,
+  IndeterminateError,
   type LocalIdentity,
   type Message,
   type NodeId,
   type Peer,
   PeerRefusedError,
   type PeerRequest,
-  type PeerResponse,
   PROTOCOL_MAX,
   PROTOCOL_MIN,
 } from 'zlayer-consensus';
@@ -29,7 +30,7 @@ export interface ReceivedRequest {
   readonly request: PeerRequest;
   readonly signal: AbortSignal;
   /** Answers the request. */
-  readonly respond: (response: PeerResponse) => void;
+  readonly respond: (body: Uint8Array) => void;
   /** Lets the request fail. */
   readonly fail: (error: Error) => void;
 }
@@ -93,12 +94,16 @@ export class RecordingHandler implements InboundHandler {
     this.onMessage?.(received);
   }
 
-  async request(from: NodeId, request: PeerRequest, options: { readonly signal: AbortSignal }): Promise<PeerResponse> {
-    return await new Promise<PeerResponse>((respond, fail) => {
+  async request(from: NodeId, request: PeerRequest, options: { readonly signal: AbortSignal }): Promise<Uint8Array> {
+    return await new Promise<Uint8Array>((respond, fail) => {
       const received = { from, request, signal: options.signal, respond, fail };
       this.requests.add(received);
       this.onRequest?.(received);
     });
+  }
+
+  undeliverable({ method }: PeerRequest, _response: Uint8Array, cause: ConsensusError): ConsensusError {
+    return method === 'read' ? cause : new IndeterminateError(cause.message);
   }
 
   #refusalOf(envelope: Envelope): PeerRefusedError | null {

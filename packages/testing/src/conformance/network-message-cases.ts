@@ -1,4 +1,5 @@
 /** Messages: order, answers, refusal, loss. */
+
 import assert from 'node:assert/strict';
 import { ConsensusError, type LocalIdentity, type Message, type Peer, PeerRefusedError } from 'zlayer-consensus';
 import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
@@ -14,6 +15,7 @@ import {
   startNode,
   startNodeAt,
   startPair,
+  URGENT_REQUEST,
 } from './network-world.ts';
 
 const MAX = COUNTER_MAX;
@@ -246,7 +248,7 @@ export async function refusesStrangers(world: NetworkWorld): Promise<void> {
     if (reason !== 'node') {
       assert.equal(two.handler.refused.items.length, askedBefore, 'a node that refused is not asked again');
     }
-    const response = connection.request({ type: 'read-index', timeoutMs: 1000 }, { signal: neverAborted() });
+    const response = connection.request(URGENT_REQUEST, { signal: neverAborted() });
     await assert.rejects(response, PeerRefusedError);
     await one.close();
   }

@@ -1,8 +1,8 @@
 /** What the network suite asks of the adapter under test, and the helpers its cases share. */
+
 import type { Entry, Message, Network, PeerConnection, PeerEvents, PeerRequest } from 'zlayer-consensus';
 import {
   type AppendRequest,
-  EMPTY_MEMBERSHIP,
   type HeartbeatRequest,
   type HeartbeatResponse,
   logId,
@@ -127,24 +127,12 @@ export function append(round: number, count: number, bytesEach: number): AppendR
   };
 }
 
-/** A piece of a snapshot, as a leader sends it. */
-export function snapshotRequest(bytes: Uint8Array): Extract<PeerRequest, { type: 'snapshot' }> {
-  const meta = {
-    id: 's',
-    lastLogId: logId(3, 9),
-    lastTimeMs: 1_700_000_000_000,
-    membership: { logId: logId(1, 1), membership: EMPTY_MEMBERSHIP },
-  };
-  const snapshot = { meta, sizeBytes: 5_000_000, checksum: 0xffff_ffff, codecId: 'suite/1' };
-  return {
-    type: 'snapshot',
-    piece: {
-      header: { purpose: 'install', offer: { term: 3, epoch: 5, meta }, snapshot },
-      offsetBytes: 2 ** 40,
-      bytes,
-    },
-    timeoutMs: 60_000,
-  };
+/** A small, urgent call. */
+export const URGENT_REQUEST: PeerRequest = { method: 'ping', body: new Uint8Array(0), timeoutMs: 5000, isUrgent: true };
+
+/** A call that queues with other bulk data, as writes and snapshot chunks do. */
+export function bulkRequest(body: Uint8Array): PeerRequest {
+  return { method: 'bulk', body, timeoutMs: 60_000, isUrgent: false };
 }
 
 /** A signal that nobody aborts. */

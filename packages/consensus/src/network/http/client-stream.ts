@@ -22,7 +22,7 @@ import { fromRemoteFailure } from '../../codec/remote-error.ts';
 import type { Message } from '../../core/message.ts';
 import { envelopeTo, type PeerRequest, type PeerResponse } from '../../ports/network.ts';
 import { FrameIntake, TURN_BYTES } from './frame-receiver.ts';
-import { FrameWriter, LARGE, laneOf } from './frame-writer.ts';
+import { FrameWriter, laneOf } from './frame-writer.ts';
 import { Silence } from './idle-timeout.ts';
 import type { LineParts, OpenedStream } from './open-stream.ts';
 import { toUnreachable } from './reach-error.ts';
@@ -99,7 +99,7 @@ export class ClientStream {
     this.#silence.onSent();
     return new Promise((resolve, reject) => {
       const id = this.#freeId();
-      const lane = LARGE.has(request.type) ? 'large' : 'small';
+      const lane = request.isUrgent ? 'small' : 'large';
       const onAbort = (): void => {
         // It takes the lane of the request, so that it can't arrive before it.
         this.#writer.write(lane, { type: 'error', id, body: [] });
@@ -174,7 +174,7 @@ export class ClientStream {
       this.#asked.get(id)?.resolve(decodePeerResponse(body));
       this.#take(id);
     } else if (type === 'error') {
-      const context = { nodeId: peer.nodeId, peerAddr: peer.addr, mayHaveAppended: false };
+      const context = { peerAddr: peer.addr, mayHaveAppended: false };
       throw fromRemoteFailure(decodeRemoteFailure(body), context);
     } else if (type !== 'hello-ack') {
       throw new ProtocolError(`a ${type} frame is no answer`);

@@ -11,12 +11,8 @@
 import type { Duplex } from 'node:stream';
 import { encodeFrame, frameBytes, type OutgoingFrame } from '../../codec/peer-frame.ts';
 import type { Message } from '../../core/message.ts';
-import type { PeerRequest } from '../../ports/network.ts';
 
 export type Lane = 'small' | 'large';
-
-/** These requests may have any size. Heartbeats must not wait behind them. */
-export const LARGE: ReadonlySet<PeerRequest['type']> = new Set(['propose', 'place', 'snapshot', 'call']);
 
 export function laneOf(message: Message): Lane {
   return message.type === 'append-request' && message.entries.length > 0 ? 'large' : 'small';

@@ -1,9 +1,11 @@
 /** Makes one request to a peer, on a connection of its own, and says what the answer means. */
+
 import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { abortable } from '../../base/abortable.ts';
 import { ConsensusError, ProtocolError, UnauthenticatedError, UnreachableError } from '../../base/errors.ts';
-import { fromRemoteFailure } from '../../codec/remote-error.ts';
+import { fromRemoteFailure, remoteFailure } from '../../codec/remote-error.ts';
+import { validate } from '../../codec/schema.ts';
 import type { RemoteFailure } from '../../ports/network.ts';
 import { http, https } from '../../system/node-http.ts';
 import { bearerHeaders } from './bearer-token.ts';
@@ -146,7 +148,7 @@ export function isCredentialRefused({ status, body }: HttpAnswer): boolean {
 }
 
 /** Returns the error that an answer stands for. */
-export function errorOf(answer: HttpAnswer, { addr, expected, config }: Attempt): ConsensusError {
+export function errorOf(answer: HttpAnswer, { addr, config }: Attempt): ConsensusError {
   const { status } = answer;
   if (isCredentialRefused(answer)) {
     const cure = config.authToken === undefined ? TRUST_CURE : 'the tokens differ; give both sides the same authToken';
@@ -154,7 +156,7 @@ export function errorOf(answer: HttpAnswer, { addr, expected, config }: Attempt)
   }
   const failure = isOurs(answer) ? parseFailure(answer.body) : null;
   if (failure !== null) {
-    return fromRemoteFailure(failure, { nodeId: expected.nodeId ?? 0, peerAddr: addr, mayHaveAppended: false });
+    return fromRemoteFailure(failure, { peerAddr: addr, mayHaveAppended: false });
   }
   return new UnreachableError(addr, STATUS_REASONS[status] ?? `something else answers there (HTTP ${status})`);
 }
@@ -162,17 +164,7 @@ export function errorOf(answer: HttpAnswer, { addr, expected, config }: Attempt)
 /** Returns `null` for what no node of ours would write. */
 function parseFailure(body: Buffer): RemoteFailure | null {
   try {
-    const { code, message, leaderId, leaderAddr, details } = JSON.parse(body.toString('utf8'));
-    if (typeof code !== 'string' || typeof message !== 'string') {
-      return null;
-    }
-    return {
-      code,
-      message,
-      leaderId: typeof leaderId === 'number' ? leaderId : null,
-      leaderAddr: typeof leaderAddr === 'string' ? leaderAddr : null,
-      ...(details !== undefined && { details }),
-    };
+    return validate(remoteFailure, JSON.parse(body.toString('utf8')));
   } catch {
     return null;
   }

@@ -1,13 +1,7 @@
 /** The answering end of a stream that a peer opened. `client-stream.ts` draws the frames that travel on it. */
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
-import {
-  BusyError,
-  ConsensusError,
-  IndeterminateError,
-  PayloadTooLargeError,
-  ProtocolError,
-} from '../../base/errors.ts';
+import { BusyError, ConsensusError, PayloadTooLargeError, ProtocolError } from '../../base/errors.ts';
 import { decodeMessage, encodeMessage } from '../../codec/message-bytes.ts';
 import {
   decodeEnvelope,
@@ -20,16 +14,10 @@ import { type Frame, type FrameType, frameBytes } from '../../codec/peer-frame.t
 import { toRemoteFailure } from '../../codec/remote-error.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';
-import {
-  type Envelope,
-  type InboundHandler,
-  isRead,
-  type PeerRequest,
-  type PeerResponse,
-} from '../../ports/network.ts';
+import type { Envelope, InboundHandler, PeerRequest, PeerResponse } from '../../ports/network.ts';
 import { isRevoked } from './bearer-token.ts';
 import { FrameIntake } from './frame-receiver.ts';
-import { FrameWriter, LARGE } from './frame-writer.ts';
+import { FrameWriter } from './frame-writer.ts';
 import { LOOK_INTERVAL_MS, type PeerStream, type PeerStreams } from './peer-streams.ts';
 import { maxFrameBytesOf, NO_REQUEST } from './wire.ts';
 
@@ -198,7 +186,7 @@ export class ServerStream implements PeerStream {
 
   /** What the node throws is the answer. Rejects for any other failure, which ends the stream. */
   async #answer(id: number, request: PeerRequest): Promise<void> {
-    const isLarge = LARGE.has(request.type);
+    const isLarge = !request.isUrgent;
     const isPast = isLarge && (this.#lastLargeId - id) >>> 0 < PAST_IDS;
     if (this.#answering.has(id) || id === NO_REQUEST || isPast) {
       this.refuse(new ProtocolError(`the request id ${id} is in use, or out of order`));
@@ -212,7 +200,7 @@ export class ServerStream implements PeerStream {
     let response: PeerResponse;
     try {
       streams.limitRequests(from, this.#answering.size);
-      response = await inbound.request(from, request, { signal: abort.signal });
+      response = { type: 'ok', body: await inbound.request(from, request, { signal: abort.signal }) };
     } catch (error) {
       response = { type: 'failed', error: toRemoteFailure(error) };
     } finally {
@@ -234,8 +222,8 @@ export class ServerStream implements PeerStream {
     const refusal = isTooLarge
       ? new PayloadTooLargeError(bytes, this.#maxSendBytes, 'the maxFrameBytes of whoever asked', true)
       : new BusyError('maxQueueBytes', `no room for an answer of ${bytes} bytes: ask for fewer large ones at a time`);
-    const done = 'logId' in response ? { logId: response.logId, isApplied: true } : {};
-    const error = isRead(request) ? refusal : new IndeterminateError(refusal.message, done);
+    const { inbound } = this.#options;
+    const error = response.type === 'ok' ? inbound.undeliverable(request, response.body, refusal) : refusal;
     return encodePeerResponse({ type: 'failed', error: toRemoteFailure(error) });
   }
 

@@ -154,12 +154,13 @@ export class MemConnection implements PeerConnection {
     if (!this.#fabric.isCalm) {
       onSent();
     }
-    await this.#cross(bytesOf(request), signal);
+    await this.#cross(request.body.byteLength, signal);
     const target = this.#admitted();
     signal.throwIfAborted();
     onSent();
     const answer = target.inbound
       .request(this.#fromId, request, { signal })
+      .then((body): PeerResponse => ({ type: 'ok', body }))
       .catch((error: unknown): PeerResponse => ({ type: 'failed', error: toRemoteFailure(error) }));
     const response = await target.serving.run(answer, signal);
     try {
@@ -221,13 +222,6 @@ export class MemConnection implements PeerConnection {
     const peer = this.#admittedBy?.inbound.identity() ?? own;
     return envelopeTo({ ...own, addr: this.#own.addr }, peer);
   }
-}
-
-function bytesOf(request: PeerRequest): number {
-  if (request.type === 'snapshot') {
-    return request.piece.bytes.byteLength;
-  }
-  return request.type === 'propose' ? request.payload.byteLength : 0;
 }
 
 function messageBytes(message: Message): number {

@@ -1,9 +1,11 @@
 /** Two real ends, and between them something that changes what it carries. */
+
 import assert from 'node:assert/strict';
 import { connect, createServer, type Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import {
+  bulkRequest,
   heartbeat,
   heartbeatAnswer,
   neverAborted,
@@ -73,7 +75,7 @@ for (const direction of DIRECTIONS) {
   });
 }
 
-const WRITE = { type: 'propose', payload: Uint8Array.of(1), timeoutMs: 1000 } as const;
+const WRITE = bulkRequest(Uint8Array.of(1));
 
 for (const direction of DIRECTIONS) {
   test(`after damage on the way ${direction}, a request that is not sent may be made again`, async (t) => {
@@ -88,7 +90,7 @@ for (const direction of DIRECTIONS) {
 
 test('a write whose frame comes again after it was answered does not reach the node twice', async (t) => {
   const { handler, connection, changes } = await openLine(t);
-  handler.onRequest = ({ respond }) => respond({ type: 'placed', places: [] });
+  handler.onRequest = ({ respond }) => respond(Uint8Array.of(7));
   const carried: Buffer[] = [];
   changes.out = (chunk) => {
     carried.push(chunk);

@@ -1,11 +1,12 @@
 /** Peers that take more than they should. What one of them loses, the others keep. */
+
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { Journal } from '../../../../testing/src/conformance/network-journal.ts';
-import { append, heartbeat } from '../../../../testing/src/conformance/network-world.ts';
+import { append, bulkRequest, heartbeat, URGENT_REQUEST } from '../../../../testing/src/conformance/network-world.ts';
 import { encodeMessage } from '../../../src/codec/message-bytes.ts';
 import { decodePeerResponse, decodeRemoteFailure, encodePeerRequest } from '../../../src/codec/peer-bytes.ts';
 import { encodeFrame, type Frame, FrameReader } from '../../../src/codec/peer-frame.ts';
@@ -129,11 +130,11 @@ test('a frame counts with all that it announces, before that is here', async (t)
 test('a large answer that finds no room is refused, and not lost', async (t) => {
   const { addr, handler } = await start(t, { maxQueueBytes: MIB });
   const socket = await openStream(addr, 3);
-  const body = encodePeerRequest({ type: 'call', call: { type: 'query' }, payload: new Uint8Array(), timeoutMs: 1000 });
+  const body = encodePeerRequest({ ...bulkRequest(new Uint8Array()), method: 'read' });
   socket.write(Buffer.concat([1, 2].flatMap((id) => encodeFrame({ type: 'request', id, body }))));
   await handler.requests.reach(2);
   for (const { respond } of handler.requests.items) {
-    respond({ type: 'answered', leader: null, logId: { term: 1, index: 1 }, payload: new Uint8Array(600 * KIB) });
+    respond(new Uint8Array(600 * KIB));
   }
   const reader = new FrameReader({ maxFrameBytes: MIB });
   const answers: string[] = [];
@@ -143,7 +144,7 @@ test('a large answer that finds no room is refused, and not lost', async (t) => 
       break;
     }
   }
-  assert.deepEqual(answers.sort(), ['BUSY', 'answered']);
+  assert.deepEqual(answers.sort(), ['BUSY', 'ok']);
 });
 
 test('what other streams keep takes the room for further large answers: they are refused, and no stream ends', async (t) => {
@@ -157,10 +158,9 @@ test('what other streams keep takes the room for further large answers: they are
       responses.add(frame);
     }
   });
-  const logId = { term: 1, index: 1 };
   const payload = new Uint8Array();
-  const read: PeerRequest = { type: 'call', call: { type: 'query' }, payload, timeoutMs: 1000 };
-  const write: PeerRequest = { type: 'call', call: { type: 'write' }, payload, timeoutMs: 1000 };
+  const read: PeerRequest = { ...bulkRequest(payload), method: 'read' };
+  const write: PeerRequest = bulkRequest(payload);
   /** All three get their 200 KiB in one turn, so that none has left before the next needs room. */
   const askThree = async (): Promise<readonly unknown[]> => {
     const before = responses.items.length;
@@ -169,7 +169,7 @@ test('what other streams keep takes the room for further large answers: they are
       asking.write(Buffer.concat(encodeFrame({ type: 'request', id, body: encodePeerRequest(request) })));
     }
     for (const { respond } of (await handler.requests.reach(before + 3)).slice(before)) {
-      respond({ type: 'answered', leader: null, logId, payload: new Uint8Array(200 * KIB) });
+      respond(new Uint8Array(200 * KIB));
     }
     const frames = (await responses.reach(before + 3)).slice(before).toSorted((a, b) => a.id - b.id);
     return frames
@@ -182,15 +182,15 @@ test('what other streams keep takes the room for further large answers: they are
   other.write(Buffer.concat([FRAME, large.subarray(0, KIB)]));
   await handler.messages.reach(1);
   assert.deepEqual(await askThree(), [
-    'answered',
+    'ok',
     ['BUSY', { limit: 'maxQueueBytes', retryAfterMs: null }],
-    ['INDETERMINATE', { logId, isApplied: true }],
+    ['INDETERMINATE', { logId: null, isApplied: false, leaderId: null, leaderNode: null }],
   ]);
   assert.equal(service.stats().openStreams, 2);
 
   other.write(large.subarray(KIB));
   await handler.messages.reach(2);
-  assert.deepEqual(await askThree(), ['answered', 'answered', 'answered'], 'the room is back');
+  assert.deepEqual(await askThree(), ['ok', 'ok', 'ok'], 'the room is back');
 });
 
 test('a peer that opens ever new streams loses its own, and takes no room from others', async (t) => {
@@ -210,7 +210,7 @@ test('unanswered requests are limited for a peer and for all together', async (t
   const started = await start(t, { maxPendingRequests: 2 });
   const ask = async (from: number, count: number): Promise<Socket> => {
     const socket = await openStream(started.addr, from);
-    const body = encodePeerRequest({ type: 'read-index', timeoutMs: 1000 });
+    const body = encodePeerRequest(URGENT_REQUEST);
     for (let id = 1; id <= count; id += 1) {
       socket.write(Buffer.concat(encodeFrame({ type: 'request', id, body })));
     }
@@ -229,7 +229,7 @@ test('unanswered requests are limited for a peer and for all together', async (t
   await started.handler.requests.reach(16);
   assert.equal(await refusalOf(await ask(11, 1)), 'BUSY', 'its first');
   for (const { respond } of started.handler.requests.items) {
-    respond({ type: 'noted' });
+    respond(Uint8Array.of(7));
   }
   await ask(12, 1);
   await started.handler.requests.reach(17);

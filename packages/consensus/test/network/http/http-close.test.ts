@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
-import { RecordingEvents, snapshotRequest } from '../../../../testing/src/conformance/network-world.ts';
+import { bulkRequest, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
 import { IndeterminateError } from '../../../src/base/errors.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { raftService } from '../../../src/network/http/raft-service.ts';
@@ -30,7 +30,7 @@ test('service and server close although an installation never ends', async (t) =
   await network.open(new RecordingHandler(1));
   const sent = network
     .connect(peer, new RecordingEvents())
-    .request(snapshotRequest(new Uint8Array(8)), { signal: t.signal });
+    .request(bulkRequest(new Uint8Array(8)), { signal: t.signal });
   await installing.promise;
 
   stopping.abort();

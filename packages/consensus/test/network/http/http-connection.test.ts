@@ -6,10 +6,12 @@ import { describe, type TestContext, test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import {
   append,
+  bulkRequest,
   heartbeat,
   heartbeatAnswer,
   neverAborted,
   RecordingEvents,
+  URGENT_REQUEST,
 } from '../../../../testing/src/conformance/network-world.ts';
 import {
   ConsensusError,
@@ -70,7 +72,7 @@ test('a caller that leaves before the line is open hears that nothing was sent',
   });
   const { connection } = await connectTo(t, addr);
   const abort = new AbortController();
-  const asked = connection.request({ type: 'read-index', timeoutMs: 1000 }, { signal: abort.signal });
+  const asked = connection.request(URGENT_REQUEST, { signal: abort.signal });
   await accepted;
   abort.abort(new Error('not needed any more'));
   await assert.rejects(asked, { code: 'UNREACHABLE', message: /left before anything was sent/ });
@@ -174,7 +176,7 @@ describe('a connection that failed', () => {
     const { connection, events } = await connectTo(t, await reserveAddr());
     connection.send(heartbeat(1));
     const error = await events.unreachable.first();
-    const call = connection.request({ type: 'read-index', timeoutMs: 1000 }, { signal: neverAborted() });
+    const call = connection.request(URGENT_REQUEST, { signal: neverAborted() });
     await assert.rejects(call, (reason) => reason === error);
   });
 });
@@ -233,7 +235,7 @@ describe('a peer that is silent', () => {
     connection.send(heartbeat(1));
     await events.messages.first();
     proxy.freeze();
-    const asked = connection.request({ type: 'read-index', timeoutMs: 60_000 }, { signal: neverAborted() });
+    const asked = connection.request(URGENT_REQUEST, { signal: neverAborted() });
     await turns();
     time.advance(1000);
     await assert.rejects(asked, { code: 'INDETERMINATE', message: /no answer for 1000 ms/ });
@@ -337,7 +339,7 @@ describe('errors name cause and cure', () => {
     connection.send(append(3, 1, 1000));
     await events.messages.reach(2);
     assert.equal(connection.maxMessageBytes, 10_000 - FRAME_HEADER_BYTES);
-    const request = { type: 'propose', payload: new Uint8Array(20_000), timeoutMs: 5000 } as const;
+    const request = bulkRequest(new Uint8Array(20_000));
     await assert.rejects(connection.request(request, { signal: neverAborted() }), PayloadTooLargeError);
     connection.send(heartbeat(4));
     await events.messages.reach(3);
@@ -345,17 +347,14 @@ describe('errors name cause and cure', () => {
 
   test('a response larger than this node takes leaves the outcome open, and the connection as it is', async (t) => {
     const handler = answering();
-    handler.onRequest = ({ respond }) =>
-      respond({ type: 'proposed', logId: { term: 1, index: 1 }, response: new Uint8Array(20_000) });
+    handler.onRequest = ({ respond }) => respond(new Uint8Array(20_000));
     const served = await serve(handler);
     t.after(async () => await served.close());
     const limits = { maxFrameBytes: 10_000 };
-    const request = { type: 'propose', payload: new Uint8Array(1), timeoutMs: 1000 } as const;
+    const request = bulkRequest(new Uint8Array(1));
     const { connection, events } = await connectTo(t, served.addr, limits);
     const response = await connection.request(request, { signal: neverAborted() });
     assert.ok(response.type === 'failed' && response.error.code === 'INDETERMINATE');
-    // Nobody asks again: the answer would be the same.
-    assert.deepEqual(response.error.details, { logId: { term: 1, index: 1 }, isApplied: true });
     assert.match(response.error.message, /20\d{3} bytes, more than the maxFrameBytes of whoever asked \(10000\)/);
     connection.send(heartbeat(1));
     await events.messages.first();
@@ -390,7 +389,7 @@ test('of requests on a line that ends, those that were handed to the socket may 
   connection.send(heartbeat(1));
   await events.messages.first();
   // More than the system takes at once, so that the second request waits here for the first.
-  const request = { type: 'propose', payload: new Uint8Array(12 * 1024 * 1024), timeoutMs: 1000 } as const;
+  const request = bulkRequest(new Uint8Array(12 * 1024 * 1024));
   const calls = [1, 2].map((_) => connection.request(request, { signal: neverAborted() }));
   const codes = Promise.all(calls.map((call) => call.catch((error: ConsensusError) => error.code)));
   await new Promise<void>((resolve) => process.nextTick(resolve));

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import * as fc from 'fast-check';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
-import { append, heartbeat } from '../../../../testing/src/conformance/network-world.ts';
+import { append, heartbeat, URGENT_REQUEST } from '../../../../testing/src/conformance/network-world.ts';
 import { encodeMessage } from '../../../src/codec/message-bytes.ts';
 import { decodeRemoteFailure, encodePeerRequest } from '../../../src/codec/peer-bytes.ts';
 import { encodeFrame } from '../../../src/codec/peer-frame.ts';
@@ -202,6 +202,5 @@ describe('malformed streams', () => {
 });
 
 function requestFrame(id: number): Uint8Array[] {
-  // A read-index request, as the codec writes it.
-  return encodeFrame({ type: 'request', id, body: encodePeerRequest({ type: 'read-index', timeoutMs: 1000 }) });
+  return encodeFrame({ type: 'request', id, body: encodePeerRequest(URGENT_REQUEST) });
 }

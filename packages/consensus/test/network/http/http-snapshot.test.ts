@@ -7,6 +7,7 @@ import type { Input } from '../../../src/core/input.ts';
 import { NO_MEMBERSHIP } from '../../../src/core/membership/membership.ts';
 import type { Message } from '../../../src/core/message.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
+import { decodeRequest, encodeReply } from '../../../src/rpc/methods.ts';
 import { SnapshotInbox } from '../../../src/snapshot/snapshot-inbox.ts';
 import { SnapshotSender } from '../../../src/snapshot/snapshot-sender.ts';
 import { FakeSnapshotStore } from '../../support/fake-stores.ts';
@@ -51,8 +52,10 @@ test('users, item 7: one transfer survives broken links, and goes on where it wa
   });
   const handler = new RecordingHandler(2);
   handler.onRequest = ({ from, request, respond, fail }) => {
-    assert.ok(request.type === 'snapshot');
-    inbox.take(from, request).then(respond, fail);
+    assert.ok(request.method === 'snapshot');
+    inbox
+      .take(from, decodeRequest('snapshot', request.body), request.timeoutMs)
+      .then((result) => respond(encodeReply('snapshot', { result, leader: null })), fail);
   };
   const served = await serve(handler, { clock: time, timers: time });
   const proxy = await startTcpProxy(served.addr);

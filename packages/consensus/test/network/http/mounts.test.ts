@@ -11,9 +11,9 @@ import { Hono } from 'hono';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import {
   append,
+  bulkRequest,
   neverAborted,
   RecordingEvents,
-  snapshotRequest,
 } from '../../../../testing/src/conformance/network-world.ts';
 import type { Message } from '../../../src/core/message.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
@@ -120,13 +120,13 @@ for (const [name, mount] of Object.entries(MOUNTS)) {
       connection.send(append(7, 3, 1024 * 1024));
       const [, answer] = await events.messages.reach(2);
       assert.ok(answer?.type === 'append-request' && answer.entries.length === 3);
-      const piece = snapshotRequest(new Uint8Array(1_000_000).fill(7));
+      const piece = bulkRequest(new Uint8Array(1_000_000).fill(7));
       handler.onRequest = ({ request, respond }) => {
         assert.deepEqual(request, piece);
-        respond({ type: 'snapshot-arrived', offsetBytes: 9 });
+        respond(Uint8Array.of(7));
       };
       const arrived = await connection.request(piece, { signal: neverAborted() });
-      assert.deepEqual(arrived, { type: 'snapshot-arrived', offsetBytes: 9 });
+      assert.deepEqual(arrived, { type: 'ok', body: Uint8Array.of(7) });
       assert.equal(raft.stats().openStreams, 1);
       assert.equal(await fetchText(addr, '/hello'), 'hello');
       assert.equal(events.unreachable.items.length, 0);

@@ -1,4 +1,5 @@
 /** What stands between nodes must pass upgrades on. Where it doesn't, people are told what to configure. */
+
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -11,10 +12,11 @@ import { describe, type TestContext, test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import {
   append,
+  bulkRequest,
   heartbeat,
   neverAborted,
   RecordingEvents,
-  snapshotRequest,
+  URGENT_REQUEST,
 } from '../../../../testing/src/conformance/network-world.ts';
 import { ConsensusNodeBuilder } from '../../../src/index.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
@@ -32,7 +34,7 @@ const CURE = {
 async function serveNode(t: TestContext): Promise<{ readonly addr: string; readonly handler: RecordingHandler }> {
   const handler = new RecordingHandler(2);
   handler.onMessage = ({ message, reply }) => reply(message);
-  handler.onRequest = ({ respond }) => respond({ type: 'read-index', readLogId: { term: 1, index: 7 } });
+  handler.onRequest = ({ respond }) => respond(Uint8Array.of(7));
   const served = await serve(handler);
   t.after(async () => await served.close());
   return { addr: served.addr, handler };
@@ -58,7 +60,7 @@ describe('something that passes no upgrade', () => {
       const patience = setInterval(() => time.advance(100), 1);
       t.after(() => clearInterval(patience));
       connection.send(heartbeat(1));
-      const request = { type: 'propose', payload: new Uint8Array(1), timeoutMs: 1000 } as const;
+      const request = bulkRequest(new Uint8Array(1));
       await assert.rejects(connection.request(request, { signal: neverAborted() }), CURE);
       assert.match((await events.unreachable.first()).message, CURE.message);
       await assert.rejects(network.handshake(proxy.addr, { signal: neverAborted() }), CURE);
@@ -193,9 +195,9 @@ describe('proxies that people have', () => {
       const connection = network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events);
       connection.send(append(1, 3, 1024 * 1024));
       assert.deepEqual(await events.messages.first(), append(1, 3, 1024 * 1024));
-      const answer = await connection.request({ type: 'read-index', timeoutMs: 1000 }, { signal: neverAborted() });
-      assert.deepEqual(answer, { type: 'read-index', readLogId: { term: 1, index: 7 } });
-      const piece = snapshotRequest(new Uint8Array(3_000_000).fill(7));
+      const answer = await connection.request(URGENT_REQUEST, { signal: neverAborted() });
+      assert.deepEqual(answer, { type: 'ok', body: Uint8Array.of(7) });
+      const piece = bulkRequest(new Uint8Array(3_000_000).fill(7));
       await connection.request(piece, { signal: neverAborted() });
       assert.deepEqual(handler.requests.items.at(-1)?.request, piece);
       assert.equal(events.unreachable.items.length, 0);

@@ -1,14 +1,20 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
-import { append, heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
+import {
+  append,
+  heartbeat,
+  neverAborted,
+  RecordingEvents,
+  URGENT_REQUEST,
+} from '../../../../testing/src/conformance/network-world.ts';
 import { ConfigError, ConsensusError } from '../../../src/base/errors.ts';
 import { MemHub, type MemHubOptions } from '../../../src/network/memory/mem-hub.ts';
 import type { MemNetwork } from '../../../src/network/memory/mem-network.ts';
 import type { Random, TimerHandle, Timers } from '../../../src/ports/clock.ts';
 import type { PeerConnection } from '../../../src/ports/network.ts';
 
-const READ_INDEX = { type: 'read-index', timeoutMs: 100 } as const;
+const READ_INDEX = URGENT_REQUEST;
 
 /** Timers that run when the test says so, in the order of their delays. */
 class ManualTimers implements Timers {
@@ -131,7 +137,7 @@ describe('MemHub faults', () => {
     assert.equal(events.unreachable.items.length, 0, 'a lost answer looks like a slow one');
     const call = connection.request(READ_INDEX, { signal: neverAborted() });
     const { respond } = await two.requests.first();
-    respond({ type: 'read-index', readLogId: { term: 1, index: 1 } });
+    respond(Uint8Array.of(7));
     await assert.rejects(call, (error) => ConsensusError.is(error) && error.code === 'INDETERMINATE');
     hub.heal('n1:1');
     connection.send(heartbeat(2));
@@ -156,8 +162,8 @@ describe('MemHub faults', () => {
     assert.deepEqual(rounds(two.messages.items), [1]);
     assert.equal(events.unreachable.items.length, 0);
     const { respond } = await two.requests.first();
-    respond({ type: 'read-index', readLogId: { term: 1, index: 1 } });
-    assert.equal((await call).type, 'read-index');
+    respond(Uint8Array.of(7));
+    assert.equal((await call).type, 'ok');
   });
 
   test('delays keep the order unless told otherwise', async () => {

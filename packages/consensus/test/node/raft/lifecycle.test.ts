@@ -14,6 +14,7 @@ import {
 } from '../../../src/base/errors.ts';
 import { type LogId, NO_LOG_ID } from '../../../src/core/ids.ts';
 import type { Raft } from '../../../src/node/raft.ts';
+import { encodeRequest } from '../../../src/rpc/methods.ts';
 import { systemClock } from '../../../src/system/system-ports.ts';
 import {
   addressOf,
@@ -197,7 +198,7 @@ describe('the end of a node', () => {
     const { raft } = cluster.node(1);
     const { lastLogIndex } = raft.metrics();
     const { signal } = new AbortController();
-    const request = { type: 'propose', payload: new Uint8Array(8), timeoutMs: 1000 } as const;
+    const request = encodeRequest('propose', { payload: new Uint8Array(8) }, 1000);
     await assert.rejects(raft.inbound.request(9, request, { signal }), PeerRefusedError);
     assert.equal(raft.metrics().lastLogIndex, lastLogIndex);
   });

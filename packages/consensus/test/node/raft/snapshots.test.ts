@@ -1,10 +1,10 @@
 /** Snapshots on whole nodes: built, sent, received, and what becomes of the log. */
+
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { SnapshotError, StoppedError } from '../../../src/base/errors.ts';
 import type { SnapshotResponse } from '../../../src/core/message.ts';
-import type { SnapshotHeader } from '../../../src/ports/network.ts';
-import type { SnapshotStore } from '../../../src/ports/snapshot-store.ts';
+import type { SnapshotHeader, SnapshotStore } from '../../../src/ports/snapshot-store.ts';
 import { systemClock } from '../../../src/system/system-ports.ts';
 import { addressOf, type Cluster, type KvNode, startCluster, writeMany } from '../../support/cluster.ts';
 import { collect } from '../../support/collect.ts';

@@ -13,7 +13,7 @@ import {
   type PeerResponse,
   UnreachableError,
 } from 'zlayer-consensus';
-import { encodeMessage, envelopeTo, MESSAGE_OVERHEAD_BYTES, toRemoteFailure } from 'zlayer-consensus/internal';
+import { encodeMessage, envelopeTo, toRemoteFailure } from 'zlayer-consensus/internal';
 import { machineAt } from './addresses.ts';
 import { exchange } from './exchange.ts';
 import type { Lane } from './link.ts';
@@ -82,14 +82,13 @@ export class SimConnection implements PeerConnection {
   }
 
   async request(request: PeerRequest, { signal }: { readonly signal: AbortSignal }): Promise<PeerResponse> {
-    const limitBytes = this.#limitBytes - MESSAGE_OVERHEAD_BYTES;
-    if (request.type === 'propose' && request.payload.byteLength > limitBytes) {
-      throw new PayloadTooLargeError(request.payload.byteLength, limitBytes, 'what the peer takes');
+    if (request.body.byteLength > this.#limitBytes) {
+      throw new PayloadTooLargeError(request.body.byteLength, this.#limitBytes, 'the limit of the peer');
     }
     return await this.#exchange(signal, async (endpoint, remoteSignal) => {
       const from = this.#admit(endpoint, this.#parts.own.inbound.identity());
       try {
-        return await endpoint.inbound.request(from, request, { signal: remoteSignal });
+        return { type: 'ok', body: await endpoint.inbound.request(from, request, { signal: remoteSignal }) };
       } catch (error) {
         return { type: 'failed', error: toRemoteFailure(error) };
       }

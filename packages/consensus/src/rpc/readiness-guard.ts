@@ -1,4 +1,4 @@
-/** Ends calls of clients that wait on a node that cannot serve them, so that the clients retry at another node. */
+/** Aborts client calls that wait on a node that is not ready, so that the clients retry on another node. */
 
 import { NotLeaderError } from '../base/errors.ts';
 import { whenAborted } from '../base/when-aborted.ts';
@@ -8,11 +8,11 @@ import { HEALTH_WARNINGS, type HealthReason } from '../telemetry/health-reason.t
 import { isCoreLeader } from './leadership.ts';
 
 /** @internal */
-export class LedCalls {
+export class ReadinessGuard {
   readonly #raft: Raft<unknown, unknown>;
-  /** No more than the calls that the network lets be under way. */
+  /** Bounded by the network's limit on pending requests. */
   readonly #running = new Set<AbortController>();
-  /** One for all calls, while there are any. */
+  /** Shared by all calls; `null` while there are none. */
   #timer: TimerHandle | null = null;
 
   constructor(raft: Raft<unknown, unknown>) {
@@ -20,8 +20,9 @@ export class LedCalls {
   }
 
   /**
-   * The signal of `work` also aborts, with a NotLeaderError, within a heartbeat interval of the node becoming unready.
-   * So what needs no waiting is still answered, except by a removed node, whose state will never be current again.
+   * Runs `work` with a signal that also aborts, with a `NotLeaderError`, within a heartbeat interval of the node becoming
+   * unready. A call that does not need to wait therefore still succeeds, except on a removed node, whose state will
+   * never be current again.
    */
   async run<T>(signal: AbortSignal, work: (signal: AbortSignal) => T | Promise<T>): Promise<T> {
     signal.throwIfAborted();
@@ -32,7 +33,7 @@ export class LedCalls {
     const call = new AbortController();
     const stopListening = whenAborted(signal, () => call.abort(signal.reason));
     this.#running.add(call);
-    this.#timer ??= this.#checkLater();
+    this.#timer ??= this.#scheduleCheck();
     try {
       return await work(call.signal);
     } finally {
@@ -45,12 +46,7 @@ export class LedCalls {
     }
   }
 
-  #checkLater(): TimerHandle {
-    const { timers, config } = this.#raft.runtime.context;
-    return timers.setTimer(config.heartbeatIntervalMs, () => this.#check());
-  }
-
-  /** @throws NotLeaderError if the node is not ready, and so cannot know that nothing has changed */
+  /** @throws NotLeaderError if the node is not ready, and so cannot know whether its state is current */
   assertReady(): void {
     const reason = this.#unreadyReason();
     if (reason !== undefined) {
@@ -58,9 +54,14 @@ export class LedCalls {
     }
   }
 
+  #scheduleCheck(): TimerHandle {
+    const { timers, config } = this.#raft.runtime.context;
+    return timers.setTimer(config.heartbeatIntervalMs, () => this.#check());
+  }
+
+  /** Uses health instead of the leader ID: a learner never campaigns, so it remembers a leader that has gone silent. */
   #unreadyReason(): HealthReason | undefined {
     const { runtime } = this.#raft;
-    // Not by the leader's id: a learner never campaigns, and so remembers a leader that it no longer hears.
     return this.#raft.health().reasons.find(({ code }) => {
       // No other node is ahead of the leader.
       const isStillBest = (code === 'CATCHING_UP' || code === 'DRAINING') && isCoreLeader(runtime);
@@ -78,7 +79,7 @@ export class LedCalls {
       }
       this.#running.clear();
     }
-    this.#timer = this.#running.size > 0 && runtime.stopped === null ? this.#checkLater() : null;
+    this.#timer = this.#running.size > 0 && runtime.stopped === null ? this.#scheduleCheck() : null;
   }
 
   #errorFor({ message }: HealthReason): NotLeaderError {

@@ -1,0 +1,247 @@
+/** Calls methods on the current leader, and ends the calls that a leader change or a partition has left hanging. */
+
+import { type DeadlineSignal, deadlineSignal } from '../base/deadline-signal.ts';
+import {
+  BusyError,
+  ConsensusError,
+  IndeterminateError,
+  NotLeaderError,
+  TimeoutError,
+  UnreachableError,
+} from '../base/errors.ts';
+import type { ConsensusConfig } from '../config.ts';
+import type { NodeId } from '../core/ids.ts';
+import type { Calls, PendingOptions } from '../engine/calls.ts';
+import type { Proposal, Proposals } from '../engine/proposals.ts';
+import type { LeaderHint } from '../engine/rejection-error.ts';
+import type { Clock, Timers } from '../ports/clock.ts';
+import type { PeerConnection, PeerResponse } from '../ports/network.ts';
+import type { Tracing } from '../ports/telemetry.ts';
+import { ForwardQueue } from './forward-queue.ts';
+import {
+  callError,
+  encodeRequest,
+  METHODS,
+  type MethodName,
+  type RequestOf,
+  type ResponseOf,
+  unwrapResponse,
+} from './methods.ts';
+
+export interface ForwarderDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly calls: Calls;
+  readonly proposals: Proposals;
+  readonly config: Pick<ConsensusConfig, 'electionTimeoutMinMs' | 'electionTimeoutMaxMs'>;
+  readonly hint: () => LeaderHint;
+  readonly connection: (peer: NodeId) => PeerConnection | null;
+  /** When this node last received a message from its leader or, as leader, from a quorum; `null` without a leader. */
+  readonly contactMs: () => number | null;
+  readonly onLeaderBusy: (error: BusyError) => void;
+  /** Called when a call ends whose target is no longer the leader, so that an unneeded connection can be closed. */
+  readonly onFormerLeaderCallEnd: () => void;
+}
+
+/** A call in flight. */
+interface LeaderCall extends DeadlineSignal {
+  readonly leaderId: NodeId;
+  readonly addr: string;
+  /** True if the call was aborted because another node has become leader. */
+  isSuperseded: boolean;
+}
+
+/** The leader's address, and the times of the first and the last of a series of failed attempts to reach it. */
+interface Unreached {
+  readonly addr: string;
+  readonly firstMs: number;
+  readonly lastMs: number;
+}
+
+export class Forwarder {
+  /** `null` unless `traceRequests` is active on this node. */
+  tracing: Tracing | null = null;
+  readonly #deps: ForwarderDeps;
+  readonly #queue: ForwardQueue;
+  readonly #inFlight = new Set<LeaderCall>();
+  /** The `reject` functions of the promises that `untilIsolated` returned. */
+  readonly #clientCalls = new Set<(error: Error) => void>();
+  /** The leader at the last tick. */
+  #leaderId: NodeId | null = null;
+  #leaderlessSinceMs: number | null = null;
+  #lastContactMs: number;
+  #unreached: Unreached | null = null;
+
+  constructor(deps: ForwarderDeps) {
+    const { clock, timers, calls, proposals, hint } = deps;
+    this.#deps = deps;
+    this.#lastContactMs = clock.nowMs();
+    this.#queue = new ForwardQueue({
+      clock,
+      timers,
+      calls,
+      proposals,
+      hint,
+      send: (payloads, timeoutMs) => this.call('forward', { payloads }, { timeoutMs }),
+    });
+  }
+
+  /** `null` unless calls currently fail to reach the leader. */
+  get unreached(): Unreached | null {
+    return this.#unreached;
+  }
+
+  /** True while a response from `peer` is outstanding. Its connection must stay open, even if it has left the cluster. */
+  hasCallsTo(peer: NodeId): boolean {
+    return [...this.#inFlight].some(({ leaderId }) => leaderId === peer);
+  }
+
+  /** Queues a proposal for the next batch to the leader. See `Proposals.forward`. */
+  enqueue(proposal: Proposal): void {
+    this.#queue.add(proposal);
+  }
+
+  /** Call after every step of the core, in which a leader may have become known. */
+  onStep(): void {
+    this.#queue.wake();
+  }
+
+  /**
+   * Calls a method on the leader, once.
+   * @throws NotLeaderError, UnreachableError, TimeoutError or the signal's reason if the call had no effect
+   * @throws IndeterminateError if it may have had one; never for an idempotent method
+   */
+  async call<Name extends MethodName>(
+    method: Name,
+    request: RequestOf<Name>,
+    options: PendingOptions,
+  ): Promise<ResponseOf<Name>> {
+    const { timers, hint, connection, onLeaderBusy, onFormerLeaderCallEnd } = this.#deps;
+    options.signal?.throwIfAborted();
+    const { nodeId, leaderId, leaderNode } = hint();
+    const leader = leaderId === null ? null : connection(leaderId);
+    if (leader === null || leaderId === null || leaderNode === null) {
+      throw new NotLeaderError(nodeId, leaderId, leaderNode);
+    }
+    const encoded = encodeRequest(method, request, options.timeoutMs);
+    const call = { ...deadlineSignal(timers, options), leaderId, addr: leaderNode.addr, isSuperseded: false };
+    let response: PeerResponse;
+    this.#inFlight.add(call);
+    try {
+      response = await leader.request(encoded, { signal: call.signal });
+    } catch (error) {
+      throw this.#onNoResponse(method, call, options, error);
+    } finally {
+      this.#inFlight.delete(call);
+      call.release();
+      const now = hint();
+      if (now.leaderId !== leaderId || now.leaderNode === null) {
+        onFormerLeaderCallEnd();
+      }
+    }
+    this.#unreached = null;
+    try {
+      return unwrapResponse(method, response, call.addr).result;
+    } catch (error) {
+      if (error instanceof BusyError) {
+        onLeaderBusy(error);
+      }
+      throw error;
+    }
+  }
+
+  /** Like `call`, but reports an unreachable leader as `NOT_LEADER`: another node may be able to reach it. */
+  async relay<Name extends MethodName>(
+    method: Name,
+    request: RequestOf<Name>,
+    options: PendingOptions,
+  ): Promise<ResponseOf<Name>> {
+    const { nodeId, leaderNode } = this.#deps.hint();
+    try {
+      return await this.call(method, request, options);
+    } catch (error) {
+      const isLeaderLost = error instanceof UnreachableError && error.addr === leaderNode?.addr;
+      throw isLeaderLost ? new NotLeaderError(nodeId, null, null) : error;
+    }
+  }
+
+  /**
+   * Settles like `work`, or rejects with `INDETERMINATE` once this node has had no contact with a leader or a quorum for
+   * the minimum election timeout. From then on the other nodes may have a new leader, where a client can retry. Local
+   * callers have no such alternative, so their proposals wait longer.
+   */
+  untilIsolated<T>(work: T | Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const remove = (): boolean => this.#clientCalls.delete(reject);
+      const promise = Promise.resolve(work);
+      this.#clientCalls.add(reject);
+      promise.then(remove, remove);
+      promise.then(resolve, reject);
+    });
+  }
+
+  /** Call once per heartbeat interval. */
+  tick(): void {
+    const { clock, config, proposals, hint, contactMs } = this.#deps;
+    const { nodeId, leaderId } = hint();
+    const nowMs = clock.nowMs();
+    this.#lastContactMs = contactMs() ?? this.#lastContactMs;
+    if (this.#clientCalls.size > 0 && nowMs - this.#lastContactMs >= config.electionTimeoutMinMs) {
+      const error = new IndeterminateError(`node ${nodeId} has lost contact with the cluster`);
+      for (const reject of this.#clientCalls) {
+        reject(error);
+      }
+      this.#clientCalls.clear();
+    }
+    // Two elections without a leader suggest that this node is partitioned and will not learn any outcome soon.
+    this.#leaderlessSinceMs = leaderId === null ? (this.#leaderlessSinceMs ?? nowMs) : null;
+    if (nowMs - (this.#leaderlessSinceMs ?? nowMs) >= 2 * config.electionTimeoutMaxMs) {
+      proposals.abandonAppended();
+    }
+    this.#queue.tick();
+    if (leaderId !== null && leaderId === this.#leaderId) {
+      this.#abortCallsToOthers(leaderId);
+    } else {
+      this.#unreached = null;
+    }
+    this.#leaderId = leaderId;
+  }
+
+  /**
+   * A former leader may hang with its connections open. It has had one heartbeat interval since the leader change to
+   * respond.
+   */
+  #abortCallsToOthers(leaderId: NodeId): void {
+    for (const call of this.#inFlight) {
+      if (call.leaderId !== leaderId) {
+        call.isSuperseded = true;
+        call.abort(new IndeterminateError(`node ${call.leaderId} is no longer the leader and did not respond`));
+      }
+    }
+  }
+
+  /** Records a call that got no response, and returns the error for its caller. */
+  #onNoResponse(method: MethodName, call: LeaderCall, { signal, timeoutMs }: PendingOptions, error: unknown): unknown {
+    const { leaderId, leaderNode } = this.#deps.hint();
+    const hasExpired = call.signal.aborted && !call.isSuperseded;
+    // The caller's abort reason may be any error, and says nothing about the request.
+    const code = ConsensusError.is(error) && !(hasExpired && error === call.signal.reason) ? error.code : null;
+    if (code === 'UNREACHABLE' && call.leaderId === this.#leaderId) {
+      const nowMs = this.#deps.clock.nowMs();
+      this.#unreached = { addr: call.addr, firstMs: this.#unreached?.firstMs ?? nowMs, lastMs: nowMs };
+    }
+    if (hasExpired && (code === null || code === 'UNREACHABLE')) {
+      const isAborted = signal?.aborted === true;
+      if (code === 'UNREACHABLE' || METHODS[method].idempotent) {
+        return isAborted ? signal.reason : new TimeoutError('the call to the leader', timeoutMs);
+      }
+      const reason = isAborted ? 'the caller aborted' : `the leader did not respond within ${timeoutMs} ms`;
+      return new IndeterminateError(reason, { leaderId, leaderNode, cause: signal?.reason });
+    }
+    if (code === 'INDETERMINATE' && leaderId !== null && leaderId !== call.leaderId) {
+      const reason = `the response of node ${call.leaderId}, the former leader, was lost`;
+      return callError(method, new IndeterminateError(reason, { leaderId, leaderNode, cause: error }), call.addr);
+    }
+    return callError(method, error, call.addr);
+  }
+}

@@ -1,0 +1,385 @@
+/**
+ * The table of all remote methods: what nodes call on each other, and what clients and the HTTP actions call on nodes.
+ *
+ * To add a method, add its types to `Signatures` and a row to `METHODS`. The compiler then requires a handler, in
+ * `engine/wiring.ts` for the access level `peer` and in `service.ts` for the others. The handlers are not in the table
+ * because clients load it too, and must not load the engine.
+ */
+
+import { CALL_OPTIONS, type CallOptions } from '../base/call-options.ts';
+import { ConsensusError, IndeterminateError, UnreachableError } from '../base/errors.ts';
+import type { OptionNames } from '../base/option-names.ts';
+import { decodeMessage, encodeMessage } from '../codec/message-bytes.ts';
+import { decodeSnapshotHeader, encodeSnapshotHeader } from '../codec/peer-bytes.ts';
+import { fromRemoteFailure, remoteFailure } from '../codec/remote-error.ts';
+import * as is from '../codec/schema.ts';
+import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
+import type { JsonValue } from '../core/membership/membership.ts';
+import type { Message } from '../core/message.ts';
+import type { PeerConnection, PeerRequest, PeerResponse, RemoteFailure } from '../ports/network.ts';
+import type { SnapshotHeader } from '../ports/snapshot-store.ts';
+import type { StateChecksum } from '../ports/state-machine.ts';
+import type { TraceCarrier } from '../ports/telemetry.ts';
+
+/**
+ * The privilege that a method requires. `peer` methods are rejected unless the caller is a member of the cluster. The
+ * `admin` methods are also served over HTTP.
+ */
+export type Access = 'peer' | 'admin' | 'write' | 'read' | 'monitor';
+
+/** The most proposals in one `forward` call. */
+export const FORWARD_BATCH_MAX = 1024;
+
+/** The outcome of `count` consecutive proposals of a batch: appended from the log ID `first` on, or rejected. */
+export type ForwardResult =
+  | { readonly count: number; readonly first: LogId }
+  | { readonly count: number; readonly error: RemoteFailure };
+
+/** A part of a snapshot that is being transferred. */
+export interface SnapshotChunk {
+  readonly header: SnapshotHeader;
+  /** The offset of `bytes` in the snapshot. */
+  readonly offsetBytes: number;
+  /** Empty to query the receiver's offset or, once it has all bytes, the outcome. */
+  readonly bytes: Uint8Array;
+}
+
+export type SnapshotResponse =
+  /** The receiver has all bytes before this offset. The sender continues there, or queries the outcome. */
+  | { readonly type: 'snapshot-arrived'; readonly offsetBytes: number }
+  /** The snapshot was installed or is not needed. `message` is the response of the receiver's core. */
+  | { readonly type: 'snapshot-settled'; readonly message: Message };
+
+/** The leader's committed membership after a change. */
+export interface MembershipResult {
+  readonly index: LogIndex;
+  readonly memberIds: readonly NodeId[];
+}
+
+type Empty = Readonly<Record<never, never>>;
+
+interface Payload {
+  readonly payload: Uint8Array;
+}
+
+interface NewMember {
+  readonly id: NodeId;
+  readonly address: string;
+  readonly metadata?: JsonValue | undefined;
+}
+
+/** The request and response types of each method, by access level. */
+interface Signatures {
+  peer: {
+    /** Appends a batch of proposals. The caller obtains the results by applying the entries itself. */
+    forward: [{ readonly payloads: readonly Uint8Array[] }, { readonly results: readonly ForwardResult[] }];
+    /** ReadIndex (thesis §6.4). Call only the leader of the current term: it counts the call as a confirmation. */
+    readIndex: [Empty, LogId];
+    snapshot: [SnapshotChunk, SnapshotResponse];
+    /** Compares the caller's state with the majority's. With `isDiverged`, also requests a snapshot. */
+    compareState: [
+      { readonly checksum: StateChecksum; readonly isDiverged: boolean },
+      { readonly majority: StateChecksum | null },
+    ];
+    /** Reports whether the caller has free disk space. */
+    diskSpace: [{ readonly hasSpace: boolean }, Empty];
+    /** Requests permission to stop. `wasGranted` is true if an earlier leader gave it. */
+    requestStop: [{ readonly wasGranted: boolean }, { readonly isGranted: boolean }];
+    /** The time that the node has spent applying entries; `null` if it must not lead. */
+    applyTime: [Empty, { readonly totalMs: number | null; readonly appliedIndex: LogIndex }];
+  };
+  write: {
+    /** Commits and applies one proposal, and returns the encoded result. */
+    propose: [Payload & { readonly trace?: TraceCarrier | undefined }, Payload & { readonly logId: LogId }];
+    /** Calls the application's `onCall` handler, which may have side effects but must be idempotent. */
+    call: [Payload, Payload];
+  };
+  read: {
+    /** Calls the application's `onQuery` handler. The reader validates the two options. */
+    query: [Payload & { readonly consistency: JsonValue; readonly maxAgeMs?: JsonValue | undefined }, Payload];
+    /** Long poll for the applied entries from an index on. With `null`, returns only the next index. */
+    changes: [{ readonly from: LogIndex | null }, Payload & { readonly nextIndex: LogIndex }];
+  };
+  monitor: {
+    /** Returns a `ClusterStatus`. */
+    status: [Empty, JsonValue];
+  };
+  /** See the methods of `ConsensusNode` with the same names. */
+  admin: {
+    addLearner: [NewMember & { readonly blocking?: boolean | undefined }, MembershipResult];
+    addVoter: [NewMember, MembershipResult];
+    changeMembership: [
+      { readonly ids: readonly NodeId[]; readonly retain?: boolean | undefined; readonly force?: boolean | undefined },
+      MembershipResult,
+    ];
+    removeMember: [{ readonly id: NodeId; readonly force?: boolean | undefined }, MembershipResult];
+    transferLeadership: [{ readonly id?: NodeId | undefined }, Empty];
+    acceptClockJump: [Empty, Empty];
+    acceptLogLoss: [Empty, Empty];
+    drain: [Empty, Empty];
+    buildSnapshot: [Empty, Empty];
+  };
+}
+
+type AllSignatures = Signatures['peer'] &
+  Signatures['write'] &
+  Signatures['read'] &
+  Signatures['monitor'] &
+  Signatures['admin'];
+
+export type MethodName = keyof AllSignatures;
+export type PeerMethod = keyof Signatures['peer'];
+export type AdminMethod = keyof Signatures['admin'];
+export type RequestOf<Name extends MethodName> = AllSignatures[Name][0];
+export type ResponseOf<Name extends MethodName> = AllSignatures[Name][1];
+
+export interface Method<Name extends MethodName> {
+  readonly access: { [Level in Access]: Name extends keyof Signatures[Level] ? Level : never }[Access];
+  /** True if repeating the call is harmless. A lost response is then `UNREACHABLE`, never `INDETERMINATE`. */
+  readonly idempotent: boolean;
+  /** True if only the leader handles the call. Other nodes relay it for clients, and reject it for members. */
+  readonly leaderOnly: boolean;
+  /** True if the request is small and must not queue behind writes. See `PeerRequest.isUrgent`. */
+  readonly urgent?: true;
+  readonly request: is.Schema<RequestOf<Name>>;
+  readonly response: is.Schema<ResponseOf<Name>>;
+}
+
+const empty = is.object<Empty>({});
+const payload = is.bytes;
+const flag = is.optional(is.boolean);
+const checksum = is.object<StateChecksum>({ at: is.logId, method: is.string, value: is.string });
+const newMember = { id: is.nodeId, address: is.string, metadata: is.optional(is.json) };
+const membership = is.object<MembershipResult>({ index: is.counter, memberIds: is.array(is.nodeId) });
+const trace = is.matching<TraceCarrier>(
+  'an object of strings',
+  (value) => typeof value === 'object' && value !== null && Object.values(value).every((v) => typeof v === 'string'),
+);
+const forwardResult = is.either<Extract<ForwardResult, { error: unknown }>, Extract<ForwardResult, { first: unknown }>>(
+  'error',
+  is.object({ count: is.counter, error: remoteFailure }),
+  is.object({ count: is.counter, first: is.logId }),
+);
+const snapshotResponse = is.either<
+  Extract<SnapshotResponse, { message: unknown }>,
+  Extract<SnapshotResponse, { offsetBytes: unknown }>
+>(
+  'message',
+  is.object({
+    type: is.oneOf('snapshot-settled'),
+    message: is.encoded((message) => Buffer.concat(encodeMessage(message)), decodeMessage),
+  }),
+  is.object({ type: is.oneOf('snapshot-arrived'), offsetBytes: is.counter }),
+);
+
+const PEER_CONTROL = { access: 'peer', idempotent: true, leaderOnly: false, urgent: true } as const;
+const CLUSTER_ADMIN = { access: 'admin', idempotent: false, leaderOnly: true } as const;
+const NODE_ADMIN = { access: 'admin', idempotent: false, leaderOnly: false } as const;
+
+export const METHODS: { readonly [Name in MethodName]: Method<Name> } = {
+  forward: {
+    access: 'peer',
+    idempotent: false,
+    leaderOnly: true,
+    request: is.object({ payloads: is.array(payload, FORWARD_BATCH_MAX) }),
+    response: is.object({ results: is.array(forwardResult, FORWARD_BATCH_MAX) }),
+  },
+  readIndex: { ...PEER_CONTROL, leaderOnly: true, request: empty, response: is.logId },
+  snapshot: {
+    access: 'peer',
+    idempotent: true,
+    leaderOnly: false,
+    request: is.object({
+      header: is.encoded(encodeSnapshotHeader, decodeSnapshotHeader),
+      offsetBytes: is.counter,
+      bytes: is.bytes,
+    }),
+    response: snapshotResponse,
+  },
+  compareState: {
+    ...PEER_CONTROL,
+    request: is.object({ checksum, isDiverged: is.boolean }),
+    response: is.object({ majority: is.nullable(checksum) }),
+  },
+  diskSpace: { ...PEER_CONTROL, request: is.object({ hasSpace: is.boolean }), response: empty },
+  requestStop: {
+    ...PEER_CONTROL,
+    request: is.object({ wasGranted: is.boolean }),
+    response: is.object({ isGranted: is.boolean }),
+  },
+  applyTime: {
+    ...PEER_CONTROL,
+    request: empty,
+    response: is.object({ totalMs: is.nullable(is.number), appliedIndex: is.counter }),
+  },
+  propose: {
+    access: 'write',
+    idempotent: false,
+    leaderOnly: true,
+    request: is.object({ payload, trace: is.optional(trace) }),
+    response: is.object({ payload, logId: is.logId }),
+  },
+  call: {
+    access: 'write',
+    idempotent: true,
+    leaderOnly: false,
+    request: is.object({ payload }),
+    response: is.object({ payload }),
+  },
+  query: {
+    access: 'read',
+    idempotent: true,
+    leaderOnly: false,
+    request: is.object({ payload, consistency: is.json, maxAgeMs: is.optional(is.json) }),
+    response: is.object({ payload }),
+  },
+  changes: {
+    access: 'read',
+    idempotent: true,
+    leaderOnly: false,
+    request: is.object({ from: is.nullable(is.counter) }),
+    response: is.object({ payload, nextIndex: is.counter }),
+  },
+  status: { access: 'monitor', idempotent: true, leaderOnly: false, request: empty, response: is.json },
+  addLearner: { ...CLUSTER_ADMIN, request: is.object({ ...newMember, blocking: flag }), response: membership },
+  addVoter: { ...CLUSTER_ADMIN, request: is.object(newMember), response: membership },
+  changeMembership: {
+    ...CLUSTER_ADMIN,
+    request: is.object({ ids: is.array(is.nodeId), retain: flag, force: flag }),
+    response: membership,
+  },
+  removeMember: { ...CLUSTER_ADMIN, request: is.object({ id: is.nodeId, force: flag }), response: membership },
+  transferLeadership: { ...CLUSTER_ADMIN, request: is.object({ id: is.optional(is.nodeId) }), response: empty },
+  acceptClockJump: { ...CLUSTER_ADMIN, request: empty, response: empty },
+  acceptLogLoss: { ...NODE_ADMIN, request: empty, response: empty },
+  drain: { ...NODE_ADMIN, request: empty, response: empty },
+  buildSnapshot: { ...NODE_ADMIN, request: empty, response: empty },
+};
+
+export function isMethodName(name: string): name is MethodName {
+  return Object.hasOwn(METHODS, name);
+}
+
+export function isPeerMethod(name: MethodName): name is PeerMethod {
+  return METHODS[name].access === 'peer';
+}
+
+export function isAdminMethod(name: string): name is AdminMethod {
+  return isMethodName(name) && METHODS[name].access === 'admin';
+}
+
+/** The options of all `admin` methods together. The node that runs a method rejects those that do not apply to it. */
+export type AdminOptions = CallOptions &
+  Pick<RequestOf<'addLearner'>, 'metadata' | 'blocking'> &
+  Pick<RequestOf<'changeMembership'>, 'retain' | 'force'>;
+
+export const ADMIN_OPTIONS: OptionNames<AdminOptions> = {
+  ...CALL_OPTIONS,
+  metadata: true,
+  blocking: 'flag?',
+  force: 'flag?',
+  retain: 'flag?',
+};
+
+/** Combines the arguments and options of an `admin` method into its request. The signal and timeout are not part of it. */
+export function adminRequest<Name extends AdminMethod>(args: RequestOf<Name>, options: AdminOptions): RequestOf<Name> {
+  const { signal: _signal, timeoutMs: _timeoutMs, ...fields } = options;
+  return Object.assign(fields, args);
+}
+
+/** A successful response. */
+export interface Reply<Name extends MethodName> {
+  readonly result: ResponseOf<Name>;
+  /** The leader's address, so that a client can call it directly; `null` if unknown or if the leader responded. */
+  readonly leader: string | null;
+}
+
+export function encodeRequest<Name extends MethodName>(
+  method: Name,
+  request: RequestOf<Name>,
+  timeoutMs: number,
+): PeerRequest {
+  const { request: schema, urgent = false } = METHODS[method];
+  return { method, body: is.encodeBody(schema, request), timeoutMs, isUrgent: urgent };
+}
+
+/** @throws ProtocolError if the body is not a valid request of this method */
+export function decodeRequest<Name extends MethodName>(method: Name, body: Uint8Array): RequestOf<Name> {
+  return is.decodeBody(METHODS[method].request, body);
+}
+
+export function encodeReply<Name extends MethodName>(method: Name, reply: Reply<Name>): Uint8Array {
+  return is.encodeBody(replySchema(method), reply);
+}
+
+/** @throws ProtocolError if the body is not a valid response of this method */
+export function decodeReply<Name extends MethodName>(method: Name, body: Uint8Array): Reply<Name> {
+  return is.decodeBody(replySchema(method), body);
+}
+
+const leaderAddress = is.nullable(is.string);
+const REPLIES = new Map(
+  Object.entries(METHODS).map(([name, { response }]) => [
+    name,
+    is.object<{ result: unknown; leader: string | null }>({ result: response, leader: leaderAddress }),
+  ]),
+);
+
+function replySchema<Name extends MethodName>(method: Name): is.Schema<Reply<Name>> {
+  // Safe: the map has an entry for every method, built from its response schema.
+  return REPLIES.get(method) as is.Schema<Reply<Name>>;
+}
+
+/**
+ * Returns the reply in a response from `peerAddr`.
+ * @throws the error that the peer sent
+ */
+export function unwrapResponse<Name extends MethodName>(
+  method: Name,
+  response: PeerResponse,
+  peerAddr: string,
+): Reply<Name> {
+  if (response.type === 'failed') {
+    const { idempotent, access } = METHODS[method];
+    const context = { peerAddr, mayHaveAppended: !idempotent, isChange: access === 'admin' };
+    throw callError(method, fromRemoteFailure(response.error, context), peerAddr);
+  }
+  try {
+    return decodeReply(method, response.body);
+  } catch (cause) {
+    const error = new IndeterminateError(`${peerAddr} sent an invalid response to ${method}`, { cause });
+    throw callError(method, error, peerAddr);
+  }
+}
+
+/** Converts an unknown outcome into `UNREACHABLE` if the method is idempotent, since a retry is then safe. */
+export function callError(method: MethodName, error: unknown, peerAddr: string): unknown {
+  return METHODS[method].idempotent && ConsensusError.is(error) && error.code === 'INDETERMINATE'
+    ? new UnreachableError(peerAddr, `the ${method} call did not complete`, error)
+    : error;
+}
+
+export interface CallPeerOptions {
+  /** Ends the call. The caller must abort it when `timeoutMs` has passed. */
+  readonly signal: AbortSignal;
+  /** The time limit of the handler. */
+  readonly timeoutMs: number;
+  /** The address or name of the peer, for error messages. */
+  readonly peerAddr?: string;
+}
+
+/**
+ * Calls a method on one peer, once.
+ * @throws the peer's error, or one of the errors of `PeerConnection.request`
+ */
+export async function callPeer<Name extends MethodName>(
+  connection: PeerConnection,
+  method: Name,
+  request: RequestOf<Name>,
+  { signal, timeoutMs, peerAddr = 'the peer' }: CallPeerOptions,
+): Promise<ResponseOf<Name>> {
+  const response = await connection.request(encodeRequest(method, request, timeoutMs), { signal }).catch((error) => {
+    throw callError(method, error, peerAddr);
+  });
+  return unwrapResponse(method, response, peerAddr).result;
+}

@@ -1,0 +1,253 @@
+/** The handlers that a `ConsensusNode` serves to clients and other members, and their local entry points. */
+
+import type { AppliedRequests } from '../apply/change-feed.ts';
+import { checkFunction } from '../base/arguments.ts';
+import { type CallOptions, Deadline } from '../base/call-options.ts';
+import { deadlineSignal } from '../base/deadline-signal.ts';
+import {
+  ConsensusError,
+  IndeterminateError,
+  InvalidRequestError,
+  NotLeaderError,
+  ProtocolError,
+} from '../base/errors.ts';
+import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { acceptClockJump, acceptLogLoss } from '../cluster/accept-risk.ts';
+import { drain } from '../cluster/graceful-shutdown.ts';
+import { Members } from '../cluster/members.ts';
+import { encodeEntries } from '../codec/record.ts';
+import type { LogIndex } from '../core/ids.ts';
+import type { JsonValue } from '../core/membership/membership.ts';
+import type { Runtime } from '../engine/runtime.ts';
+import type { Raft } from '../node/raft.ts';
+import { thrownOf } from '../ports/apply-function.ts';
+import { clusterStatus } from '../telemetry/cluster-status.ts';
+import { isCoreLeader } from './leadership.ts';
+import {
+  ADMIN_OPTIONS,
+  type AdminMethod,
+  type AdminOptions,
+  adminRequest,
+  METHODS,
+  type MembershipResult,
+  type RequestOf,
+  type ResponseOf,
+} from './methods.ts';
+import type { ReadOptions } from './reader.ts';
+import { ReadinessGuard } from './readiness-guard.ts';
+import { news, retry } from './retry.ts';
+import type { CallContext, Handlers, Service } from './server.ts';
+
+/**
+ * Handles `ConsensusClient.call` and `ConsensusNode.call`, and returns the response or a promise of it. The handler may
+ * wait, but should return within `timeoutMs` and stop when `signal` aborts. It must be idempotent: calls are retried.
+ */
+export type CallHandler<Argument> = (
+  argument: Argument,
+  options: { readonly signal: AbortSignal; readonly timeoutMs: number },
+) => unknown;
+
+/** The options of `ConsensusNode.onCall`. */
+export interface OnCallOptions {
+  /**
+   * Set this if the handler waits for the cluster. Its `signal` then aborts with a `NotLeaderError` when this node is not
+   * ready. If the handler throws that error, the client retries on another node. Default `false`.
+   */
+  readonly needsLeader?: boolean | undefined;
+}
+
+/** @internal */
+export interface NodeServiceDeps {
+  readonly raft: Raft<unknown, unknown>;
+  readonly log: AppliedRequests;
+  readonly query: (query: unknown, options: ReadOptions) => Promise<unknown>;
+  readonly assertAvailable: () => void;
+}
+
+type Limits = Pick<CallContext, 'signal' | 'timeoutMs'>;
+
+const ON_CALL_OPTIONS: OptionNames<OnCallOptions> = { needsLeader: 'flag?' };
+
+const NO_BYTES = new Uint8Array(0);
+
+/** @internal */
+export class NodeService implements Service {
+  readonly handlers: Service['handlers'];
+  readonly assertAvailable: () => void;
+  readonly #runtime: Runtime;
+  readonly #log: AppliedRequests;
+  readonly #guard: ReadinessGuard;
+  readonly #admin: Handlers<AdminMethod, CallOptions>;
+  #onCall: CallHandler<unknown> = () => {
+    throw new ProtocolError('this node has no call handler; register one with onCall on every node');
+  };
+
+  constructor({ raft, log, query, assertAvailable }: NodeServiceDeps) {
+    this.assertAvailable = assertAvailable;
+    this.#runtime = raft.runtime;
+    this.#log = log;
+    this.#guard = new ReadinessGuard(raft);
+    this.#admin = adminHandlers(raft);
+    this.handlers = {
+      ...this.#admin,
+      call: (request, context) => this.#handleCall(request, context),
+      query: ({ payload, ...options }, { signal, timeoutMs }) =>
+        this.#callApplication(payload, signal, (argument) =>
+          // Safe: `query` validates its options.
+          this.#guard.run(signal, (signal) => query(argument, { ...(options as ReadOptions), signal, timeoutMs })),
+        ),
+      changes: ({ from }, context) => this.#handleChanges(from, context),
+      // Safe: a status is plain data.
+      status: () => clusterStatus(raft) as unknown as JsonValue,
+    };
+  }
+
+  /** See `ConsensusNode.onCall`. */
+  onCall(handler: CallHandler<unknown>, options: OnCallOptions = {}): void {
+    checkFunction('the call handler', handler);
+    checkOptionNames('onCall', options, ON_CALL_OPTIONS);
+    const guarded: CallHandler<unknown> = (argument, { signal, timeoutMs }) =>
+      this.#guard.run(signal, (signal) => handler(argument, { signal, timeoutMs }));
+    this.#onCall = options.needsLeader === true ? guarded : handler;
+  }
+
+  /** See `ConsensusNode.call`. */
+  async call(argument: unknown, deadline: Deadline): Promise<unknown> {
+    const runtime = this.#runtime;
+    const { codec, timers } = runtime.context;
+    const request = { payload: codec.encodeRequest(argument) };
+    const { payload } = await retry({ runtime, budget: deadline, mayRetry: isLeaderLost }, async () => {
+      if (!isCoreLeader(runtime)) {
+        return await runtime.forwarder.relay('call', request, deadline.rest);
+      }
+      const { signal, release } = deadlineSignal(timers, deadline.rest);
+      return await this.#handleCall(request, { signal, timeoutMs: deadline.rest.timeoutMs }).finally(release);
+    });
+    return codec.decodeResponse(payload);
+  }
+
+  /** Retries until the deadline while there is no leader. A membership change resolves once it is visible on this node. */
+  async admin<Name extends AdminMethod>(method: Name, args: RequestOf<Name>, options: AdminOptions): Promise<void> {
+    const runtime = this.#runtime;
+    const { clock, config } = runtime.context;
+    // A node that has lost its log may not know its cluster any longer.
+    if (method !== 'acceptLogLoss') {
+      this.assertAvailable();
+    }
+    const deadline = new Deadline(clock, options, config.proposeTimeoutMs, ADMIN_OPTIONS);
+    const request = adminRequest<Name>(args, options);
+    const handler = this.#admin[method];
+    if (!METHODS[method].leaderOnly || isCoreLeader(runtime)) {
+      await handler(request, deadline);
+      return;
+    }
+    const result: ResponseOf<AdminMethod> = await retry(
+      { runtime, budget: deadline, mayRetry: isNotLeader },
+      async () =>
+        isCoreLeader(runtime)
+          ? await handler(request, deadline.rest)
+          : await runtime.forwarder.relay(method, request, deadline.rest),
+    );
+    if ('memberIds' in result) {
+      await this.#waitForMembership(result, deadline);
+    }
+  }
+
+  async #waitForMembership({ index, memberIds }: MembershipResult, deadline: Deadline): Promise<void> {
+    const runtime = this.#runtime;
+    const { nodeId, config } = runtime.context;
+    // The leader informs a removed node on a best-effort basis only, so such a node must not depend on it.
+    const isMember = memberIds.includes(nodeId);
+    const ms = isMember ? deadline.remainingMs : Math.min(deadline.remainingMs, config.electionTimeoutMinMs);
+    const hasNews = (): boolean => runtime.status.committedMembership.logId.index >= index;
+    const isVisible = await news(runtime, { signal: deadline.signal, ms, hasNews }).catch(() => false);
+    if (isMember && !isVisible) {
+      const reason = `the leader committed the membership change, but node ${nodeId} has not received it yet`;
+      throw new IndeterminateError(reason, { isApplied: true, cause: deadline.signal?.reason });
+    }
+  }
+
+  #handleCall({ payload }: RequestOf<'call'>, { signal, timeoutMs }: Limits): Promise<ResponseOf<'call'>> {
+    return this.#callApplication(payload, signal, (argument) => this.#onCall(argument, { signal, timeoutMs }));
+  }
+
+  async #callApplication(
+    payload: Uint8Array,
+    signal: AbortSignal,
+    handler: (argument: unknown) => unknown,
+  ): Promise<ResponseOf<'call' | 'query'>> {
+    const { codec, nodeId, identity } = this.#runtime.context;
+    // An application registers its handlers after bootstrap has resolved. Until then, callers must use another node.
+    if (identity.founding !== null) {
+      throw new NotLeaderError(nodeId, null, null);
+    }
+    const argument = codec.decode(payload);
+    try {
+      return { payload: codec.encodeResponse(await handler(argument)) };
+    } catch (error) {
+      // An application error is the result of the call, not a failure of this node.
+      throw ConsensusError.is(error) || signal.aborted ? error : new InvalidRequestError(thrownOf(error));
+    }
+  }
+
+  /** Returns an empty batch after half of the timeout, so that the response arrives before the caller gives up. */
+  async #handleChanges(from: LogIndex | null, { signal, timeoutMs }: Limits): Promise<ResponseOf<'changes'>> {
+    if (from === null) {
+      return await this.#guard.run(signal, () => ({
+        payload: NO_BYTES,
+        nextIndex: this.#runtime.appliedLogId.index + 1,
+      }));
+    }
+    if (from === 0) {
+      throw new ProtocolError('from must be a log index of at least 1');
+    }
+    try {
+      const { requests, nextIndex } = await this.#guard.run(signal, (signal) =>
+        this.#log.read(from, { signal, timeoutMs: timeoutMs / 2 }),
+      );
+      return { payload: encodeEntries(requests), nextIndex };
+    } catch (error) {
+      if (ConsensusError.is(error) && error.code === 'TIMEOUT') {
+        // A short wait can end before the guard's first periodic check.
+        this.#guard.assertReady();
+        return { payload: NO_BYTES, nextIndex: from };
+      }
+      throw error;
+    }
+  }
+}
+
+function adminHandlers(raft: Raft<unknown, unknown>): Handlers<AdminMethod, CallOptions> {
+  const { runtime } = raft;
+  const { clock, config } = runtime.context;
+  const members = new Members(runtime);
+  const limits = ({ signal, timeoutMs }: CallOptions): CallOptions => ({ signal, timeoutMs });
+  const done = (work: Promise<unknown>): Promise<object> => work.then(() => ({}));
+  const changed = async (change: Promise<unknown>): Promise<MembershipResult> => {
+    await change;
+    const { logId, membership } = runtime.status.committedMembership;
+    return { index: logId.index, memberIds: [...membership.nodes.keys()] };
+  };
+  return {
+    addLearner: ({ id, address, ...rest }, call) =>
+      changed(members.addLearner(id, address, { ...rest, ...limits(call) })),
+    addVoter: ({ id, address, ...rest }, call) => changed(members.addVoter(id, address, { ...rest, ...limits(call) })),
+    changeMembership: ({ ids, ...rest }, call) => changed(members.replaceVoters(ids, { ...rest, ...limits(call) })),
+    removeMember: ({ id, ...rest }, call) => changed(members.remove(id, { ...rest, ...limits(call) })),
+    transferLeadership: ({ id = null, ...rest }, call) =>
+      done(raft.trigger().transferLeadership(id, { ...rest, ...limits(call) })),
+    acceptClockJump: (rest, call) => done(acceptClockJump(runtime, { ...rest, ...limits(call) })),
+    acceptLogLoss: (rest, call) => done(acceptLogLoss(runtime, { ...rest, ...limits(call) })),
+    drain: (rest, call) =>
+      done(drain(runtime, new Deadline(clock, { ...rest, ...limits(call) }, config.proposeTimeoutMs))),
+    buildSnapshot: () => done(raft.trigger().snapshot()),
+  };
+}
+
+function isNotLeader(error: unknown): boolean {
+  return ConsensusError.is(error) && error.code === 'NOT_LEADER';
+}
+
+function isLeaderLost(error: unknown): boolean {
+  return ConsensusError.is(error) && (error.code === 'NOT_LEADER' || error.code === 'INDETERMINATE');
+}

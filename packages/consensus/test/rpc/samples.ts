@@ -1,0 +1,79 @@
+/** A sample request and result for every remote method. The compiler rejects a method without one. Also seeds the fuzzer. */
+import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
+import type { PeerRequest } from '../../src/ports/network.ts';
+import {
+  encodeReply,
+  encodeRequest,
+  isMethodName,
+  METHODS,
+  type MethodName,
+  type RequestOf,
+  type ResponseOf,
+} from '../../src/rpc/methods.ts';
+
+const logId = { term: 1, index: 7 };
+const payload = Uint8Array.of(1, 0, 255);
+const checksum = { at: logId, method: 'crc32', value: '0x1234' };
+const membership = { index: 7, memberIds: [1, 2, 3] };
+const meta = { id: 's', lastLogId: logId, lastTimeMs: 0, membership: NO_MEMBERSHIP };
+const header = {
+  purpose: 'install',
+  offer: { term: 1, epoch: 2, meta },
+  snapshot: { meta, sizeBytes: 9, checksum: 1, codecId: 'x' },
+} as const;
+const error = { code: 'BUSY', message: 'overloaded', details: { limit: 'maxQueueDelayMs', retryAfterMs: 5 } };
+
+export const SAMPLES: { readonly [Name in MethodName]: readonly [RequestOf<Name>, ResponseOf<Name>] } = {
+  forward: [
+    { payloads: [payload, new Uint8Array(0), payload] },
+    {
+      results: [
+        { count: 2, first: logId },
+        { count: 1, error },
+      ],
+    },
+  ],
+  readIndex: [{}, logId],
+  snapshot: [
+    { header, offsetBytes: 6, bytes: payload },
+    { type: 'snapshot-settled', message: { type: 'snapshot-response', term: 1, epoch: 2, matchIndex: 7 } },
+  ],
+  compareState: [{ checksum, isDiverged: false }, { majority: checksum }],
+  diskSpace: [{ hasSpace: false }, {}],
+  requestStop: [{ wasGranted: false }, { isGranted: true }],
+  applyTime: [{}, { totalMs: 1.5, appliedIndex: 7 }],
+  propose: [
+    { payload, trace: { traceparent: '00-1-2-01' } },
+    { payload, logId },
+  ],
+  call: [{ payload }, { payload }],
+  query: [{ payload, consistency: 'stale', maxAgeMs: 100 }, { payload }],
+  changes: [{ from: 7 }, { payload, nextIndex: 8 }],
+  status: [{}, { nodeId: 1, members: [] }],
+  addLearner: [{ id: 4, address: 'd:9000', metadata: { zone: 'a' }, blocking: false }, membership],
+  addVoter: [{ id: 4, address: 'd:9000' }, membership],
+  changeMembership: [{ ids: [1, 2], retain: true, force: false }, membership],
+  removeMember: [{ id: 3, force: true }, membership],
+  transferLeadership: [{ id: 2 }, {}],
+  acceptClockJump: [{}, {}],
+  acceptLogLoss: [{}, {}],
+  drain: [{}, {}],
+  buildSnapshot: [{}, {}],
+};
+
+export interface EncodedSample {
+  readonly method: MethodName;
+  readonly request: PeerRequest;
+  readonly reply: Uint8Array;
+}
+
+export const ENCODED_SAMPLES: readonly EncodedSample[] = Object.keys(METHODS).filter(isMethodName).map(encodeSample);
+
+function encodeSample<Name extends MethodName>(method: Name): EncodedSample {
+  const [request, result] = SAMPLES[method];
+  return {
+    method,
+    request: encodeRequest(method, request, 1000),
+    reply: encodeReply(method, { result, leader: 'a:9000' }),
+  };
+}
