@@ -10,7 +10,8 @@ import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { closeServer, listen } from '../../consensus/test/network/http/http-world.ts';
 import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
 import { SILENT } from '../../consensus/test/support/cluster.ts';
-import { type CommandResult, runCommand } from './fake-terminal.ts';
+import { InterruptedError, runCli } from '../src/run-cli.ts';
+import { type CommandResult, fakeTerminal, runCommand } from './fake-terminal.ts';
 
 type Node = ConsensusNode<string, number, string[]>;
 
@@ -267,3 +268,12 @@ async function drainAndDisconnect(cluster: RunningCluster, id: number): Promise<
   await assert.rejects(request, { name: 'AbortError' });
   await node.wait().metrics(() => !isDraining(), 'the end of the drain');
 }
+
+test('watch exits with 130 if it is interrupted while it waits for an update', async (t) => {
+  const update = { history: [{ atMs: 0, level: 'info', message: 'started' }] };
+  const server = createServer((_request, response) => response.write(`${JSON.stringify(update)}\n`));
+  t.after(() => closeServer(server));
+  const controller = new AbortController();
+  const terminal = fakeTerminal({ onOutput: () => controller.abort(new InterruptedError('SIGINT')) });
+  assert.equal(await runCli(['watch', '--url', await listen(server)], { terminal, signal: controller.signal }), 130);
+});

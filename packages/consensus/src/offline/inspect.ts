@@ -100,7 +100,7 @@ export interface VerifyReport {
   readonly isIntact: boolean;
   readonly issues: readonly StorageIssue[];
   /**
-   * What a node would do if it were started on the directory. It is `null` if a node is already running, if the log or the
+   * The steps with which a node would start on the directory. It is `null` if a node is already running, if the log or the
    * state is corrupt, or if a file belongs to another node.
    */
   readonly nextStart: StartPlan | null;

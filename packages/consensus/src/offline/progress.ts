@@ -19,7 +19,7 @@ export interface OfflineOptions {
 
 /** The progress of one step of a call. A call can have several steps, including several with the same name. */
 export interface OfflineProgress {
-  /** What is being read. */
+  /** The kind of data that is being read. */
   readonly step: 'log' | 'snapshot' | 'backup';
   readonly done: number;
   readonly total: number;

@@ -42,7 +42,7 @@ export interface SnapshotStatus {
 export interface StateStatus {
   /** The directory of the database. */
   readonly path: string;
-  /** What is on disk. A running node may have applied more in memory. */
+  /** The applied state on disk. A running node may have applied more in memory. */
   readonly applied: AppliedState;
 }
 

@@ -33,7 +33,7 @@ export interface StoragePaths {
   readonly state: string;
 }
 
-/** What was read from a data directory. */
+/** The contents of a data directory, as read from disk. */
 export interface StorageContent {
   readonly paths: StoragePaths;
   readonly isInUse: boolean;
@@ -257,7 +257,7 @@ function format({ term, index }: LogId): string {
   return `${term}:${index}`;
 }
 
-/** What the plan needs to know about the entries that were read. */
+/** Summarizes the entries that were read, for the recovery plan. */
 class LogSummary {
   /** The last readable entry, or the last purged one if there is none. */
   lastLogId: LogId;

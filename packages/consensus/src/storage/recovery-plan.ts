@@ -21,7 +21,7 @@ import type { HardState } from '../core/hard-state.ts';
 import { COUNTER_MAX, isSameLogId, type LogId, type LogIndex } from '../core/ids.ts';
 import { CORRUPTION_HINT } from './file-io.ts';
 
-/** What the stores of a node contain once the snapshot, if any, has been restored. */
+/** The contents of a node's stores once the snapshot, if any, has been restored. */
 export interface RecoveryInput {
   readonly hardState: HardState;
   readonly lastPurged: LogId;
@@ -36,7 +36,7 @@ export interface RecoveryInput {
   readonly entryAtApplied: LogId | null;
   /** The last entry of the newest intact snapshot. */
   readonly snapshot: LogId | null;
-  /** False for an in-memory state, which is no evidence of what the log once had on disk. */
+  /** False for an in-memory state, which may legitimately be ahead of the durable log. */
   readonly isStateDurable: boolean;
   /** The index in the log's last entry, if that is a recovery entry. */
   readonly bumpIndex: LogIndex | null;

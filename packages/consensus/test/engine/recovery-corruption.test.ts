@@ -1,4 +1,4 @@
-/** Starts of nodes whose snapshots are damaged: on a real store over a simulated disk. */
+/** Starting a node with corrupt snapshots, using the real snapshot store on a simulated disk. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { LOG_IDENTITY } from '../../../testing/src/conformance/fixture.ts';
@@ -22,7 +22,7 @@ const OLDER = 20;
 const directory = '/node/snapshots';
 const newestPath = `${directory}/0000000000000002.snapshot`;
 
-/** The disk of a node that has applied everything and taken two snapshots on the way. */
+/** Returns a disk with snapshots at `OLDER` and `NEWEST`. */
 async function diskOfNode(): Promise<MemFileSystem> {
   const fileSystem = new MemFileSystem();
   const store = new FileSnapshotStore({ directory, fileSystem });
@@ -51,7 +51,7 @@ interface Start {
   readonly stateMachine: FakeStateMachine;
 }
 
-/** Starts a node with a log of which everything up to `purgedIndex` is gone. */
+/** Starts a node whose log is purged up to `purgedIndex`. */
 async function start(
   fileSystem: MemFileSystem,
   purgedIndex: number,
@@ -83,16 +83,16 @@ async function start(
   return { initial, stateMachine };
 }
 
-/** Where a bit is flipped: in the header, which is seen at once, or in a block, which is seen when it is read. */
-const places = [
+/** The bit to flip: in the header, which is detected on opening, or in a block, which is detected on reading. */
+const bits = [
   ['header', 200],
   ['bytes', 8 * 250],
 ] as const;
 
 const all = entries(1, 1, LAST + 1).map(({ logId: { index } }) => `r${index}`);
 
-for (const [where, bit] of places) {
-  test(`a snapshot with damaged ${where} gives way to the one before it, if the log reaches back so far`, async () => {
+for (const [where, bit] of bits) {
+  test(`falls back from a snapshot with corrupt ${where} to the previous one, if the log reaches back to it`, async () => {
     const fileSystem = await diskOfNode();
     fileSystem.flipBit(newestPath, bit);
     const { initial, stateMachine } = await start(fileSystem, OLDER);
@@ -101,7 +101,7 @@ for (const [where, bit] of places) {
     assert.ok(fileSystem.filePaths().includes(`${newestPath}.damaged`));
   });
 
-  test(`a snapshot with damaged ${where} gives way to the log alone, if that has everything`, async () => {
+  test(`falls back from snapshots with corrupt ${where} to the log alone, if the log is complete`, async () => {
     const fileSystem = await diskOfNode();
     fileSystem.flipBit(newestPath, bit);
     fileSystem.flipBit(`${directory}/0000000000000001.snapshot`, bit);
@@ -110,7 +110,7 @@ for (const [where, bit] of places) {
     assert.deepEqual([initial.applied, initial.snapshot], [at(LAST), NO_LOG_ID]);
   });
 
-  test(`a snapshot with damaged ${where} that nothing replaces stops the start; every time the file is named`, async () => {
+  test(`fails on a snapshot with corrupt ${where} and no fallback, and names the file at every start`, async () => {
     const fileSystem = await diskOfNode();
     fileSystem.flipBit(newestPath, bit);
     for (const problem of ['is corrupt at byte \\d+: ', 'quarantined by an earlier run']) {
@@ -125,7 +125,7 @@ for (const [where, bit] of places) {
     assert.ok(fileSystem.filePaths().includes(`${newestPath}.damaged`));
   });
 
-  test(`a state that is further than a snapshot with damaged ${where} does not need it`, async () => {
+  test(`does not need a snapshot with corrupt ${where} if the state is ahead of it`, async () => {
     const fileSystem = await diskOfNode();
     fileSystem.flipBit(newestPath, bit);
     const stateMachine = new FakeStateMachine();
@@ -136,7 +136,7 @@ for (const [where, bit] of places) {
   });
 }
 
-test('a state machine may put an error of its own around that of the store', async () => {
+test("detects corruption even if the state machine wraps the store's error", async () => {
   const fileSystem = await diskOfNode();
   fileSystem.flipBit(newestPath, 8 * 250);
   const inner = new FakeStateMachine();
@@ -151,7 +151,7 @@ test('a state machine may put an error of its own around that of the store', asy
   assert.deepEqual(inner.state, all);
 });
 
-test('a failure that is no damage stops the start, and the snapshot stays where it is', async () => {
+test('fails on an error other than corruption, and leaves the snapshot in place', async () => {
   const fileSystem = await diskOfNode();
   const stateMachine = new FakeStateMachine();
   stateMachine.gate.failNext('restore');
@@ -159,7 +159,7 @@ test('a failure that is no damage stops the start, and the snapshot stays where 
   assert.ok(fileSystem.filePaths().includes(newestPath));
 });
 
-test('a store that keeps no older snapshots reports the damage as it is', async () => {
+test("fails with the store's own error if the store cannot fall back to an older snapshot", async () => {
   const fileSystem = await diskOfNode();
   fileSystem.flipBit(newestPath, 8 * 250);
   const wrap = (store: SnapshotStore): SnapshotStore => ({

@@ -1,4 +1,4 @@
-/** How log, snapshot and state machine of a node are brought in line at its start. */
+/** The initial state that a start derives from the log, the snapshot and the state machine. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
@@ -23,7 +23,7 @@ interface Stored {
   readonly purged?: LogId;
   readonly committed?: LogId;
   readonly hardState?: HardState;
-  /** A snapshot of a state machine that applied these. */
+  /** The entries that the stored snapshot covers. */
   readonly snapshotOf?: readonly Entry[];
 }
 
@@ -31,7 +31,7 @@ function membersAt(term: Term, index: number, voters: readonly NodeId[]): Entry 
   return membershipEntry(logId(term, index), 0, membershipOf(voters));
 }
 
-/** The entry of the index in the state machine's own past; its content is of no matter here. */
+/** An entry that the state machine has applied. Its content does not matter here. */
 const blankAt = (term: Term, index: number): Entry => ({ ...entryOf(term, index), kind: 'blank' });
 
 async function makeStateMachine(applied: readonly Entry[]): Promise<StateMachine<unknown, unknown>> {
@@ -63,7 +63,7 @@ async function makeSnapshotStore(snapshotOf: readonly Entry[]): Promise<MemSnaps
 
 interface Loaded {
   readonly initial: InitialState;
-  /** The state that a core starts with from it. */
+  /** The state of a core that is created from `initial`. */
   readonly state: CoreState;
   readonly logStore: MemLogStore;
   readonly stateMachine: StateMachine<unknown, unknown>;
@@ -105,14 +105,14 @@ function votersOf({ membership }: CoreState): { committed: unknown; effective: u
 const APPLIED = [blankAt(1, 1), membersAt(1, 2, [3, 4, 5])];
 
 describe('memberships', () => {
-  test('D-01 empty stores know of none', async () => {
+  test('D-01 finds no membership in empty stores', async () => {
     const { initial, state, logStore } = await load({});
     assert.deepEqual(initial.logMemberships, []);
     assert.deepEqual(votersOf(state), { committed: null, effective: null });
     assert.deepEqual(await logStore.read(1, 2, 100), []);
   });
 
-  test('D-02 those of the log behind the applied state are found, oldest first', async () => {
+  test('D-02 finds the memberships after the applied entry, oldest first', async () => {
     const find = async (stored: Stored): Promise<unknown> => {
       const { initial } = await load({
         hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null },
@@ -123,7 +123,7 @@ describe('memberships', () => {
     assert.deepEqual(await find({ applied: APPLIED }), []);
     const first = membersAt(1, 1, [1, 2, 3]);
     assert.deepEqual(await find({ log: [first] }), [[1, 2, 3]]);
-    // The state machine is further: what it applied does not come from the log.
+    // The state machine is ahead of the log, so the entries that it has applied are not read.
     assert.deepEqual(await find({ log: [first], applied: APPLIED }), []);
     const third = [first, entryOf(1, 2), membersAt(1, 3, [7, 8, 9]), entryOf(1, 4)];
     assert.deepEqual(await find({ log: third }), [
@@ -138,7 +138,7 @@ describe('memberships', () => {
     ]);
   });
 
-  test('D-04 one in the log alone is effective, not committed', async () => {
+  test('D-04 treats a membership that is only in the log as effective, but not committed', async () => {
     const { state } = await load({
       hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null },
       log: [membersAt(1, 1, [1, 2, 3])],
@@ -146,7 +146,7 @@ describe('memberships', () => {
     assert.deepEqual(votersOf(state), { committed: null, effective: [1, 2, 3] });
   });
 
-  test('D-05 one in the state machine alone is committed and effective', async () => {
+  test('D-05 treats a membership that is only in the state machine as committed and effective', async () => {
     const { state } = await load({
       hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null },
       applied: APPLIED,
@@ -154,7 +154,7 @@ describe('memberships', () => {
     assert.deepEqual(votersOf(state), { committed: [3, 4, 5], effective: [3, 4, 5] });
   });
 
-  test('D-07 one behind the applied state is effective, that of the state machine committed', async () => {
+  test("D-07 treats the log's newer membership as effective, and the state machine's as committed", async () => {
     const log = [membersAt(1, 1, [1, 2, 3]), entryOf(1, 2), membersAt(1, 3, [7, 8, 9])];
     const { state } = await load({
       hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null },
@@ -166,7 +166,7 @@ describe('memberships', () => {
 });
 
 describe('positions', () => {
-  test('D-09 empty stores give the state of a new node', async () => {
+  test('D-09 returns the state of a new node for empty stores', async () => {
     const { initial } = await load({});
     assert.deepEqual(initial.hardState, { term: 0, votedFor: null, promiseMs: 0, lostUpTo: null });
     for (const position of [initial.last, initial.purged, initial.committed, initial.applied, initial.snapshot]) {
@@ -174,7 +174,7 @@ describe('positions', () => {
     }
   });
 
-  test('D-09 vote, log and applied state are found as they were left', async () => {
+  test('D-09 returns the stored vote, log bounds and applied entry', async () => {
     const log = [entryOf(1, 1), entryOf(1, 2), entryOf(3, 3)];
     const applied = [blankAt(1, 1), blankAt(1, 2)];
     const { initial, state } = await load({
@@ -188,7 +188,7 @@ describe('positions', () => {
   });
 });
 
-test('the terms of a log are found as by reading all of it', async () => {
+test('finds the same term boundaries by binary search as by a full scan', async () => {
   const runs = fc.array(fc.tuple(fc.integer({ min: 1, max: 3 }), fc.integer({ min: 1, max: 20 })), { maxLength: 8 });
   await fc.assert(
     fc.asyncProperty(runs, fc.integer({ min: 0, max: 5 }), async (steps, purgedIndex) => {

@@ -35,7 +35,7 @@ async function load({ log = new FakeLogStore(), logStore = log, snapshots = new 
   return { initial, stateMachine, log };
 }
 
-/** A closed log of these terms from `fromIndex` on. */
+/** Returns a closed log with one entry of each given term, starting after `purged`. */
 async function logOf(terms: readonly number[], purged: LogId = logId(0, 0)): Promise<FakeLogStore> {
   const log = new FakeLogStore();
   await log.open(OPEN);
@@ -65,12 +65,12 @@ async function snapshotAt(id: LogId): Promise<FakeSnapshotStore> {
   return snapshots;
 }
 
-test('empty stores make a node that knows nothing', async () => {
+test('returns an empty initial state for empty stores', async () => {
   const { initial } = await load({});
   assert.deepEqual([initial.last, initial.applied, initial.boundaries], [logId(0, 0), logId(0, 0), []]);
 });
 
-test('a state ahead of its log is refused, unless it came with a snapshot: then the log is cut', async () => {
+test('rejects a state that is ahead of the log, unless a snapshot ends there, and then discards the log', async () => {
   await assert.rejects(load({ log: await logOf([1, 1, 2]), applied: logId(2, 9) }), /an older copy/);
   const snapshots = await snapshotAt(logId(2, 9));
   const { initial, log } = await load({ log: await logOf([1, 1, 2]), snapshots, applied: logId(2, 9) });
@@ -82,7 +82,7 @@ test('a state ahead of its log is refused, unless it came with a snapshot: then 
   );
 });
 
-test('a state behind the start of the log leaves a hole that nothing can fill', async () => {
+test('rejects a gap between the state and the start of the log', async () => {
   const log = await logOf([2, 2], logId(2, 5));
   await assert.rejects(load({ log, applied: logId(1, 3) }), (error) => {
     assert.ok(error instanceof CorruptionError);
@@ -91,7 +91,7 @@ test('a state behind the start of the log leaves a hole that nothing can fill', 
   });
 });
 
-test('a snapshot fills the hole', async () => {
+test('restores a snapshot that fills the gap', async () => {
   const log = await logOf([2, 2], logId(2, 5));
   const snapshots = await snapshotAt(logId(2, 5));
   const { initial, stateMachine } = await load({ log, snapshots, applied: logId(1, 3) });
@@ -99,14 +99,14 @@ test('a snapshot fills the hole', async () => {
   assert.equal(snapshots.openReaders, 0);
 });
 
-test('a snapshot that fails to restore is let go, and the failure is told', async () => {
+test('closes the snapshot reader and fails if the restore fails', async () => {
   const snapshots = await snapshotAt(logId(2, 5));
   snapshots.gate.failNext('read');
   await assert.rejects(load({ snapshots }), /injected/);
   assert.equal(snapshots.openReaders, 0);
 });
 
-test('a snapshot that vanished after the start found it is corruption', async () => {
+test('fails with CORRUPTION if the snapshot disappears after the store was opened', async () => {
   const snapshots = await snapshotAt(logId(2, 5));
   const stateMachine = new FakeStateMachine();
   const log = new FakeLogStore();
@@ -122,7 +122,7 @@ test('a snapshot that vanished after the start found it is corruption', async ()
   await assert.rejects(loadInitialState({ ...parts, snapshotStore: empty }), CorruptionError);
 });
 
-test('a snapshot whose installation was interrupted takes the place of the log that disagrees with it', async () => {
+test('discards a log that contradicts a snapshot whose installation was interrupted', async () => {
   const snapshots = await snapshotAt(logId(3, 3));
   const { initial, log, stateMachine } = await load({ log: await logOf([1, 1, 2, 2, 2]), snapshots });
   assert.deepEqual(stateMachine.applied().lastApplied, logId(3, 3));
@@ -130,22 +130,22 @@ test('a snapshot whose installation was interrupted takes the place of the log t
   await log.append(entries(3, 4, 5));
 });
 
-test('entries after a snapshot that agrees with the log stay', async () => {
+test('keeps the entries after a snapshot that agrees with the log', async () => {
   const snapshots = await snapshotAt(logId(2, 3));
   const { initial } = await load({ log: await logOf([1, 1, 2, 2, 2]), snapshots });
   assert.deepEqual([initial.last, initial.applied], [logId(2, 5), logId(2, 3)]);
 });
 
-test('a log that was purged to something else than the snapshot covers is of another node', async () => {
+test("rejects a log that is purged up to a different entry than the snapshot's last", async () => {
   const snapshots = await snapshotAt(logId(3, 5));
   await assert.rejects(load({ log: await logOf([3], logId(2, 5)), snapshots }), CorruptionError);
 });
 
 for (const [what, log, applied] of [
   ['in the log', logOf([1, 1, 2, 2]), logId(1, 3)],
-  ['at its start', logOf([3], logId(2, 5)), logId(1, 5)],
+  ['at the start of the log', logOf([3], logId(2, 5)), logId(1, 5)],
 ] as const) {
-  test(`a state that disagrees with what is ${what} is of another node`, async () => {
+  test(`rejects a state that contradicts the log ID ${what}`, async () => {
     await assert.rejects(load({ log: await log, applied }), (error) => {
       assert.ok(error instanceof CorruptionError);
       assert.match(error.message, /do not belong to the same node/);
@@ -156,9 +156,9 @@ for (const [what, log, applied] of [
 
 for (const [what, shrink] of [
   ['ends early', (index: number) => index < 6],
-  ['lacks one in the middle', (index: number) => index !== 5],
+  ['lacks an entry in the middle', (index: number) => index !== 5],
 ] as const) {
-  test(`a log that ${what} is corruption, not a shorter log`, async () => {
+  test(`fails with CORRUPTION if the log ${what}`, async () => {
     const log = await logOf([1, 1, 1, 1, 1, 1, 1, 1]);
     const logStore = override<LogStore>(log, {
       read: async (fromIndex, toIndex, maxBytes) => {
@@ -170,7 +170,7 @@ for (const [what, shrink] of [
   });
 }
 
-test('memberships after the applied state are found, oldest first, and the newest time', async () => {
+test('finds the memberships after the applied entry, oldest first, and the latest timestamp', async () => {
   const log = await logOf([1, 1]);
   await log.open(OPEN);
   const membership: Membership = { configs: [[1]], nodes: new Map([[1, basicNode(1)]]), retainRemoved: false };
@@ -185,7 +185,7 @@ test('memberships after the applied state are found, oldest first, and the newes
   assert.equal(initial.lastTimeMs, 60);
 });
 
-test('the boundaries of terms are found with few reads', async () => {
+test('finds the term boundaries with few reads', async () => {
   const terms = [...Array<number>(300).fill(1), ...Array<number>(5).fill(4), 5, ...Array<number>(700).fill(9)];
   const log = await logOf(terms, logId(1, 10));
   await log.open(OPEN);
@@ -194,7 +194,7 @@ test('the boundaries of terms are found with few reads', async () => {
   assert.ok(log.gate.count('read') < 60, `${log.gate.count('read')} reads`);
 });
 
-test('what is known to be committed is applied at start, in slices, and the rest is not', async () => {
+test('applies exactly the entries that are known to be committed, in batches', async () => {
   const log = await logOf(Array.from({ length: 1000 }, () => 1));
   await log.open(OPEN);
   await log.saveCommitted(logId(1, 900));
@@ -212,7 +212,7 @@ for (const [what, committed] of [
   ['beyond the log', logId(1, 9)],
   ['of entries that were replaced', logId(1, 5)],
 ] as const) {
-  test(`a committed position ${what} applies nothing`, async () => {
+  test(`applies nothing for a commit position ${what}`, async () => {
     const log = await logOf([1, 1, 1, 2, 2]);
     await log.open(OPEN);
     await log.saveCommitted(committed);
@@ -222,7 +222,7 @@ for (const [what, committed] of [
   });
 }
 
-test('a state machine that answers too few results at start is not trusted', async () => {
+test('fails if the state machine returns too few results during the replay', async () => {
   const log = await logOf([1, 1, 1]);
   await log.open(OPEN);
   await log.saveCommitted(logId(1, 3));

@@ -13,14 +13,14 @@ const OPEN = { nodeId: 1, clusterName: 'test', newInstanceId: 'i' };
 const LAST = 1000;
 
 interface Start {
-  /** `null`: the process was killed before. */
+  /** `null` if the process was killed before it had started. */
   readonly initial: StartState | null;
   readonly stateMachine: FakeStateMachine;
   readonly progress: readonly StartProgress[];
   readonly logger: RecordingLogger;
 }
 
-/** Every start is a process of its own: of one that was killed only the stores are left. */
+/** Each start simulates a new process: only the stores survive a kill. */
 class SlowNode {
   readonly log = new FakeLogStore();
   readonly snapshots = new FakeSnapshotStore();
@@ -33,8 +33,8 @@ class SlowNode {
     return this;
   }
 
-  /** Every entry takes 100 ms; the process is killed when it has not started after so long. */
-  async start(patienceMs: number, prepare?: (machine: FakeStateMachine, time: FakeTime) => void): Promise<Start> {
+  /** Each entry takes 100 ms to apply. The process is killed if it has not started within `timeoutMs`. */
+  async start(timeoutMs: number, prepare?: (machine: FakeStateMachine, time: FakeTime) => void): Promise<Start> {
     const time = new FakeTime();
     const stateMachine = new FakeStateMachine();
     stateMachine.onApply = () => time.spend(100);
@@ -44,11 +44,16 @@ class SlowNode {
     await this.snapshots.close();
     const found = { logState: await this.log.open(OPEN), snapshot: await this.snapshots.open() };
     const stores = { logStore: this.log, snapshotStore: this.snapshots, stateMachine };
-    const own = { clock: time, timers: time, logger, onStartProgress: (told: StartProgress) => progress.push(told) };
+    const own = {
+      clock: time,
+      timers: time,
+      logger,
+      onStartProgress: (update: StartProgress) => progress.push(update),
+    };
     await stateMachine.open();
     const parts = { ...START_PORTS, ...own, ...found, ...stores };
     const starting = watch(loadInitialState(parts));
-    while (starting.result === null && time.nowMs() < patienceMs) {
+    while (starting.result === null && time.nowMs() < timeoutMs) {
       await time.runTurn();
     }
     if (starting.result?.status === 'rejected') {
@@ -59,12 +64,12 @@ class SlowNode {
   }
 }
 
-test('a node that is killed again and again while it applies a long log gets there', async () => {
+test('eventually starts if it is killed repeatedly during a long replay', async () => {
   const node = await new SlowNode().fill();
   let starts = 1;
   let start = await node.start(30_000);
   for (; start.initial === null; starts += 1) {
-    assert.ok(starts < 10, 'it begins anew each time');
+    assert.ok(starts < 10, 'every start replays the same entries');
     start = await node.start(30_000);
   }
   assert.ok(starts > 1);
@@ -73,7 +78,7 @@ test('a node that is killed again and again while it applies a long log gets the
   assert.ok(snapshot.index > 0 && snapshotBytes > 0);
 });
 
-test('a start that takes long says how far it is, in the log not too often', async () => {
+test('reports the progress of a slow start, and logs it less often', async () => {
   const node = await new SlowNode().fill();
   const { progress, logger, initial } = await node.start(Number.POSITIVE_INFINITY);
   assert.equal(initial?.applied.index, LAST);
@@ -84,7 +89,7 @@ test('a start that takes long says how far it is, in the log not too often', asy
   assert.match(logger.lines[0]?.message ?? '', /^node 1 is starting: \d+ of 1000 entries of its log are applied$/);
 });
 
-test('a state that can not be encoded does not keep the node from starting', async () => {
+test('starts even if the state cannot be encoded for a checkpoint', async () => {
   const node = await new SlowNode().fill();
   const { initial, logger } = await node.start(Number.POSITIVE_INFINITY, ({ gate }) => {
     gate.failNext('snapshot', new Error('a function in the state'));
@@ -93,13 +98,13 @@ test('a state that can not be encoded does not keep the node from starting', asy
   assert.equal(logger.lines.filter(({ level }) => level === 'warn').length, 1);
 });
 
-test('a disk that refuses the snapshot ends the start', async () => {
+test('fails to start if the disk rejects a checkpoint', async () => {
   const node = await new SlowNode().fill();
   node.snapshots.gate.failNext('write', new Error('the disk is full'));
   await assert.rejects(node.start(Number.POSITIVE_INFINITY), /the disk is full/);
 });
 
-test('restoring a snapshot that takes long is told too', async () => {
+test('reports the progress of a slow restore', async () => {
   const node = await new SlowNode().fill();
   const { initial } = await node.start(Number.POSITIVE_INFINITY);
   const { progress } = await node.start(Number.POSITIVE_INFINITY, (machine, time) => {

@@ -23,7 +23,7 @@ const HEADER: BackupHeader = {
   entryCount: 7,
 };
 
-/** What every later release must be able to read. */
+/** Encoded frames that every later release must be able to read. */
 const GOLDEN: readonly (readonly [BackupFrame, string])[] = [
   [
     { type: 'header', header: HEADER },
@@ -40,36 +40,36 @@ const GOLDEN: readonly (readonly [BackupFrame, string])[] = [
   ],
 ];
 
-const damage = (problem: string): CorruptionError => new CorruptionError(problem);
+const corrupt = (problem: string): CorruptionError => new CorruptionError(problem);
 
-describe('the format of a backup', () => {
+describe('the backup format', () => {
   for (const [frame, golden] of GOLDEN) {
-    test(`is that of version 1: ${frame.type}`, () => {
+    test(`matches the golden bytes of version 1: ${frame.type}`, () => {
       assert.equal(Buffer.concat(encodeFrame(frame)).toString('hex'), golden);
-      assert.deepEqual(plain(decodeFrame(Buffer.from(golden, 'hex'), damage)), plain(frame));
+      assert.deepEqual(plain(decodeFrame(Buffer.from(golden, 'hex'), corrupt)), plain(frame));
     });
 
-    test(`has no byte that may be another one: ${frame.type}`, () => {
+    test(`detects any changed byte and any truncation: ${frame.type}`, () => {
       const bytes = Buffer.concat(encodeFrame(frame));
       for (let at = 0; at < bytes.byteLength; at++) {
         const changed = Buffer.from(bytes);
         changed[at] = (changed[at] ?? 0) ^ 0x10;
-        assert.throws(() => decodeFrame(changed, damage), CorruptionError, `byte ${at}`);
-        assert.throws(() => decodeFrame(bytes.subarray(0, at), damage), CorruptionError, `cut at ${at}`);
+        assert.throws(() => decodeFrame(changed, corrupt), CorruptionError, `byte ${at}`);
+        assert.throws(() => decodeFrame(bytes.subarray(0, at), corrupt), CorruptionError, `cut at ${at}`);
       }
     });
   }
 });
 
-async function makePlace(t: TestContext): Promise<string> {
+async function makeDirectory(t: TestContext): Promise<string> {
   const path = await mkdtemp(join(tmpdir(), 'zlayer-backup-'));
   t.after(() => rm(path, { recursive: true }));
   return path;
 }
 
-describe('the writer of a backup', () => {
-  test('writes what the reader reads', async (t) => {
-    const path = join(await makePlace(t), 'backup');
+describe('BackupWriter and BackupReader', () => {
+  test('round-trip a backup', async (t) => {
+    const path = join(await makeDirectory(t), 'backup');
     const writer = await BackupWriter.create(systemFileSystem, path);
     await writer.writeHeader({ ...HEADER, lastLogId: logId(2, 2), entryCount: 2 });
     for (const index of [1, 2]) {
@@ -87,8 +87,8 @@ describe('the writer of a backup', () => {
     await reader.close();
   });
 
-  test('the reader refuses entries with a gap and an end before the announced one', async (t) => {
-    const directory = await makePlace(t);
+  test("reject entries that have a gap or end before the header's last entry", async (t) => {
+    const directory = await makeDirectory(t);
     for (const [name, indexes] of [
       ['gap', [1, 3]],
       ['short', [1]],
@@ -110,8 +110,8 @@ describe('the writer of a backup', () => {
   });
 
   for (const call of ['write', 'sync', 'rename'] as const) {
-    test(`says what to do when the disk is full, and leaves nothing: ${call}`, async (t) => {
-      const directory = await makePlace(t);
+    test(`report a full disk, and leave no file behind: ${call}`, async (t) => {
+      const directory = await makeDirectory(t);
       const writer = await BackupWriter.create(failingAt(call), join(directory, 'backup'));
       await assert.rejects(
         async () => {
@@ -129,7 +129,7 @@ describe('the writer of a backup', () => {
   }
 });
 
-/** The real file system, but for one call that finds no room. */
+/** The real file system, except that one kind of call fails with ENOSPC. */
 function failingAt(call: 'write' | 'sync' | 'rename'): FileSystem {
   const fail = async (): Promise<never> => {
     throw Object.assign(new Error('ENOSPC: no space left on device'), { code: 'ENOSPC', syscall: call });
@@ -151,7 +151,7 @@ function failingAt(call: 'write' | 'sync' | 'rename'): FileSystem {
   };
 }
 
-/** Bytes compare by what is in them, whatever view they are. */
+/** Converts the bytes to an array, so that a `Buffer` and a `Uint8Array` compare equal. */
 function plain(frame: BackupFrame): object {
   return 'bytes' in frame ? { ...frame, bytes: [...frame.bytes] } : frame;
 }

@@ -8,11 +8,11 @@ import { inspectStorage, verifyStorage } from '../../src/offline/inspect.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
 import { addressOf, compact, contentOf, Workspace, write } from './durable-cluster.ts';
 
-/** For a new cluster on the workspace of the old one. */
+/** The ID and address of the restored node. */
 const NEW = { nodeId: 1, address: addressOf(1) };
 
 describe('backupStorage and restoreBackup', () => {
-  test('bring back snapshot and entries, with the memberships in the tail taken out', async (t) => {
+  test('restore the snapshot and the entries, and replace old membership entries by blank ones', async (t) => {
     const workspace = await Workspace.prepare(t);
     const first = await workspace.single(30);
     await write(first.node, 12, 'in the snapshot');
@@ -55,7 +55,7 @@ describe('backupStorage and restoreBackup', () => {
     await node.propose({ key: 'new', value: 1 });
   });
 
-  test('a restored cluster refuses the old nodes and takes new ones, by snapshot too', async (t) => {
+  test('create a cluster that rejects the old nodes and accepts new ones, including by snapshot', async (t) => {
     const workspace = await Workspace.prepare(t);
     const all = await workspace.three();
     await write(all[0].node, 30);
@@ -75,7 +75,7 @@ describe('backupStorage and restoreBackup', () => {
       return error instanceof PeerRefusedError && error.reason === 'cluster';
     });
     await workspace.stop(old);
-    // The ids of lost nodes, with new stores: the first bytes they get are those of the old cluster's snapshot.
+    // The old IDs with new stores. The first thing that they receive is the restored snapshot.
     const second = await workspace.start(2, { directory: workspace.at('new-2') });
     const third = await workspace.start(3, { directory: workspace.at('new-3') });
     await node.addVoter(2, addressOf(2));
@@ -90,7 +90,7 @@ describe('backupStorage and restoreBackup', () => {
     await write(second.node, 6);
   });
 
-  test('a running node under load is backed up as it was at one moment', async (t) => {
+  test('capture a consistent state of a running node under load', async (t) => {
     const workspace = await Workspace.prepare(t);
     const config = { snapshotLogsSinceLast: 60, maxInSnapshotLogToKeep: 10 };
     const { node } = await workspace.single(10, { config });
@@ -121,7 +121,7 @@ describe('backupStorage and restoreBackup', () => {
     }
   });
 
-  test('go back to a position, as before a request that did harm, where the log reaches', async (t) => {
+  test('restore to an earlier index that the log still has', async (t) => {
     const workspace = await Workspace.prepare(t);
     const { node } = await workspace.single(20, { config: { maxInSnapshotLogToKeep: 1000 } });
     await node.raft.trigger().snapshot();
@@ -145,7 +145,7 @@ describe('backupStorage and restoreBackup', () => {
     assert.equal(restored.state().get('k'), 25);
   });
 
-  test('a damaged newest snapshot is passed over when the log reaches back to the one before', async (t) => {
+  test('skip a corrupt newest snapshot if the log reaches back to the previous one', async (t) => {
     const workspace = await Workspace.prepare(t);
     const config = { maxInSnapshotLogToKeep: 1000 };
     const running = await workspace.single(20, { config });
@@ -167,7 +167,7 @@ describe('backupStorage and restoreBackup', () => {
     );
   });
 
-  test('refuses to back up what no sound snapshot covers', async (t) => {
+  test('reject a backup if no intact snapshot covers the purged entries', async (t) => {
     const workspace = await Workspace.prepare(t);
     const running = await workspace.single(20);
     await compact(running.node);
@@ -181,32 +181,32 @@ describe('backupStorage and restoreBackup', () => {
     assert.deepEqual(await readdir(workspace.path), ['node-1']);
   });
 
-  test('every damage to a backup is refused, and leaves no directory behind', async (t) => {
+  test('reject any corruption of a backup file, and leave no directory behind', async (t) => {
     const workspace = await Workspace.prepare(t);
     const running = await workspace.single(20);
     await compact(running.node);
     await write(running.node, 20);
     await workspace.stop(running);
-    const [directory, file, damaged] = [workspace.directory(1), workspace.at('backup'), workspace.at('damaged')];
+    const [directory, file, corrupt] = [workspace.directory(1), workspace.at('backup'), workspace.at('corrupt')];
     await backupStorage({ directory, file });
     const bytes = await readFile(file);
     const step = Math.ceil(bytes.byteLength / 60);
     for (let at = 0; at < bytes.byteLength; at += step) {
       const changed = Buffer.from(bytes);
       changed[at] = (changed[at] ?? 0) ^ (1 << (at % 8));
-      await writeFile(damaged, changed);
-      await assert.rejects(inspectBackup({ file: damaged }), isRefusal, `byte ${at}`);
-      await writeFile(damaged, bytes.subarray(0, at));
-      await assert.rejects(inspectBackup({ file: damaged }), isRefusal, `cut at ${at}`);
+      await writeFile(corrupt, changed);
+      await assert.rejects(inspectBackup({ file: corrupt }), isRejection, `byte ${at}`);
+      await writeFile(corrupt, bytes.subarray(0, at));
+      await assert.rejects(inspectBackup({ file: corrupt }), isRejection, `cut at ${at}`);
     }
-    await writeFile(damaged, Buffer.concat([bytes, Buffer.from([0])]));
-    await assert.rejects(inspectBackup({ file: damaged }), isRefusal);
-    await writeFile(damaged, bytes.subarray(0, -30));
-    await assert.rejects(restoreBackup({ file: damaged, directory: workspace.at('restored'), ...NEW }), isRefusal);
-    assert.deepEqual((await readdir(workspace.path)).sort(), ['backup', 'damaged', 'node-1']);
+    await writeFile(corrupt, Buffer.concat([bytes, Buffer.from([0])]));
+    await assert.rejects(inspectBackup({ file: corrupt }), isRejection);
+    await writeFile(corrupt, bytes.subarray(0, -30));
+    await assert.rejects(restoreBackup({ file: corrupt, directory: workspace.at('restored'), ...NEW }), isRejection);
+    assert.deepEqual((await readdir(workspace.path)).sort(), ['backup', 'corrupt', 'node-1']);
   });
 
-  test('dry runs write nothing and say what would be written', async (t) => {
+  test('return a report and write nothing in a dry run', async (t) => {
     const workspace = await Workspace.prepare(t);
     const running = await workspace.single(20);
     await compact(running.node);
@@ -225,7 +225,7 @@ describe('backupStorage and restoreBackup', () => {
     assert.deepEqual((await readdir(workspace.path)).sort(), ['backup', 'node-1']);
   });
 
-  test('nothing that exists is overwritten', async (t) => {
+  test('never overwrite an existing file or directory', async (t) => {
     const workspace = await Workspace.prepare(t);
     await workspace.stop(await workspace.single(5));
     const [directory, file] = [workspace.directory(1), workspace.at('backup')];
@@ -242,7 +242,7 @@ describe('backupStorage and restoreBackup', () => {
     await assert.rejects(restoreBackup({ file, directory: workspace.at('x'), nodeId: 1, address: ' ' }), TypeError);
   });
 
-  test('an aborted call ends with the reason and leaves nothing behind', async (t) => {
+  test('reject with the abort reason, and leave nothing behind', async (t) => {
     const workspace = await Workspace.prepare(t);
     const running = await workspace.single(20);
     await compact(running.node);
@@ -257,7 +257,7 @@ describe('backupStorage and restoreBackup', () => {
     assert.deepEqual((await readdir(workspace.path)).sort(), ['backup', 'node-1']);
   });
 
-  test('a node that never committed anything has nothing to back up, and its name has to fit', async (t) => {
+  test('reject a node without committed entries, and can rename the cluster', async (t) => {
     const workspace = await Workspace.prepare(t);
     await workspace.stop(await workspace.start(1));
     await assert.rejects(
@@ -274,7 +274,7 @@ describe('backupStorage and restoreBackup', () => {
   });
 });
 
-function isRefusal(error: unknown): boolean {
+function isRejection(error: unknown): boolean {
   return error instanceof CorruptionError || error instanceof StorageError;
 }
 

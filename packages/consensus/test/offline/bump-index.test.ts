@@ -33,7 +33,7 @@ async function writeOne(node: KvNode): Promise<{ term: number; index: number }> 
 }
 
 describe('after a recovery', () => {
-  test('indexes and terms increase, also when one backup is restored twice and a restored cluster again', async (t) => {
+  test('indexes and terms increase, even if a backup is restored twice or a restored cluster is restored again', async (t) => {
     const workspace = await prepareBackup(t);
     let last = { term: 0, index: 0 };
     const files = ['backup', 'backup', 'backup-1', 'backup-1', 'backup'];
@@ -143,7 +143,7 @@ describe('bumpIndex', () => {
     assert.deepEqual((await node.changes({ from: 1 }).next()).value.request, { key: 'k', value: 1 });
   });
 
-  test('is rejected when it, or the clock, is not above the log or leaves no room', async (t) => {
+  test('is rejected if it, or the clock, is not above the last index or is too large', async (t) => {
     const workspace = await prepareBackup(t);
     for (const bumpIndex of [12, COUNTER_MAX]) {
       await assert.rejects(restore(workspace, 'restored', { bumpIndex }), /^RangeError: bumpIndex \d+ must be above/);

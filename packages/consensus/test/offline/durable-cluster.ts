@@ -1,4 +1,4 @@
-/** Whole nodes on real directories, for tests of the tools that look at these. */
+/** Complete nodes on real data directories, for the tests of the offline tools. */
 import { mkdtemp, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -31,13 +31,13 @@ export interface StartOptions {
   readonly id: NodeId;
   readonly directory: string;
   readonly config?: Partial<ConsensusConfig>;
-  /** Default: the one that belongs to the id. */
+  /** Default: `addressOf(id)`. */
   readonly address?: string;
-  /** Runs before each request is applied; what it throws stops the node. */
+  /** Runs before each request is applied. If it throws, the node stops. */
   readonly onApply?: (request: Put) => void;
 }
 
-/** A place for directories, gone after the test, and nodes that are stopped before that. */
+/** A temporary directory and the nodes that run in it. After the test, the nodes are stopped and it is removed. */
 export class Workspace {
   readonly path: string;
   readonly hub: MemHub = new MemHub({ timers: systemTimers, random: systemRandom });
@@ -57,7 +57,7 @@ export class Workspace {
     return join(this.path, name);
   }
 
-  /** The directory of node `id`, unless a test names another. */
+  /** The default data directory of node `id`. */
   directory(id: NodeId): string {
     return this.at(`node-${id}`);
   }
@@ -88,7 +88,7 @@ export class Workspace {
     return { node, state: () => stateMachine.state };
   }
 
-  /** A node alone, with `count` writes: `k` has the values from 1 to `count`, the last of which stays. */
+  /** Starts a single-node cluster and sets `k` to each value from 1 to `count`. */
   async single(count: number, options: Partial<StartOptions> = {}): Promise<Running> {
     const running = await this.start(1, options);
     await running.node.bootstrap();
@@ -96,7 +96,7 @@ export class Workspace {
     return running;
   }
 
-  /** Three voters; the first leads. */
+  /** Starts three voters. The first one is the leader. */
   async three(options: Partial<StartOptions> = {}): Promise<readonly [Running, Running, Running]> {
     const first = await this.start(1, options);
     const second = await this.start(2, options);
@@ -107,7 +107,7 @@ export class Workspace {
     return [first, second, third];
   }
 
-  /** The node is stopped at the end of the test, if it still runs. */
+  /** Registers a node to be stopped at the end of the test. */
   own(node: KvNode): void {
     this.#nodes.add(node);
   }
@@ -138,7 +138,7 @@ export interface DiskNode {
   readonly valueAt: (key: string) => number | undefined;
 }
 
-/** A node whose state is on the disk too: with the rest, or elsewhere. */
+/** Starts a node with an LMDB state, in its data directory or in `stateDirectory`. */
 export async function startOnDisk(
   workspace: Workspace,
   id: NodeId,
@@ -160,14 +160,14 @@ export async function startOnDisk(
   return { node, valueAt: (key) => stateMachine.read((view) => view.table<string, number>('values').get(key)) };
 }
 
-/** One after the other. */
+/** Sets `key` to each value from 1 to `count`, one write at a time. */
 export async function write(node: KvNode, count: number, key: string = 'k'): Promise<void> {
   for (let value = 1; value <= count; value += 1) {
     await node.propose({ key, value });
   }
 }
 
-/** Takes a snapshot and drops all entries that it covers. */
+/** Builds a snapshot and purges all entries that it covers. */
 export async function compact(node: KvNode): Promise<void> {
   const { lastApplied } = node.metrics();
   if (lastApplied === null) {
@@ -179,7 +179,7 @@ export async function compact(node: KvNode): Promise<void> {
   await node.wait(5000).purged(lastApplied);
 }
 
-/** As a node that is killed right after a snapshot of a peer is on its disk: state and log are still the old ones. */
+/** Simulates a node that is killed right after it has stored a peer's snapshot, before its state and log change. */
 export async function receiveSnapshot({ from, to }: { readonly from: string; readonly to: string }): Promise<void> {
   const snapshots = new FileSnapshotStore({ directory: join(from, 'snapshots') });
   const storage = await openDurableStorage({ directory: to });
@@ -203,7 +203,7 @@ export async function receiveSnapshot({ from, to }: { readonly from: string; rea
   await snapshots.close();
 }
 
-/** Every file with its content, but for locks, and the table of readers that LMDB keeps beside its data. */
+/** Returns the contents of every file, except lock files and LMDB's reader table. */
 export async function contentOf(directory: string): Promise<ReadonlyMap<string, string>> {
   const content = new Map<string, string>();
   for (const name of (await readdir(directory, { recursive: true })).sort()) {

@@ -1,4 +1,5 @@
-/** Logs, snapshots and states that do not belong together: how they come about, and what a node says. */
+/** Logs, snapshots and states that do not belong together. */
+
 import assert from 'node:assert/strict';
 import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -10,37 +11,37 @@ import { restoreBackup } from '../../src/offline/restore.ts';
 import { addressOf, compact, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 describe('a node whose log has lost all its files', () => {
-  test('is refused, changes nothing, and has all its writes when they are put back', async (t) => {
+  test('fails to start, changes nothing, and has all its writes once the files are put back', async (t) => {
     const workspace = await Workspace.prepare(t);
     const [directory, aside] = [workspace.directory(1), workspace.at('aside')];
     const log = join(directory, 'log');
     await workspace.stop(await workspace.single(5));
-    const refusal = { code: 'CORRUPTION', message: /all files in .*log are missing.*: put them back, or empty/ };
+    const rejection = { code: 'CORRUPTION', message: /all files in .*log are missing.*: put them back, or empty/ };
     await rename(log, aside);
-    await assert.rejects(workspace.start(1), refusal);
+    await assert.rejects(workspace.start(1), rejection);
     await mkdir(log);
-    await assert.rejects(workspace.start(1), refusal);
+    await assert.rejects(workspace.start(1), rejection);
     assert.deepEqual(await readdir(log), []);
     await rename(aside, log);
     const { node, state } = await workspace.start(1);
     assert.equal(await node.read(() => state().get('k')), 5);
   });
 
-  test('is damaged for the tools too, and not a wrong path or an empty log', async (t) => {
+  test('is reported as corrupt by the offline tools, not as a wrong path or an empty log', async (t) => {
     const workspace = await Workspace.prepare(t);
     const directory = workspace.directory(1);
     await workspace.stop(await workspace.single(5));
-    const refusal = { code: 'CORRUPTION', message: /all files in .*log are missing/ };
+    const rejection = { code: 'CORRUPTION', message: /all files in .*log are missing/ };
     await rename(join(directory, 'log', '0000000001.log'), join(directory, 'log', '0000000001.log.1'));
-    await assert.rejects(verifyStorage({ directory }), refusal);
+    await assert.rejects(verifyStorage({ directory }), rejection);
     await rm(join(directory, 'log'), { recursive: true });
-    await assert.rejects(verifyStorage({ directory }), refusal);
-    await assert.rejects(backupStorage({ directory, file: workspace.at('backup') }), refusal);
+    await assert.rejects(verifyStorage({ directory }), rejection);
+    await assert.rejects(backupStorage({ directory, file: workspace.at('backup') }), rejection);
   });
 });
 
-describe('a node refuses data that was kept beside another log', () => {
-  test('its own snapshots, when the log was emptied', async (t) => {
+describe('a node with data that belongs to another log', () => {
+  test('rejects its own snapshots after its log was deleted', async (t) => {
     const workspace = await Workspace.prepare(t);
     const directory = workspace.directory(1);
     const before = await workspace.single(5);
@@ -51,14 +52,14 @@ describe('a node refuses data that was kept beside another log', () => {
     await assert.rejects(workspace.start(1), { code: 'IDENTITY', message: /delete this node's data and add it/ });
     const { issues } = await verifyStorage({ directory });
     assert.match(issues[0]?.problem ?? '', /belongs to node 1 of cluster 'test', store/);
-    // It does so again, and starts as a new node when it is told to.
+    // It keeps rejecting them, and starts as a new node once the directory is removed.
     await assert.rejects(workspace.start(1), { code: 'IDENTITY' });
     await rm(directory, { recursive: true });
     const { node } = await workspace.start(1);
     assert.equal(node.isInitialized(), false);
   });
 
-  test('a state from before a restore, on the restored node and on one that joins it', async (t) => {
+  test('rejects a state from before a restore, on the restored node and on one that joins it', async (t) => {
     const workspace = await Workspace.prepare(t);
     const [oldState, file, restored] = [workspace.at('old-state'), workspace.at('backup'), workspace.at('restored')];
     const old = await startOnDisk(workspace, 1, workspace.directory(1), oldState);
@@ -81,7 +82,7 @@ describe('a node refuses data that was kept beside another log', () => {
     assert.equal(second.valueAt('k'), 5);
   });
 
-  test('but not its own that came from a peer as a snapshot', async (t) => {
+  test("accepts a state that it installed from a peer's snapshot", async (t) => {
     const workspace = await Workspace.prepare(t);
     const { node } = await startOnDisk(workspace, 1, workspace.directory(1));
     await node.bootstrap();

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { storageFailure } from '../../src/storage/file-io.ts';
 
-test('the cure for a full disk also fits a backup, for which no node stopped', () => {
+test('suggests a retry for a full disk, which also applies to a backup', () => {
   for (const code of ['ENOSPC', 'EDQUOT']) {
     assert.match(storageFailure('write it', '/backups', { code }).message, /, then try again$/);
   }

@@ -12,20 +12,20 @@ import { segmentName } from '../../src/storage/wal/log-format.ts';
 import { framesOf } from '../storage/wal/segment-file.ts';
 import { addressOf, compact, contentOf, receiveSnapshot, Workspace, write } from './durable-cluster.ts';
 
-/** A node that comes to rest notes what is committed: nothing is written after that. */
-async function untilNoted(directory: string, index: number): Promise<void> {
+/** Waits until the idle node has saved its commit position, after which it writes nothing more. */
+async function waitForSavedCommit(directory: string, index: number): Promise<void> {
   while ((await inspectStorage({ directory })).log.savedCommitted.index < index) {}
 }
 
 describe('inspectStorage', () => {
-  test('shows a running node, says that it runs, and changes nothing', async (t) => {
+  test('describes a running node, reports it as in use, and changes nothing', async (t) => {
     const workspace = await Workspace.prepare(t);
     const directory = workspace.directory(1);
     const running = await workspace.single(30);
     await compact(running.node);
     await write(running.node, 20);
     const { clusterId, instanceId, lastLogIndex, currentTerm } = running.node.metrics();
-    await untilNoted(directory, lastLogIndex);
+    await waitForSavedCommit(directory, lastLogIndex);
     const before = await contentOf(directory);
     const report = await inspectStorage({ directory });
     assert.deepEqual(await contentOf(directory), before);
@@ -33,7 +33,7 @@ describe('inspectStorage', () => {
     assert.deepEqual(report.identity, { nodeId: 1, instanceId, clusterId, clusterName: 'test' });
     assert.deepEqual(report.hardState, { term: currentTerm, votedFor: 1, promiseMs: 300, lostUpTo: null });
     assert.deepEqual([report.log.firstIndex, report.log.lastLogId], [33, logId(currentTerm, lastLogIndex)]);
-    // The only voter: all of its log is committed, also what was not noted as such.
+    // The whole log of the only voter is committed, regardless of the saved position.
     assert.deepEqual(report.log.committed, report.log.lastLogId);
     assert.deepEqual(
       report.snapshots.map(({ snapshot }) => snapshot.meta.lastLogId.index),
@@ -49,7 +49,7 @@ describe('inspectStorage', () => {
     assert.equal((await inspectStorage({ directory })).isInUse, false);
   });
 
-  test('shows the entries of a range', async (t) => {
+  test('returns the entries of a range', async (t) => {
     const workspace = await Workspace.prepare(t);
     const directory = workspace.directory(1);
     await workspace.stop(await workspace.single(30));
@@ -63,7 +63,7 @@ describe('inspectStorage', () => {
     assert.deepEqual(await indexesOf({ limit: 0 }), []);
   });
 
-  test('tells the committed membership from one that is not known to be committed', async (t) => {
+  test('distinguishes the committed membership from the effective one', async (t) => {
     const workspace = await Workspace.prepare(t);
     const [first, ...others] = await workspace.three();
     await write(first.node, 40);
@@ -82,21 +82,21 @@ describe('inspectStorage', () => {
     assert.equal(membership.effective.membership.configs.length, 2);
   });
 
-  test('refuses what is no data directory, and says what to name', async (t) => {
+  test('rejects a path that is not a data directory, with a remedy', async (t) => {
     const workspace = await Workspace.prepare(t);
     await workspace.stop(await workspace.single(1));
-    const refuses = (directory: string, message: RegExp) =>
+    const rejects = (directory: string, message: RegExp) =>
       assert.rejects(
         inspectStorage({ directory }),
         (error) => error instanceof StorageError && message.test(error.message),
       );
-    await refuses(workspace.at('nowhere'), /does not exist/);
-    await refuses(workspace.path, /does not contain a log/);
-    await refuses(join(workspace.directory(1), 'log'), /pass the data directory that contains it/);
+    await rejects(workspace.at('nowhere'), /does not exist/);
+    await rejects(workspace.path, /does not contain a log/);
+    await rejects(join(workspace.directory(1), 'log'), /pass the data directory that contains it/);
   });
 });
 
-/** A stopped node with a snapshot up to 12, and entries from there to 32 in groups of one. */
+/** Creates a stopped node with a snapshot at 12 and entries 13 to 32, each in a batch of its own. */
 async function prepareStopped(workspace: Workspace): Promise<string> {
   const running = await workspace.single(10);
   await compact(running.node);
@@ -114,7 +114,7 @@ async function prepareLong(workspace: Workspace): Promise<string> {
   return workspace.directory(1);
 }
 
-/** Changes the entry in the first segment, by its distance from where its record begins. */
+/** Flips a bit of an entry in the first segment, `offset` bytes after the start of its record. */
 async function changeEntry(directory: string, index: number, offset: number): Promise<void> {
   const path = join(directory, 'log', segmentName(1));
   const bytes = await readFile(path);
@@ -124,12 +124,12 @@ async function changeEntry(directory: string, index: number, offset: number): Pr
   await writeFile(path, bytes);
 }
 
-function damageOf({ issues }: VerifyReport): readonly (readonly [number | null, string])[] {
+function corruptionIn({ issues }: VerifyReport): readonly (readonly [number | null, string])[] {
   return issues.filter(({ severity }) => severity === 'corruption').map(({ index, problem }) => [index, problem]);
 }
 
 describe('verifyStorage', () => {
-  test('finds nothing on a sound directory, also while a node writes to it', async (t) => {
+  test('reports no corruption in an intact directory while a node writes to it', async (t) => {
     const workspace = await Workspace.prepare(t);
     const config = { snapshotLogsSinceLast: 40, maxInSnapshotLogToKeep: 5 };
     const { node } = await workspace.single(10, { config });
@@ -138,18 +138,18 @@ describe('verifyStorage', () => {
     const isOver = writing.then(() => true);
     while (!(await Promise.race([isOver, Promise.resolve(false)]))) {
       const report = await verifyStorage({ directory: workspace.directory(1) });
-      assert.deepEqual([damageOf(report), report.isInUse], [[], true]);
+      assert.deepEqual([corruptionIn(report), report.isInUse], [[], true]);
       runs += 1;
     }
     assert.ok(runs > 1);
   });
 
-  test('finds a flipped bit in an entry, and reads on behind it', async (t) => {
+  test('reports a flipped bit in an entry, and continues after it', async (t) => {
     const workspace = await Workspace.prepare(t);
     const directory = await prepareLong(workspace);
     await changeEntry(directory, 5, 1000);
     const report = await verifyStorage({ directory });
-    const [[index, problem] = [], ...others] = damageOf(report);
+    const [[index, problem] = [], ...others] = corruptionIn(report);
     assert.deepEqual([index, others, report.isIntact, report.entryCount], [5, [], false, 31]);
     assert.match(problem ?? '', /checksum/);
     assert.equal(report.issues[0]?.file, join(directory, 'log'));
@@ -162,27 +162,27 @@ describe('verifyStorage', () => {
     await assert.rejects(recoverQuorum({ directory, nodeId: 1 }));
   });
 
-  test('tells which entries are lost when it can not be said where they are', async (t) => {
+  test("reports the range of lost entries if a record's length is corrupt", async (t) => {
     const workspace = await Workspace.prepare(t);
     const directory = await prepareLong(workspace);
     await changeEntry(directory, 5, 11);
-    const [[index, problem] = []] = damageOf(await verifyStorage({ directory }));
+    const [[index, problem] = []] = corruptionIn(await verifyStorage({ directory }));
     assert.match(`${index}: ${problem}`, /^5: 0000000001[.]log, byte \d+: .*; lost: (entry 5|entries 5 to \d+)$/);
   });
 
-  test('finds a term that the hard state does not know', async (t) => {
+  test("reports an entry whose term is higher than the hard state's", async (t) => {
     const workspace = await Workspace.prepare(t);
     const directory = await prepareStopped(workspace);
     const { logStore, close } = await openDurableStorage({ directory });
     await logStore.open({ nodeId: 1, clusterName: 'test', newInstanceId: 'unused' });
     await logStore.append([blankEntry(logId(9, 33), 0)]);
     await close();
-    assert.deepEqual(damageOf(await verifyStorage({ directory })), [
+    assert.deepEqual(corruptionIn(await verifyStorage({ directory })), [
       [33, 'the last entry has term 9, but the hard state has term 1'],
     ]);
   });
 
-  test('finds a damaged snapshot, and that nothing else covers what was purged', async (t) => {
+  test('reports a corrupt snapshot, and the gap that it leaves', async (t) => {
     const workspace = await Workspace.prepare(t);
     const directory = await prepareStopped(workspace);
     const [name = ''] = await readdir(join(directory, 'snapshots'));
@@ -193,22 +193,22 @@ describe('verifyStorage', () => {
     await writeFile(path, bytes);
     const report = await verifyStorage({ directory });
     const [[, snapshot = ''] = [], [index, hole = ''] = []] = report.issues.map((f) => [f.index, f.problem] as const);
-    assert.deepEqual([damageOf(report).length, index, report.snapshotCount], [2, 1, 0]);
+    assert.deepEqual([corruptionIn(report).length, index, report.snapshotCount], [2, 1, 0]);
     const text = `${snapshot} ${hole}`;
     assert.match(text, /entries 1 to 12 were purged from the log, but no intact snapshot/);
     assert.match(text, /block checksum/);
   });
 
-  test('finds that the snapshots are gone', async (t) => {
+  test('reports a gap if the snapshots are missing', async (t) => {
     const workspace = await Workspace.prepare(t);
     const directory = await prepareStopped(workspace);
     await workspace.removeSnapshots(directory);
     const report = await verifyStorage({ directory });
     const problem = 'no intact snapshot or state covers them (if the state is stored elsewhere, link it as state/)';
-    assert.deepEqual(damageOf(report), [[1, `entries 1 to 12 were purged from the log, but ${problem}`]]);
+    assert.deepEqual(corruptionIn(report), [[1, `entries 1 to 12 were purged from the log, but ${problem}`]]);
   });
 
-  test('finds a log that is damaged where it ends, cut, or no log', async (t) => {
+  test('reports a last segment that is corrupt, truncated or overwritten', async (t) => {
     const workspace = await Workspace.prepare(t);
     const directory = await prepareStopped(workspace);
     const path = join(directory, 'log', segmentName(1));
@@ -216,14 +216,14 @@ describe('verifyStorage', () => {
     const [, frame] = framesOf(bytes).filter(({ type }) => type === 'entry');
     const flipped = Buffer.from(bytes);
     flipped[frame?.start ?? 0] = 0xff ^ (bytes[frame?.start ?? 0] ?? 0);
-    for (const damaged of [flipped, bytes.subarray(0, 50), Buffer.alloc(bytes.byteLength, 7)]) {
-      await writeFile(path, damaged);
+    for (const corrupt of [flipped, bytes.subarray(0, 50), Buffer.alloc(bytes.byteLength, 7)]) {
+      await writeFile(path, corrupt);
       const report = await verifyStorage({ directory });
       assert.deepEqual([report.isIntact, report.issues.length], [false, 1]);
     }
   });
 
-  test('notes what is not damage: an unfinished snapshot, one that was set aside, a write that was not finished', async (t) => {
+  test('reports unfinished snapshots, set-aside snapshots and torn writes as notes', async (t) => {
     const workspace = await Workspace.prepare(t);
     const directory = await prepareStopped(workspace);
     const snapshots = join(directory, 'snapshots');
@@ -241,7 +241,7 @@ describe('verifyStorage', () => {
     );
   });
 
-  test('tells how far it is, and ends when it is aborted', async (t) => {
+  test('reports progress, and rejects when it is aborted', async (t) => {
     const workspace = await Workspace.prepare(t);
     const directory = await prepareStopped(workspace);
     const steps: string[] = [];
@@ -256,7 +256,7 @@ describe('verifyStorage', () => {
 });
 
 describe('recoverQuorum of a node that was killed while it installed a snapshot', () => {
-  test('goes on from the snapshot, as a start would', async (t) => {
+  test('continues from the snapshot, as a start would', async (t) => {
     const workspace = await Workspace.prepare(t);
     const [first, second, third] = await workspace.three();
     await workspace.stop(third);

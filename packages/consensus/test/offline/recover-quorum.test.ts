@@ -6,8 +6,8 @@ import { inspectStorage, verifyStorage } from '../../src/offline/inspect.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { addressOf, compact, contentOf, type KvNode, Workspace, write } from './durable-cluster.ts';
 
-/** The first time that the node refuses somebody. */
-async function refusalIn(node: KvNode): Promise<Error | null> {
+/** Resolves with the error of the first peer that the node rejects. */
+async function firstRejection(node: KvNode): Promise<Error | null> {
   for await (const event of node.events()) {
     if (event.type === 'peer-refused') {
       return event.error;
@@ -17,7 +17,7 @@ async function refusalIn(node: KvNode): Promise<Error | null> {
 }
 
 describe('recoverQuorum', () => {
-  test('keeps every entry of the survivor, which serves alone and shuts the old members out', async (t) => {
+  test('keeps every entry of the survivor, which serves alone and rejects the old members', async (t) => {
     const workspace = await Workspace.prepare(t);
     const [first, second, third] = await workspace.three();
     await write(first.node, 100);
@@ -48,8 +48,8 @@ describe('recoverQuorum', () => {
     assert.deepEqual(survivor.node.voterIds(), [3]);
     assert.equal(survivor.node.metrics().clusterId, plan.after.identity.clusterId);
 
-    // The lost ones come back with their data: a majority of the old cluster, and none of the new one.
-    const refusal = refusalIn(survivor.node);
+    // The lost nodes come back with their data. They form a majority of the old cluster.
+    const rejection = firstRejection(survivor.node);
     const revived = await workspace.start(1);
     const other = await workspace.start(2);
     await revived.node.wait(5000).metrics((m) => m.currentLeader !== null, 'a leader of the old cluster');
@@ -59,17 +59,17 @@ describe('recoverQuorum', () => {
     await survivor.node.propose({ key: 'after', value: 2 });
     assert.equal(revived.state().get('after'), undefined);
 
-    // Both sides say so, until somebody decides which cluster is to stay.
-    assert.match((await refusal)?.message ?? '', /was given up, but node [12] goes on with it.*Stop node [12]/);
+    // Both sides report the conflict until an operator resolves it.
+    assert.match((await rejection)?.message ?? '', /was given up, but node [12] goes on with it.*Stop node [12]/);
     const leader = revived.node.isLeader() ? revived.node : other.node;
-    const isTold = (): boolean => leader.health().reasons.some(({ code }) => code === 'SUPERSEDED');
-    await leader.wait(5000).metrics(isTold, 'the leader to hear that its cluster was given up');
+    const isSuperseded = (): boolean => leader.health().reasons.some(({ code }) => code === 'SUPERSEDED');
+    await leader.wait(5000).metrics(isSuperseded, 'the leader to report SUPERSEDED');
     await leader.removeMember(3);
-    assert.equal(isTold(), false);
+    assert.equal(isSuperseded(), false);
     assert.deepEqual(survivor.node.health().reasons, []);
   });
 
-  test('the recovered node takes new members, from its log and from its snapshot', async (t) => {
+  test('lets new members join the recovered node, from its log and from its snapshot', async (t) => {
     const workspace = await Workspace.prepare(t);
     const all = await workspace.three({ config: { maxInSnapshotLogToKeep: 0 } });
     await write(all[0].node, 40);
@@ -94,7 +94,7 @@ describe('recoverQuorum', () => {
     assert.deepEqual(node.voterIds(), [1, 4, 5]);
   });
 
-  test('entries that were never committed become committed, and the plan says which', async (t) => {
+  test('commits uncommitted entries, and lists them in the plan', async (t) => {
     const workspace = await Workspace.prepare(t);
     const [first, second, third] = await workspace.three();
     await write(first.node, 10);
@@ -111,7 +111,7 @@ describe('recoverQuorum', () => {
     assert.equal(survivor.state().get('lonely'), 1);
   });
 
-  test('a dry run, and a plan that is not confirmed, change nothing', async (t) => {
+  test('changes nothing in a dry run, or if the plan is not confirmed', async (t) => {
     const workspace = await Workspace.prepare(t);
     const all = await workspace.three();
     await write(all[0].node, 10);
@@ -122,21 +122,21 @@ describe('recoverQuorum', () => {
     const before = await contentOf(directory);
     const dry = await recoverQuorum({ directory, nodeId: 2, dryRun: true });
     assert.deepEqual([dry.isDone, dry.plan.after.lastLogId.index], [false, dry.plan.before.lastLogId.index + 2]);
-    const asked: unknown[] = [];
+    const plans: unknown[] = [];
     const declined = await recoverQuorum({
       directory,
       nodeId: 2,
       confirm: (plan) => {
-        asked.push(plan);
+        plans.push(plan);
         return false;
       },
     });
     assert.equal(declined.isDone, false);
-    assert.deepEqual(asked, [declined.plan]);
+    assert.deepEqual(plans, [declined.plan]);
     assert.deepEqual(await contentOf(directory), before);
   });
 
-  test('refuses a running node, another node, and a node that needs no recovery', async (t) => {
+  test('rejects a running node, a wrong node ID, and a node that needs no recovery', async (t) => {
     const workspace = await Workspace.prepare(t);
     const [first, second, third] = await workspace.three();
     const directory = workspace.directory(1);
@@ -156,13 +156,13 @@ describe('recoverQuorum', () => {
     await assert.rejects(recoverQuorum({ directory: workspace.at('nowhere'), nodeId: 1 }), StorageError);
   });
 
-  test('refuses a node that belongs to no cluster', async (t) => {
+  test('rejects a node that belongs to no cluster', async (t) => {
     const workspace = await Workspace.prepare(t);
     await workspace.stop(await workspace.start(1));
     await assert.rejects(recoverQuorum({ directory: workspace.directory(1), nodeId: 1 }), MembershipError);
   });
 
-  test('an aborted recovery changes nothing', async (t) => {
+  test('changes nothing if it is aborted', async (t) => {
     const workspace = await Workspace.prepare(t);
     const all = await workspace.three();
     for (const running of all) {
@@ -175,11 +175,11 @@ describe('recoverQuorum', () => {
     assert.deepEqual(await contentOf(directory), before);
   });
 
-  test('leaves out an entry that no node can apply, and says what is lost with it', async (t) => {
+  test('skips an entry that no node can apply, and reports the discarded request', async (t) => {
     const workspace = await Workspace.prepare(t);
     const onApply = ({ key }: { readonly key: string }): void => {
       if (key === 'poison') {
-        throw new Error('nobody knows what this is');
+        throw new Error('unknown request');
       }
     };
     const [first, second, third] = await workspace.three({ onApply });
@@ -191,7 +191,7 @@ describe('recoverQuorum', () => {
       await workspace.stop(running);
     }
     const stopped: unknown = await workspace.start(1, { onApply }).catch((error: unknown) => error);
-    const index = Number(/failed at entry \d+:(\d+): nobody knows/.exec(String(stopped))?.[1]);
+    const index = Number(/failed at entry \d+:(\d+): unknown request/.exec(String(stopped))?.[1]);
 
     const directory = workspace.directory(1);
     for (const [wrong, reason] of [
@@ -224,7 +224,7 @@ describe('recoverQuorum', () => {
     );
   });
 
-  test('leaves out an entry of a node that is the only voter', async (t) => {
+  test('skips an entry on a node that is already the only voter', async (t) => {
     const workspace = await Workspace.prepare(t);
     const { node } = await workspace.single(3);
     const { index } = node.metrics().lastApplied;

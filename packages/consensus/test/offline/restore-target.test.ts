@@ -23,7 +23,7 @@ async function prepare(t: TestContext) {
   return { workspace, restore };
 }
 
-test('a directory that is there stays the same one, as a mount point and the target of a link must', async (t) => {
+test('fills an existing directory in place, as mount points and link targets require', async (t) => {
   const { workspace, restore } = await prepare(t);
   const [volume, link] = [workspace.at('volume'), workspace.at('link')];
   await mkdir(join(volume, 'lost+found'), { recursive: true, mode: 0o700 });
@@ -38,7 +38,7 @@ test('a directory that is there stays the same one, as a mount point and the tar
   assert.deepEqual((await verifyStorage({ directory: link })).issues, []);
 });
 
-test('what a killed restore leaves is complete, or no node starts on it and it can be restored into', async (t) => {
+test('leaves a killed restore either complete, or unable to start and ready for another restore', async (t) => {
   const { workspace, restore } = await prepare(t);
   const directory = workspace.at('target');
   const left: string[] = [];
@@ -67,7 +67,7 @@ test('what a killed restore leaves is complete, or no node starts on it and it c
   }
 });
 
-test('snapshots that no restore left are not removed, and a directory in use is not touched', async (t) => {
+test('does not touch a directory that has unrelated snapshots or is in use', async (t) => {
   const { workspace, restore } = await prepare(t);
   await mkdir(workspace.at('other/snapshots'), { recursive: true });
   await writeFile(workspace.at('other/snapshots/kept'), '');

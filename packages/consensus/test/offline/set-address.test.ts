@@ -11,7 +11,7 @@ import { addressOf, contentOf, Workspace, write } from './durable-cluster.ts';
 const newAddress = (id: number): string => `moved-${id}:1`;
 
 describe('setAddress', () => {
-  test('brings members together that all moved, and leaves the log as it is', async (t) => {
+  test('reconnects members that have all moved, and leaves the log unchanged', async (t) => {
     const workspace = await Workspace.prepare(t);
     const running = await workspace.three();
     await write(running[0].node, 3);
@@ -38,13 +38,16 @@ describe('setAddress', () => {
     const [first] = await Promise.all([1, 2, 3].map((id) => workspace.start(id, { address: newAddress(id) })));
     assert.ok(first !== undefined);
     assert.equal(await first.node.propose({ key: 'k', value: 4 }), 4);
-    const isNoted = (addresses: readonly string[]): boolean => addresses.every((addr) => addr.startsWith('moved-'));
+    const isRecorded = (addresses: readonly string[]): boolean => addresses.every((addr) => addr.startsWith('moved-'));
     await first.node
       .wait()
-      .metrics(({ membership }) => isNoted([...membership.membership.nodes.values()].map(({ addr }) => addr)), 'notes');
+      .metrics(
+        ({ membership }) => isRecorded([...membership.membership.nodes.values()].map(({ addr }) => addr)),
+        'the new addresses',
+      );
   });
 
-  test('refuses an id that is not another member, and a directory in use', async (t) => {
+  test("rejects an ID that is not another member's, and a directory that is in use", async (t) => {
     const workspace = await Workspace.prepare(t);
     const running = await workspace.single(1);
     const directory = workspace.directory(1);

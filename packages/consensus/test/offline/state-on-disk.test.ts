@@ -7,8 +7,8 @@ import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
 import { addressOf, compact, contentOf, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
-describe('a state that is kept on the disk', () => {
-  test('is inspected and verified with the rest, and comes back from a backup', async (t) => {
+describe('an on-disk state', () => {
+  test('is inspected and verified, and is rebuilt from a backup', async (t) => {
     const workspace = await Workspace.prepare(t);
     const [directory, file, restored] = [workspace.directory(1), workspace.at('backup'), workspace.at('restored')];
     const first = await startOnDisk(workspace, 1, directory);
@@ -47,7 +47,7 @@ describe('a state that is kept on the disk', () => {
     await assert.rejects(recoverQuorum({ directory, nodeId: 1 }), expected);
   });
 
-  test('covers what was purged, when no snapshot does', async (t) => {
+  test('covers purged entries if no snapshot does', async (t) => {
     const workspace = await Workspace.prepare(t);
     const directory = workspace.directory(1);
     const { node } = await startOnDisk(workspace, 1, directory);

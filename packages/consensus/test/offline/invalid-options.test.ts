@@ -1,4 +1,4 @@
-/** What the tools for data directories can't use is refused before they look at anything. */
+/** The offline functions reject invalid options before they read anything. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
@@ -20,7 +20,7 @@ const NO_FUNCTIONS = ['log', null, {}];
 
 const EVERYWHERE = { signal: [{}, null], onProgress: NO_FUNCTIONS, directroy: ['/tmp'] };
 
-/** By function: options that are right, and for each of them values that are not. */
+/** For each function: valid options, and invalid values for each of them. */
 const CASES: readonly (readonly [
   run: (options: never) => Promise<unknown>,
   right: object,
@@ -71,8 +71,8 @@ const CASES: readonly (readonly [
 ];
 
 for (const [call, right, wrong] of CASES) {
-  test(`${call.name} names the option that it can't use`, async () => {
-    // A cast, because this is what the compiler is there to prevent.
+  test(`${call.name} rejects each invalid option with a TypeError or RangeError`, async () => {
+    // The cast bypasses the type checker, as a JavaScript caller would.
     const run = call as (options: unknown) => Promise<unknown>;
     await assert.rejects(run(right), { code: 'STORAGE' });
     for (const options of [undefined, null, '/nowhere', []]) {
@@ -80,9 +80,9 @@ for (const [call, right, wrong] of CASES) {
     }
     for (const [option, values] of Object.entries({ ...EVERYWHERE, ...wrong })) {
       for (const value of values) {
-        const refused = run({ ...right, [option]: value });
+        const rejected = run({ ...right, [option]: value });
         await assert.rejects(
-          refused,
+          rejected,
           (error) => error instanceof TypeError || error instanceof RangeError,
           `${option}: ${String(value)}`,
         );

@@ -11,8 +11,8 @@ import { addressOf, type Running, Workspace } from './durable-cluster.ts';
 
 const LAST_TERM = Number.MAX_SAFE_INTEGER;
 
-/** A node alone, stopped, whose store says that there were elections up to the end of all numbers. */
-async function spendTerms(workspace: Workspace, isLogToo: boolean): Promise<void> {
+/** Creates a stopped single node whose hard state, and optionally its last entry, has the last possible term. */
+async function exhaustTerms(workspace: Workspace, isLogToo: boolean): Promise<void> {
   const running = await workspace.single(5);
   const { lastLogIndex } = running.node.metrics();
   await workspace.stop(running);
@@ -32,9 +32,9 @@ async function assertServes(running: Running): Promise<void> {
   assert.equal(running.state().get('k'), 6);
 }
 
-test('a node whose terms have come to an end says what to do, and that mends it', async (t) => {
+test('a node with an exhausted term fails to start, and recoverQuorum repairs it', async (t) => {
   const workspace = await Workspace.prepare(t);
-  await spendTerms(workspace, false);
+  await exhaustTerms(workspace, false);
   await assert.rejects(workspace.start(1), (error) => {
     return (
       error instanceof CorruptionError &&
@@ -46,9 +46,9 @@ test('a node whose terms have come to an end says what to do, and that mends it'
   await assertServes(await workspace.start(1));
 });
 
-test('a log whose terms have come to an end is mended by a backup that is restored', async (t) => {
+test('a log with entries of the last possible term is repaired by a backup and a restore', async (t) => {
   const workspace = await Workspace.prepare(t);
-  await spendTerms(workspace, true);
+  await exhaustTerms(workspace, true);
   await assert.rejects(
     recoverQuorum({ directory: workspace.directory(1), nodeId: 1 }),
     /back it up and restore the backup/,

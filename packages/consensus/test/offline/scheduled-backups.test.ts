@@ -1,4 +1,4 @@
-/** Backups that are made again and again, and how many of them stay. */
+/** Scheduled backups and their retention. */
 
 import assert from 'node:assert/strict';
 import { cp, mkdir, readdir, rename, unlink, utimes, writeFile } from 'node:fs/promises';
@@ -24,8 +24,10 @@ import { addressOf, type KvNode, Workspace, write } from './durable-cluster.ts';
 const DAY_MS = 86_400_000;
 const NOW_MS = Date.UTC(2026, 2, 1, 3, 30);
 
-test('backups stay by number or by age, and files of other names are left alone', () => {
-  const names = [1, 2, 3, 10].map((days) => backupName(NOW_MS - days * DAY_MS)).concat('backup-of-mine', 'notes');
+test('retains backups by count or by age, and ignores files with other names', () => {
+  const names = [1, 2, 3, 10]
+    .map((days) => backupName(NOW_MS - days * DAY_MS))
+    .concat('backup-of-mine', 'the new addresses');
   assert.equal(names[0], 'backup-20260228T033000Z');
   assert.equal(newestMs(names, NOW_MS), NOW_MS - DAY_MS);
   assert.equal(newestMs(['notes'], NOW_MS), null);
@@ -34,13 +36,13 @@ test('backups stay by number or by age, and files of other names are left alone'
   assert.deepEqual(selectExpired(names, { keepCount: 1, keepMs: 3 * DAY_MS + 1 }, NOW_MS), [names[3]]);
 });
 
-test('files that are dated ahead of the clock neither push out a new backup nor put off the next', () => {
+test('ignores backups dated in the future, both for retention and for scheduling', () => {
   const names = [-1, 0, 400, 401].map((days) => backupName(NOW_MS + days * DAY_MS));
   assert.deepEqual(selectExpired(names, { keepCount: 1 }, NOW_MS), [names[0]]);
   assert.equal(newestMs(names, NOW_MS), NOW_MS);
 });
 
-test('a running node is backed up with its newest writes, and the oldest backup goes', async (t) => {
+test('backs up a running node with its newest writes, and deletes the oldest backup', async (t) => {
   const workspace = await Workspace.prepare(t);
   const { node } = await workspace.single(1);
   await write(node, 7);
@@ -63,15 +65,13 @@ test('a running node is backed up with its newest writes, and the oldest backup 
   assert.equal(report.header.lastLogId.index, node.metrics().lastLogIndex);
   assert.deepEqual([report.removed, (await readdir(folder)).length], [[old[0]], 2]);
   assert.deepEqual((await inspectBackup({ file: report.file })).header, report.header);
-  assert.deepEqual(
-    (await readdir(workspace.path)).sort(),
-    ['backups', 'node-1'],
-    'what was restored as a proof is gone',
-  );
+  assert.deepEqual((await readdir(workspace.path)).sort(), ['backups', 'node-1'], 'the test restore is removed');
 });
 
-/** Of a node that has stopped, so that all timers are those of the backups: so many, each of which ends at once. */
-async function pausesOf(
+/**
+ * Returns the first `count` delays of the scheduler, skipping each wait. No node runs, so there are no other timers.
+ */
+async function schedulerDelays(
   t: TestContext,
   { count, snapshot, ...options }: StartBackupsOptions & { readonly count: number; snapshot(): Promise<null> },
 ): Promise<readonly number[]> {
@@ -81,7 +81,7 @@ async function pausesOf(
     queueMicrotask(pauses.push(ms) < count ? end : done.resolve);
   });
   const ignore = (): void => undefined;
-  // A cast: without an id, the directory may belong to any cluster.
+  // The cast leaves the cluster ID undefined, so that the directory may belong to any cluster.
   const identity = { local: {} as { clusterId: null } };
   const host = { nodeId: 1, identity, logger: { debug: ignore, info: ignore, warn: ignore, error: ignore } };
   const node: BackedUpNode = {
@@ -97,29 +97,29 @@ async function pausesOf(
   return pauses;
 }
 
-test('a backup that failed is tried again after a second, then ever later, up to an hour', async (t) => {
+test('retries a failed backup with exponential backoff, from one second up to an hour', async (t) => {
   const workspace = await Workspace.prepare(t);
   await workspace.stop(await workspace.single(1));
   const [directory, folder] = [workspace.directory(1), workspace.at('backups')];
   let attempts = 0;
   const snapshot = async (): Promise<null> => (++attempts <= 13 ? assert.fail('not yet') : null);
-  const pauses = await pausesOf(t, { directory, folder, snapshot, count: 15 });
+  const pauses = await schedulerDelays(t, { directory, folder, snapshot, count: 15 });
   const seconds = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 3600, 3600, 3600];
   assert.deepEqual([pauses.map((ms) => ms / 1000), attempts, (await readdir(folder)).length], [seconds, 14, 1]);
 });
 
-test('a backup that could not be sent is sent again: new ones would push the old ones out', async (t) => {
+test('retries a failed send with the same backup, so that new ones do not displace old ones', async (t) => {
   const workspace = await Workspace.prepare(t);
   await workspace.stop(await workspace.single(1));
   const [directory, folder] = [workspace.directory(1), workspace.at('backups')];
   const snapshot = t.mock.fn(async () => null);
   let attempts = 0;
   const send = async (): Promise<void> => assert.ok(++attempts > 2);
-  const pauses = await pausesOf(t, { directory, folder, snapshot, send, count: 4 });
+  const pauses = await schedulerDelays(t, { directory, folder, snapshot, send, count: 4 });
   assert.deepEqual([pauses, attempts, snapshot.mock.callCount()], [[1000, 2000, 3_600_000, 3_600_000], 3, 1]);
 });
 
-test('what a killed backup left is removed, even by one that fails, but not what may still be written', async (t) => {
+test('removes abandoned partial files even if the backup fails, but keeps recent ones', async (t) => {
   const workspace = await Workspace.prepare(t);
   const folder = workspace.at('backups');
   await mkdir(folder);
@@ -134,13 +134,13 @@ test('what a killed backup left is removed, even by one that fails, but not what
   assert.deepEqual((await readdir(folder)).sort(), [backupName(0), written, other]);
 });
 
-test('backups that would follow on each other without a pause are refused', async (t) => {
+test('rejects an interval below one second', async (t) => {
   const { node } = await (await Workspace.prepare(t)).single(1);
   const options = { directory: 'data', folder: 'backups', everyMs: 0 };
   assert.throws(() => startBackups(node, options), /everyMs must be a whole number of at least 1000, not 0/);
 });
 
-test('a backup that could not be made removes none', async (t) => {
+test('deletes no backup if the new one fails', async (t) => {
   const workspace = await Workspace.prepare(t);
   const folder = workspace.at('backups');
   await mkdir(folder);
@@ -150,17 +150,17 @@ test('a backup that could not be made removes none', async (t) => {
   assert.deepEqual(await readdir(folder), [old]);
 });
 
-test('the folder for backups is made', async (t) => {
+test('creates the backup folder', async (t) => {
   const workspace = await Workspace.prepare(t);
   await workspace.stop(await workspace.single(1));
   const folder = workspace.at('not/there/yet');
   await backupInto({ directory: workspace.directory(1), folder });
   assert.equal((await readdir(folder)).length, 1);
-  // So is the place to restore them in.
+  // The directory for test restores is created too.
   const options = { directory: workspace.directory(1), folder: workspace.at('others') };
   const { file } = await backupInto({ ...options, restoreIn: workspace.at('nor/this') });
   await unlink(file);
-  // Where that is not possible the backup stays, as it was read, and the report names the place.
+  // If that fails, the backup is kept and the report names the directory.
   const restoreIn = join(workspace.at('file'), 'below');
   await writeFile(workspace.at('file'), '');
   const { restoreError, file: read } = await backupInto({ ...options, restoreIn });
