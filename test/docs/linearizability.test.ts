@@ -31,7 +31,7 @@ describe('docs/guide/linearizability.md', () => {
   });
 
   test('lists every limit', () => {
-    const [, table = ''] = page.split('\n## Limits\n');
+    const [, table = ''] = page.split('\n## Limits and performance\n');
     const listed = [...table.matchAll(/^\| `(\w+)` \|/gm)].flatMap(([, name]) => name ?? []);
     assert.deepEqual(listed.slice(0, Object.keys(DEFAULT_CHECK_LIMITS).length), Object.keys(DEFAULT_CHECK_LIMITS));
   });

@@ -30,17 +30,15 @@ export type {
   CheckResult,
   CheckStatistics,
   Linearization,
+  ShownOperation,
+  ShownStep,
+  ShownViolation,
   UndecidedPartition,
 } from './linearizability/check-result.ts';
-export type { ShownOperation, ShownStep, ShownViolation } from './linearizability/explain/violation.ts';
-export type { HistoryEvent } from './linearizability/history.ts';
-export { formatEvent, formatHistory, operationsOf, parseHistory } from './linearizability/history.ts';
-export type { HistoryRecorderOptions, OpenOperation } from './linearizability/history-recorder.ts';
-export { HistoryRecorder } from './linearizability/history-recorder.ts';
-export type { HeldValue, Model, Partition, Parts, Precision, Step, Values } from './linearizability/model.ts';
-export { accepted, groupByKey, perKey, REFUSED } from './linearizability/model.ts';
-export type { CasRegisterInput, CasRegisterOutput } from './linearizability/models/cas-register.ts';
-export { casRegisterModel } from './linearizability/models/cas-register.ts';
+export type { HistoryEvent, HistoryRecorderOptions, OpenOperation } from './linearizability/history.ts';
+export { formatEvent, formatHistory, HistoryRecorder, operationsOf, parseHistory } from './linearizability/history.ts';
+export type { HeldValue, Model, Partition, Precision, StateParts, StateValues, Step } from './linearizability/model.ts';
+export { accepted, groupByKey, perKey, REJECTED } from './linearizability/model.ts';
 export type { CounterInput, CounterOutput } from './linearizability/models/counter.ts';
 export { counterModel } from './linearizability/models/counter.ts';
 export type { KeyValueState } from './linearizability/models/key-value.ts';
@@ -48,8 +46,13 @@ export { keyValueModel } from './linearizability/models/key-value.ts';
 export type { KeyValueInput, KeyValueOutput, ListedEntries } from './linearizability/models/key-value-operations.ts';
 export type { Holder, LockInput, LockOutput, LockState } from './linearizability/models/lock.ts';
 export { lockModel } from './linearizability/models/lock.ts';
-export type { RegisterInput, RegisterOutput } from './linearizability/models/register.ts';
-export { registerModel } from './linearizability/models/register.ts';
+export type {
+  CasRegisterInput,
+  CasRegisterOutput,
+  RegisterInput,
+  RegisterOutput,
+} from './linearizability/models/register.ts';
+export { casRegisterModel, registerModel } from './linearizability/models/register.ts';
 export type { Scalar } from './linearizability/models/scalar.ts';
 export type {
   Call,
@@ -60,10 +63,9 @@ export type {
   UnknownOperation,
 } from './linearizability/operation.ts';
 export type { TimelineOptions } from './linearizability/render/timeline.ts';
-export { renderTimeline } from './linearizability/render/timeline.ts';
+export { formatViolation, renderTimeline } from './linearizability/render/timeline.ts';
 export type { TimelineSvgOptions } from './linearizability/render/timeline-svg.ts';
 export { renderTimelineSvg } from './linearizability/render/timeline-svg.ts';
-export { violationText } from './linearizability/render/violation-text.ts';
 export type { LimitReached } from './linearizability/search/limits.ts';
 export type { CompareNodeVersionsOptions } from './node-versions/compare-node-versions.ts';
 export { compareNodeVersions } from './node-versions/compare-node-versions.ts';

@@ -2,7 +2,7 @@
 import { assertNever } from '../../../packages/consensus/src/core/invariants.ts';
 import { checkLinearizability } from '../../../packages/testing/src/linearizability/check-linearizability.ts';
 import type { CheckResult } from '../../../packages/testing/src/linearizability/check-result.ts';
-import { accepted, type Model, perKey, REFUSED } from '../../../packages/testing/src/linearizability/model.ts';
+import { accepted, type Model, perKey, REJECTED } from '../../../packages/testing/src/linearizability/model.ts';
 import type { Operation } from '../../../packages/testing/src/linearizability/operation.ts';
 import type { SettledCall, StartedCall } from '../observation/client-call.ts';
 import { isListKey, type KvResponse, THREW } from './kv-types.ts';
@@ -133,17 +133,17 @@ type Step = ReturnType<Model<KvInput, KvOutput, KvKeyState>['step']>;
 
 function stepRegister(state: KvKeyState, input: KvInput, output: KvOutput | undefined): Step {
   if (input.type === 'get') {
-    return output === undefined || output === state ? accepted(state) : REFUSED;
+    return output === undefined || output === state ? accepted(state) : REJECTED;
   }
   if (input.type !== 'cas') {
-    return output === undefined || output === state ? accepted(input.value) : REFUSED;
+    return output === undefined || output === state ? accepted(input.value) : REJECTED;
   }
   const isDone = state === input.expected;
   if (output === undefined) {
-    return isDone ? accepted(input.value) : REFUSED;
+    return isDone ? accepted(input.value) : REJECTED;
   }
   if (output !== (isDone ? 1 : 0)) {
-    return REFUSED;
+    return REJECTED;
   }
   return accepted(isDone ? input.value : state);
 }
@@ -152,10 +152,10 @@ function stepList(state: KvKeyState, input: KvInput, output: KvOutput | undefine
   const list = typeof state === 'object' && state !== null ? state : EMPTY_LIST;
   if (input.type === 'append') {
     const next = { length: list.length + 1, hash: mix(list.hash, input.value) };
-    return output === undefined || output === next.length ? accepted<KvKeyState>(next) : REFUSED;
+    return output === undefined || output === next.length ? accepted<KvKeyState>(next) : REJECTED;
   }
   const isSame = Array.isArray(output) && output.length === list.length && output.reduce(mix, 0) === list.hash;
-  return output === undefined || isSame ? accepted(state) : REFUSED;
+  return output === undefined || isSame ? accepted(state) : REJECTED;
 }
 
 function mix(hash: number, value: number): number {

@@ -1,7 +1,7 @@
 /** Runs one seed from its start to its end. */
 
 import { checkOptionNames, type OptionNames } from '../../../packages/consensus/src/base/option-names.ts';
-import { violationText } from '../../../packages/testing/src/linearizability/render/violation-text.ts';
+import { formatViolation } from '../../../packages/testing/src/linearizability/render/timeline.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { StandstillError } from '../../../packages/testing/src/simulated/time/timeline.ts';
 import { ClientCalls } from '../clients/client-calls.ts';
@@ -213,7 +213,7 @@ function withLinearizability(verdict: Verdict, result: SimResult['linearizabilit
   if (verdict.outcome !== 'ok' || result?.verdict !== 'violation') {
     return verdict;
   }
-  return { outcome: 'safety', property: 'linearizability', message: violationText(result.violation) };
+  return { outcome: 'safety', property: 'linearizability', message: formatViolation(result.violation) };
 }
 
 function verdictOf(error: unknown): Verdict {

@@ -8,19 +8,19 @@ import { type Item, itemsOf } from './search/item.ts';
 import type { LimitReached, SearchLimits } from './search/limits.ts';
 import { type SearchResult, searchOrder } from './search/search.ts';
 
-/** Limits of a check. Whatever they are, a verdict other than `undecided` is certain. */
+/** Resource limits of {@link checkLinearizability}. They can make a result `undecided`, but never wrong. */
 export interface CheckLimits {
-  /** How often the model may be asked, for all partitions together. Default: 50 million. */
+  /** Maximum number of model steps evaluated, over all partitions. Default 50 million. */
   readonly maxSteps: number;
-  /** How many configurations and states may be remembered at one time: a few hundred bytes each. Default: 1 million. */
+  /** Maximum number of cached configurations and states. Each takes a few hundred bytes. Default 1 million. */
   readonly maxCacheEntries: number;
-  /** For the explanation of a violation: how often the model may be asked. Default: 5 million. */
+  /** Maximum number of additional steps spent on explaining a violation. Default 5 million. */
   readonly maxExplanationSteps: number;
-  /** True when there is no more time: `() => clock.nowMs() > endMs`. Asked now and then. Default: never. */
+  /** Polled during the check, which stops once it returns true: `() => clock.nowMs() > endMs`. Default: no deadline. */
   readonly isOverdue: () => boolean;
 }
 
-/** What applies where `CheckLimits` are not given. */
+/** The default value of each of the {@link CheckLimits}. */
 export const DEFAULT_CHECK_LIMITS: CheckLimits = Object.freeze({
   maxSteps: 50_000_000,
   maxCacheEntries: 1_000_000,
@@ -29,16 +29,21 @@ export const DEFAULT_CHECK_LIMITS: CheckLimits = Object.freeze({
 });
 
 /**
- * Checks a history against a model: is there an order of the operations, each at one moment between its call and its
- * return, in which the model gives the same answers?
+ * Checks whether a history is linearizable (Herlihy and Wing, 1990): whether each operation can be assigned an instant
+ * between its call and its return, such that the model produces the same outputs in that order.
  *
- * Partitions are checked one by one, small ones first. What one leaves of the steps is for the others. The first
- * violation ends the check, also when an earlier partition was given up.
+ * Partitions are checked one at a time, smallest first, and unused steps carry over to the next partition. The first
+ * violation ends the check, even if an earlier partition was undecided.
  *
  * ```ts
  * const result = checkLinearizability(recorder.operations(), keyValueModel());
  * if (result.verdict === 'violation') writeFileSync('violation.html', renderTimeline(result.violation));
  * ```
+ *
+ * @param operations The history, for example from {@link HistoryRecorder.operations}.
+ * @param model The sequential specification to check against.
+ * @param limits Overrides of {@link DEFAULT_CHECK_LIMITS}.
+ * @throws RangeError if an operation returns before it is called, or has a time that is not finite.
  */
 export function checkLinearizability<Input, Output, State>(
   operations: readonly Operation<Input, Output>[],
@@ -49,13 +54,13 @@ export function checkLinearizability<Input, Output, State>(
   return new Check(operations, model, { ...DEFAULT_CHECK_LIMITS, ...limits }).run();
 }
 
-/** Steps of the first question about a partition, and how many times more each further one gets. */
-const FIRST_TURN_STEPS = 500_000;
-const TURN_GROWTH = 4;
-/** An order would most likely have been found by now, so the rough question gets more. */
-const ROUGH_SHARE = 4;
+/** The step limit of the first search of a partition, and the factor by which it grows in each later round. */
+const FIRST_ROUND_STEPS = 500_000;
+const ROUND_GROWTH = 4;
+/** If an order existed, the exact search would probably have found it, so the approximate search gets more steps. */
+const APPROXIMATE_FACTOR = 4;
 
-/** For the guess what may be wrong. */
+/** The step limit for testing suspected violations. */
 const GUESS_STEPS = 4_000_000;
 
 interface Violated {
@@ -109,9 +114,9 @@ class Check<Input, Output, State> {
     return { verdict: 'undecided', statistics, reason: reasonOf(this.#undecided), undecided: this.#undecided };
   }
 
-  /** `shares`: how many partitions the steps that are left must do for. */
+  /** `shares` is the number of partitions, including this one, that share the remaining steps. */
   #checkPartition(partition: Partition<Input, Output>, shares: number): CheckResult<Input, Output> | null {
-    // Half for the weaker questions at most, so that the partition itself gets its turn.
+    // Spend at most half on the weakened histories, to leave enough for the partition itself.
     const share = Math.floor((this.#limits.maxSteps - this.#steps) / shares);
     const weakEnd = this.#steps + Math.floor(share / 2);
     for (const weaker of this.#model.weaken?.(partition) ?? []) {
@@ -138,17 +143,21 @@ class Check<Input, Output, State> {
   }
 
   /**
-   * Most histories are easy, and take a few steps for each operation. For the others it first guesses what may be wrong,
-   * then asks by turns exactly, which finds an order if there is one, and roughly, which is better at finding out that
-   * there is none; each time with more steps.
+   * Most histories take a few steps per operation, and the first exact search decides them. For the others, this tests
+   * the operations at which that search got stuck, and then alternates two searches with growing step limits: the exact
+   * one, which can find an order, and the approximate one, which is faster at proving that there is none.
    */
   #decide(partition: Partition<Input, Output>, maxSteps: number): Decision<Input, Output> {
     const endSteps = this.#steps + maxSteps;
-    let isRoughUseful = this.#model.simplify !== undefined;
-    for (let turn = FIRST_TURN_STEPS; ; turn *= TURN_GROWTH) {
-      const isFirst = turn === FIRST_TURN_STEPS;
+    let isApproximateUseful = this.#model.simplify !== undefined;
+    for (let roundSteps = FIRST_ROUND_STEPS; ; roundSteps *= ROUND_GROWTH) {
+      const isFirst = roundSteps === FIRST_ROUND_STEPS;
       const left = endSteps - this.#steps;
-      const exact = this.#search(partition, 'exact', isFirst || isRoughUseful ? Math.min(turn, left) : left);
+      const exact = this.#search(
+        partition,
+        'exact',
+        isFirst || isApproximateUseful ? Math.min(roundSteps, left) : left,
+      );
       if (exact.type === 'found') {
         return exact;
       }
@@ -162,22 +171,26 @@ class Check<Input, Output, State> {
       if (guess !== null) {
         return guess;
       }
-      if (isRoughUseful) {
-        const rough = this.#search(partition, 'rough', Math.min(turn * ROUGH_SHARE, endSteps - this.#steps));
-        if (rough.type === 'none') {
-          return violationAt(rough.blocked, 'rough');
+      if (isApproximateUseful) {
+        const approximate = this.#search(
+          partition,
+          'approximate',
+          Math.min(roundSteps * APPROXIMATE_FACTOR, endSteps - this.#steps),
+        );
+        if (approximate.type === 'none') {
+          return violationAt(approximate.blocked, 'approximate');
         }
-        // Either it can't tell, or it needs more steps.
-        isRoughUseful = rough.type === 'gave-up' && rough.limit === 'steps';
+        // An order for the approximate history proves nothing, so repeat this search only if it ran out of steps.
+        isApproximateUseful = approximate.type === 'aborted' && approximate.limit === 'steps';
       }
-      // More steps are of no use to a search that has no room.
+      // More steps do not help a search that ran out of memory.
       if (exact.limit === 'memory') {
         return exact;
       }
     }
   }
 
-  /** Asks whether a few operations around each suspect are a violation by themselves. */
+  /** Tests whether a few operations around one of the suspects are a violation on their own. */
   #guess(
     partition: Partition<Input, Output>,
     suspects: readonly Item<Input, Output>[],
@@ -185,13 +198,13 @@ class Check<Input, Output, State> {
   ): Decision<Input, Output> | null {
     const { maxCacheEntries, isOverdue } = this.#limits;
     const limits: SearchLimits = { maxSteps: Math.min(GUESS_STEPS, left), maxCacheEntries, isOverdue };
-    const window = new ConflictWindow(partition.operations, this.#model, { precision: 'rough', limits });
+    const window = new ConflictWindow(partition.operations, this.#model, { precision: 'approximate', limits });
     const found = suspects.find(({ returnAt }) => window.isViolationAt(returnAt));
     this.#steps += window.steps;
     if (found === undefined) {
       return null;
     }
-    return { type: 'violation', blocked: { blockedAt: found.returnAt, isEnd: true }, precision: 'rough' };
+    return { type: 'violation', blocked: { blockedAt: found.returnAt, isEnd: true }, precision: 'approximate' };
   }
 
   #search(
@@ -229,16 +242,16 @@ class Check<Input, Output, State> {
   }
 }
 
-const LIMIT_WORDS: Readonly<Record<LimitReached, string>> = {
-  steps: 'the limit of steps (maxSteps)',
-  memory: 'the limit of memory (maxCacheEntries)',
+const LIMIT_NAMES: Readonly<Record<LimitReached, string>> = {
+  steps: 'the step limit (maxSteps)',
+  memory: 'the memory limit (maxCacheEntries)',
   deadline: 'the deadline',
 };
 
 function reasonOf(undecided: readonly UndecidedPartition[]): string {
   return undecided
     .map(({ partition, limit, placed, required }) => {
-      return `${partition}: ${LIMIT_WORDS[limit]} was reached with ${placed} of ${required} operations in order`;
+      return `${partition}: ${LIMIT_NAMES[limit]} was reached after linearizing ${placed} of ${required} operations`;
     })
     .join('; ');
 }

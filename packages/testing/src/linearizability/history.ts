@@ -1,5 +1,5 @@
 /**
- * Histories as files: one JSON object a line, in the order in which things happened.
+ * Recording histories, and their file format: one JSON object per line, in time order.
  *
  * ```json
  * {"type":"invoke","id":0,"at":1.5,"process":"c1","input":{"type":"read"}}
@@ -8,7 +8,7 @@
  */
 import type { Operation, ProcessId } from './operation.ts';
 
-/** A call, or its end. `id` joins the two; `at` is in milliseconds, and strictly later than that of the event before. */
+/** The start or end of a call. Both have the same `id`. `at` is in milliseconds and strictly increases. */
 export type HistoryEvent<Input, Output> =
   | {
       readonly type: 'invoke';
@@ -21,20 +21,21 @@ export type HistoryEvent<Input, Output> =
   | { readonly type: 'failed'; readonly id: number; readonly at: number }
   | { readonly type: 'unknown'; readonly id: number; readonly at: number };
 
-/** The line of one event, without a line end. */
+/** Formats an event as one line of JSON, without the trailing newline. */
 export function formatEvent(event: HistoryEvent<unknown, unknown>): string {
   return JSON.stringify(event);
 }
 
-/** The events as lines of JSON, which `parseHistory` reads. */
+/** Formats events as JSON Lines, which {@link parseHistory} reads. */
 export function formatHistory(events: readonly HistoryEvent<unknown, unknown>[]): string {
   return events.map((event) => `${formatEvent(event)}\n`).join('');
 }
 
 /**
- * Reads what `formatHistory` or a recorder wrote. A last line without its end is left out, since a recorder that was
- * killed leaves one. Any other bad line throws a `SyntaxError` with its number. That inputs and outputs are of the types
- * asked for is up to the caller.
+ * Parses the output of {@link formatHistory}. An unterminated last line is ignored, because a killed recorder may leave
+ * one. The types of inputs and outputs are not validated.
+ *
+ * @throws SyntaxError with the line number if any other line is not an event.
  */
 export function parseHistory<Input, Output>(text: string): readonly HistoryEvent<Input, Output>[] {
   const lines = text.split('\n');
@@ -48,15 +49,16 @@ export function parseHistory<Input, Output>(text: string): readonly HistoryEvent
     if (event === null) {
       throw new SyntaxError(`line ${index + 1} of the history is not an event: ${line.slice(0, 80)}`);
     }
-    // Input and output are the caller's to vouch for.
+    // The caller is responsible for the input and output types.
     events.push(event as HistoryEvent<Input, Output>);
   }
   return events;
 }
 
 /**
- * Joins calls and their ends. A call without an end has an unknown outcome. Throws a `SyntaxError` for an end without a
- * call, a second end, or a second call under one id.
+ * Pairs start and end events into operations. A call without an end event has an unknown outcome.
+ *
+ * @throws SyntaxError if an ID ends without starting, starts twice, or ends twice.
  */
 export function operationsOf<Input, Output>(
   events: readonly HistoryEvent<Input, Output>[],
@@ -108,6 +110,100 @@ function parseLine(line: string): HistoryEvent<unknown, unknown> | null {
   const { type, id, at, process } = event as Record<string, unknown>;
   const isCall = type === 'invoke' && (typeof process === 'number' || typeof process === 'string');
   const isEvent = Number.isSafeInteger(id) && typeof at === 'number' && (isCall || END_TYPES.includes(type));
-  // The fields that make it an event were checked just now.
+  // Safe: the required fields were checked above.
   return isEvent ? (event as HistoryEvent<unknown, unknown>) : null;
+}
+
+/** The minimum distance between two events, one microsecond, so that all events have distinct times. */
+const TICK_MS = 0.001;
+
+/** Options of {@link HistoryRecorder}. */
+export interface HistoryRecorderOptions<Input, Output> {
+  /** A monotonic clock, in milliseconds. By default, events get sequence numbers instead of times. */
+  readonly now?: () => number;
+  /** Called with each event when it is recorded, for example to append it to a file. */
+  readonly onEvent?: (event: HistoryEvent<Input, Output>) => void;
+}
+
+/** An operation in flight. Call one of its methods, once. A second call throws a `TypeError`. */
+export interface OpenOperation<Output> {
+  /** The operation succeeded and returned `output`. */
+  ok(output: Output): void;
+  /** The operation definitely did not take effect, and never will. */
+  fail(): void;
+  /** The operation may have taken effect, or may still do so. Equivalent to never ending it. */
+  unknown(): void;
+}
+
+/**
+ * Records the history of one test. Call `invoke` before sending a request, and end the operation after receiving its
+ * response. All events stay in memory.
+ *
+ * ```ts
+ * const operation = recorder.invoke('client 1', { type: 'put', key: 'a', value: 1 });
+ * try {
+ *   await client.write(1);
+ *   operation.ok(null);
+ * } catch (error) {
+ *   if (wasCertainlyNotDone(error)) operation.fail();
+ *   else operation.unknown();
+ * }
+ * ```
+ */
+export class HistoryRecorder<Input, Output> {
+  readonly #now: () => number;
+  readonly #onEvent: (event: HistoryEvent<Input, Output>) => void;
+  readonly #events: HistoryEvent<Input, Output>[] = [];
+  #calls = 0;
+  #lastAt = Number.NEGATIVE_INFINITY;
+
+  constructor(options: HistoryRecorderOptions<Input, Output> = {}) {
+    this.#now = options.now ?? (() => this.#events.length);
+    this.#onEvent = options.onEvent ?? (() => {});
+  }
+
+  /** Records the start of a call, and returns a handle for recording its outcome. */
+  invoke(process: ProcessId, input: Input): OpenOperation<Output> {
+    const id = this.#calls;
+    this.#calls += 1;
+    this.#record({ type: 'invoke', id, at: this.#nextTime(), process, input });
+    let isOpen = true;
+    const end = (event: HistoryEvent<Input, Output>): void => {
+      if (!isOpen) {
+        throw new TypeError(`operation ${id} of process ${process} has already ended`);
+      }
+      isOpen = false;
+      this.#record(event);
+    };
+    return {
+      ok: (output) => end({ type: 'ok', id, at: this.#nextTime(), output }),
+      fail: () => end({ type: 'failed', id, at: this.#nextTime() }),
+      unknown: () => end({ type: 'unknown', id, at: this.#nextTime() }),
+    };
+  }
+
+  /** All events so far, in order. */
+  get events(): readonly HistoryEvent<Input, Output>[] {
+    return this.#events;
+  }
+
+  /** Returns the history so far. Operations that have not ended have an unknown outcome. */
+  operations(): readonly Operation<Input, Output>[] {
+    return operationsOf(this.#events);
+  }
+
+  /** Returns the events in the format that {@link parseHistory} reads. */
+  toJsonLines(): string {
+    return formatHistory(this.#events);
+  }
+
+  #record(event: HistoryEvent<Input, Output>): void {
+    this.#events.push(event);
+    this.#onEvent(event);
+  }
+
+  #nextTime(): number {
+    this.#lastAt = Math.max(this.#now(), this.#lastAt + TICK_MS);
+    return this.#lastAt;
+  }
 }

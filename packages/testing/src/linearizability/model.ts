@@ -1,126 +1,132 @@
-/** What a correct object does when it is used by one client at a time: the yardstick of a linearizability check. */
+/** Models: sequential specifications that describe how a correct object behaves with one client at a time. */
 import type { Operation } from './operation.ts';
 
-/** The state after an operation, or that it could not have answered so. */
+/** The result of {@link Model.step}: the next state, or `ok: false` if the output is impossible. */
 export type Step<State> = { readonly ok: true; readonly state: State } | { readonly ok: false };
 
-/** Operations that can be checked without the rest of the history. */
+/** A subset of a history that can be checked independently. */
 export interface Partition<Input, Output> {
-  /** For people: `key "a"`. */
+  /** A readable name, such as `key "a"`. */
   readonly name: string;
   readonly operations: readonly Operation<Input, Output>[];
 }
 
 /**
- * For models whose state has parts that operations touch one at a time, such as the keys of a store. It lets the search
- * of a partition with several parts leave the order of operations on different parts open.
+ * Describes a state that consists of parts which operations access one at a time, such as the keys of a store. With it,
+ * the search does not have to try every interleaving of operations on different parts.
  */
-export interface Parts<Input, Output, State> {
+export interface StateParts<Input, Output, State> {
   /**
-   * The only part that the operation reads and writes; `null` when it reads several. Operations on different parts
-   * commute. An operation on several parts must be read-only.
+   * Returns the single part that the operation accesses, or `null` if it reads several. Operations on different parts
+   * must commute, and an operation on several parts must be read-only.
    */
   partOf(input: Input): string | null;
-  /** Of a read of several parts: those whose value in `state` is not what `output` says. Empty: it answers so. */
+  /** For a read of several parts, returns those whose value in `state` differs from `output`. */
   differences(state: State, input: Input, output: Output): readonly string[];
 }
 
-/** A value that a part of the state may have. Equal if their JSON is. */
+/** A value of one part of the state. Values are compared by their JSON. */
 export interface HeldValue {
-  /** Anything, if the state has only one part. */
+  /** The name of the part. Use any constant if the state has only one part. */
   readonly part: string;
   readonly value: unknown;
 }
 
-/** See `Model.simplify`. */
-export type Precision = 'exact' | 'rough';
+/** Whether {@link Model.simplify} must preserve the verdict exactly, or may make a violation disappear. */
+export type Precision = 'exact' | 'approximate';
 
 /**
- * For models in which it can be told beforehand which values operations leave behind. It lets the search turn back as
- * soon as a value is gone that an operation still has to see, and that nothing can bring back.
+ * Describes the values that operations write and read, for models in which that does not depend on the state. With it,
+ * the search backtracks as soon as it overwrites a value that still has to be read and cannot be written again.
  */
-export interface Values<Input, Output, State> {
-  /** What the part has after the operation, if it has an effect; `null` if it never has one. */
+export interface StateValues<Input, Output, State> {
+  /** Returns the value that the operation writes if it takes effect, or `null` if it never writes. */
   writtenBy(input: Input, output: Output | undefined): HeldValue | null;
-  /** What the state must have for the operation to answer so, as far as it can be told. */
+  /** Returns values that the state must hold for the operation to return `output`. The list may be incomplete. */
   neededBy(input: Input, output: Output): readonly HeldValue[];
-  /** Does the state have this value? */
+  /** True if `state` holds `value`. */
   isHeld(state: State, value: HeldValue): boolean;
 }
 
 /**
- * A sequential specification. All functions are pure, and states are values: `step` returns a new one or the same one,
- * and never changes what it was given.
+ * A sequential specification. All functions must be pure, and states immutable: `step` returns either a new state or
+ * the same one.
  */
 export interface Model<Input, Output, State> {
+  /** The name shown in explanations. */
   readonly name: string;
-  /** The state before the first call. */
+  /** Returns the initial state. */
   initial(): State;
   /**
-   * Whether `input` may answer `output` in `state`, and the state after it. `output` is `undefined` when nobody knows
-   * it: the state after the operation took effect then, or not ok when it can have no effect in this state.
+   * Applies an operation to `state`. Returns `accepted(nextState)` if `input` can return `output` there, and `REJECTED`
+   * otherwise. An `output` of `undefined` means that the outcome is unknown: return the state after the operation takes
+   * effect, or `REJECTED` if it cannot take effect in this state.
    */
   step(state: State, input: Input, output: Output | undefined): Step<State>;
-  /** Equal for states that no later operation can tell apart, and only for those. */
+  /** Returns a cache key. Two states must have the same key if and only if no operation can distinguish them. */
   key(state: State): string | number;
   /**
-   * Whether the operation, if it answers so, has no effect in any state. Those of unknown outcome are left out; the
-   * others are placed as soon as they fit.
+   * True if an operation with this output never changes the state. Such operations are dropped if their outcome is
+   * unknown, and otherwise linearized as early as possible.
    */
   isReadOnly(input: Input, output: Output | undefined): boolean;
   /**
-   * Whether the operation answers so in every state, and leaves the same state (or part of it) behind whatever it was
-   * before. Optional: it makes histories with many unknown outcomes cheap.
+   * True if the operation returns this output in every state, and leaves the same state (or part of it) regardless of
+   * the previous one. Optional: it speeds up histories with many unknown outcomes.
    */
   isOverwrite?(input: Input, output: Output | undefined): boolean;
-  readonly parts?: Parts<Input, Output, State>;
-  readonly values?: Values<Input, Output, State>;
+  /** Optional: speeds up partitions that span several parts of the state. */
+  readonly parts?: StateParts<Input, Output, State>;
+  /** Optional: lets the search backtrack early. */
+  readonly values?: StateValues<Input, Output, State>;
   /**
-   * For services that tell when they applied an operation: that time. The model must refuse it after a later one.
-   * Optional: it spares the search from trying other orders. `null`: the answer does not tell.
+   * Returns the time at which the service reports having applied the operation, or `null` if the output has none.
+   * `step` must reject an operation that follows one with a later time. Optional: it prunes all other orders.
    */
   appliedAt?(input: Input, output: Output): number | null;
   /**
-   * For a history of these operations: which input may stand for which, since none of them can tell the difference. For
-   * example, all values that nobody read are as good as one. Optional: it makes unknown outcomes that nobody saw alike.
+   * Returns a function that maps inputs to representatives that these operations cannot distinguish from them. For
+   * example, all written values that were never read can be replaced by one. Optional: it makes unobserved operations
+   * with unknown outcomes interchangeable.
    *
-   * With `rough`, an input may also stand for one that allows less, so that a history without an order then has none at
-   * all, but not the other way round. It is tried where the exact question is too hard.
+   * With `approximate`, the mapping may also lose information, provided that a linearizable history stays linearizable.
+   * A violation is then conclusive, but a valid order is not. This is tried when the exact search is too expensive.
    */
   simplify?(operations: readonly Operation<Input, Output>[], precision: Precision): (input: Input) => Input;
   /**
-   * Splits a history so that it is linearizable exactly when each partition is. By default it is one. Operations that
-   * failed are not in it.
+   * Splits a history such that it is linearizable if and only if every partition is. Failed operations have already
+   * been removed. By default, the whole history is one partition.
    */
   partition?(operations: readonly Operation<Input, Output>[]): readonly Partition<Input, Output>[];
   /**
-   * Histories that must be linearizable if the given partition is, but say less: cheap to check, and easier to read when
-   * they are not. Checked before the partition itself.
+   * Returns weaker histories that must be linearizable if the partition is. They are checked first, because they are
+   * cheaper to check and their violations are easier to read.
    */
   weaken?(partition: Partition<Input, Output>): Iterable<Partition<Input, Output>>;
-  /** One operation in a few words; `output` is `undefined` when nobody knows it. */
+  /** Describes an operation in a few words. `output` is `undefined` if the outcome is unknown. */
   describe(input: Input, output: Output | undefined): string;
-  /** The state in few words, for the timeline. */
+  /** Describes a state in a few words, for the timeline. */
   describeState(state: State): string;
 }
 
-/** The answer of `step` for an operation that could not have answered so. */
-export const REFUSED: { readonly ok: false } = Object.freeze({ ok: false });
+/** The result of {@link Model.step} for an output that is impossible in the given state. */
+export const REJECTED: { readonly ok: false } = Object.freeze({ ok: false });
 
-/** The answer of `step` for an operation that leaves `state` behind. */
+/** Returns the result of {@link Model.step} for a valid operation that leads to `state`. */
 export function accepted<State>(state: State): Step<State> {
   return { ok: true, state };
 }
 
 /**
- * Makes many independent objects of one: the history is split by the key of each input. Inputs may have more fields than
- * those of the model, which does not look at them: the key, for example.
+ * Turns a model of one object into a model of many independent objects, by partitioning the history by key.
+ *
+ * @param keyOf Returns the key of an input. Inputs may have extra fields for this, which `model` ignores.
  */
 export function perKey<Input, Output, State, Keyed extends Input = Input>(
   model: Model<Input, Output, State>,
   keyOf: (input: Keyed) => string,
 ): Model<Keyed, Output, State> {
-  // Its functions take any input that has their fields. A simplified one may lack the key: nobody looks for it there.
+  // Safe: the model accepts any input with its fields. A simplified input may lack the key, but `keyOf` never sees one.
   const inner = model as unknown as Model<Keyed, Output, State>;
   return {
     ...inner,
@@ -130,7 +136,7 @@ export function perKey<Input, Output, State, Keyed extends Input = Input>(
   };
 }
 
-/** One partition a key, in the order of their first operations. */
+/** Splits operations into one partition per key, ordered by first use. A helper for {@link Model.partition}. */
 export function groupByKey<Input, Output>(
   operations: readonly Operation<Input, Output>[],
   keyOf: (input: Input) => string,

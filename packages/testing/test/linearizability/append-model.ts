@@ -1,5 +1,5 @@
-/** A store whose values grow: put, get and append, as in a well-known course on distributed systems. */
-import { accepted, type Model, perKey, REFUSED } from '../../src/linearizability/model.ts';
+/** The model of a store with put, get and append, as in the key-value lab of MIT's distributed systems course. */
+import { accepted, type Model, perKey, REJECTED } from '../../src/linearizability/model.ts';
 
 export type AppendInput =
   | { readonly type: 'get'; readonly key: string }
@@ -11,7 +11,7 @@ export function appendModel(): Model<AppendInput, string | null, string> {
     initial: () => '',
     step(state, input, output) {
       if (input.type === 'get') {
-        return output === undefined || output === state ? accepted(state) : REFUSED;
+        return output === undefined || output === state ? accepted(state) : REJECTED;
       }
       return accepted(input.type === 'put' ? input.value : state + input.value);
     },

@@ -1,4 +1,4 @@
-/** Decides linearizability the obvious way: tries every order of every selection. For up to about seven operations. */
+/** Decides linearizability by trying every order of every subset. Practical for up to about seven operations. */
 import type { Model } from '../../src/linearizability/model.ts';
 import type { Operation } from '../../src/linearizability/operation.ts';
 
@@ -12,14 +12,14 @@ export function isLinearizable<Input, Output, State>(
   });
 }
 
-/** All states that may follow; `output` is `undefined` when nobody knows it. */
+/** Returns all possible next states. `output` is `undefined` if the outcome is unknown. */
 export type Follow<Input, Output, State> = (
   state: State,
   operation: Operation<Input, Output>,
   output: Output | undefined,
 ) => readonly State[];
 
-/** The same for objects that do not always do the same. */
+/** The same check for nondeterministic models. */
 export function hasOrder<Input, Output, State>(
   operations: readonly Operation<Input, Output>[],
   initial: State,
@@ -48,7 +48,7 @@ function isBefore(first: Operation<unknown, unknown>, second: Operation<unknown,
   return first.type === 'ok' && first.returnAt < second.callAt;
 }
 
-/** Whether an order explains a history: nothing missing, nothing twice, real time respected, every answer right. */
+/** True if the order has every required operation once, respects real time, and produces every recorded output. */
 export function isExplainedBy<Input, Output, State>(
   operations: ReadonlySet<Operation<Input, Output>>,
   order: readonly Operation<Input, Output>[],

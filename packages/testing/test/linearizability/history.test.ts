@@ -4,17 +4,17 @@ import {
   formatEvent,
   formatHistory,
   type HistoryEvent,
+  HistoryRecorder,
   operationsOf,
   parseHistory,
 } from '../../src/linearizability/history.ts';
-import { HistoryRecorder } from '../../src/linearizability/history-recorder.ts';
 
 const invoke = (id: number, at: number): HistoryEvent<string, string> => {
   return { type: 'invoke', id, at, process: `p${id}`, input: `asked ${id}` };
 };
 
-describe('the recorder of histories', () => {
-  test('joins calls with what came of them', () => {
+describe('HistoryRecorder', () => {
+  test('pairs calls with their outcomes', () => {
     let now = 100;
     const recorder = new HistoryRecorder<string, string>({ now: () => now });
     const first = recorder.invoke('a', 'one');
@@ -33,7 +33,7 @@ describe('the recorder of histories', () => {
     assert.deepEqual([failed?.process, unknown?.input, open?.process], ['b', 'three', 'd']);
   });
 
-  test('gives every event a later time, also when the clock stands still or goes back', () => {
+  test('assigns strictly increasing times, even if the clock stalls or goes backwards', () => {
     let now = 7;
     const recorder = new HistoryRecorder<string, string>({ now: () => now });
     const operations = [1, 2, 3].map((n) => recorder.invoke(n, 'x'));
@@ -46,7 +46,7 @@ describe('the recorder of histories', () => {
     assert.ok(times.every((at) => at >= 7 && at < 7.1));
   });
 
-  test('numbers events when it has no clock', () => {
+  test('numbers events if there is no clock', () => {
     const recorder = new HistoryRecorder<string, string>();
     recorder.invoke(1, 'x').ok('y');
     recorder.invoke(1, 'x').ok('y');
@@ -56,7 +56,7 @@ describe('the recorder of histories', () => {
     );
   });
 
-  test('does not let an operation end twice', () => {
+  test('throws if an operation ends twice', () => {
     const recorder = new HistoryRecorder<string, string>();
     const operation = recorder.invoke('a', 'x');
     operation.unknown();
@@ -67,7 +67,7 @@ describe('the recorder of histories', () => {
     assert.equal(recorder.events.length, 2);
   });
 
-  test('hands on each event at once, as lines that hold the same history', () => {
+  test('passes each event to onEvent immediately', () => {
     const lines: string[] = [];
     const recorder = new HistoryRecorder<string, string>({ onEvent: (event) => lines.push(`${formatEvent(event)}\n`) });
     recorder.invoke('a', 'line\nbreak').ok('"quoted"');
@@ -79,7 +79,7 @@ describe('the recorder of histories', () => {
   });
 });
 
-describe('histories as text', () => {
+describe('parseHistory and operationsOf', () => {
   const events: readonly HistoryEvent<string, string>[] = [
     invoke(0, 1),
     invoke(1, 2),
@@ -87,19 +87,19 @@ describe('histories as text', () => {
     { type: 'unknown', id: 1, at: 4 },
   ];
 
-  test('are read as they were written', () => {
+  test('read what formatHistory wrote', () => {
     assert.deepEqual(parseHistory(formatHistory(events)), events);
     assert.deepEqual(parseHistory(''), []);
   });
 
-  test('may lack the end of the last line, as when the recorder was killed', () => {
+  test('ignore an unterminated last line', () => {
     const text = formatHistory(events);
     for (let length = text.length - 1; length > text.length - 20; length -= 1) {
       assert.deepEqual(parseHistory(text.slice(0, length)), events.slice(0, 3));
     }
   });
 
-  test('are refused with the number of the first bad line', () => {
+  test('report the number of the first invalid line', () => {
     const bad = ['nonsense', '{}', '[]', 'null', '{"type":"ok","id":"1","at":1}', '{"type":"invoke","id":1,"at":2}'];
     for (const line of bad) {
       assert.throws(() => parseHistory(`${formatEvent(invoke(0, 1))}\n${line}\n`), {
@@ -109,7 +109,7 @@ describe('histories as text', () => {
     }
   });
 
-  test('are refused when calls and ends do not belong together', () => {
+  test('reject start and end events that do not match', () => {
     const end = { type: 'ok' as const, id: 0, at: 5, output: 'y' };
     assert.throws(() => operationsOf([end]), /operation 0 was never called/);
     assert.throws(() => operationsOf([invoke(0, 1), end, end]), /operation 0 ends twice/);

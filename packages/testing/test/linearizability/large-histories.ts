@@ -1,4 +1,4 @@
-/** Long histories of many clients that are linearizable by construction. The same seed gives the same history. */
+/** Generates long, deterministic histories of many clients that are linearizable by construction. */
 import { seededRandom } from '../../../../test/support/random.ts';
 import type { KeyValueInput, KeyValueOutput } from '../../src/linearizability/models/key-value-operations.ts';
 import type { Operation } from '../../src/linearizability/operation.ts';
@@ -12,19 +12,19 @@ export interface LargeHistorySize {
   readonly operations: number;
   readonly keys: number;
   readonly clients: number;
-  /** Share of the operations whose outcome is unknown, half of which never take effect. */
+  /** Fraction of operations with an unknown outcome. Half of them never take effect. */
   readonly unknown: number;
 }
 
 export interface LargeHistoryOptions extends LargeHistorySize {
-  /** Share of the operations that list all keys. */
+  /** Fraction of operations that list all keys. */
   readonly lists?: number;
 }
 
-/** What clients ask, and who answers. */
+/** Generates requests and provides the object that executes them. */
 export interface Workload<Input, Output> {
-  /** The `n`th question. */
-  readonly ask: (random: () => number, n: number) => Input;
+  /** Returns the `n`th request. */
+  readonly call: (random: () => number, n: number) => Input;
   readonly answer: Answer<Input, Output>;
 }
 
@@ -39,15 +39,15 @@ interface Planned<Input> {
 
 export function largeHistory(options: LargeHistoryOptions): readonly StoreOperation[] {
   return largeHistoryOf(options, {
-    ask: (random, n) => randomInput(random, n, options),
+    call: (random, n) => randomInput(random, n, options),
     answer: stores.createObject(),
   });
 }
 
-/** A client calls, waits, calls again. One whose call is of unknown outcome goes on under a new name. */
+/** Each client makes one call at a time. After an unknown outcome, it continues under a new name. */
 export function largeHistoryOf<Input, Output>(
   options: LargeHistorySize,
-  { ask, answer }: Workload<Input, Output>,
+  { call, answer }: Workload<Input, Output>,
 ): readonly Operation<Input, Output>[] {
   const random = seededRandom(options.seed);
   const freeAt = Array.from({ length: options.clients }, () => random() * 10);
@@ -60,7 +60,7 @@ export function largeHistoryOf<Input, Output>(
     const isUnknown = random() < options.unknown;
     const fate = isUnknown ? (random() < 0.5 ? 'late' : 'lost') : 'ok';
     const pointAt = fate === 'late' ? callAt + random() * 200 : callAt + random() * (returnAt - callAt);
-    const input = ask(random, n);
+    const input = call(random, n);
     planned.push({ input, process: names[client] ?? 0, callAt, pointAt, returnAt, fate });
     freeAt[client] = returnAt;
     if (isUnknown) {
@@ -91,7 +91,7 @@ function execute<Input, Output>(
   });
 }
 
-/** Every write has a value of its own; a cas expects one that was written not long ago. */
+/** Every write has a unique value, and a cas expects a recently written one. */
 function randomInput(random: () => number, n: number, { keys, lists = 0 }: LargeHistoryOptions): KeyValueInput {
   if (random() < lists) {
     return { type: 'list', prefix: '' };

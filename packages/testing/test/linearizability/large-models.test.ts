@@ -1,12 +1,16 @@
-/** Every model with a history of the size that a test with real clients records: 10,000 operations on 5 keys. */
+/** Checks every model on a history of realistic size: 10,000 operations on 5 keys. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { type CheckLimits, checkLinearizability } from '../../src/linearizability/check-linearizability.ts';
 import { type Model, perKey } from '../../src/linearizability/model.ts';
-import { type CasRegisterInput, casRegisterModel } from '../../src/linearizability/models/cas-register.ts';
 import { type CounterInput, type CounterOutput, counterModel } from '../../src/linearizability/models/counter.ts';
 import { type LockInput, type LockOutput, lockModel } from '../../src/linearizability/models/lock.ts';
-import { type RegisterInput, registerModel } from '../../src/linearizability/models/register.ts';
+import {
+  type CasRegisterInput,
+  casRegisterModel,
+  type RegisterInput,
+  registerModel,
+} from '../../src/linearizability/models/register.ts';
 import type { Scalar } from '../../src/linearizability/models/scalar.ts';
 import type { OkOperation, Operation } from '../../src/linearizability/operation.ts';
 import { isExplainedBy } from './brute-force.ts';
@@ -20,21 +24,21 @@ const KEYS = ['a', 'b', 'c', 'd', 'e'] as const;
 type Keyed<Input> = Input & { readonly key: string };
 
 interface Case<Input, Output, State> {
-  /** Share of the operations of unknown outcome. Counters and locks with many of them are hard. */
+  /** Fraction of operations with an unknown outcome. High values are expensive for counters and locks. */
   readonly unknown: number;
   readonly model: Model<Input, Output, State>;
   readonly limits?: Partial<CheckLimits>;
   readonly workload: () => Workload<Input, Output>;
-  /** A wrong answer in place of a right one; `null` where this operation can't be wrong in that way. */
+  /** Returns a wrong output for the operation, or `null` if it does not apply to this kind of operation. */
   readonly spoil: (operation: OkOperation<Input, Output>) => Output | null;
 }
 
-/** As many objects as keys, each under its own. */
-function perKeyAnswer<Asked, Input extends Asked, Output>(
-  create: () => Answer<Asked, Output>,
+/** Creates an independent object for each key. */
+function perKeyAnswer<StepArgs, Input extends StepArgs, Output>(
+  create: () => Answer<StepArgs, Output>,
   keyOf: (input: Input) => string,
 ): Answer<Input, Output> {
-  const objects = new Map<string, Answer<Asked, Output>>();
+  const objects = new Map<string, Answer<StepArgs, Output>>();
   return (input, timeMs) => {
     const object = objects.get(keyOf(input)) ?? create();
     objects.set(keyOf(input), object);
@@ -52,7 +56,7 @@ const register: Case<Keyed<RegisterInput>, Scalar, Scalar> = {
   unknown: 0.05,
   model: perKey(registerModel(), ({ key }: Keyed<RegisterInput>) => key),
   workload: () => ({
-    ask: (random, n) => {
+    call: (random, n) => {
       const key = pick(random, KEYS);
       return random() < 0.5 ? { type: 'read', key } : { type: 'write', value: n, key };
     },
@@ -66,8 +70,8 @@ const casRegister: Case<Keyed<CasRegisterInput>, Scalar, Scalar> = {
   model: perKey(casRegisterModel(), ({ key }: Keyed<CasRegisterInput>) => key),
   workload: () => {
     return {
-      // Of values that were written lately, most are gone.
-      ask: (random, n) => {
+      // Most recently written values have already been overwritten.
+      call: (random, n) => {
         const key = pick(random, KEYS);
         const kind = random();
         if (kind < 0.4) {
@@ -90,11 +94,11 @@ const counter: Case<Keyed<CounterInput>, number | null, number> = {
   workload: () => {
     const object = perKeyAnswer<CounterInput, Keyed<CounterInput>, CounterOutput>(counters.createObject, keyOf);
     return {
-      ask: (random) => {
+      call: (random) => {
         const key = pick(random, KEYS);
         return random() < 0.4 ? { type: 'get', key } : { type: 'add', amount: pick(random, [1, 1, 2, -1]), key };
       },
-      // Half of the services tell the new value.
+      // Half of the additions return the new value.
       answer: (input, timeMs) => {
         const value = object(input, timeMs);
         return input.type === 'add' && input.key < 'c' ? null : value;
@@ -106,17 +110,17 @@ const counter: Case<Keyed<CounterInput>, number | null, number> = {
 
 const lock: Case<LockInput, LockOutput, unknown> = {
   unknown: 0.002,
-  // A small conflict is hard to find here: of the many operations that are left open each may change the state.
+  // Minimizing a conflict is expensive here, because each of the many open operations may change the state.
   limits: { maxExplanationSteps: 200_000 },
   model: lockModel() as Model<LockInput, LockOutput, unknown>,
-  workload: () => ({ ask: askLock, answer: perKeyAnswer(locks.createObject, (input) => input.lock) }),
+  workload: () => ({ call: lockRequest, answer: perKeyAnswer(locks.createObject, (input) => input.lock) }),
   spoil: ({ input, output }) =>
     input.type === 'acquire' && !output.isDone ? { ...output, isDone: true, token: 1 } : null,
 };
 
 const OWNERS = ['A', 'B', 'C', 'D'] as const;
 
-function askLock(random: () => number, n: number): LockInput {
+function lockRequest(random: () => number, n: number): LockInput {
   const lockName = pick(random, KEYS);
   const owner = pick(random, OWNERS);
   const kind = random();
@@ -126,7 +130,7 @@ function askLock(random: () => number, n: number): LockInput {
   if (kind < 0.6) {
     return { type: 'holder', lock: lockName };
   }
-  // Tokens are given out one by one, about as fast as this.
+  // Tokens are issued sequentially at about this rate.
   const token = Math.max(1, Math.round(n * 0.04 + random() * 8 - 4));
   if (kind < 0.8) {
     return { type: 'renew', lock: lockName, owner, token, ttlMs: Math.ceil(random() * 40) };
@@ -141,7 +145,7 @@ function holds<Input, Output, State>(
   describe(`10,000 operations of 15 clients on 5 keys, ${unknown * 100} % of unknown outcome: ${name}`, () => {
     const operations = largeHistoryOf({ ...SIZE, unknown }, workload());
 
-    test('are found linearizable, with an order', () => {
+    test('finds a valid order', () => {
       const result = checkLinearizability(operations, model);
       assert.equal(result.verdict, 'linearizable');
       assert.equal(result.linearizations.length, 5);
@@ -152,7 +156,7 @@ function holds<Input, Output, State>(
       }
     });
 
-    test('are a violation when one late answer is wrong', () => {
+    test('reports a violation when one late output is wrong', () => {
       const result = checkLinearizability(withWrongAnswer(operations, spoil), model, limits);
       assert.equal(result.verdict, 'violation');
       assert.ok(result.violation.operations.some(({ role }) => role === 'stuck'));

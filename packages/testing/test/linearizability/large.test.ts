@@ -1,4 +1,4 @@
-/** Histories of the size that a test with real clients records. */
+/** Checks key-value histories of realistic size. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { checkLinearizability } from '../../src/linearizability/check-linearizability.ts';
@@ -18,7 +18,7 @@ describe('10,000 operations', () => {
   for (const [seed, { name, ...shape }] of shapes.entries()) {
     const operations = largeHistory({ seed, operations: 10_000, ...shape });
 
-    test(`of ${name} are found linearizable, with an order`, () => {
+    test(`finds a valid order for ${name}`, () => {
       const result = checkLinearizability(operations, keyValueModel());
       assert.equal(result.verdict, 'linearizable');
       const own = keyValueModel().partition?.(operations) ?? [];
@@ -28,7 +28,7 @@ describe('10,000 operations', () => {
       }
     });
 
-    test(`of ${name} with one stale read are a violation, reduced to a few`, () => {
+    test(`reduces one stale read to a small conflict for ${name}`, () => {
       const { operations: changed, value } = withStaleRead(operations);
       const result = checkLinearizability(changed, keyValueModel());
       assert.equal(result.verdict, 'violation');
@@ -41,7 +41,7 @@ describe('10,000 operations', () => {
   }
 });
 
-/** Lets a late read answer what the key had long before. */
+/** Makes a late read return a value that the key had long before. */
 function withStaleRead(operations: readonly StoreOperation[]): {
   readonly operations: readonly StoreOperation[];
   readonly value: unknown;

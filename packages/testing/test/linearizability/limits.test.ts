@@ -1,4 +1,4 @@
-/** What a check may cost, and what it says when that is not enough. */
+/** Tests of the checker's resource limits and of its `undecided` results. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
@@ -11,19 +11,19 @@ import { registerModel } from '../../src/linearizability/models/register.ts';
 import type { Operation } from '../../src/linearizability/operation.ts';
 import { isLinearizable } from './brute-force.ts';
 import { stores } from './objects.ts';
-import { ask, done, unknown } from './operations.ts';
+import { call, done, unknown } from './operations.ts';
 import { histories } from './random-histories.ts';
 
-/** Additions of all powers of two at once, and a sum that none of their selections has: nothing but trying helps. */
+/** Concurrent additions of distinct powers of two, and a sum that no subset has. This forces an exhaustive search. */
 function hardSum(powers: number): readonly Operation<CounterInput, CounterOutput>[] {
   const additions = Array.from({ length: powers }, (_, power) =>
-    unknown(ask(power, { type: 'add' as const, amount: 2 ** (power + 1) }), 0),
+    unknown(call(power, { type: 'add' as const, amount: 2 ** (power + 1) }), 0),
   );
-  return [...additions, done(ask('reader', { type: 'get' as const }), 3, [1, 2])];
+  return [...additions, done(call('reader', { type: 'get' as const }), 3, [1, 2])];
 }
 
-describe('a check within limits', () => {
-  test('gives up after so many steps, and says how far it came', () => {
+describe('checkLinearizability', () => {
+  test('stops at maxSteps and reports its progress', () => {
     const result = checkLinearizability(hardSum(25), counterModel(), { maxSteps: 10_000 });
     assert.equal(result.verdict, 'undecided');
     assert.deepEqual(result.undecided, [{ partition: 'the whole history', limit: 'steps', placed: 0, required: 1 }]);
@@ -31,12 +31,12 @@ describe('a check within limits', () => {
     assert.ok(result.statistics.steps < 30_000);
   });
 
-  test('gives up in the middle of a move that asks too much', () => {
+  test('stops in the middle of an expensive move', () => {
     const acquire = (n: number) => ({ type: 'acquire' as const, lock: 'l', owner: `owner ${n}`, ttlMs: n + 1 });
-    const holder = ask('reader', { type: 'holder' as const, lock: 'l' });
+    const holder = call('reader', { type: 'holder' as const, lock: 'l' });
     const result = checkLinearizability(
       [
-        ...Array.from({ length: 600 }, (_, n) => unknown(ask(n, acquire(n)), 0)),
+        ...Array.from({ length: 600 }, (_, n) => unknown(call(n, acquire(n)), 0)),
         done(holder, { isDone: true, token: 1, owner: 'nobody', timeMs: 10_000 }, [1, 2]),
       ],
       lockModel(),
@@ -46,7 +46,7 @@ describe('a check within limits', () => {
     assert.ok(result.statistics.steps < 40_000, String(result.statistics.steps));
   });
 
-  test('gives up when its memory is full', () => {
+  test('stops at maxCacheEntries', () => {
     const result = checkLinearizability(hardSum(25), counterModel(), { maxCacheEntries: 1000 });
     assert.equal(result.verdict, 'undecided');
     assert.equal(result.undecided[0]?.limit, 'memory');
@@ -54,7 +54,7 @@ describe('a check within limits', () => {
     assert.ok(result.statistics.cacheEntries < 10_000);
   });
 
-  test('gives up at its deadline', () => {
+  test('stops at the deadline', () => {
     let questions = 0;
     const isOverdue = () => {
       questions += 1;
@@ -66,20 +66,20 @@ describe('a check within limits', () => {
     assert.match(result.reason, /deadline/);
   });
 
-  test('finds the violation of one key although another one is too hard', () => {
+  test('finds a violation on one key although another key is undecided', () => {
     const operations: Operation<KeyValueInput, KeyValueOutput>[] = [];
     for (let n = 0; n < 40; n += 1) {
-      operations.push(unknown(ask(n, { type: 'cas', key: 'hard', from: n % 7, to: (n * 3) % 7 }), 0));
-      operations.push(unknown(ask(n, { type: 'put', key: 'hard', value: n % 5 }), 0));
+      operations.push(unknown(call(n, { type: 'cas', key: 'hard', from: n % 7, to: (n * 3) % 7 }), 0));
+      operations.push(unknown(call(n, { type: 'put', key: 'hard', value: n % 5 }), 0));
     }
-    operations.push(done(ask('r', { type: 'get', key: 'hard' }), 'never written', [1, 2]));
-    operations.push(done(ask('r', { type: 'get', key: 'easy' }), 1, [3, 4]));
+    operations.push(done(call('r', { type: 'get', key: 'hard' }), 'never written', [1, 2]));
+    operations.push(done(call('r', { type: 'get', key: 'easy' }), 1, [3, 4]));
     const result = checkLinearizability(operations, keyValueModel(), { maxSteps: 200 });
     assert.equal(result.verdict, 'violation');
     assert.equal(result.violation.partition, 'key "easy"');
   });
 
-  test('is never wrong when it decides', () => {
+  test('never returns a wrong verdict because of a limit', () => {
     const seen = { linearizable: 0, violation: 0, undecided: 0 };
     fc.assert(
       fc.property(histories(stores), fc.nat(30), (operations, maxSteps) => {
@@ -94,12 +94,12 @@ describe('a check within limits', () => {
     assert.ok(seen.linearizable > 0 && seen.violation > 0, JSON.stringify(seen));
   });
 
-  test('counts what it was given', () => {
+  test('counts the operations by outcome', () => {
     const write = { type: 'write' as const, value: 1 };
     const { statistics } = checkLinearizability(
       [
-        done(ask(1, write), null, [0, 1]),
-        unknown(ask(2, write), 0),
+        done(call(1, write), null, [0, 1]),
+        unknown(call(2, write), 0),
         { type: 'failed', process: 3, input: write, callAt: 0, returnAt: 1 },
       ],
       registerModel(),
@@ -112,13 +112,13 @@ describe('a check within limits', () => {
     assert.ok(statistics.steps > 0);
   });
 
-  test('finds a history without operations linearizable', () => {
+  test('accepts an empty history', () => {
     const result = checkLinearizability([], keyValueModel());
     assert.deepEqual([result.verdict, result.statistics.partitions], ['linearizable', 0]);
   });
 
-  test('refuses a return before its call, and times that are no numbers', () => {
-    const read = ask(1, { type: 'read' as const });
+  test('rejects a return before its call, and times that are not finite', () => {
+    const read = call(1, { type: 'read' as const });
     assert.throws(() => checkLinearizability([done(read, null, [2, 1])], registerModel()), {
       name: 'RangeError',
       message: /operation 0 is called at 2 and returns at 1/,
@@ -127,22 +127,22 @@ describe('a check within limits', () => {
   });
 });
 
-describe('many operations of unknown outcome', () => {
-  test('that nobody saw cost little', () => {
+describe('many operations with an unknown outcome', () => {
+  test('are cheap if no read observed them', () => {
     const operations = [
-      ...Array.from({ length: 2000 }, (_, n) => unknown(ask(n, { type: 'write' as const, value: n }), n)),
-      ...Array.from({ length: 200 }, (_, n) => done(ask('r', { type: 'read' as const }), null, [n * 10, n * 10 + 5])),
+      ...Array.from({ length: 2000 }, (_, n) => unknown(call(n, { type: 'write' as const, value: n }), n)),
+      ...Array.from({ length: 200 }, (_, n) => done(call('r', { type: 'read' as const }), null, [n * 10, n * 10 + 5])),
     ];
     const result = checkLinearizability(operations, registerModel());
     assert.equal(result.verdict, 'linearizable');
     assert.ok(result.statistics.steps < 20_000, String(result.statistics.steps));
   });
 
-  test('that ask for the same are not told apart', () => {
+  test('are interchangeable if their inputs are equal', () => {
     const operations = [
-      ...Array.from({ length: 60 }, (_, n) => unknown(ask(n, { type: 'add' as const, amount: 1 }), n)),
-      done(ask('r', { type: 'get' as const }), 31, [100, 101]),
-      done(ask('r', { type: 'get' as const }), 61, [102, 103]),
+      ...Array.from({ length: 60 }, (_, n) => unknown(call(n, { type: 'add' as const, amount: 1 }), n)),
+      done(call('r', { type: 'get' as const }), 31, [100, 101]),
+      done(call('r', { type: 'get' as const }), 61, [102, 103]),
     ];
     const result = checkLinearizability(operations, counterModel());
     assert.equal(result.verdict, 'violation');

@@ -1,4 +1,6 @@
-/** The lock model keeps what is possible after unknown outcomes in one state. Here it meets one that tries each case. */
+/**
+ * The lock model summarizes unknown outcomes in one state. These tests compare it with a model that enumerates them.
+ */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
@@ -9,7 +11,7 @@ import { type Follow, hasOrder } from './brute-force.ts';
 import { locks } from './objects.ts';
 import { histories } from './random-histories.ts';
 
-/** Beyond all times and tokens in the random histories. */
+/** Exceeds all times and tokens in the random histories. */
 const TIME_MAX = 13;
 const TOKEN_MAX = 6;
 
@@ -22,7 +24,7 @@ interface Lock {
 const numbers = (from: number, to: number): readonly number[] =>
   Array.from({ length: Math.max(0, to - from + 1) }, (_, index) => from + index);
 
-/** What a lock does at a known time; `token` is the one that a grant gives out. */
+/** Applies an operation at a known time. `token` is the token that a grant issues. */
 function apply(lock: Lock, input: LockInput, { timeMs, token }: { readonly timeMs: number; readonly token: number }) {
   const held = lock.holder !== null && lock.holder.endMs > timeMs ? lock.holder : null;
   const now = { ...lock, timeMs };
@@ -47,7 +49,7 @@ function apply(lock: Lock, input: LockInput, { timeMs, token }: { readonly timeM
   return { lock: { ...now, holder }, output: { isDone: true, token: null, owner: null, timeMs } };
 }
 
-/** Every time and every token that an operation of unknown outcome may have had. */
+/** Enumerates every time and token that an operation with an unknown outcome may have had. */
 const follow: Follow<LockInput, LockOutput, Lock> = (lock, { input }, output) => {
   const times = output === undefined ? numbers(lock.timeMs, TIME_MAX) : [output.timeMs];
   const isToldToken = output?.isDone === true && output.token !== null;
@@ -63,7 +65,7 @@ const follow: Follow<LockInput, LockOutput, Lock> = (lock, { input }, output) =>
   );
 };
 
-/** As far as the model looks at an answer. */
+/** Compares only the output fields that the model uses. */
 function isSame(actual: LockOutput, told: LockOutput, input: LockInput): boolean {
   if (actual.isDone !== told.isDone) {
     return false;
@@ -74,7 +76,7 @@ function isSame(actual: LockOutput, told: LockOutput, input: LockInput): boolean
   return actual.token === told.token && (input.type === 'acquire' || actual.owner === told.owner);
 }
 
-/** An unknown token, and somebody who was told that theirs is wrong: there the model believes it. */
+/** Detects a rejection while the token is unknown, which the model accepts without checking. */
 function isBelieved(operations: readonly Operation<LockInput, LockOutput>[]): boolean {
   const isUnknownGrant = operations.some(({ type, input }) => type === 'unknown' && input.type === 'acquire');
   const isRefusal = operations.some(
@@ -87,7 +89,7 @@ function isBelieved(operations: readonly Operation<LockInput, LockOutput>[]): bo
 }
 
 describe('the lock model', () => {
-  test('agrees with trying every time and token of unknown outcomes', () => {
+  test('agrees with enumerating all times and tokens of unknown outcomes', () => {
     const seen = { linearizable: 0, violation: 0, undecided: 0 };
     fc.assert(
       fc.property(histories({ ...locks, maxOperations: 5 }), (operations) => {
@@ -98,13 +100,13 @@ describe('the lock model', () => {
           assert.equal(verdict, isPossible ? 'linearizable' : 'violation');
         }
       }),
-      // To try all orders of some histories takes minutes: there is none of these here.
+      // Brute force takes minutes on some histories. This seed produces none of them.
       { numRuns: 1000, seed: 1 },
     );
     assert.ok(seen.linearizable > 100 && seen.violation > 100, JSON.stringify(seen));
   });
 
-  test('says how long an unknown lease may last', () => {
+  test('describes the bounds of a lease with an unknown end', () => {
     const model = lockModel();
     const acquire = { type: 'acquire', lock: 'l', owner: 'A', ttlMs: 10 } as const;
     const taken = model.step(model.initial(), acquire, undefined);

@@ -1,21 +1,20 @@
-/** What each model accepts, one answer at a time, and how it splits histories. */
+/** Tests of the single steps of each model, and of how models partition histories. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import { checkLinearizability } from '../../src/linearizability/check-linearizability.ts';
 import { type Model, perKey } from '../../src/linearizability/model.ts';
-import { casRegisterModel } from '../../src/linearizability/models/cas-register.ts';
 import { counterModel } from '../../src/linearizability/models/counter.ts';
 import { keyValueModel } from '../../src/linearizability/models/key-value.ts';
 import type { KeyValueInput, KeyValueOutput } from '../../src/linearizability/models/key-value-operations.ts';
 import { lockModel } from '../../src/linearizability/models/lock.ts';
-import { registerModel } from '../../src/linearizability/models/register.ts';
+import { casRegisterModel, registerModel } from '../../src/linearizability/models/register.ts';
 import type { Operation } from '../../src/linearizability/operation.ts';
 import { casRegisters, counters, locks, registers, stores } from './objects.ts';
-import { ask, done, failed, unknown } from './operations.ts';
+import { call, done, failed, unknown } from './operations.ts';
 import type { HistoryShape } from './random-histories.ts';
 
-describe('every model agrees with a plain object that is used by one client', () => {
+describe('every model agrees with a reference object used by one client', () => {
   follows('register', registerModel(), registers);
   follows('compare-and-set register', casRegisterModel(), casRegisters);
   follows('counter', counterModel(), counters);
@@ -23,7 +22,7 @@ describe('every model agrees with a plain object that is used by one client', ()
   follows('lock', lockModel(), locks);
 });
 
-/** The right answer is accepted, any other one that the model looks at is not, and an unknown one leads to the same. */
+/** Asserts that the model accepts the correct output, rejects others, and reaches the same state for an unknown one. */
 function follows<Input, Output, State>(
   name: string,
   model: Model<Input, Output, State>,
@@ -40,7 +39,7 @@ function follows<Input, Output, State>(
           const step = model.step(state, asked, right);
           assert.ok(step.ok, `${JSON.stringify(asked)} → ${JSON.stringify(right)} in ${model.describeState(state)}`);
           const wrong = model.step(state, asked, atTime(other, timeMs));
-          // Where another answer is accepted too, it must be one that makes no difference.
+          // Any other accepted output must be equivalent to the correct one.
           if (!wrong.ok) {
             refused += 1;
           } else if (model.isReadOnly(asked, undefined)) {
@@ -57,12 +56,12 @@ function follows<Input, Output, State>(
   });
 }
 
-/** An answer of a lock with the time of now: what it would be at another time is no question of right or wrong. */
+/** Gives a lock output the current time, because an output for another time is neither right nor wrong. */
 function atTime<Output>(output: Output, timeMs: number): Output {
   return typeof output === 'object' && output !== null && 'timeMs' in output ? { ...output, timeMs } : output;
 }
 
-/** Lists in any order are the same; that nobody holds a lock needs no more words. */
+/** Normalizes an output, ignoring the order of a list and the details of an unsuccessful lock operation. */
 function normal(output: unknown): unknown {
   if (Array.isArray(output)) {
     return output.toSorted();
@@ -76,10 +75,10 @@ function normal(output: unknown): unknown {
 describe('the key-value model', () => {
   const model = keyValueModel();
   const put = (key: string) =>
-    done<KeyValueInput, KeyValueOutput>(ask(key, { type: 'put', key, value: 1 }), null, [0, 1]);
+    done<KeyValueInput, KeyValueOutput>(call(key, { type: 'put', key, value: 1 }), null, [0, 1]);
   const list = (prefix: string, ...keys: readonly string[]) =>
     done<KeyValueInput, KeyValueOutput>(
-      ask('l', { type: 'list', prefix }),
+      call('l', { type: 'list', prefix }),
       keys.map((key) => [key, 1] as const),
       [2, 3],
     );
@@ -93,25 +92,25 @@ describe('the key-value model', () => {
     ]);
   });
 
-  test('keeps together what a list could see, and nothing else', () => {
+  test('groups only the keys that a list covers', () => {
     assert.deepEqual(split(put('a/1'), put('b/1'), put('a/2'), list('a/')), [
       ['keys listed as a/*', 3],
       ['key "b/1"', 1],
     ]);
   });
 
-  test('keeps together the keys of lists that overlap', () => {
+  test('groups the keys of overlapping lists', () => {
     assert.deepEqual(split(put('a/1'), put('a/b/1'), put('c'), list('a/'), list('a/b/')), [
       ['keys listed as a/*, a/b/*', 4],
       ['key "c"', 1],
     ]);
   });
 
-  test('keeps a list with the keys that it shows, also where they are not its own', () => {
+  test('groups a list with the keys that it returns, even outside its prefix', () => {
     assert.deepEqual(split(put('x'), list('a/', 'x')), [['keys listed as a/*', 2]]);
   });
 
-  test('refuses lists that show a key twice, a key of another prefix, a key without a value, or no list', () => {
+  test('rejects a list with a duplicate key, a foreign key or a null value, and an output that is not a list', () => {
     const state = new Map([
       ['a/1', 1],
       ['b/1', 1],
@@ -139,14 +138,14 @@ describe('the key-value model', () => {
     );
   });
 
-  test('names the key that is wrong even though lists keep many keys together', () => {
-    const read = done<KeyValueInput, KeyValueOutput>(ask('r', { type: 'get', key: 'a/2' }), null, [4, 5]);
+  test('names the wrong key even if lists group many keys', () => {
+    const read = done<KeyValueInput, KeyValueOutput>(call('r', { type: 'get', key: 'a/2' }), null, [4, 5]);
     const result = checkLinearizability([put('a/1'), put('a/2'), list('a/', 'a/1', 'a/2'), read], model);
     assert.equal(result.verdict, 'violation');
     assert.equal(result.violation.partition, 'key "a/2"');
   });
 
-  test('shows a list that is wrong about one key as a read of it', () => {
+  test('shows a list that is wrong about one key as a read of that key', () => {
     const result = checkLinearizability([put('a/1'), put('a/2'), list('a/', 'a/1')], model);
     assert.equal(result.verdict, 'violation');
     const stuck = result.violation.operations.find(({ role }) => role === 'stuck');
@@ -154,16 +153,16 @@ describe('the key-value model', () => {
   });
 });
 
-describe('a model per key', () => {
+describe('perKey', () => {
   const model = perKey(registerModel(), ({ type }) => type);
 
-  test('splits by key, in order of first use, without what failed', () => {
+  test('partitions by key in order of first use, without failed operations', () => {
     const result = checkLinearizability(
       [
-        done(ask(1, { type: 'read' as const }), null, [0, 1]),
-        done(ask(1, { type: 'write' as const, value: 1 }), null, [2, 3]),
-        failed(ask(1, { type: 'read' as const }), [4, 5]),
-        unknown(ask(1, { type: 'write' as const, value: 2 }), 6),
+        done(call(1, { type: 'read' as const }), null, [0, 1]),
+        done(call(1, { type: 'write' as const, value: 1 }), null, [2, 3]),
+        failed(call(1, { type: 'read' as const }), [4, 5]),
+        unknown(call(1, { type: 'write' as const, value: 2 }), 6),
       ],
       model,
     );
@@ -171,7 +170,7 @@ describe('a model per key', () => {
     assert.deepEqual(result.linearizations.map(({ partition }) => partition).toSorted(), ['key "read"', 'key "write"']);
   });
 
-  test('names the key with each operation', () => {
+  test('includes the key in the description of an operation', () => {
     assert.equal(model.describe({ type: 'read' }, 3), 'read: read → 3');
     assert.equal(model.name, 'register per key');
   });

@@ -1,10 +1,9 @@
-/** Correct objects, written the plain way, and what may be asked of them at random. */
+/** Straightforward reference objects, and generators of random requests for them. */
 import fc from 'fast-check';
-import type { CasRegisterInput } from '../../src/linearizability/models/cas-register.ts';
 import type { CounterInput, CounterOutput } from '../../src/linearizability/models/counter.ts';
 import type { KeyValueInput, KeyValueOutput } from '../../src/linearizability/models/key-value-operations.ts';
 import type { LockInput, LockOutput } from '../../src/linearizability/models/lock.ts';
-import type { RegisterInput } from '../../src/linearizability/models/register.ts';
+import type { CasRegisterInput, RegisterInput } from '../../src/linearizability/models/register.ts';
 import type { Scalar } from '../../src/linearizability/models/scalar.ts';
 import type { HistoryShape } from './random-histories.ts';
 

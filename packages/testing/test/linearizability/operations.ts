@@ -1,4 +1,4 @@
-/** Short ways to write histories down. */
+/** Shorthands for writing histories. */
 import type { Operation, ProcessId } from '../../src/linearizability/operation.ts';
 
 export interface Asking<Input> {
@@ -6,11 +6,11 @@ export interface Asking<Input> {
   readonly input: Input;
 }
 
-export function ask<Input>(by: ProcessId, input: Input): Asking<Input> {
+export function call<Input>(by: ProcessId, input: Input): Asking<Input> {
   return { by, input };
 }
 
-/** Answered: `done(ask('A', { type: 'read' }), 7, [0, 10])`. */
+/** A successful operation: `done(call('A', { type: 'read' }), 7, [0, 10])`. */
 export function done<Input, Output>(
   { by, input }: Asking<Input>,
   output: Output,

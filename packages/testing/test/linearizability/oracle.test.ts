@@ -1,15 +1,14 @@
-/** The checker against one that tries everything, on small random histories of every model. */
+/** Compares the checker with a brute-force search on small random histories of every model. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import { checkLinearizability } from '../../src/linearizability/check-linearizability.ts';
 import type { CheckResult } from '../../src/linearizability/check-result.ts';
 import type { Model } from '../../src/linearizability/model.ts';
-import { casRegisterModel } from '../../src/linearizability/models/cas-register.ts';
 import { counterModel } from '../../src/linearizability/models/counter.ts';
 import { keyValueModel } from '../../src/linearizability/models/key-value.ts';
 import { lockModel } from '../../src/linearizability/models/lock.ts';
-import { registerModel } from '../../src/linearizability/models/register.ts';
+import { casRegisterModel, registerModel } from '../../src/linearizability/models/register.ts';
 import type { Operation } from '../../src/linearizability/operation.ts';
 import { isExplainedBy, isLinearizable } from './brute-force.ts';
 import { casRegisters, counters, locks, registers, stores } from './objects.ts';
@@ -17,7 +16,7 @@ import { type HistoryShape, histories } from './random-histories.ts';
 
 const RUNS = 4000;
 
-describe('the checker agrees with trying every order', () => {
+describe('the checker agrees with a brute-force search', () => {
   agrees('registers', registerModel(), registers);
   agrees('compare-and-set registers', casRegisterModel(), casRegisters);
   agrees('counters', counterModel(), counters);
@@ -41,12 +40,12 @@ function agrees<Input, Output, State>(
       }),
       { numRuns: RUNS },
     );
-    // Neither verdict may be so rare that the comparison means little.
+    // Both verdicts must be common enough for the comparison to be meaningful.
     assert.ok(seen.linearizable > RUNS / 10 && seen.violation > RUNS / 10, JSON.stringify(seen));
   });
 }
 
-/** Each verdict comes with what anyone can check: an order, or a smaller history that is a violation too. */
+/** Verifies the evidence for a verdict: a valid order, or a smaller history that is also a violation. */
 function assertProven<Input, Output, State>(
   result: CheckResult<Input, Output>,
   operations: readonly Operation<Input, Output>[],
@@ -56,7 +55,7 @@ function assertProven<Input, Output, State>(
     const { violation } = result;
     assert.equal(violation.isMinimal, true);
     assert.ok(violation.operations.some(({ role }) => role === 'stuck'));
-    // All else makes no difference, whatever became of it, unless it says itself that it had no effect.
+    // The outcomes of all other operations are irrelevant, except those that report having had no effect.
     const conflict = violation.operations.filter(({ role }) => role === 'placed' || role === 'stuck');
     assert.equal(conflict.length, violation.conflict);
     const processes = new Set(conflict.map(({ operation }) => operation.process));

@@ -1,15 +1,15 @@
-/** A first-in first-out queue, the example of the paper that defined linearizability. */
-import { accepted, type Model, REFUSED } from '../../src/linearizability/model.ts';
+/** A FIFO queue, the example in the paper that defined linearizability. */
+import { accepted, type Model, REJECTED } from '../../src/linearizability/model.ts';
 
 export interface QueueInput {
   readonly type: 'enqueue' | 'dequeue';
-  /** Of an enqueue. */
+  /** The value to enqueue. */
   readonly value?: string;
-  /** Which queue, where there are several. */
+  /** The name of the queue, if there are several. */
   readonly queue?: string;
 }
 
-/** What was taken out; `null` for an enqueue. */
+/** The dequeued value, or `null` for an enqueue. */
 export type QueueOutput = string | null;
 
 export function queueModel(): Model<QueueInput, QueueOutput, readonly string[]> {
@@ -21,7 +21,7 @@ export function queueModel(): Model<QueueInput, QueueOutput, readonly string[]> 
         return accepted([...state, value]);
       }
       const [first, ...rest] = state;
-      return first !== undefined && (output === undefined || output === first) ? accepted(rest) : REFUSED;
+      return first !== undefined && (output === undefined || output === first) ? accepted(rest) : REJECTED;
     },
     key: (state) => JSON.stringify(state),
     isReadOnly: () => false,

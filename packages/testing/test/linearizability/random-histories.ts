@@ -1,13 +1,13 @@
-/** Small random histories that are close to what a correct object would have done. */
+/** Generates small random histories that are correct or nearly correct. */
 import fc from 'fast-check';
 import type { Operation } from '../../src/linearizability/operation.ts';
 
-/** An object written the plain way, to compare the models with: changes itself, and answers. */
+/** A straightforward mutable implementation to compare a model with. */
 export type Answer<Input, Output> = (input: Input, timeMs: number) => Output;
 
 export interface HistoryShape<Input, Output> {
   readonly input: fc.Arbitrary<Input>;
-  /** Outputs to put in place of right ones. */
+  /** Wrong outputs to substitute for correct ones. */
   readonly output: fc.Arbitrary<Output>;
   readonly createObject: () => Answer<Input, Output>;
   readonly maxOperations?: number;
@@ -23,8 +23,8 @@ interface Plan<Input, Output> {
 }
 
 /**
- * Operations take effect one by one, and some answers are then replaced. Of those of unknown outcome some took effect,
- * perhaps late, and some did not.
+ * Executes operations one at a time, and then replaces some outputs. An operation with an unknown outcome may take
+ * effect on time, late or never.
  */
 export function histories<Input, Output>(
   shape: HistoryShape<Input, Output>,

@@ -1,17 +1,15 @@
-/** What a person is shown of a violation. */
+/** Tests of the text, HTML and SVG renderings of a violation. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { checkLinearizability } from '../../src/linearizability/check-linearizability.ts';
-import type { ShownViolation } from '../../src/linearizability/explain/violation.ts';
+import type { ShownViolation } from '../../src/linearizability/check-result.ts';
 import type { Model } from '../../src/linearizability/model.ts';
-import { casRegisterModel } from '../../src/linearizability/models/cas-register.ts';
 import { counterModel } from '../../src/linearizability/models/counter.ts';
-import { registerModel } from '../../src/linearizability/models/register.ts';
+import { casRegisterModel, registerModel } from '../../src/linearizability/models/register.ts';
 import type { Operation } from '../../src/linearizability/operation.ts';
-import { renderTimeline } from '../../src/linearizability/render/timeline.ts';
+import { formatViolation, renderTimeline } from '../../src/linearizability/render/timeline.ts';
 import { renderTimelineSvg } from '../../src/linearizability/render/timeline-svg.ts';
-import { violationText } from '../../src/linearizability/render/violation-text.ts';
-import { ask, done, unknown } from './operations.ts';
+import { call, done, unknown } from './operations.ts';
 
 function violationOf<Input, Output, State>(
   operations: readonly Operation<Input, Output>[],
@@ -27,25 +25,25 @@ const write = (value: number | string) => ({ type: 'write' as const, value });
 
 const staleRead = violationOf(
   [
-    done(ask('client 1', write(1)), null, [0, 5]),
-    done(ask('client 2', { type: 'cas' as const, from: 1, to: 2 }), true, [6, 12]),
-    unknown(ask('client 4', write(9)), 7),
-    done(ask('client 3', read), 1, [13.5, 15]),
+    done(call('client 1', write(1)), null, [0, 5]),
+    done(call('client 2', { type: 'cas' as const, from: 1, to: 2 }), true, [6, 12]),
+    unknown(call('client 4', write(9)), 7),
+    done(call('client 3', read), 1, [13.5, 15]),
   ],
   casRegisterModel(),
 );
 
-describe('a violation in one line', () => {
-  test('names what fits nowhere, who asked for it and when, and what it contradicts', () => {
+describe('formatViolation', () => {
+  test('names the stuck operation, its process and times, and the operations that it conflicts with', () => {
     assert.equal(
-      violationText(staleRead),
-      "the whole history, 4 operations: no place for 'read → 1' (client 3, from 13.5 to 15) beside " +
+      formatViolation(staleRead),
+      "the whole history, 4 operations: 'read → 1' (client 3, from 13.5 to 15) conflicts with " +
         "'cas 1 to 2 → done' (client 2, from 6 to 12)",
     );
   });
 });
 
-describe('the page about a violation', () => {
+describe('renderTimeline', () => {
   const textOf = (html: string): string => {
     const text = html
       .replaceAll(/<(style|title|script)>.*?<[/](style|title|script)>|<[^>]*>/gs, '')
@@ -54,47 +52,47 @@ describe('the page about a violation', () => {
   };
   const page = renderTimeline(staleRead, { title: 'Stale <read>', timeUnit: 'ms' });
 
-  test('says how the answers that contradict each other lie in time', () => {
+  test('describes the real-time order of the conflicting operations', () => {
     const text = textOf(page);
-    assert.match(text, /The 2 answers in red and blue contradict each other\. Nothing that the other 2 operations/);
+    assert.match(text, /The 2 results in red and blue contradict each other\. No outcome of the other 2 operations/);
     assert.match(text, /read → 1 was called 1\.5 ms after cas 1 to 2 → done had returned\./);
   });
 
-  test('lists the order that comes farthest, with times and states, and what has no place in it', () => {
+  test('lists the longest valid order with times and states, and the stuck operations', () => {
     const text = textOf(page);
-    assert.match(text, /At first the state is null/);
+    assert.match(text, /The initial state is null/);
     assert.match(text, /cas 1 to 2 → done by client 2, 6 to 12: the state is then 2/);
-    assert.match(text, /The state is now 2, and nowhere in this order is there a place for ?read → 1 by client 3/);
+    assert.match(text, /The final state is 2\. No position in this order is valid for: ?read → 1 by client 3/);
   });
 
-  test('needs nothing from elsewhere, and shows texts as they are', () => {
+  test('is self-contained and escapes text', () => {
     assert.match(page, /<h1>Stale &lt;read&gt;<\/h1>/);
     assert.doesNotMatch(page.replaceAll('http://www.w3.org/2000/svg', ''), /https?:|src=|href=/);
   });
 
-  test('says so when operations were under way at the same time', () => {
+  test('points out concurrent operations', () => {
     const add = { type: 'add' as const, amount: 1 };
-    const lost = violationOf([done(ask('A', add), 1, [0, 5]), done(ask('B', add), 1, [1, 6])], counterModel());
+    const lost = violationOf([done(call('A', add), 1, [0, 5]), done(call('B', add), 1, [1, 6])], counterModel());
     const text = textOf(renderTimeline(lost));
-    assert.match(text, /add 1 → 1 and add 1 → 1 were under way at the same time: calls and returns leave open which/);
+    assert.match(text, /add 1 → 1 and add 1 → 1 were concurrent, so either could have taken effect first/);
   });
 
-  test('shows the last answers of a conflict that is too large for a page, and says that there are more', () => {
+  test('shows the end of a conflict that is too large for a page, and notes the omission', () => {
     const adds = Array.from({ length: 30 }, (_, n) =>
-      done(ask(`p${n % 4}`, { type: 'add' as const, amount: 1 }), null, [n, n + 0.5] as const),
+      done(call(`p${n % 4}`, { type: 'add' as const, amount: 1 }), null, [n, n + 0.5] as const),
     );
-    const violation = violationOf([...adds, done(ask('r', { type: 'get' as const }), 29, [40, 41])], counterModel());
+    const violation = violationOf([...adds, done(call('r', { type: 'get' as const }), 29, [40, 41])], counterModel());
     assert.equal(violation.conflict, 31);
     assert.ok(violation.operations.length <= 10);
     assert.match(
       textOf(renderTimeline(violation)),
-      /The 31 answers in red and blue contradict each other\. The last 9 of/,
+      /The 31 results in red and blue contradict each other\. The last 9 of/,
     );
   });
 });
 
-describe('the picture of a violation', () => {
-  test('has a lane for each process, a cross for what is stuck, a number for each place, and an axis with a name', () => {
+describe('renderTimelineSvg', () => {
+  test('draws a lane per process, a cross per stuck operation, a number per step, and a labelled axis', () => {
     const svg = renderTimelineSvg(staleRead, { timeUnit: 'ms' });
     assert.equal(
       svg.match(/class="lane"/g)?.length,
@@ -102,15 +100,15 @@ describe('the picture of a violation', () => {
     );
     assert.equal(svg.match(/class="cross"/g)?.length, 1);
     assert.equal(svg.match(/class="point"/g)?.length, staleRead.steps.length);
-    assert.match(svg, /times of calls and returns in ms; those with \+ count from the first one/);
+    assert.match(svg, /call and return times in ms; times with \+ are relative to the first/);
   });
 
-  test('keeps texts apart: no label of a lane begins before the one to its left has ended', () => {
+  test('does not overlap the labels in a lane', () => {
     const long = (n: number): string => `a value that is long, number ${n}, and goes on and on and on`;
     const operations = Array.from({ length: 12 }, (_, n) =>
-      done(ask(`p${n % 3}`, write(long(n))), null, [n, n + 0.5] as const),
+      done(call(`p${n % 3}`, write(long(n))), null, [n, n + 0.5] as const),
     );
-    const violation = violationOf([...operations, done(ask('p0', read), long(3), [20, 21])], registerModel());
+    const violation = violationOf([...operations, done(call('p0', read), long(3), [20, 21])], registerModel());
     const svg = renderTimelineSvg(violation);
     const labels = [...svg.matchAll(/class="label" x="([\d.]+)" y="([\d.]+)">([^<]*)</g)].map(([, x, y, text]) => {
       return { x: Number(x), y: Number(y), text: text ?? '' };
@@ -118,7 +116,7 @@ describe('the picture of a violation', () => {
     assert.ok(labels.length >= 3);
     for (const { x, y, text } of labels) {
       const next = Math.min(...labels.filter((other) => other.y === y && other.x > x).map((other) => other.x));
-      // Entities are one character on the screen.
+      // An entity is displayed as one character.
       assert.ok(x + text.replaceAll(/&\w+;|&#\d+;/g, '.').length * 7.3 <= next, text);
     }
   });

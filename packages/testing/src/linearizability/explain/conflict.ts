@@ -1,37 +1,57 @@
-/** Reduces a violation to few operations. */
+/** Reduces a violation to a small set of conflicting operations. */
 import type { Model, Precision } from '../model.ts';
 import type { Operation } from '../operation.ts';
 import { itemsOf } from '../search/item.ts';
 import type { SearchLimits } from '../search/limits.ts';
 import { type SearchResult, searchOrder } from '../search/search.ts';
-import { leadsTo } from './leads-to.ts';
 
-/** How the steps for one question relate to those for all: a question that is too hard must not use them up. */
-const QUESTIONS_MIN = 20;
+/**
+ * True if one of `later` could return its output right after this operation alone. This heuristic identifies the write
+ * that a read observed.
+ */
+export function leadsTo<Input, Output, State>(
+  { input }: Operation<Input, Output>,
+  later: readonly Operation<Input, Output>[],
+  model: Model<Input, Output, State>,
+): boolean {
+  if (model.isReadOnly(input, undefined)) {
+    return false;
+  }
+  const step = model.step(model.initial(), input, undefined);
+  if (!step.ok) {
+    return false;
+  }
+  return later.some((operation) => {
+    return operation.type === 'ok' && model.step(step.state, operation.input, operation.output).ok;
+  });
+}
 
-/** So many operations are tried first for a conflict, then twice as many, and so on. */
+/** One search may use at most this fraction (1/20) of the steps, so that a hard one cannot exhaust them. */
+const SEARCHES_MIN = 20;
+
+/** The initial size of a candidate conflict. It doubles until the candidate is a violation. */
 const FIRST_GUESS = 4;
 const GUESS_MAX = 64;
-/** Where so many operations are no conflict, or none that can be shown, looking for a small one takes too long. */
+/** A conflict larger than this is reported as it is, because minimizing it would take too long. */
 const REDUCED_MAX = 512;
-/** Of all steps, so many may go into the search for a first conflict: hard models need them all, and find none. */
+/** The share of steps for finding an initial conflict. With a hard model, that search would use them all and fail. */
 const GUESS_SHARE = 0.2;
-/** Of operations that may have led to the answer that does not fit. */
+/** Maximum number of operations considered as the source of the unexplained output. */
 const SOURCES_MAX = 8;
 
-/** Answered operations that can't all be right, whatever the others of the window did. */
+/** Successful operations that cannot all be correct, whatever the other operations in the window did. */
 export interface Conflict<Input, Output> {
   readonly core: ReadonlySet<Operation<Input, Output>>;
-  /** Those of them that return last: without them, all others up to then are in order. */
+  /** The members that return last. Without them, the history up to that time is linearizable. */
   readonly last: readonly Operation<Input, Output>[];
-  /** Whether every one of them is needed. */
+  /** True if no member can be removed. */
   readonly isMinimal: boolean;
 }
 
-/** When an operation returns whose return no order gets past. */
+/** The return time that no order gets past. */
 export interface Blocked {
   readonly blockedAt: number;
-  /** Whether it is known that what happened until then is a violation by itself. */
+  /** True if the prefix of the history up to that time is known to be a violation on its own. */
   readonly isEnd: boolean;
 }
 
@@ -41,9 +61,9 @@ export interface ConflictOptions {
 }
 
 /**
- * The beginning of a history that is the shortest to be a violation: what was answered by then is required, what was
- * called by then is open, and what came later is not there. It means the same as the whole history, since a history is
- * only linearizable if each of its beginnings is.
+ * The shortest prefix of a history that is a violation. Operations that returned within the prefix are required, those
+ * still in flight are open, and later ones are omitted. This is sound because every prefix of a linearizable history is
+ * linearizable.
  */
 export class ConflictWindow<Input, Output, State> {
   readonly #history: readonly Operation<Input, Output>[];
@@ -67,15 +87,16 @@ export class ConflictWindow<Input, Output, State> {
   }
 
   /**
-   * Makes operations open as long as the rest is still a violation. That keeps the meaning: a linearizable history stays
-   * one when less is known of it. First looks for the few most likely ones that are a violation, since questions about
-   * many open operations next to many required ones are hard; then leaves out of these what it can, by halves
-   * (QuickXplain).
+   * Turns required operations into open ones for as long as the history remains a violation. This is sound because a
+   * linearizable history stays linearizable when outcomes are forgotten.
+   *
+   * Searches with many open and many required operations are expensive, so this first finds a small violating set of
+   * the most relevant operations, and then minimizes that set by bisection (QuickXplain).
    */
   reduce({ blockedAt, isEnd }: Blocked): Conflict<Input, Output> {
     const endAt = isEnd ? blockedAt : this.#findEnd(blockedAt);
     this.#window = this.#history.filter(({ callAt }) => callAt <= endAt);
-    const required = this.#byRelevance(this.#answeredBy(endAt), endAt);
+    const required = this.#byRelevance(this.#returnedBy(endAt), endAt);
     let size = Math.min(FIRST_GUESS, required.length);
     const guessEnd = this.#steps + GUESS_SHARE * this.#limits.maxSteps;
     while (size < required.length && !this.#isViolation(required.slice(0, size))) {
@@ -86,7 +107,7 @@ export class ConflictWindow<Input, Output, State> {
     }
     this.#isDecided = true;
     const core = this.#needed([], false, required.slice(0, size));
-    // Questions that were given up may have made it too small.
+    // An aborted search may have removed too much, so verify the result.
     const isCertain = this.#isDecided || this.#isViolation(core);
     return this.#conflictOf(isCertain ? core : required, { endAt, isMinimal: this.#isDecided });
   }
@@ -99,10 +120,10 @@ export class ConflictWindow<Input, Output, State> {
     return { core: new Set(members), last, isMinimal };
   }
 
-  /** Whether a few of the operations up to this return are a violation. That it is one is certain, that it is none not. */
+  /** Tests whether a few operations up to this return are a violation. True is conclusive; false is not. */
   isViolationAt(endAt: number): boolean {
     this.#window = this.#history.filter(({ callAt }) => callAt <= endAt);
-    const required = this.#byRelevance(this.#answeredBy(endAt), endAt);
+    const required = this.#byRelevance(this.#returnedBy(endAt), endAt);
     for (let size = FIRST_GUESS; size <= GUESS_MAX; size *= 2) {
       if (this.#isViolation(required.slice(0, size))) {
         return true;
@@ -111,14 +132,14 @@ export class ConflictWindow<Input, Output, State> {
     return false;
   }
 
-  /** Questions to the model so far. */
+  /** Model steps evaluated so far. */
   get steps(): number {
     return this.#steps;
   }
 
   /**
-   * The operation at which the window ends, what may have led to its answer, and then by turns the latest before it and
-   * the latest beside it.
+   * Sorts operations by how likely they are to be in the conflict: the one that ends the window, the possible sources
+   * of its output, and then alternately the latest one before it and the latest one concurrent with it.
    */
   #byRelevance(required: readonly Operation<Input, Output>[], endAt: number): readonly Operation<Input, Output>[] {
     const last = required.filter((operation) => returnOf(operation) === endAt);
@@ -126,29 +147,33 @@ export class ConflictWindow<Input, Output, State> {
     const others = required.filter((operation) => !last.includes(operation));
     const sources = others.filter((operation) => leadsTo(operation, last, this.#model)).slice(0, SOURCES_MAX);
     const before = others.filter((operation) => returnOf(operation) < calledAt);
-    const beside = others.filter((operation) => returnOf(operation) >= calledAt);
-    const byTurns = before.flatMap((operation, index) => [operation, ...beside.slice(index, index + 1)]);
-    return [...new Set([...last, ...sources, ...byTurns, ...beside])];
+    const concurrent = others.filter((operation) => returnOf(operation) >= calledAt);
+    const interleaved = before.flatMap((operation, index) => [operation, ...concurrent.slice(index, index + 1)]);
+    return [...new Set([...last, ...sources, ...interleaved, ...concurrent])];
   }
 
   /**
-   * When the shortest beginning that is a violation ends: at `blockedAt`, or a little later where the answers to what was
-   * under way matter. Goes ahead in steps that double, then halves. A question that is too hard counts as a violation:
-   * the first one nearly always is, and a window that is none shows in the next questions.
+   * Finds the end of the shortest violating prefix by exponential and then binary search. It is `blockedAt`, or
+   * slightly later if the outputs of in-flight operations matter. An aborted search counts as a violation: the first
+   * candidate nearly always is one, and later searches reveal a window that is not.
    */
   #findEnd(blockedAt: number): number {
-    const returns = [...new Set(this.#answeredBy(Number.POSITIVE_INFINITY).map(returnOf))]
+    const returns = [...new Set(this.#returnedBy(Number.POSITIVE_INFINITY).map(returnOf))]
       .filter((returnAt) => returnAt >= blockedAt)
       .toReversed();
     let low = 0;
     let high = 0;
-    for (let stride = 1; high < returns.length - 1 && this.#isOrderly(returns[high] ?? blockedAt); stride *= 2) {
+    for (
+      let stride = 1;
+      high < returns.length - 1 && this.#isLinearizableUntil(returns[high] ?? blockedAt);
+      stride *= 2
+    ) {
       low = high + 1;
       high = Math.min(high + stride, returns.length - 1);
     }
     while (low < high) {
       const middle = Math.floor((low + high) / 2);
-      if (this.#isOrderly(returns[middle] ?? blockedAt)) {
+      if (this.#isLinearizableUntil(returns[middle] ?? blockedAt)) {
         low = middle + 1;
       } else {
         high = middle;
@@ -157,24 +182,24 @@ export class ConflictWindow<Input, Output, State> {
     return returns[high] ?? blockedAt;
   }
 
-  #isOrderly(endAt: number): boolean {
+  #isLinearizableUntil(endAt: number): boolean {
     this.#window = this.#history.filter(({ callAt }) => callAt <= endAt);
-    return !this.#isSpent() && this.search(new Set(this.#answeredBy(endAt))).type === 'found';
+    return !this.#isSpent() && this.search(new Set(this.#returnedBy(endAt))).type === 'found';
   }
 
-  /** What returned by then, the latest first. */
-  #answeredBy(endAt: number): readonly Operation<Input, Output>[] {
+  /** Returns the successful operations that returned by `endAt`, latest first. */
+  #returnedBy(endAt: number): readonly Operation<Input, Output>[] {
     return this.#history
       .filter((operation) => operation.type === 'ok' && operation.returnAt <= endAt)
       .toSorted((a, b) => returnOf(b) - returnOf(a));
   }
 
-  /** Searches with the given operations required and all others of the window open. */
+  /** Searches the window with the given operations required and all others open. */
   search(required: ReadonlySet<Operation<Input, Output>>): SearchResult<Input, Output> {
     return this.#search(this.#window, (operation) => !required.has(operation));
   }
 
-  /** Searches the window as it was answered, without some of its operations. */
+  /** Searches the window with its recorded outputs, omitting the operations in `left`. */
   searchWithout(left: readonly Operation<Input, Output>[], endAt: number): SearchResult<Input, Output> {
     const rest = this.#window.filter((operation) => !left.includes(operation));
     return this.#search(rest, (operation) => returnOf(operation) > endAt);
@@ -186,14 +211,14 @@ export class ConflictWindow<Input, Output, State> {
   ): SearchResult<Input, Output> {
     const items = itemsOf(operations, this.#model, { isOpen, precision: this.#precision });
     const left = Math.max(0, this.#limits.maxSteps - this.#steps);
-    const maxSteps = Math.min(left, this.#limits.maxSteps / QUESTIONS_MIN);
+    const maxSteps = Math.min(left, this.#limits.maxSteps / SEARCHES_MIN);
     const result = searchOrder(items, this.#model, { ...this.#limits, maxSteps });
-    // To put the question costs about as much as a step for each operation.
+    // Setting up a search costs about one step per operation.
     this.#steps += result.cost.steps + items.length;
     return result;
   }
 
-  /** Which of `candidates` are needed beside `background`, given that both together are a violation. */
+  /** Returns the `candidates` needed in addition to `background`, given that both together are a violation. */
   #needed(
     background: readonly Operation<Input, Output>[],
     isGrown: boolean,
@@ -213,8 +238,8 @@ export class ConflictWindow<Input, Output, State> {
   }
 
   #isViolation(required: readonly Operation<Input, Output>[]): boolean {
-    const type = this.#isSpent() ? 'gave-up' : this.search(new Set(required)).type;
-    if (type === 'gave-up') {
+    const type = this.#isSpent() ? 'aborted' : this.search(new Set(required)).type;
+    if (type === 'aborted') {
       this.#isDecided = false;
     }
     return type === 'none';

@@ -1,23 +1,23 @@
-/** Finds out which operations of a violation a person should look at, and how far an order of them comes. */
+/** Selects the operations to show for a violation, and finds the longest valid order of them. */
+
+import type { ShownOperation, ShownStep, ShownViolation } from '../check-result.ts';
 import type { Model, Partition } from '../model.ts';
 import type { Operation } from '../operation.ts';
 import { type Item, itemsOf } from '../search/item.ts';
 import { searchOrder } from '../search/search.ts';
-import { type Blocked, type Conflict, type ConflictOptions, ConflictWindow } from './conflict.ts';
-import { leadsTo } from './leads-to.ts';
-import type { ShownOperation, ShownStep, ShownViolation } from './violation.ts';
+import { type Blocked, type Conflict, type ConflictOptions, ConflictWindow, leadsTo } from './conflict.ts';
 
-/** More operations are not readable on one page. */
+/** More operations than this are not readable on one page. */
 const CONFLICT_MAX = 16;
-/** Of a larger conflict, so many of those that have a place: the last ones, near what is stuck. */
+/** For a larger conflict, only this many placed operations are shown: the last ones, nearest to the stuck ones. */
 const LAST_SHOWN = 8;
-/** Of a conflict that could not be reduced, those that fit nowhere. */
+/** Maximum number of stuck operations shown for a conflict that could not be minimized. */
 const STUCK_MAX = 8;
-/** Operations next to the end of the order, and those that an answer may come from. */
+/** Limits on context: operations at the end of the order, and possible sources of a stuck operation's output. */
 const RECENT_MAX = 4;
 const SOURCES_MAX = 2;
 
-/** An order that comes as far as any, and what of the conflict is not in it. */
+/** A longest valid order, and the members of the conflict that it does not include. */
 interface Attempt<Input, Output> {
   readonly order: readonly Item<Input, Output>[];
   readonly stuck: readonly Operation<Input, Output>[];
@@ -30,7 +30,7 @@ export function explainViolation<Input, Output, State>(
 ): ShownViolation<Input, Output> {
   const window = new ConflictWindow(partition.operations, model, options);
   const conflict = window.reduce(options.blocked);
-  const attempt = inContext(window, conflict) ?? onItsOwn(window, conflict, model, options);
+  const attempt = inContext(window, conflict) ?? inIsolation(window, conflict, model, options);
   const operations = chooseShown(attempt, conflict, model);
   return {
     model: model.name,
@@ -43,7 +43,9 @@ export function explainViolation<Input, Output, State>(
   };
 }
 
-/** The order of all that was answered until the conflict, but for its last operation; `null` if others need that one. */
+/**
+ * Orders all operations that returned before the end of the conflict. Returns `null` if they depend on its last one.
+ */
 function inContext<Input, Output, State>(
   window: ConflictWindow<Input, Output, State>,
   { core, last }: Conflict<Input, Output>,
@@ -61,10 +63,10 @@ function inContext<Input, Output, State>(
 }
 
 /**
- * The order that comes farthest with only the conflict required. If it comes as far with what it took of the other
- * operations required too, as they were answered, that is easier to believe.
+ * Finds the longest order with only the conflict required. If an equally long order also respects the recorded outputs
+ * and return times of the other operations that it uses, that one is preferred, because it is easier to verify.
  */
-function onItsOwn<Input, Output, State>(
+function inIsolation<Input, Output, State>(
   window: ConflictWindow<Input, Output, State>,
   { core }: Conflict<Input, Output>,
   model: Model<Input, Output, State>,
@@ -82,7 +84,7 @@ function onItsOwn<Input, Output, State>(
   return { order, stuck: [...core].filter((operation) => !placed.has(operation)) };
 }
 
-/** The conflict, and a few others of the order: the last ones, and those that a stuck answer may come from. */
+/** Selects the conflict and some context: the last operations of the order, and possible sources of a stuck output. */
 function chooseShown<Input, Output, State>(
   { order, stuck }: Attempt<Input, Output>,
   { core }: Conflict<Input, Output>,
@@ -93,8 +95,8 @@ function chooseShown<Input, Output, State>(
   const others = order.filter(({ operation }) => !core.has(operation));
   const recent = others.slice(-RECENT_MAX);
   const sources = others.filter((item) => !recent.includes(item) && leadsTo(item.operation, stuck, model));
-  const room = allOfCore.length <= CONFLICT_MAX ? CONFLICT_MAX - ofCore.length : 0;
-  const context = [...sources.slice(-SOURCES_MAX), ...recent].slice(0, room);
+  const capacity = allOfCore.length <= CONFLICT_MAX ? CONFLICT_MAX - ofCore.length : 0;
+  const context = [...sources.slice(-SOURCES_MAX), ...recent].slice(0, capacity);
   const show = (operation: Operation<Input, Output>, role: ShownOperation<Input, Output>['role']) => {
     const output = operation.type === 'ok' ? operation.output : undefined;
     return { operation, role, label: model.describe(operation.input, output) };
@@ -114,7 +116,7 @@ function firstToReturn<Input, Output>(stuck: readonly Operation<Input, Output>[]
   return stuck.toSorted((a, b) => returnOf(a) - returnOf(b)).slice(0, STUCK_MAX);
 }
 
-/** Goes through the order and notes the states. */
+/** Replays the order and records the state after each shown operation. */
 function showSteps<Input, Output, State>(
   order: readonly Item<Input, Output>[],
   shown: readonly ShownOperation<Input, Output>[],

@@ -1,13 +1,13 @@
-/** A number that is added to. Finds additions that were lost or done twice. */
-import { accepted, type Model, REFUSED } from '../model.ts';
+/** The counter model. */
+import { accepted, type Model, REJECTED } from '../model.ts';
 
-/** Reads the counter, or adds to it. */
+/** Reads the counter or adds to it. */
 export type CounterInput = { readonly type: 'get' } | { readonly type: 'add'; readonly amount: number };
 
-/** The value, for a get; the new value, for an add, or `null` if the service doesn't tell. */
+/** The value for a get. For an add, the new value, or `null` if the service does not return it. */
 export type CounterOutput = number | null;
 
-/** A number that is added to. */
+/** Returns the model of a counter. It detects additions that were lost or applied twice. */
 export function counterModel(initialValue = 0): Model<CounterInput, CounterOutput, number> {
   return {
     name: 'counter',
@@ -15,13 +15,13 @@ export function counterModel(initialValue = 0): Model<CounterInput, CounterOutpu
     step(state, input, output) {
       const value = input.type === 'add' ? state + input.amount : state;
       const isSilent = output === undefined || (output === null && input.type === 'add');
-      return isSilent || output === value ? accepted(value) : REFUSED;
+      return isSilent || output === value ? accepted(value) : REJECTED;
     },
     key: (state) => state,
     isReadOnly: (input) => input.type === 'get',
     describe(input, output) {
-      const asked = input.type === 'add' ? `add ${input.amount}` : 'get';
-      return output === null ? asked : `${asked} → ${output ?? '?'}`;
+      const label = input.type === 'add' ? `add ${input.amount}` : 'get';
+      return output === null ? label : `${label} → ${output ?? '?'}`;
     },
     describeState: (state) => String(state),
   };

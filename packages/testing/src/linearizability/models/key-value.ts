@@ -1,17 +1,19 @@
-/** A store of keys: read, written, deleted and replaced one at a time, and listed by prefix at one moment. */
-import { accepted, type HeldValue, type Model, type Precision, REFUSED } from '../model.ts';
+/** The model of a key-value store with single-key operations and atomic lists by prefix. */
+import { accepted, type HeldValue, type Model, type Precision, REJECTED } from '../model.ts';
 import type { Operation } from '../operation.ts';
-import { describeCasOutput } from './cas-register.ts';
 import type { KeyValueInput, KeyValueOutput, ListedEntries } from './key-value-operations.ts';
-import { partitionKeys, weakenLists } from './key-value-partitions.ts';
+import { partitionKeys, weakenLists } from './key-value-operations.ts';
+import { describeCasOutput } from './register.ts';
 import { describeScalar, mergeUnseen, type Scalar } from './scalar.ts';
 
-/** The keys that have a value. */
+/** The state of {@link keyValueModel}: the existing keys and their values. */
 export type KeyValueState = ReadonlyMap<string, Scalar>;
 
 /**
- * Partitions by key. Keys that a list could see together stay together; whether each of them alone is linearizable, with
- * the lists as reads of it, is looked at first.
+ * Returns the model of a key-value store with get, put, delete, compare-and-set and list.
+ *
+ * Histories are partitioned by key, except that keys covered by the same list stay together. Each of those keys is
+ * first checked on its own, with the lists treated as reads of it.
  */
 export function keyValueModel(): Model<KeyValueInput, KeyValueOutput, KeyValueState> {
   return {
@@ -20,7 +22,7 @@ export function keyValueModel(): Model<KeyValueInput, KeyValueOutput, KeyValueSt
     step: (state, input, output) => {
       if (input.type === 'list') {
         const isSeen = output === undefined || differencesOf(state, input.prefix, output).length === 0;
-        return isSeen ? accepted(state) : REFUSED;
+        return isSeen ? accepted(state) : REJECTED;
       }
       return stepKey(state, input, output);
     },
@@ -39,7 +41,7 @@ export function keyValueModel(): Model<KeyValueInput, KeyValueOutput, KeyValueSt
       isHeld: (state, { part, value }) => (state.get(part) ?? null) === value,
     },
     simplify(operations, precision) {
-      // `null` is no value but the absence of one, which a delete or another key's list may see.
+      // Never merge `null`: it means that the key is absent, which a delete or a list can observe.
       const merge = mergeUnseen(new Set([null, ...operations.flatMap((operation) => seenBy(operation, precision))]));
       return (input) => {
         if (input.type === 'put') {
@@ -65,25 +67,25 @@ function stepKey(
   const current = state.get(input.key) ?? null;
   switch (input.type) {
     case 'get':
-      return output === undefined || output === current ? accepted(state) : REFUSED;
+      return output === undefined || output === current ? accepted(state) : REJECTED;
     case 'put':
       return accepted(withValue(state, input.key, input.value));
     case 'delete': {
       const isSilent = output === undefined || output === null;
-      return isSilent || output === (current !== null) ? accepted(withValue(state, input.key, null)) : REFUSED;
+      return isSilent || output === (current !== null) ? accepted(withValue(state, input.key, null)) : REJECTED;
     }
     case 'cas': {
       const isReplaced = current === input.from;
       if (output !== undefined && output !== isReplaced) {
-        return REFUSED;
+        return REJECTED;
       }
       if (isReplaced) {
         return accepted(withValue(state, input.key, input.to));
       }
-      return output === undefined ? REFUSED : accepted(state);
+      return output === undefined ? REJECTED : accepted(state);
     }
     default:
-      return REFUSED;
+      return REJECTED;
   }
 }
 
@@ -100,7 +102,7 @@ function withValue(state: KeyValueState, key: string, value: Scalar): KeyValueSt
   return next;
 }
 
-/** Keys that the output shows otherwise than the state has them; never none for an output that can't be right. */
+/** Returns the keys for which `output` differs from the state. The result is never empty for an invalid output. */
 function differencesOf(state: KeyValueState, prefix: string, output: KeyValueOutput): readonly string[] {
   if (!Array.isArray(output)) {
     return [prefix];
@@ -149,12 +151,14 @@ function neededBy(input: KeyValueInput, output: KeyValueOutput): readonly HeldVa
   return (output as ListedEntries).map(([part, value]) => ({ part, value }));
 }
 
-/** Values that the operation tells from others; roughly, those that it must have found. */
+/**
+ * Returns the values that the operation can distinguish from others, or, if approximate, that it definitely observed.
+ */
 function seenBy(operation: Operation<KeyValueInput, KeyValueOutput>, precision: Precision): readonly unknown[] {
   const { type, input } = operation;
   const output = type === 'ok' ? operation.output : undefined;
   if (input.type === 'cas') {
-    return output === false && precision === 'rough' ? [] : [input.from];
+    return output === false && precision === 'approximate' ? [] : [input.from];
   }
   if (input.type === 'get' && output !== undefined) {
     return [output];
@@ -162,7 +166,7 @@ function seenBy(operation: Operation<KeyValueInput, KeyValueOutput>, precision: 
   return input.type === 'list' && Array.isArray(output) ? (output as ListedEntries).map(([, value]) => value) : [];
 }
 
-/** Most partitions have one key: don't sort then. */
+/** Most partitions have a single key, which needs no sorting. */
 function keyOfState(state: KeyValueState): string {
   if (state.size === 0) {
     return '';
@@ -196,7 +200,7 @@ function describeKeyValue(input: KeyValueInput, output: KeyValueOutput | undefin
   }
 }
 
-/** Any answer, also one that is no list. */
+/** Also handles an invalid output that is not a list. */
 function describeListed(output: KeyValueOutput | undefined): string {
   return Array.isArray(output) ? describeEntries(new Map(output as ListedEntries)) : JSON.stringify(output);
 }

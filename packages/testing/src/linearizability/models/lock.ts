@@ -1,14 +1,14 @@
 /**
- * Locks that are leased: held by one owner until it is released or its time is over, with a fencing token that grows
- * with every grant. The time that counts is that of the service, which it tells with every answer.
+ * The model of locks with leases. One owner holds a lock until it is released or expires, and the fencing token
+ * increases with every grant. Expiry uses the service's clock, which every response reports.
  */
-import { accepted, groupByKey, type Model, REFUSED, type Step } from '../model.ts';
+import { accepted, groupByKey, type Model, REJECTED, type Step } from '../model.ts';
 
-/** What clients of locks do. */
+/** An operation on a lock. */
 export type LockInput =
-  /** Granted unless someone holds the lock, the same owner included. `ttlMs` is `null` for a lock without a lease. */
+  /** Succeeds only if the lock is free, even for its current owner. `ttlMs` is `null` for a lock that never expires. */
   | { readonly type: 'acquire'; readonly lock: string; readonly owner: string; readonly ttlMs: number | null }
-  /** Sets a new end, `ttlMs` from when it is applied, if the owner still holds the lock by that token. */
+  /** Makes the lease end `ttlMs` after the renewal is applied, if the owner still holds the lock with that token. */
   | {
       readonly type: 'renew';
       readonly lock: string;
@@ -19,46 +19,49 @@ export type LockInput =
   | { readonly type: 'release'; readonly lock: string; readonly owner: string; readonly token: number }
   | { readonly type: 'holder'; readonly lock: string };
 
-/** What every answer tells. */
+/** The output of every lock operation. */
 export interface LockOutput {
-  /** Whether it was granted, renewed or released; for `holder`, whether anyone holds the lock. */
+  /** True if the lock was granted, renewed or released. For `holder`, true if the lock is held. */
   readonly isDone: boolean;
-  /** Of a grant and of a holder; `null` otherwise. */
+  /** The fencing token, for a successful `acquire` or `holder`. Otherwise `null`. */
   readonly token: number | null;
-  /** Of a holder; `null` otherwise. */
+  /** The owner, for a successful `holder`. Otherwise `null`. */
   readonly owner: string | null;
   /**
-   * The service's time when it applied the operation, in whole milliseconds: it must never decrease from one operation
-   * to the next. A lease that ends at 100 is over at 100.
+   * The service's time when it applied the operation, in integer milliseconds. It must never decrease from one
+   * operation to the next. A lease that ends at 100 has expired at 100.
    */
   readonly timeMs: number;
 }
 
-/** Who has a lock, and until when. */
+/** The owner of a lock and the end of its lease. */
 export interface Holder {
   readonly owner: string;
+  /** False if the lock was granted by an `acquire` with an unknown outcome, and its token has not been seen. */
   readonly isTokenKnown: boolean;
-  /** The lease ends at one of these times, both included. They differ after an operation of unknown outcome. */
+  /** The lease ends in `[endMinMs, endMaxMs]`. The bounds differ after an operation with an unknown outcome. */
   readonly endMinMs: number;
   readonly endMaxMs: number;
 }
 
-/** Who holds a lock. */
+/** The state of one lock in {@link lockModel}. */
 export interface LockState {
   readonly holder: Holder | null;
-  /** The token of the last grant, or the least that it may have had. 0: never granted. */
+  /** The token of the last grant, or a lower bound if it is unknown. 0 if the lock was never granted. */
   readonly token: number;
-  /** The service's time is at least this. */
+  /** A lower bound on the service's time. */
   readonly timeMs: number;
-  /** The last operation set the end to this long after its time, which is not known; `null` otherwise. */
+  /** The TTL set by the last operation if that operation's time is unknown. Otherwise `null`. */
   readonly openTtlMs: number | null;
 }
 
 const UNLOCKED: LockState = { holder: null, token: 0, timeMs: 0, openTtlMs: null };
 
 /**
- * Partitions by lock. Where an acquire has an unknown outcome, so has its token: an answer that somebody's renewal or
- * release was refused is then believed.
+ * Returns the model of locks with leases and fencing tokens. Histories are partitioned by lock.
+ *
+ * If an `acquire` has an unknown outcome, its token is unknown too. The model then accepts any rejected renewal or
+ * release, because that may have used the wrong token.
  */
 export function lockModel(): Model<LockInput, LockOutput, LockState> {
   return {
@@ -69,7 +72,7 @@ export function lockModel(): Model<LockInput, LockOutput, LockState> {
         return stepUnknown(state, input);
       }
       const now = advance(state, output.timeMs);
-      return now === null ? REFUSED : stepKnown(now, input, output);
+      return now === null ? REJECTED : stepKnown(now, input, output);
     },
     key: keyOf,
     isReadOnly: (input) => input.type === 'holder',
@@ -86,13 +89,13 @@ function stepKnown(state: LockState, input: LockInput, output: LockOutput): Step
       if (!output.isDone) {
         return whileHeld(state);
       }
-      return output.token === null ? REFUSED : grant(whenFree(state), { ...input, token: output.token });
+      return output.token === null ? REJECTED : grant(whenFree(state), { ...input, token: output.token });
     case 'holder':
       if (!output.isDone) {
         return whenFree(state);
       }
       return output.owner === null || output.token === null
-        ? REFUSED
+        ? REJECTED
         : whileHeldBy(state, { owner: output.owner, token: output.token });
     case 'renew':
     case 'release': {
@@ -101,16 +104,16 @@ function stepKnown(state: LockState, input: LockInput, output: LockOutput): Step
       }
       const held = whileHeldBy(state, input);
       if (!held.ok) {
-        return REFUSED;
+        return REJECTED;
       }
       return accepted(input.type === 'release' ? { ...held.state, holder: null } : extend(held.state, input.ttlMs));
     }
     default:
-      return REFUSED;
+      return REJECTED;
   }
 }
 
-/** The operation took effect, at the first moment at which it could or later. */
+/** Applies an operation with an unknown outcome, at the earliest possible time or any later one. */
 function stepUnknown(state: LockState, input: LockInput): Step<LockState> {
   const { holder, timeMs } = state;
   if (input.type === 'holder') {
@@ -119,7 +122,7 @@ function stepUnknown(state: LockState, input: LockInput): Step<LockState> {
   if (input.type === 'acquire') {
     const sinceMs = Math.max(timeMs, holder?.endMinMs ?? timeMs);
     if (sinceMs === Number.POSITIVE_INFINITY) {
-      return REFUSED;
+      return REJECTED;
     }
     const endMinMs = input.ttlMs === null ? Number.POSITIVE_INFINITY : sinceMs + input.ttlMs;
     return accepted({
@@ -130,7 +133,7 @@ function stepUnknown(state: LockState, input: LockInput): Step<LockState> {
     });
   }
   if (holder === null || holder.endMaxMs <= timeMs || matches(state, input) === 'no') {
-    return REFUSED;
+    return REJECTED;
   }
   const known: LockState = { ...state, token: input.token };
   if (input.type === 'release') {
@@ -145,7 +148,7 @@ function stepUnknown(state: LockState, input: LockInput): Step<LockState> {
   });
 }
 
-/** The state at `timeMs`, or null when it is earlier than what was applied before. */
+/** Returns the state at `timeMs`, or `null` if that is before the previous operation. */
 function advance(state: LockState, timeMs: number): LockState | null {
   const { holder, openTtlMs } = state;
   if (timeMs < state.timeMs) {
@@ -160,13 +163,13 @@ function advance(state: LockState, timeMs: number): LockState | null {
 
 function whenFree(state: LockState): Step<LockState> {
   const { holder, timeMs } = state;
-  return holder === null || holder.endMinMs <= timeMs ? accepted({ ...state, holder: null }) : REFUSED;
+  return holder === null || holder.endMinMs <= timeMs ? accepted({ ...state, holder: null }) : REJECTED;
 }
 
 function whileHeld(state: LockState): Step<LockState> {
   const { holder, timeMs } = state;
   if (holder === null || holder.endMaxMs <= timeMs) {
-    return REFUSED;
+    return REJECTED;
   }
   if (holder.endMinMs > timeMs) {
     return accepted(state);
@@ -182,7 +185,7 @@ interface Claim {
 function whileHeldBy(state: LockState, claim: Claim): Step<LockState> {
   const held = whileHeld(state);
   if (!held.ok || held.state.holder === null || matches(state, claim) === 'no') {
-    return REFUSED;
+    return REJECTED;
   }
   return accepted({ ...held.state, holder: { ...held.state.holder, isTokenKnown: true }, token: claim.token });
 }
@@ -203,7 +206,7 @@ function matches({ holder, token }: LockState, claim: Claim): 'yes' | 'maybe' | 
 
 function grant(free: Step<LockState>, claim: Claim & { readonly ttlMs: number | null }): Step<LockState> {
   if (!free.ok || claim.token <= free.state.token) {
-    return REFUSED;
+    return REJECTED;
   }
   const endMs = claim.ttlMs === null ? Number.POSITIVE_INFINITY : free.state.timeMs + claim.ttlMs;
   const holder = { owner: claim.owner, isTokenKnown: true, endMinMs: endMs, endMaxMs: endMs };
@@ -244,7 +247,7 @@ function describeOutput(input: LockInput, { isDone, owner, token, timeMs }: Lock
   if (input.type === 'holder') {
     return `${isDone ? `${owner} #${token}` : 'none'} @${timeMs}`;
   }
-  const word = isDone ? 'done' : 'refused';
+  const word = isDone ? 'done' : 'rejected';
   return `${input.type === 'acquire' && isDone ? `#${token}` : word} @${timeMs}`;
 }
 

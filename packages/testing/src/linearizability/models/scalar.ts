@@ -1,11 +1,11 @@
-/** Values that the models compare: plain JSON without structure. */
+/** The values that the built-in models store and compare. */
 
 import type { HeldValue } from '../model.ts';
 
-/** Anything else is best written as text. Tests find more when every write has a value of its own. */
+/** A JSON primitive. Encode other values as strings. Tests find more bugs if every write uses a unique value. */
 export type Scalar = string | number | boolean | null;
 
-/** Puts one value in the place of all those that are not in the set: nobody can tell them apart. */
+/** Returns a function that maps all values outside `seen` to one of them, since no operation distinguishes them. */
 export function mergeUnseen(seen: ReadonlySet<unknown>): (value: Scalar) => Scalar {
   let common: Scalar | undefined;
   return (value) => {
@@ -17,12 +17,12 @@ export function mergeUnseen(seen: ReadonlySet<unknown>): (value: Scalar) => Scal
   };
 }
 
-/** What an object of a single value has. */
+/** Wraps the value of a state that has only one part. */
 export function heldValue(value: Scalar): HeldValue {
   return { part: '', value };
 }
 
-/** A scalar as a person writes it; `nothing` stands for `null`. */
+/** Formats a scalar as JSON, or as `nothing` if it is `null`. */
 export function describeScalar(value: Scalar, nothing = 'null'): string {
   return value === null ? nothing : JSON.stringify(value);
 }

@@ -1,11 +1,11 @@
 /**
- * Where things stand in a timeline. Distances are not to scale: what is near in time is drawn apart far enough for its
- * text, and what is far is drawn near. Only the order counts.
+ * Computes the positions in a timeline. Only the order of events is preserved, not the scale: close events are spread
+ * out to fit their labels, and long gaps are compressed.
  */
-import type { ShownOperation, ShownViolation } from '../explain/violation.ts';
+import type { ShownOperation, ShownViolation } from '../check-result.ts';
 import { formatDuration, formatTime, shorten, widthOf } from './text.ts';
 
-/** How many characters a text may have; less where there is much to show. */
+/** Maximum label lengths, in characters. Smaller sizes are used when the timeline is crowded. */
 interface TextSizes {
   readonly label: number;
   readonly state: number;
@@ -16,24 +16,24 @@ const TEXT_SIZES: readonly [TextSizes, ...TextSizes[]] = [
   { label: 30, state: 24 },
   { label: 22, state: 16 },
 ];
-/** Between neighbours: calls, returns, and places in the order. */
+/** Minimum distance between adjacent calls, returns and linearization points. */
 const GAP = 24;
-/** Around a text. */
+/** Padding around a label. */
 const PADDING = 16;
 
 export interface Bar {
   readonly operation: ShownOperation<unknown, unknown>;
   readonly label: string;
   readonly fromX: number;
-  /** Of the return, or of the right end for an operation whose outcome is unknown. */
+  /** The position of the return, or the right edge if the outcome is unknown. */
   readonly toX: number;
-  /** From where the bar fades; `toX` if it ends. */
+  /** Where the bar starts to fade. Equals `toX` for a bar that does not fade. */
   readonly fadeX: number;
-  /** From the top, 0 first. */
+  /** The row, counted from 0 at the top. */
   readonly row: number;
 }
 
-/** A place in the order. */
+/** A linearization point. */
 export interface Point {
   readonly number: number;
   readonly x: number;
@@ -41,7 +41,7 @@ export interface Point {
   readonly hiddenBefore: number;
 }
 
-/** A state, and how long it holds. */
+/** A state and the range in which it holds. */
 export interface Span {
   readonly fromX: number;
   readonly toX: number;
@@ -72,16 +72,16 @@ export interface Layout {
 
 export interface LayoutArea {
   readonly fromX: number;
-  /** It may become wider than that, never narrower. */
+  /** The layout may extend beyond this position, but never ends before it. */
   readonly toX: number;
 }
 
-/** Shortens texts as far as it must to stay within the area, and becomes wider if that is not enough. */
+/** Shortens labels as needed to fit the area, and widens the layout if that is not enough. */
 export function layOut(violation: ShownViolation<unknown, unknown>, area: LayoutArea): Layout {
   const [largest, ...smaller] = TEXT_SIZES;
   let layout = layOutWith(violation, area, largest);
   for (const sizes of smaller) {
-    // Rounding may make it a little wider than it was asked to be.
+    // Allow one pixel for rounding errors.
     if (layout.width <= area.toX + 1) {
       break;
     }
@@ -114,18 +114,18 @@ function layOutWith(violation: ShownViolation<unknown, unknown>, area: LayoutAre
   return { width: endX, rows, lanes, bars, points, spans, ticks: ticksOf(marks, at) };
 }
 
-/** A call, a return, or a place in the order. */
+/** A call, a return or a linearization point. */
 type Mark =
   | { readonly type: 'call' | 'return'; readonly at: number; readonly operation: number }
   | { readonly type: 'step'; readonly step: number };
 
-/** A distance that a text needs. `null`: the left end. */
+/** The space that a label needs after the mark `from`, or after the left edge if `from` is `null`. */
 interface Distance {
   readonly from: number | null;
   readonly width: number;
 }
 
-/** All that has a place from left to right, in order. */
+/** All marks of a timeline, from left to right. */
 class Marks {
   readonly marks: readonly Mark[];
   readonly #violation: ShownViolation<unknown, unknown>;
@@ -158,7 +158,7 @@ class Marks {
     return this.#steps.get(index);
   }
 
-  /** The first state (`step` is `null`), and each step that makes another one. */
+  /** Returns the initial state (with `step: null`) and every step that changes the state. */
   stateChanges(): readonly { readonly step: number | null; readonly state: string }[] {
     const { initialState, steps } = this.#violation;
     const changes: { readonly step: number | null; readonly state: string }[] = [{ step: null, state: initialState }];
@@ -170,7 +170,7 @@ class Marks {
     return changes;
   }
 
-  /** As near to each other as texts allow, then spread over the area. */
+  /** Packs the marks as tightly as their labels allow, and then stretches them over the area. */
   place({ fromX, toX }: LayoutArea): { readonly positions: readonly number[]; readonly endX: number } {
     const positions: number[] = [];
     const afterTexts = (index: number): number => {
@@ -187,7 +187,7 @@ class Marks {
     return { positions: positions.map((position) => fromX + position * stretch), endX: fromX + end * stretch };
   }
 
-  /** A state is written from its step to the next one that changes it. */
+  /** Reserves space for each state label, from its step to the next state change. */
   #keepStatesApart(): void {
     const changes = this.stateChanges();
     for (const [index, { step, state }] of changes.entries()) {
@@ -198,7 +198,7 @@ class Marks {
     }
   }
 
-  /** A label is written above its bar, up to the process's next call; a bar has half of its label's length at least. */
+  /** Reserves space for each label up to the process's next call, and makes its bar at least half as long. */
   #keepLabelsApart(): void {
     const nextOf = new Map<unknown, number>();
     for (const [position, { operation, label }] of [...this.#violation.operations.entries()].toReversed()) {
@@ -213,7 +213,7 @@ class Marks {
     }
   }
 
-  /** `to`: the right end by default. */
+  /** An undefined `to` means the right edge. */
   #keepApart(from: number | null, to: number | undefined, text: string): void {
     const mark = to ?? this.marks.length;
     const distances = this.#distances.get(mark) ?? [];
@@ -222,7 +222,7 @@ class Marks {
   }
 }
 
-/** Calls and returns in order of time; at one time calls come first, as in the check. */
+/** Returns calls and returns in time order. At equal times calls come first, as in the search. */
 function eventsOf({ operations }: ShownViolation<unknown, unknown>): readonly Mark[] {
   const events = operations.flatMap(({ operation }, position): (Mark & { readonly at: number })[] => {
     const call = { type: 'call' as const, at: operation.callAt, operation: position };
@@ -234,7 +234,7 @@ function eventsOf({ operations }: ShownViolation<unknown, unknown>): readonly Ma
   return events.toSorted((a, b) => a.at - b.at || (a.type === b.type ? 0 : a.type === 'call' ? -1 : 1));
 }
 
-/** Puts each place of the order right after the last call that it needs. */
+/** Inserts each linearization point right after the latest call among the operations linearized so far. */
 function withSteps(events: readonly Mark[], { steps }: ShownViolation<unknown, unknown>): readonly Mark[] {
   const callOf = new Map(events.flatMap((mark, index) => (mark.type === 'call' ? [[mark.operation, index]] : [])));
   const stepsAfter = new Map<number, Mark[]>();
@@ -250,7 +250,7 @@ function withSteps(events: readonly Mark[], { steps }: ShownViolation<unknown, u
 
 type Extent = Pick<Bar, 'fromX' | 'toX' | 'fadeX' | 'label'>;
 
-/** A lane for each process, with as many rows as its operations need to not overlap. */
+/** Gives each process a lane, with enough rows that its operations do not overlap. */
 function stackBars(
   { operations }: ShownViolation<unknown, unknown>,
   extentOf: (position: number) => Extent,
@@ -276,7 +276,7 @@ function stackBars(
   return { bars, lanes, rows: firstRow };
 }
 
-/** Times of calls and returns, where there is room for them. */
+/** Returns time labels for the calls and returns that have enough space for one. */
 function ticksOf(marks: Marks, at: (mark: number) => number): readonly Tick[] {
   const times = marks.marks.flatMap((mark, index) => (mark.type === 'step' ? [] : [{ x: at(index), at: mark.at }]));
   const startAt = times[0]?.at ?? 0;

@@ -1,6 +1,6 @@
-/** Text in pictures: escaped, cut, and of a known width. */
+/** Escaping, truncation, measurement and number formatting for text in HTML and SVG. */
 
-/** Of the fixed-width font in which pictures are drawn. */
+/** The size of the monospace font used in timelines, in pixels. */
 export const FONT_SIZE = 12;
 const CHARACTER_WIDTH = FONT_SIZE * 0.61;
 
@@ -12,7 +12,7 @@ const ESCAPES: Readonly<Record<string, string>> = {
   "'": '&#39;',
 };
 
-/** For HTML and XML, in text and in quoted attributes. What can't be seen or is not allowed there becomes a dot. */
+/** Escapes text for HTML and XML content and quoted attributes. Control and invalid characters become a dot. */
 export function escapeText(text: string): string {
   return text
     .toWellFormed()
@@ -20,7 +20,7 @@ export function escapeText(text: string): string {
     .replaceAll(/[&<>"']/g, (character) => ESCAPES[character] ?? character);
 }
 
-/** At most `max` characters, the last of which then says that some are missing. */
+/** Truncates text to `max` characters, ending in an ellipsis. */
 export function shorten(text: string, max: number): string {
   const characters = [...text];
   return characters.length <= max ? text : `${characters.slice(0, max - 1).join('')}…`;
@@ -30,18 +30,18 @@ export function widthOf(text: string): number {
   return [...text].length * CHARACTER_WIDTH;
 }
 
-/** To the microsecond, if times are milliseconds. */
+/** Rounds to three decimals, which is microseconds if times are in milliseconds. */
 export function formatTime(time: number): string {
   return String(Math.round(time * 1000) / 1000);
 }
 
-/** As exact as it is short: what lasts long needs no fractions. */
+/** Formats a duration, with fewer decimals the longer it is. */
 export function formatDuration(duration: number): string {
   const digits = duration >= 1000 ? 0 : duration >= 10 ? 1 : 3;
   return String(Number(duration.toFixed(digits)));
 }
 
-/** As people say it: 90 seconds are no 90,000 ms. Of other units than milliseconds it only says the name. */
+/** Formats a duration with its unit. Long durations in `ms` are converted to seconds or minutes. */
 export function durationIn(unit: string, duration: number): string {
   if (unit !== 'ms' || duration < 1000) {
     return `${formatDuration(duration)} ${unit}`.trim();
@@ -50,7 +50,7 @@ export function durationIn(unit: string, duration: number): string {
   return seconds < 120 ? `${Number(seconds.toFixed(1))} s` : `${Number((seconds / 60).toFixed(1))} min`;
 }
 
-/** One decimal is enough for a pixel. */
+/** Rounds a coordinate to one decimal. */
 export function pixels(value: number): string {
   return String(Math.round(value * 10) / 10);
 }

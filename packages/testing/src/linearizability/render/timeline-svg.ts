@@ -1,5 +1,5 @@
-/** Draws a violation: a lane for each process, a bar for each operation, the order that comes farthest, what is stuck. */
-import type { ShownViolation } from '../explain/violation.ts';
+/** Draws a violation as SVG, with a lane per process, a bar per operation, and the longest valid order. */
+import type { ShownViolation } from '../check-result.ts';
 import { type Bar, type Lane, type Layout, layOut, type Point } from './layout.ts';
 import { escapeText, FONT_SIZE, pixels, shorten, widthOf } from './text.ts';
 
@@ -17,13 +17,13 @@ const AXIS_HEIGHT = 44;
 const AXIS_NAME_TOP = 28;
 const PROCESS_CHARACTERS_MAX = 20;
 
-/** What the picture says besides the calls. */
+/** Options of {@link renderTimelineSvg}. */
 export interface TimelineSvgOptions {
-  /** What the times of the history are in, for example `ms`. Default: it is not said. */
+  /** The unit of the history's times, such as `ms`. By default no unit is shown. */
   readonly timeUnit?: string;
 }
 
-/** An `<svg>` element that stands alone: it brings its styles, for light and dark. At least 1180 pixels wide. */
+/** Renders a violation as a self-contained `<svg>` element with light and dark styles, at least 1180 pixels wide. */
 export function renderTimelineSvg<Input, Output>(
   violation: ShownViolation<Input, Output>,
   { timeUnit = '' }: TimelineSvgOptions = {},
@@ -37,7 +37,7 @@ export function renderTimelineSvg<Input, Output>(
   const width = layout.width + MARGIN;
   const lanesBottom = topOfRow(layout.rows, layout.lanes.length);
   const height = lanesBottom + AXIS_HEIGHT;
-  const title = `Timeline of ${violation.operations.length} operations that no order explains`;
+  const title = `Timeline of ${violation.operations.length} operations that are not linearizable`;
   return [
     `<svg class="linearizability" xmlns="http://www.w3.org/2000/svg" role="img" width="${pixels(width)}"`,
     ` height="${pixels(height)}" viewBox="0 0 ${pixels(width)} ${pixels(height)}">`,
@@ -59,7 +59,7 @@ function topOfRow(row: number, lanesBefore: number): number {
   return LANES_TOP + row * ROW_HEIGHT + lanesBefore * LANE_GAP;
 }
 
-/** The top of each row. */
+/** Returns the top coordinate of each row. */
 function rowTops({ lanes }: Layout): readonly number[] {
   return lanes.flatMap(({ firstRow, rows }, lane) =>
     Array.from({ length: rows }, (_, row) => topOfRow(firstRow + row, lane)),
@@ -81,7 +81,7 @@ function drawLane({ process, firstRow, rows }: Lane, index: number, width: numbe
   ].join('');
 }
 
-/** The track on top: which state holds from one place of the order on, and how many places are not shown. */
+/** Draws the top track, which shows the state after each linearization point and the number of omitted points. */
 function drawStates(layout: Layout): string {
   const { spans, points } = layout;
   const tops = rowTops(layout);
@@ -109,7 +109,7 @@ function drawBar({ operation, label, fromX, toX, fadeX, row }: Bar, tops: readon
   const mark = kind === 'stuck' ? drawCross((fromX + toX) / 2, top + BAR_TOP + BAR_HEIGHT / 2) : '';
   const { callAt } = operation.operation;
   const returnAt =
-    operation.operation.type === 'unknown' ? 'never answered' : `returned at ${operation.operation.returnAt}`;
+    operation.operation.type === 'unknown' ? 'outcome unknown' : `returned at ${operation.operation.returnAt}`;
   const details = `${operation.label}\nprocess ${operation.operation.process}, called at ${callAt}, ${returnAt}`;
   return [
     `<g class="${kind}"><title>${escapeText(details).replaceAll('·process', '&#10;process')}</title>`,
@@ -125,7 +125,7 @@ interface Body {
   readonly kind: string;
 }
 
-/** A box that ends with the return, or that fades from where nothing more is known. */
+/** Draws a bar that either ends at the return or fades out where the outcome is unknown. */
 function drawBody({ fromX, toX, fadeX, y, kind }: Body): string {
   if (fadeX === toX) {
     return `<rect class="bar" x="${pixels(fromX)}" y="${y}" width="${pixels(toX - fromX)}" height="${BAR_HEIGHT}" rx="4"/>`;
@@ -152,7 +152,7 @@ function drawAxis(
   { fromX, top, timeUnit }: { readonly fromX: number; readonly top: number; readonly timeUnit: string },
 ): string {
   const unit = timeUnit === '' ? '' : ` in ${timeUnit}`;
-  const name = `times of calls and returns${unit}; those with + count from the first one`;
+  const name = `call and return times${unit}; times with + are relative to the first`;
   const texts = ticks.map(({ x, label }) => {
     return `<text class="tick" x="${pixels(x)}" y="${top + 10}">${escapeText(label)}</text>`;
   });

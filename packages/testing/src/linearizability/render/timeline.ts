@@ -1,19 +1,19 @@
-/** A page about a violation, for people. */
-import type { ShownOperation, ShownViolation } from '../explain/violation.ts';
+/** Renders a violation as an HTML page or as one line of text. */
+import type { ShownOperation, ShownViolation } from '../check-result.ts';
 import { durationIn, escapeText, formatTime } from './text.ts';
 import { renderTimelineSvg } from './timeline-svg.ts';
 
-/** What the page says besides the calls. */
+/** Options of {@link renderTimeline}. */
 export interface TimelineOptions {
-  /** Default: `Not linearizable`. */
+  /** The title of the page. Default `Not linearizable`. */
   readonly title?: string;
-  /** What the times of the history are in, for example `ms`. Default: it is not said. */
+  /** The unit of the history's times, such as `ms`. By default no unit is shown. */
   readonly timeUnit?: string;
 }
 
 /**
- * A whole HTML page without references to anything else: what is wrong, the timeline, and the order that comes farthest
- * in words. Light or dark like the reader's system, and meant for a window of 1200 pixels.
+ * Renders a violation as a self-contained HTML page with a summary, the timeline and the longest valid order. The page
+ * follows the system's light or dark theme and is designed for a width of 1200 pixels.
  */
 export function renderTimeline<Input, Output>(
   violation: ShownViolation<Input, Output>,
@@ -29,7 +29,7 @@ export function renderTimeline<Input, Output>(
 </head>
 <body>
 <h1>${escapeText(title)}</h1>
-<p class="where">Model: ${escapeText(violation.model)}. Checked here: ${escapeText(violation.partition)}.</p>
+<p class="where">Model: ${escapeText(violation.model)}. Partition: ${escapeText(violation.partition)}.</p>
 ${describeConflict(violation)}
 ${describeTimes(violation, timeUnit)}
 <div class="picture">${renderTimelineSvg(violation, { timeUnit })}</div>
@@ -45,8 +45,8 @@ function describeConflict(violation: ShownViolation<unknown, unknown>): string {
   const { operations, conflict, total, isMinimal, partition } = violation;
   const others = total - conflict;
   if (!isMinimal) {
-    const sorry = 'A smaller example was not found in time; this is where the search came farthest.';
-    return `<p>No order explains ${conflict.toLocaleString('en')} answered operations of ${escapeText(partition)}. ${sorry}</p>`;
+    const note = 'No smaller example was found within the limits; the timeline shows where the search got stuck.';
+    return `<p>${conflict.toLocaleString('en')} operations of ${escapeText(partition)} have no valid order. ${note}</p>`;
   }
   const claim = claimOf(violation);
   const shown = operations.filter(({ role }) => role === 'placed' || role === 'stuck').length;
@@ -55,24 +55,24 @@ function describeConflict(violation: ShownViolation<unknown, unknown>): string {
     return `<p>${claim}.${hidden}</p>`;
   }
   const rest = others === 1 ? 'operation' : `${others.toLocaleString('en')} operations`;
-  const whatever = `Nothing that the other ${rest} of ${partition} may have done explains ${conflict === 1 ? 'it' : 'them'}.`;
+  const regardless = `No outcome of the other ${rest} of ${partition} could explain ${conflict === 1 ? 'it' : 'them'}.`;
   const isGrey = operations.some(({ role }) => role === 'context' || role === 'assumed');
-  const context = isGrey ? ' What is grey was going on beside them.' : '';
-  return `<p>${escapeText(`${claim}.${hidden} ${whatever}${context}`)}</p>`;
+  const context = isGrey ? ' Grey operations are shown for context.' : '';
+  return `<p>${escapeText(`${claim}.${hidden} ${regardless}${context}`)}</p>`;
 }
 
 function claimOf({ operations, conflict }: ShownViolation<unknown, unknown>): string {
   if (conflict === 1) {
-    return "The answer in red can't be right";
+    return 'The result in red is impossible';
   }
   const isBlue = operations.some(({ role }) => role === 'placed');
-  return `The ${conflict} answers in ${isBlue ? 'red and blue' : 'red'} contradict each other`;
+  return `The ${conflict} results in ${isBlue ? 'red and blue' : 'red'} contradict each other`;
 }
 
-/** So many sentences are still read; what more answers have to do with each other is better looked at. */
+/** With more pairs than this, the timeline is easier to read than a sentence for each. */
 const RELATIONS_MAX = 4;
 
-/** How the answers of the conflict lie in time: what was over before another one began can't come after it. */
+/** Describes the real-time order between the stuck and the placed operations of the conflict. */
 function describeTimes({ operations }: ShownViolation<unknown, unknown>, timeUnit: string): string {
   const stuck = operations.filter(({ role }) => role === 'stuck');
   const placed = operations.filter(({ role }) => role === 'placed');
@@ -98,7 +98,7 @@ function relationOf(
   if (redEnd < blue.operation.callAt) {
     return `${one} had returned ${distance(blue.operation.callAt - redEnd)} before ${other} was called.`;
   }
-  return `${one} and ${other} were under way at the same time: calls and returns leave open which came first.`;
+  return `${one} and ${other} were concurrent, so either could have taken effect first.`;
 }
 
 function describeOrder({ steps, operations, initialState, finalState }: ShownViolation<unknown, unknown>): string {
@@ -108,9 +108,9 @@ function describeOrder({ steps, operations, initialState, finalState }: ShownVio
   });
   const stuck = operations.filter(({ role }) => role === 'stuck');
   return [
-    '<h2>The order that comes farthest</h2>',
-    `<p>At first the state is ${code(initialState)}.</p><ol>${items.join('')}</ol>`,
-    `<p>The state is now ${code(finalState)}, and nowhere in this order is there a place for</p>`,
+    '<h2>Longest valid order</h2>',
+    `<p>The initial state is ${code(initialState)}.</p><ol>${items.join('')}</ol>`,
+    `<p>The final state is ${code(finalState)}. No position in this order is valid for:</p>`,
     `<ul class="stuck">${stuck.map((operation) => `<li>${describeOperation(operation)}</li>`).join('')}</ul>`,
   ].join('\n');
 }
@@ -121,7 +121,7 @@ function describeOperation(shown: ShownOperation<unknown, unknown> | undefined):
   }
   const { operation, label } = shown;
   const { type, process, callAt } = operation;
-  const end = type === 'unknown' ? ', never answered' : ` to ${formatTime(operation.returnAt)}`;
+  const end = type === 'unknown' ? ', outcome unknown' : ` to ${formatTime(operation.returnAt)}`;
   const who = `by ${process}, ${formatTime(callAt)}${end}`;
   return `${code(label)} <span class="soft">${escapeText(who)}</span>`;
 }
@@ -130,12 +130,12 @@ function code(text: string): string {
   return `<code>${escapeText(text)}</code>`;
 }
 
-const LEGEND = `<p class="soft">A bar runs from the call to the return, and fades where the outcome is unknown. A numbered
-dot is the operation's place in the order that comes farthest; the track on top has the state from there on. A red bar
-with a cross has no place. Grey bars are not part of the conflict; +9 above the track says that nine
-operations before that place are not shown. Only the order is to scale, not the distances; times are under the lanes.</p>`;
+const LEGEND = `<p class="soft">Each bar runs from a call to its return, and fades if the outcome is unknown. A numbered
+dot is the operation's position in the longest valid order, and the top track shows the state from that point on. A red
+bar with a cross has no valid position. Grey bars are not part of the conflict. +9 above the track means that nine
+operations before that point are omitted. Distances are not to scale; the times are shown below the lanes.</p>`;
 
-/** On a narrow screen the picture is wider than its frame, and what it is about is at its end. */
+/** On a narrow screen the timeline overflows its frame, so scroll to the conflict at its end. */
 const SHOW_CONFLICT = `for(const e of document.querySelectorAll('.picture .stuck .bar'))e.scrollIntoView({block:'nearest',inline:'center'});
 scrollTo(0,0)`;
 
@@ -160,3 +160,29 @@ code{background:#1d232c}
 .placed code{background:#27466d}
 }
 `;
+
+/**
+ * Describes a violation in one line, for terminals, logs and assertion messages. It names the operations that cannot be
+ * linearized and those that they conflict with:
+ *
+ * `key "x", 9 operations: 'read → 1' (client 2, from 13 to 15) conflicts with 'write 2' (client 1, from 6 to 12)`
+ */
+export function formatViolation<Input, Output>({
+  partition,
+  operations,
+  total,
+}: ShownViolation<Input, Output>): string {
+  const stuck = operations.filter(({ role }) => role === 'stuck');
+  const placed = operations.filter(({ role }) => role === 'placed');
+  const problem = placed.length === 0 ? 'cannot be linearized' : `conflicts with ${listOf(placed)}`;
+  return `${partition}, ${total} operations: ${listOf(stuck)} ${problem}`;
+}
+
+function listOf(operations: readonly ShownOperation<unknown, unknown>[]): string {
+  return operations.map(describe).join(', ');
+}
+
+function describe({ operation, label }: ShownOperation<unknown, unknown>): string {
+  const end = operation.type === 'unknown' ? ', outcome unknown' : ` to ${formatTime(operation.returnAt)}`;
+  return `'${label}' (${operation.process}, from ${formatTime(operation.callAt)}${end})`;
+}

@@ -1,19 +1,19 @@
-/** The calls and returns of the operations that are not placed yet, in order of time: a list that forgets and recalls. */
+/** Ordered lists of the operations that the search has not placed yet, with constant-time removal and undo. */
 
-/** Times of one operation. */
+/** The call and return times of one operation. */
 export interface Interval {
   readonly callAt: number;
   readonly returnAt: number;
 }
 
 /**
- * A doubly linked list over event numbers 0 .. 2n-1. `lift` takes an operation's two events out, `unlift` puts them back
- * where they were, in the reverse order of the lifts.
+ * Calls and returns in time order, as a doubly linked list over event numbers 0 to 2n-1. `lift` removes both events of
+ * an operation, and `unlift` restores them. Lifts must be undone in reverse order.
  */
 export class EventList {
-  /** The event number that stands for the end. */
+  /** The sentinel event number that marks the end of the list. */
   readonly end: number;
-  /** Operation of each event, and whether the event is its return. */
+  /** The operation of each event. */
   readonly #operations: Int32Array;
   readonly #isReturn: Uint8Array;
   readonly #calls: Int32Array;
@@ -21,7 +21,7 @@ export class EventList {
   readonly #next: Int32Array;
   readonly #previous: Int32Array;
 
-  /** Operations are numbered as given. At one time, calls come before returns: what touches overlaps. */
+  /** Operations are numbered by position. At equal times calls sort first, so touching intervals overlap. */
   constructor(intervals: readonly Interval[]) {
     const size = intervals.length * 2;
     this.end = size;
@@ -29,7 +29,7 @@ export class EventList {
     this.#isReturn = new Uint8Array(size);
     this.#calls = new Int32Array(intervals.length);
     this.#returns = new Int32Array(intervals.length);
-    // The end is also what comes before the first event: the list is a ring.
+    // The list is circular: the sentinel also precedes the first event.
     this.#next = Int32Array.from({ length: size + 1 }, (_, event) => (event === size ? 0 : event + 1));
     this.#previous = Int32Array.from({ length: size + 1 }, (_, event) => (event === 0 ? size : event - 1));
     const events = intervals.flatMap(({ callAt, returnAt }, operation) => [
@@ -87,5 +87,59 @@ export class EventList {
   #restore(event: number): void {
     this.#next[this.previous(event)] = event;
     this.#previous[this.next(event)] = event;
+  }
+}
+
+/**
+ * The operations that are not placed yet, sorted by the time at which the service reports having applied them. `lift`
+ * and `unlift` work as in `EventList`.
+ */
+export class DueList {
+  readonly #times: readonly (number | null)[];
+  readonly #next: Int32Array;
+  readonly #previous: Int32Array;
+  readonly #end: number;
+
+  /** `times` is indexed by operation, and has `null` where the time is unknown. */
+  constructor(times: readonly (number | null)[]) {
+    this.#times = times;
+    this.#end = times.length;
+    const known = [...times.keys()].filter((index) => this.#timeOf(index) !== null);
+    const sorted = known.toSorted((a, b) => (this.#timeOf(a) ?? 0) - (this.#timeOf(b) ?? 0));
+    this.#next = new Int32Array(this.#end + 1).fill(this.#end);
+    this.#previous = new Int32Array(this.#end + 1).fill(this.#end);
+    for (const [position, index] of [...sorted, this.#end].entries()) {
+      const before = sorted[position - 1] ?? this.#end;
+      this.#next[before] = index;
+      this.#previous[index] = before;
+    }
+  }
+
+  /** True if no remaining operation was applied before this one. */
+  isDue(index: number): boolean {
+    const time = this.#timeOf(index);
+    const first = this.#timeOf(this.#next[this.#end] ?? this.#end);
+    return time === null || first === null || time <= first;
+  }
+
+  lift(index: number): void {
+    if (this.#timeOf(index) === null) {
+      return;
+    }
+    const [previous, next] = [this.#previous[index] ?? this.#end, this.#next[index] ?? this.#end];
+    this.#next[previous] = next;
+    this.#previous[next] = previous;
+  }
+
+  unlift(index: number): void {
+    if (this.#timeOf(index) === null) {
+      return;
+    }
+    this.#next[this.#previous[index] ?? this.#end] = index;
+    this.#previous[this.#next[index] ?? this.#end] = index;
+  }
+
+  #timeOf(index: number): number | null {
+    return this.#times[index] ?? null;
   }
 }

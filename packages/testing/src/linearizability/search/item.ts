@@ -1,37 +1,37 @@
-/** Operations as the search sees them: those that must be placed, and those that may be. */
+/** Converts operations into search items. A required item must be placed in the order; an open item may be. */
 import type { Model, Precision } from '../model.ts';
 import type { Operation } from '../operation.ts';
 
-/** One operation to place in order. */
+/** An operation to place in the order. */
 export interface Item<Input, Output> {
   readonly operation: Operation<Input, Output>;
-  /** What the operation asked, or what the model takes for the same. */
+  /** The operation's input, after `Model.simplify`. */
   readonly input: Input;
-  /** Must it be placed before its return? Otherwise it may be placed at any time after its call, or never. */
+  /** If true, it must be placed before its return. Otherwise it may be placed at any time after its call, or never. */
   readonly isRequired: boolean;
-  /** What it must answer where it is placed; `undefined`: anything. */
+  /** The output that it must produce, or `undefined` for any. */
   readonly output: Output | undefined;
   readonly callAt: number;
-  /** Infinity unless it is required. */
+  /** Infinity for an open item. */
   readonly returnAt: number;
 }
 
 export interface ItemOptions<Input, Output> {
-  /** Whether an answered operation is to be open too. */
+  /** Selects successful operations to treat as open. */
   readonly isOpen?: (operation: Operation<Input, Output>) => boolean;
   readonly precision?: Precision;
 }
 
 /**
- * What a history asks for: answered operations are required, unknown ones are open, failed ones are not there, nor are
- * those that mean nothing when open.
+ * Successful operations become required items, and those with an unknown outcome become open items. Failed operations
+ * and open read-only operations are dropped.
  */
 export function itemsOf<Input, Output>(
   operations: readonly Operation<Input, Output>[],
   model: Pick<Model<Input, Output, unknown>, 'isReadOnly' | 'simplify'>,
   { isOpen = () => false, precision = 'exact' }: ItemOptions<Input, Output> = {},
 ): readonly Item<Input, Output>[] {
-  const asked = operations.flatMap((operation): readonly Opened<Input, Output>[] => {
+  const included = operations.flatMap((operation): readonly Opened<Input, Output>[] => {
     const { type, process, input, callAt } = operation;
     if (type === 'ok' && !isOpen(operation)) {
       return [{ operation, as: operation }];
@@ -44,10 +44,10 @@ export function itemsOf<Input, Output>(
   });
   const simplify =
     model.simplify?.(
-      asked.map(({ as }) => as),
+      included.map(({ as }) => as),
       precision,
     ) ?? ((input: Input): Input => input);
-  return asked.map(({ operation, as }) => {
+  return included.map(({ operation, as }) => {
     const { callAt } = as;
     const input = simplify(as.input);
     if (as.type === 'ok') {
@@ -57,7 +57,7 @@ export function itemsOf<Input, Output>(
   });
 }
 
-/** An operation, and how much of it counts. */
+/** An operation, and the possibly weakened form in which the search treats it. */
 interface Opened<Input, Output> {
   readonly operation: Operation<Input, Output>;
   readonly as: Operation<Input, Output>;

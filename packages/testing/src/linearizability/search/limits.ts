@@ -1,12 +1,12 @@
-/** How much a search may cost. */
+/** Resource limits of a search. */
 
-/** What ran out. */
+/** The limit that stopped a search: `maxSteps`, `maxCacheEntries` or `isOverdue`. */
 export type LimitReached = 'steps' | 'memory' | 'deadline';
 
 export interface SearchLimits {
-  /** Questions to the model. */
+  /** Maximum number of model steps. */
   readonly maxSteps: number;
-  /** Remembered configurations and states. */
+  /** Maximum number of cached configurations and states. */
   readonly maxCacheEntries: number;
   readonly isOverdue: () => boolean;
 }
@@ -16,18 +16,18 @@ export interface SearchCost {
   readonly cacheEntries: number;
 }
 
-/** Thrown out of a search that asked too much between two of its moves. */
+/** Aborts a search that reaches a limit in the middle of a move. */
 export class LimitError extends Error {
   readonly limit: LimitReached;
 
   constructor(limit: LimitReached) {
-    super(`the search reached the limit of ${limit}`);
+    super(`the search reached its ${limit} limit`);
     this.name = 'LimitError';
     this.limit = limit;
   }
 }
 
-/** What the cost goes beyond; `null` when all is within. */
+/** Returns the limit that has been exceeded, or `null`. */
 export function limitReached({ steps, cacheEntries }: SearchCost, limits: SearchLimits): LimitReached | null {
   if (steps > limits.maxSteps) {
     return 'steps';

@@ -1,13 +1,13 @@
-/** Knows when a value is gone that an operation still has to see. */
-import type { HeldValue, Model, Values } from '../model.ts';
-import type { Asked } from './transitions.ts';
+/** Prunes the search when it overwrites a value that an operation still has to read. */
+import type { HeldValue, Model, StateValues } from '../model.ts';
+import type { StepArgs } from './transitions.ts';
 
-/** A value, and who has to do with it. */
+/** A value, with counts of its remaining writers and readers. */
 export interface Watched {
   readonly value: HeldValue;
-  /** Operations still to be placed that leave it behind. Open ones count as long as they are not taken. */
+  /** Number of unplaced operations, required or open, that write the value. */
   writers: number;
-  /** Required operations still to be placed that need it. */
+  /** Number of unplaced required operations that need the value. */
   readers: number;
 }
 
@@ -16,42 +16,42 @@ interface Effects {
   readonly needed: readonly Watched[];
 }
 
-/** Counts, for each value that some required operation needs, who can still write it and who must still see it. */
+/** Counts the remaining writers and readers of each value. */
 export class Lookahead<Input, Output, State> {
-  readonly #values: Values<Input, Output, State> | undefined;
+  readonly #values: StateValues<Input, Output, State> | undefined;
   readonly #watched = new Map<string, Watched>();
-  readonly #effects = new Map<Asked<Input, Output>, Effects>();
-  /** Values that must stay until they have been seen: nobody can write them again. */
+  readonly #effects = new Map<StepArgs<Input, Output>, Effects>();
+  /** Values that have readers left but no writers, so the state must keep them. */
   readonly #endangered = new Set<Watched>();
 
   constructor(model: Model<Input, Output, State>) {
     this.#values = model.values;
   }
 
-  /** Something to be placed; one call for each operation. */
-  expect(asked: Asked<Input, Output>, isRequired: boolean): void {
+  /** Registers an unplaced operation. Call it once per operation. */
+  expect(args: StepArgs<Input, Output>, isRequired: boolean): void {
     if (this.#values === undefined) {
       return;
     }
-    let effects = this.#effects.get(asked);
+    let effects = this.#effects.get(args);
     if (effects === undefined) {
-      effects = this.#effectsOf(asked, isRequired, this.#values);
-      this.#effects.set(asked, effects);
+      effects = this.#effectsOf(args, isRequired, this.#values);
+      this.#effects.set(args, effects);
     }
     this.#change(effects, 1);
   }
 
-  /** It has been placed. */
-  place(asked: Asked<Input, Output>): void {
-    this.#change(this.#effects.get(asked), -1);
+  /** Records that an operation was placed. */
+  place(args: StepArgs<Input, Output>): void {
+    this.#change(this.#effects.get(args), -1);
   }
 
-  /** It has been taken back. */
-  putBack(asked: Asked<Input, Output>): void {
-    this.#change(this.#effects.get(asked), 1);
+  /** Undoes `place`. */
+  putBack(args: StepArgs<Input, Output>): void {
+    this.#change(this.#effects.get(args), 1);
   }
 
-  /** A value that is gone although something remains that must see it; `null` if there may be an order. */
+  /** Returns a value that is still needed but can never be restored, or `null` if an order may still exist. */
   missing(state: State): Watched | null {
     for (const watched of this.#endangered) {
       if (this.#values?.isHeld(state, watched.value) === false) {
@@ -61,14 +61,14 @@ export class Lookahead<Input, Output, State> {
     return null;
   }
 
-  isReader(asked: Asked<Input, Output>, watched: Watched): boolean {
-    return this.#effects.get(asked)?.needed.includes(watched) === true;
+  isReader(args: StepArgs<Input, Output>, watched: Watched): boolean {
+    return this.#effects.get(args)?.needed.includes(watched) === true;
   }
 
   #effectsOf(
-    { input, output }: Asked<Input, Output>,
+    { input, output }: StepArgs<Input, Output>,
     isRequired: boolean,
-    values: Values<Input, Output, State>,
+    values: StateValues<Input, Output, State>,
   ): Effects {
     const written = values.writtenBy(input, output);
     const needed = isRequired && output !== undefined ? values.neededBy(input, output) : [];
@@ -94,15 +94,15 @@ export class Lookahead<Input, Output, State> {
     }
     if (effects.written !== null) {
       effects.written.writers += by;
-      this.#judge(effects.written);
+      this.#updateEndangered(effects.written);
     }
     for (const watched of effects.needed) {
       watched.readers += by;
-      this.#judge(watched);
+      this.#updateEndangered(watched);
     }
   }
 
-  #judge(watched: Watched): void {
+  #updateEndangered(watched: Watched): void {
     if (watched.readers > 0 && watched.writers === 0) {
       this.#endangered.add(watched);
     } else {

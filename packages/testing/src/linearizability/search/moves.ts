@@ -1,49 +1,52 @@
-/** Where the search stands, and which parts of the state it goes on with. */
+/** The moves available to the search, and the partial-order reduction that limits them to some parts of the state. */
 import type { Target } from './open-operations.ts';
-import { type PartTable, SEVERAL_PARTS } from './part-table.ts';
 import type { Transitions } from './transitions.ts';
+import { type PartTable, SEVERAL_PARTS } from './transitions.ts';
 
-/** Placing one operation. */
+/** The placement of one operation. */
 export interface Move {
-  /** Number of a required operation, or of a class of open ones. */
+  /** The index of a required operation, or of a class of open operations. */
   readonly index: number;
   readonly isOpen: boolean;
-  /** The state after it. */
+  /** The state after the move. */
   readonly stateId: number;
   /**
-   * Of an open operation: the state before it, if what comes next must be something that would not be possible there,
-   * or would lead elsewhere. Otherwise the operation would be taken for nothing.
+   * For an open operation, the state before it. The next move must then be impossible in that state or lead to a
+   * different result there, because otherwise the open operation was unnecessary. `null` if there is no such
+   * constraint.
    */
   readonly neededSince: number | null;
 }
 
-/** A required operation that was called before any remaining one returned. */
+/** A required operation that was called before any remaining operation returned. */
 export interface Candidate<Input, Output> {
   readonly index: number;
   readonly target: Target<Input, Output>;
   /** Event number of its return. */
   readonly returnEvent: number;
-  /** The state after it; `NO_STATE` when it can't come next. */
+  /** The state after it, or `NO_STATE` if it cannot come next. */
   readonly stateId: number;
 }
 
-/** Where the search stands. */
+/** The current position of the search. */
 export interface Position<Input, Output> {
   readonly stateId: number;
-  /** No reads that fit: those are placed already. */
+  /** Excludes reads that match the state, which have been placed already. */
   readonly candidates: readonly Candidate<Input, Output>[];
-  /** The candidate that returns first: nothing that was called after its return may come before it. */
+  /** The candidate that returns first. No operation called after its return may precede it. */
   readonly urgent: Candidate<Input, Output>;
-  /** When it returns. */
+  /** The return time of `urgent`. */
   readonly untilAt: number;
 }
 
 /**
- * The parts of the state to go on with; `null` for all, 'none' when the operation that must be placed now never can be.
- * They are chosen such that nothing on other parts can change what operations on these do (a stubborn set), so that
- * those on other parts may as well come later. It starts from the operation that returns first, which must be placed
- * now. A read of several parts waits until they are all as it saw them, so it is enough to try one part that is not;
- * operations on any part of the set may spoil such a read, so that all of them have a say.
+ * Chooses the parts of the state whose operations the search tries next. Returns `null` for all parts, and `'none'` if
+ * the urgent operation can never be placed.
+ *
+ * The result is a stubborn set: operations on other parts cannot affect operations on these, so they can be deferred.
+ * The set starts with the part of the urgent operation. A multi-part read can only be placed once all its parts match,
+ * so it is enough to add one part that does not match yet. An operation on a chosen part may invalidate any such read,
+ * so every candidate read contributes a part.
  */
 export function chooseParts<Input, Output, State>(
   { candidates, urgent, stateId }: Position<Input, Output>,
@@ -63,7 +66,7 @@ export function chooseParts<Input, Output, State>(
       continue;
     }
     const differing = parts.differences(transitions.stateOf(stateId), target.input, target.output);
-    // A read that can never be right ends the search when its turn comes, so that what is before it is still tried.
+    // An impossible read fails the search only once it is urgent, so that earlier operations are still placed.
     if (differing.includes(null) && target === urgent.target) {
       return 'none';
     }

@@ -1,20 +1,19 @@
-/** Which open operations are worth placing next: those that what comes right after them depends on. */
+/** Selects the open operations that are worth placing next. */
 import type { Move, Position } from './moves.ts';
 import type { OpenClass, OpenOperations, Target } from './open-operations.ts';
-import { type PartTable, SEVERAL_PARTS } from './part-table.ts';
-import { NO_STATE, type Transitions } from './transitions.ts';
+import { NO_STATE, type PartTable, SEVERAL_PARTS, type Transitions } from './transitions.ts';
 
 /**
- * Finds the open operations to try. In an order that takes as few of them as possible, each is followed, on its part of
- * the state, by something that could not come there without it, or would lead elsewhere; and all of that was called
- * before the next return. So nothing else needs to be tried, neither instead of it nor right after it. Only a read of
- * several parts may have to wait for the others.
+ * Consider an order that uses as few open operations as possible. In it, each open operation is followed, on its part
+ * of the state, by an operation that would be impossible or have a different result without it, and both were called
+ * before the next return. The search therefore only tries such pairs. The exception is a multi-part read, which may
+ * have to wait for operations on other parts.
  */
 export class OpenMoves<Input, Output, State> {
   readonly #open: OpenOperations<Input, Output, State>;
   readonly #parts: PartTable<Input, Output, State>;
   readonly #transitions: Transitions<Input, Output, State>;
-  /** By state: the sensitive classes that have an effect in it. */
+  /** For each state, the sensitive classes that change it. */
   readonly #effective = new Map<number, readonly number[]>();
 
   constructor(
@@ -50,7 +49,7 @@ export class OpenMoves<Input, Output, State> {
     return moves;
   }
 
-  /** Overwriting classes that make something possible, and the others that have an effect. */
+  /** Returns the overwriting classes that enable another operation, and the other classes that change the state. */
   #suggestions(position: Position<Input, Output>): ReadonlySet<number> {
     const suggested = new Set(this.#effectiveIn(position.stateId));
     for (const { target } of position.candidates) {
@@ -70,7 +69,7 @@ export class OpenMoves<Input, Output, State> {
     return suggested;
   }
 
-  /** What may come right after the open class that led here from the state `sinceId`. */
+  /** Returns the moves that depend on the open operation that led here from the state `sinceId`. */
   findDependent(position: Position<Input, Output>, part: number, sinceId: number): readonly Move[] {
     const { candidates, stateId } = position;
     const moves: Move[] = [];
@@ -98,14 +97,14 @@ export class OpenMoves<Input, Output, State> {
     return moves;
   }
 
-  /** Does the class, which leads to the state `afterId`, bring a read of several parts nearer? */
+  /** True if the class, which leads to the state `afterId`, satisfies one more part of a multi-part read. */
   #isForRead(position: Position<Input, Output>, openClass: OpenClass<Input, Output>, afterId: number): boolean {
     return position.candidates.some(({ target }) => {
       return target.part === SEVERAL_PARTS && this.#helpsRead(target, openClass.part, [position.stateId, afterId]);
     });
   }
 
-  /** Does anything that could come next depend on the class, which leads to the state `afterId`? */
+  /** True if a possible next operation depends on the class, which leads to the state `afterId`. */
   #isForNext(position: Position<Input, Output>, openClass: OpenClass<Input, Output>, afterId: number): boolean {
     const { candidates, stateId, untilAt } = position;
     const isDependent = candidates.some(({ target, stateId: withoutId }) => {
@@ -127,7 +126,7 @@ export class OpenMoves<Input, Output, State> {
     });
   }
 
-  /** Whether the part keeps a read of several from answering so before, and not after. */
+  /** True if the part differs from the output of a multi-part read in the state before, but not in the state after. */
   #helpsRead({ input, output }: Target<Input, Output>, part: number, [beforeId, afterId]: [number, number]): boolean {
     if (output === undefined) {
       return false;

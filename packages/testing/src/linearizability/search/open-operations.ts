@@ -1,35 +1,34 @@
 /**
- * The operations that may be placed at any time after their call, or never. Three things keep many of them cheap, and
- * none of them loses a linearization:
+ * Open operations may be placed at any time after their call, or never. Three reductions keep large numbers of them
+ * tractable, and none of them loses a linearization:
  *
- * - Operations that ask for the same are alike: the one that was called first goes first.
- * - Taking one is of use only if what comes next on its part of the state depends on it. For those that overwrite,
- *   what they make possible is worked out once.
- * - With the same done, having taken fewer is never worse (see `Visited`).
+ * - Operations with equal inputs are interchangeable, so they are used in call order.
+ * - An open operation is only useful if the next operation on its part of the state depends on it. For overwrites, the
+ *   operations that they enable are computed once.
+ * - With the same required operations placed, using fewer open ones is never worse (see `Visited`).
  */
 import type { Model } from '../model.ts';
 import type { Item } from './item.ts';
-import { type PartTable, SEVERAL_PARTS } from './part-table.ts';
-import { type Asked, NO_STATE, type Transitions } from './transitions.ts';
+import { NO_STATE, type PartTable, SEVERAL_PARTS, type StepArgs, type Transitions } from './transitions.ts';
 
-/** Open operations that ask for the same. */
-export interface OpenClass<Input, Output> extends Asked<Input, Output> {
+/** Open operations with equal inputs. */
+export interface OpenClass<Input, Output> extends StepArgs<Input, Output> {
   readonly part: number;
   readonly isOverwrite: boolean;
-  /** In order of their calls. */
+  /** The operations, in call order. */
   readonly items: readonly Item<Input, Output>[];
-  /** Number of the first item's bit; the others follow. */
+  /** The position of the first item in the bit set. The other items follow it. */
   readonly firstBit: number;
 }
 
-/** An operation whose answer may depend on an open one. */
-export interface Target<Input, Output> extends Asked<Input, Output> {
+/** An operation whose output may depend on an open operation. */
+export interface Target<Input, Output> extends StepArgs<Input, Output> {
   readonly part: number;
 }
 
 export class OpenOperations<Input, Output, State> {
   readonly classes: readonly OpenClass<Input, Output>[];
-  /** Classes that do not overwrite: they may need others, and what they do depends on the state. */
+  /** The classes that are not overwrites. Their effect depends on the state, so they may need other open operations. */
   readonly sensitive: readonly number[];
   readonly #model: Model<Input, Output, State>;
   readonly #parts: PartTable<Input, Output, State>;
@@ -37,7 +36,7 @@ export class OpenOperations<Input, Output, State> {
   readonly #taken: Int32Array;
   readonly #bits: Uint32Array;
   readonly #enablers = new Map<Target<Input, Output>, readonly number[]>();
-  /** The state that each overwriting class leaves behind an initial one; `NO_STATE` for the others. */
+  /** The state after applying each overwriting class to the initial state. `NO_STATE` for other classes. */
   #left: readonly number[] | null = null;
 
   constructor(
@@ -55,7 +54,7 @@ export class OpenOperations<Input, Output, State> {
     this.#bits = new Uint32Array(Math.ceil(items.length / 32));
   }
 
-  /** Is one of the class left that was called by the given time? */
+  /** True if the class has an unused operation that was called by `untilAt`. */
   isAvailable(index: number, untilAt: number): boolean {
     const item = this.classes[index]?.items[this.#taken[index] ?? 0];
     return item !== undefined && item.callAt <= untilAt;
@@ -71,12 +70,12 @@ export class OpenOperations<Input, Output, State> {
     this.#flip(index, this.#taken[index] ?? 0);
   }
 
-  /** What is taken, as a copy. */
+  /** Returns a copy of the bit set of used operations. */
   words(): Uint32Array {
     return this.#bits.slice();
   }
 
-  /** Overwriting classes after which the target could answer as it must; none if it always can. */
+  /** Returns the overwriting classes after which the target can produce its output, or none if it always can. */
   enablersOf(target: Target<Input, Output>): readonly number[] {
     let enablers = this.#enablers.get(target);
     if (enablers === undefined) {
@@ -86,7 +85,7 @@ export class OpenOperations<Input, Output, State> {
     return enablers;
   }
 
-  /** Among all classes, whatever is taken and whoever has called: it is looked up often. */
+  /** Considers all classes, regardless of use and call time, so that the result can be cached. */
   #findEnablers(target: Target<Input, Output>): readonly number[] {
     this.#left ??= this.classes.map((openClass) =>
       openClass.isOverwrite ? this.#transitions.step(this.#transitions.initialId, openClass) : NO_STATE,
@@ -140,7 +139,7 @@ export class OpenOperations<Input, Output, State> {
     return classes;
   }
 
-  #isOverwrite({ input, output }: Asked<Input, Output>): boolean {
+  #isOverwrite({ input, output }: StepArgs<Input, Output>): boolean {
     return this.#model.isOverwrite?.(input, output) ?? false;
   }
 

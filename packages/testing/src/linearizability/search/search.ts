@@ -1,29 +1,85 @@
 /**
- * Looks for an order of operations that a model accepts and that respects real time: the search of Wing and Gong, with
- * Lowe's cache of configurations. It places one operation after another, only ever one that was called before any
- * remaining one returned, and goes back where nothing fits.
+ * Searches for an order of operations that the model accepts and that respects real time. This is the algorithm of Wing
+ * and Gong, with Lowe's cache of configurations. It places one operation at a time, choosing among those called before
+ * any remaining operation returned, and backtracks when none fits.
  */
 import type { Model } from '../model.ts';
-import { DueList } from './due-list.ts';
-import { EventList } from './event-list.ts';
-import { Farthest } from './farthest.ts';
+import { DueList, EventList } from './event-list.ts';
 import type { Item } from './item.ts';
 import { LimitError, type LimitReached, limitReached, type SearchCost, type SearchLimits } from './limits.ts';
+import type { Watched } from './lookahead.ts';
 import { Lookahead } from './lookahead.ts';
 import { type Candidate, chooseParts, type Move, type Position } from './moves.ts';
 import { OpenMoves } from './open-moves.ts';
 import { type OpenClass, OpenOperations, type Target } from './open-operations.ts';
-import { PartTable } from './part-table.ts';
-import { PlacedSet, wordOf } from './placed-set.ts';
-import { NO_STATE, Transitions } from './transitions.ts';
-import { type Configuration, Visited } from './visited.ts';
+import { NO_STATE, PartTable, Transitions } from './transitions.ts';
+import { type Configuration, PlacedSet, Visited, wordOf } from './visited.ts';
+
+/** Maximum number of missing values to report. */
+const MISSING_MAX = 3;
+
+/** Tracks the furthest point that a search has reached, and why it failed there. */
+class Farthest {
+  /** Event number of the first return that the search could not get past. */
+  #frontier = -1;
+  #required = 0;
+  #trail: readonly number[] = [];
+  /** Values that were missing one step after that point, with their counts. */
+  #missing = new Map<Watched, number>();
+  #missingFrontier = -1;
+
+  get frontier(): number {
+    return this.#frontier;
+  }
+
+  /** Number of required operations placed at that point. */
+  get required(): number {
+    return this.#required;
+  }
+
+  get trail(): readonly number[] {
+    return this.#trail;
+  }
+
+  /** Records a dead end if it is the furthest so far, or equally far with a shorter trail. */
+  note(frontier: number, required: number, trail: readonly number[]): void {
+    if (frontier < this.#frontier || (frontier === this.#frontier && required < this.#required)) {
+      return;
+    }
+    const isLonger = frontier > this.#frontier || required > this.#required;
+    if (!isLonger && trail.length >= this.#trail.length) {
+      return;
+    }
+    this.#frontier = frontier;
+    this.#required = required;
+    this.#trail = [...trail];
+  }
+
+  /** Records that a value was missing one step after a configuration with this frontier. */
+  noteMissing(frontier: number, watched: Watched): void {
+    if (frontier < this.#missingFrontier) {
+      return;
+    }
+    if (frontier > this.#missingFrontier) {
+      this.#missingFrontier = frontier;
+      this.#missing = new Map();
+    }
+    this.#missing.set(watched, (this.#missing.get(watched) ?? 0) + 1);
+  }
+
+  /** Returns the values that were missing at the furthest frontier, most frequent first. */
+  missing(): readonly Watched[] {
+    const byCount = [...this.#missing].toSorted(([, a], [, b]) => b - a);
+    return byCount.slice(0, MISSING_MAX).map(([watched]) => watched);
+  }
+}
 
 export type SearchOutcome<Input, Output> =
-  /** All required operations fit, in this order. */
+  /** A valid order of all required operations. */
   | { readonly type: 'found'; readonly order: readonly Item<Input, Output>[] }
   /**
-   * No order fits. `order` is one of those that come farthest; `blocked` is the operation whose return none of them can
-   * get past.
+   * No valid order exists. `order` is a longest valid prefix, and `blocked` is the operation whose return no order gets
+   * past.
    */
   | {
       readonly type: 'none';
@@ -31,17 +87,17 @@ export type SearchOutcome<Input, Output> =
       readonly blocked: Item<Input, Output>;
     }
   | {
-      readonly type: 'gave-up';
+      readonly type: 'aborted';
       readonly limit: LimitReached;
-      /** Required operations in the order that came farthest. */
+      /** Number of required operations in the longest valid prefix. */
       readonly placed: number;
-      /** Required operations that may be what no order can explain, the most likely first. */
+      /** Required operations that may be the cause of a violation, most likely first. */
       readonly suspects: readonly Item<Input, Output>[];
     };
 
 export type SearchResult<Input, Output> = SearchOutcome<Input, Output> & { readonly cost: SearchCost };
 
-/** Searches once. Deterministic, unless the deadline decides. */
+/** Runs one search. The result is deterministic unless the deadline is reached. */
 export function searchOrder<Input, Output, State>(
   items: readonly Item<Input, Output>[],
   model: Model<Input, Output, State>,
@@ -52,12 +108,12 @@ export function searchOrder<Input, Output, State>(
   return { ...outcome, cost: search.cost };
 }
 
-/** A configuration on the way, and what is left to try there. */
+/** A configuration on the search stack, and its remaining moves. */
 interface Frame {
-  /** Operations that were placed before the move that led here. */
+  /** The length of the trail before the move that led here. */
   readonly mark: number;
   readonly stateId: number;
-  /** Event number of the first return; what the search is stuck at if no move helps. */
+  /** Event number of the first remaining return, which blocks the search if no move succeeds. */
   readonly frontier: number;
   readonly moves: readonly Move[];
   tried: number;
@@ -70,7 +126,7 @@ function appliedAt<Input, Output, State>(
   return output === undefined || model.appliedAt === undefined ? null : model.appliedAt(input, output);
 }
 
-/** Questions of the clock are rare. */
+/** Checking the limits may read the clock, so it is done rarely. */
 const FRAMES_PER_LIMIT_CHECK = 64;
 
 class Search<Input, Output, State> {
@@ -87,7 +143,7 @@ class Search<Input, Output, State> {
   readonly #lookahead: Lookahead<Input, Output, State>;
   readonly #placed: PlacedSet;
   readonly #visited = new Visited();
-  /** Placed operations: the number of a required one, or `~class` of an open one. */
+  /** The placed operations: the index of a required one, or `~class` of an open one. */
   readonly #trail: number[] = [];
   readonly #frames: Frame[] = [];
   #stateId: number;
@@ -127,7 +183,7 @@ class Search<Input, Output, State> {
       return this.#run();
     } catch (error) {
       if (error instanceof LimitError) {
-        return this.#gaveUp(error.limit);
+        return this.#aborted(error.limit);
       }
       throw error;
     }
@@ -137,7 +193,7 @@ class Search<Input, Output, State> {
     if (this.#enter(0, null)) {
       return this.#found();
     }
-    for (let turn = 1; ; turn += 1) {
+    for (let iteration = 1; ; iteration += 1) {
       const frame = this.#frames.at(-1);
       if (frame === undefined) {
         return this.#none();
@@ -153,16 +209,16 @@ class Search<Input, Output, State> {
           return this.#found();
         }
       }
-      const limit = turn % FRAMES_PER_LIMIT_CHECK === 0 ? limitReached(this.cost, this.#limits) : null;
+      const limit = iteration % FRAMES_PER_LIMIT_CHECK === 0 ? limitReached(this.cost, this.#limits) : null;
       if (limit !== null) {
-        return this.#gaveUp(limit);
+        return this.#aborted(limit);
       }
     }
   }
 
   /**
-   * Arrives in a configuration, by the given move or at the start; true when nothing is left to place. Goes back at
-   * once where it has been before.
+   * Enters a configuration, initially or after `move`, and backtracks immediately if it was visited before. Returns
+   * true if all required operations are placed.
    */
   #enter(mark: number, move: Move | null): boolean {
     const position = this.#settle();
@@ -178,7 +234,7 @@ class Search<Input, Output, State> {
     return false;
   }
 
-  /** What to try next; `null` when all that was tried before. */
+  /** Returns the moves to try next, or `null` if this configuration can be pruned. */
   #movesAfter(move: Move | null, mark: number, position: Position<Input, Output>): readonly Move[] | null {
     const missing = this.#lookahead.missing(this.#transitions.stateOf(this.#stateId));
     if (missing !== null) {
@@ -190,7 +246,7 @@ class Search<Input, Output, State> {
     if (move === null || move.neededSince === null || isSettled) {
       return this.#visited.add(configuration) ? this.#findMoves(position) : null;
     }
-    // Not all that is possible is tried here, so it does not count as visited.
+    // Only some moves are tried from here, so the configuration is not marked as visited.
     if (this.#visited.has(configuration)) {
       return null;
     }
@@ -198,8 +254,8 @@ class Search<Input, Output, State> {
   }
 
   /**
-   * Places every read that fits: whatever order there is, the read may as well come now. A write that changes nothing
-   * now must wait its turn, since later it might. Then tells what else could come next; `null` when all is placed.
+   * Places every read that matches the state, which never loses an order. A write that happens to change nothing is not
+   * placed, because it may be needed later. Returns the remaining candidates, or `null` if everything is placed.
    */
   #settle(): Position<Input, Output> | null {
     const events = this.#events;
@@ -223,7 +279,7 @@ class Search<Input, Output, State> {
     }
     const first = events.operationOf(event);
     const urgent = candidates.find(({ index }) => index === first);
-    // The call of the first return lies before it, so it is a candidate.
+    // The first operation to return was called earlier, so it must be a candidate.
     if (urgent === undefined) {
       throw new Error(`operation ${first} returns before it is called`);
     }
@@ -237,7 +293,7 @@ class Search<Input, Output, State> {
     }
     const isChosen = (part: number): boolean => chosen === null || chosen.has(part);
     const required = new Map<Target<Input, Output>, Move>();
-    // The first to return has most likely also been first. Of those that ask and answer the same, the others can wait.
+    // Try the earliest return first, as the most likely choice. Among equal operations, only that one needs trying.
     for (const { index, target, stateId } of position.candidates.toSorted((a, b) => a.returnEvent - b.returnEvent)) {
       const isPossible = stateId !== NO_STATE && this.#due.isDue(index) && isChosen(target.part);
       if (!isPossible || required.has(target)) {
@@ -278,7 +334,7 @@ class Search<Input, Output, State> {
     this.#trail.push(index);
   }
 
-  /** Takes back what was placed after the mark. The state is then the one of the frame on top. */
+  /** Undoes the placements after `mark`, and restores the state of the top frame. */
   #undo(mark: number): void {
     while (this.#trail.length > mark) {
       const placed = this.#trail.pop() ?? 0;
@@ -311,12 +367,12 @@ class Search<Input, Output, State> {
     return { type: 'none', order: this.#orderOf(trail), blocked };
   }
 
-  #gaveUp(limit: LimitReached): SearchOutcome<Input, Output> {
+  #aborted(limit: LimitReached): SearchOutcome<Input, Output> {
     const placed = Math.max(this.#farthest.required, this.#placed.count);
-    return { type: 'gave-up', limit, placed, suspects: this.#suspects() };
+    return { type: 'aborted', limit, placed, suspects: this.#suspects() };
   }
 
-  /** Who was to read the values that were missing in the end, and whoever was to return next there. */
+  /** Returns the first reader of each value that was missing at the furthest point, and the operation blocked there. */
   #suspects(): readonly Item<Input, Output>[] {
     const { frontier, trail } = this.#farthest;
     const placed = new Set(trail);
@@ -341,7 +397,7 @@ class Search<Input, Output, State> {
     });
   }
 
-  /** One object for all required operations that ask and answer the same: that is how they are recognised. */
+  /** Maps required operations with equal inputs and outputs to one object, so that they compare by identity. */
   #classify(): readonly Target<Input, Output>[] {
     const targets = new Map<string, Target<Input, Output>>();
     return this.#required.map(({ input, output }) => {

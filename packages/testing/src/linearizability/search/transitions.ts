@@ -1,20 +1,20 @@
-/** The model behind small numbers: states and steps are computed once and compared as integers. */
+/** Memoizes the model. States and parts get integer IDs, so that each step is computed once and compared cheaply. */
 import type { Model } from '../model.ts';
 import { LimitError, limitReached, type SearchLimits } from './limits.ts';
 
-/** Stands for "it could not have answered so". */
+/** The state ID for an output that the model rejects. */
 export const NO_STATE = -1;
 
-/** What of an operation a step depends on. */
-export interface Asked<Input, Output> {
+/** The fields of an operation that a step depends on. */
+export interface StepArgs<Input, Output> {
   readonly input: Input;
   readonly output: Output | undefined;
 }
 
-/** Steps that are kept to be looked up; then all are forgotten. */
+/** Maximum number of memoized steps. The memo is cleared when it is full. */
 const KNOWN_STEPS_MAX = 1_000_000;
 
-/** Questions of the clock are rare. */
+/** Checking the limits may read the clock, so it is done rarely. */
 const STEPS_PER_LIMIT_CHECK = 4096;
 
 export class Transitions<Input, Output, State> {
@@ -22,8 +22,8 @@ export class Transitions<Input, Output, State> {
   readonly #model: Model<Input, Output, State>;
   readonly #states: State[] = [];
   readonly #ids = new Map<string | number, number>();
-  /** Of each operation: the state after it by the state before. */
-  #known = new Map<Asked<Input, Output>, Map<number, number>>();
+  /** For each operation, maps the state before it to the state after it. */
+  #known = new Map<StepArgs<Input, Output>, Map<number, number>>();
   readonly #limits: SearchLimits;
   #knownSteps = 0;
   #steps = 0;
@@ -34,35 +34,39 @@ export class Transitions<Input, Output, State> {
     this.initialId = this.#idOf(model.initial());
   }
 
-  /** How many steps were asked for. */
+  /** Number of steps requested, including memoized ones. */
   get steps(): number {
     return this.#steps;
   }
 
-  /** How many different states it has seen. */
+  /** Number of distinct states seen. */
   get states(): number {
     return this.#states.length;
   }
 
-  /** The state after the operation, or `NO_STATE`; throws a `LimitError` now and then beyond the limits. The same object stands for the same operation. */
-  step(stateId: number, asked: Asked<Input, Output>): number {
+  /**
+   * Returns the state after the operation, or `NO_STATE`. Operations are memoized by object identity.
+   *
+   * @throws LimitError if a periodic check finds that a limit is exceeded.
+   */
+  step(stateId: number, args: StepArgs<Input, Output>): number {
     this.#steps += 1;
     if (this.#steps % STEPS_PER_LIMIT_CHECK === 0) {
       this.#checkLimits();
     }
-    const ofAsked = this.#knownOf(asked);
-    const known = ofAsked.get(stateId);
+    const memo = this.#knownOf(args);
+    const known = memo.get(stateId);
     if (known !== undefined) {
       return known;
     }
-    const step = this.#model.step(this.stateOf(stateId), asked.input, asked.output);
+    const step = this.#model.step(this.stateOf(stateId), args.input, args.output);
     const after = step.ok ? this.#idOf(step.state) : NO_STATE;
-    ofAsked.set(stateId, after);
+    memo.set(stateId, after);
     this.#knownSteps += 1;
     return after;
   }
 
-  /** One move of a search may need many steps where many operations are open. */
+  /** A single move can take many steps when many operations are open, so the limits are also checked here. */
   #checkLimits(): void {
     const limit = limitReached({ steps: this.#steps, cacheEntries: this.states }, this.#limits);
     if (limit !== null) {
@@ -71,19 +75,19 @@ export class Transitions<Input, Output, State> {
   }
 
   stateOf(stateId: number): State {
-    // Ids are positions in the list, so there is a state, though it may be `undefined` itself.
+    // Safe: IDs are positions in the list. The state itself may be `undefined`.
     return this.#states[stateId] as State;
   }
 
-  #knownOf(asked: Asked<Input, Output>): Map<number, number> {
+  #knownOf(args: StepArgs<Input, Output>): Map<number, number> {
     if (this.#knownSteps >= KNOWN_STEPS_MAX) {
       this.#known = new Map();
       this.#knownSteps = 0;
     }
-    let known = this.#known.get(asked);
+    let known = this.#known.get(args);
     if (known === undefined) {
       known = new Map();
-      this.#known.set(asked, known);
+      this.#known.set(args, known);
     }
     return known;
   }
@@ -98,5 +102,47 @@ export class Transitions<Input, Output, State> {
     this.#ids.set(key, id);
     this.#states.push(state);
     return id;
+  }
+}
+
+/** The part number of an operation that reads several parts. */
+export const SEVERAL_PARTS = -1;
+
+/** Numbers the parts of the state that a partition's operations access. Without `Model.parts`, there is one part. */
+export class PartTable<Input, Output, State> {
+  readonly #parts: Model<Input, Output, State>['parts'];
+  readonly #ids = new Map<string, number>();
+
+  constructor(model: Model<Input, Output, State>) {
+    this.#parts = model.parts;
+  }
+
+  /** Returns the number of the part that `input` accesses, assigning one if the part is new. */
+  numberOf(input: Input): number {
+    const part = this.#parts === undefined ? '' : this.#parts.partOf(input);
+    if (part === null) {
+      return SEVERAL_PARTS;
+    }
+    const known = this.#ids.get(part);
+    if (known !== undefined) {
+      return known;
+    }
+    const id = this.#ids.size;
+    this.#ids.set(part, id);
+    return id;
+  }
+
+  /** Number of parts accessed by single-part operations. */
+  get count(): number {
+    return this.#ids.size;
+  }
+
+  /**
+   * Returns the parts that differ from the output of a multi-part read. A `null` element is a part that no operation
+   * changes, which makes the read impossible.
+   */
+  differences(state: State, input: Input, output: Output): readonly (number | null)[] {
+    const parts = this.#parts?.differences(state, input, output) ?? [];
+    return parts.map((part) => this.#ids.get(part) ?? null);
   }
 }

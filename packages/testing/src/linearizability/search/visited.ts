@@ -1,7 +1,75 @@
-/** Where the search has been: it never goes there twice, nor anywhere that is no better. */
-import { mix } from './placed-set.ts';
+/** The cache of visited configurations, and the bit set that identifies them. */
 
-/** What is placed of the required operations, the state that makes, and which open operations it took. */
+const WORD_BITS = 32;
+
+/** A bit set of the placed operations, with an incrementally updated hash. */
+export class PlacedSet {
+  readonly #words: Uint32Array;
+  #hash = 0;
+  #count = 0;
+
+  constructor(size: number) {
+    this.#words = new Uint32Array(Math.ceil(size / WORD_BITS));
+  }
+
+  get count(): number {
+    return this.#count;
+  }
+
+  /** Equal sets have equal hashes, regardless of the order of changes. */
+  get hash(): number {
+    return this.#hash;
+  }
+
+  add(index: number): void {
+    this.#flip(index);
+    this.#count += 1;
+  }
+
+  delete(index: number): void {
+    this.#flip(index);
+    this.#count -= 1;
+  }
+
+  /**
+   * Returns a copy of the words from `firstWord` to the last nonzero word. All bits before `firstWord` must be set, so
+   * that the count determines where to stop.
+   */
+  wordsFrom(firstWord: number): Uint32Array {
+    let missing = this.#count - firstWord * WORD_BITS;
+    let end = firstWord;
+    for (; missing > 0; end += 1) {
+      missing -= countBits(this.#words[end] ?? 0);
+    }
+    return this.#words.slice(firstWord, end);
+  }
+
+  #flip(index: number): void {
+    const word = index >>> 5;
+    this.#words[word] = (this.#words[word] ?? 0) ^ (1 << (index & 31));
+    this.#hash ^= mix(index);
+  }
+}
+
+/** Returns the index of the word that holds an operation's bit. */
+export function wordOf(index: number): number {
+  return index >>> 5;
+}
+
+/** Hashes a small integer to 32 bits with two rounds of multiply and shift. */
+function mix(value: number): number {
+  let h = Math.imul(value + 0x9e3779b9, 0x85ebca6b);
+  h = Math.imul(h ^ (h >>> 15), 0xc2b2ae35);
+  return (h ^ (h >>> 13)) | 0;
+}
+
+function countBits(word: number): number {
+  let n = word - ((word >>> 1) & 0x55555555);
+  n = (n & 0x33333333) + ((n >>> 2) & 0x33333333);
+  return Math.imul((n + (n >>> 4)) & 0x0f0f0f0f, 0x01010101) >>> 24;
+}
+
+/** A search state: the required operations placed, the resulting model state, and the open operations used. */
 export interface Configuration {
   readonly hash: number;
   /** See `PlacedSet.wordsFrom`. */
@@ -15,25 +83,25 @@ interface Entry {
   readonly firstWord: number;
   readonly words: Uint32Array;
   readonly stateId: number;
-  /** Sets of open operations, none within another. */
+  /** Sets of open operations, none of which is a subset of another. */
   open: Uint32Array[];
   readonly next: Entry | undefined;
 }
 
 /**
- * The cache of the search. With the same required operations placed and the same state, fewer open operations taken is
- * at least as good: whatever follows from more follows from fewer.
+ * Prunes configurations that are no better than a visited one. With the same required operations placed and the same
+ * state, using a subset of the open operations is at least as good, because every continuation remains possible.
  */
 export class Visited {
   readonly #entries = new Map<number, Entry>();
   #size = 0;
 
-  /** Configurations that are remembered. */
+  /** Number of cached configurations. */
   get size(): number {
     return this.#size;
   }
 
-  /** Remembers a configuration; false when it, or a better one, is known. */
+  /** Adds a configuration. Returns false if it, or a better one, is already cached. */
   add(configuration: Configuration): boolean {
     const entry = this.#find(configuration);
     if (entry !== undefined) {
@@ -46,12 +114,12 @@ export class Visited {
     return true;
   }
 
-  /** Whether the configuration, or a better one, is known. */
+  /** True if the configuration, or a better one, is cached. */
   has(configuration: Configuration): boolean {
     return this.#find(configuration)?.open.some((known) => isWithin(known, configuration.open)) ?? false;
   }
 
-  /** What is known with the same required operations placed and the same state. */
+  /** Finds the entry with the same required operations placed and the same state. */
   #find({ hash, firstWord, words, stateId }: Configuration): Entry | undefined {
     let entry = this.#entries.get(hash ^ mix(stateId));
     while (entry !== undefined) {
