@@ -2,7 +2,7 @@
  * Which requests of client sessions must be applied (thesis §6.3), told from the committed log alone: an implementation of
  * its own, which forgets nothing but what the thesis lets go.
  */
-import { isWrapped, unwrap } from '../../../packages/consensus/src/apply/session-bytes.ts';
+import { isWrapped, unwrap } from '../../../packages/consensus/src/codec/session-bytes.ts';
 import { blankEntry, type Entry, normalEntry } from '../../../packages/consensus/src/core/entry.ts';
 
 interface KnownSession {

@@ -4,6 +4,7 @@
 
 import { CompactedError } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { isWrapped, unwrap } from '../codec/session-bytes.ts';
 import { type Entry, entryBytes, normalEntry } from '../core/entry.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { PendingOptions } from '../engine/calls.ts';
@@ -11,7 +12,6 @@ import type { LogCache } from '../engine/log-cache.ts';
 import type { Reads } from '../engine/reads.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import type { LogStore } from '../ports/log-store.ts';
-import { isWrapped, unwrap } from './session-bytes.ts';
 import type { SkippedEntries } from './session-table.ts';
 
 /** A request that was applied, with its log ID, which is the same on every node. */

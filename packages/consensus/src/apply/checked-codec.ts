@@ -15,11 +15,18 @@ import {
   SerializationError,
 } from '../base/errors.ts';
 import { requestCodecOf, type ValueCodec } from '../codec/msgpack-codec.ts';
+import {
+  decodeInSession,
+  encodeForSession,
+  isInSession,
+  isWrapped,
+  unwrap,
+  wrapPlain,
+} from '../codec/session-bytes.ts';
 import { thrownOf } from '../ports/apply-function.ts';
 import type { Codec } from '../ports/codec.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import { DecodedPayloads } from './decoded-payloads.ts';
-import { decodeInSession, encodeForSession, isInSession, isWrapped, unwrap, wrapPlain } from './session-bytes.ts';
 
 type Encode = (codec: Codec<unknown, unknown>, request: unknown, defaultCodec: ValueCodec | null) => Uint8Array;
 type Validator = Pick<StateMachine<unknown, unknown>, 'validate' | 'readsByCodec'>;

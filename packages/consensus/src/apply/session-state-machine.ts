@@ -9,6 +9,17 @@
  */
 
 import { BusyError, SessionExpiredError, StorageError } from '../base/errors.ts';
+import {
+  acknowledgedUpToIn,
+  isActivation,
+  isInSession,
+  isKnownInSession,
+  isWrapped,
+  numberIn,
+  requestIn,
+  sessionIdIn,
+  unwrap,
+} from '../codec/session-bytes.ts';
 import { blankEntry, type Entry, normalEntry } from '../core/entry.ts';
 import type { LogId } from '../core/ids.ts';
 import type { SnapshotMeta } from '../core/message.ts';
@@ -26,17 +37,6 @@ import {
 } from '../ports/state-machine.ts';
 import type { CheckedCodec } from './checked-codec.ts';
 import { RejectedResult } from './result-codec.ts';
-import {
-  acknowledgedUpToIn,
-  isActivation,
-  isInSession,
-  isKnownInSession,
-  isWrapped,
-  numberIn,
-  requestIn,
-  sessionIdIn,
-  unwrap,
-} from './session-bytes.ts';
 import { resultOf, toCachedResponse } from './session-responses.ts';
 import {
   changedRecords,

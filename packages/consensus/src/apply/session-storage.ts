@@ -20,9 +20,9 @@ import { CorruptionError, SnapshotError } from '../base/errors.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import { beginChecksummed, finishChecksummed, hex, openChecksummed } from '../codec/checksummed-bytes.ts';
 import { crcOf } from '../codec/crc.ts';
+import { UNACKNOWLEDGED_MAX } from '../codec/session-bytes.ts';
 import type { Codec } from '../ports/codec.ts';
 import type { AppliedState, ContentChecksum, StateRecord, StateSnapshot } from '../ports/state-machine.ts';
-import { UNACKNOWLEDGED_MAX } from './session-bytes.ts';
 import { decodeCachedResponse, encodeCachedResponse } from './session-responses.ts';
 import { isSkippedRecord, isVersionRecord, newSession, type SessionState, type SessionTable } from './session-table.ts';
 

@@ -1,10 +1,10 @@
 /** The client for processes that are not members of the cluster. */
 
 import { type AppliedRequest, appliedRequests, type ChangesOptions } from '../apply/change-feed.ts';
-import { encodeForSession } from '../apply/session-bytes.ts';
 import { CALL_OPTIONS, type CallOptions, NO_OPTIONS, pendingOptions } from '../base/call-options.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from '../cluster/members.ts';
+import { encodeForSession } from '../codec/session-bytes.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
 import type { PendingOptions } from '../engine/calls.ts';

@@ -1,6 +1,7 @@
 /** The numbers of the requests of a registered client session, and which of them still want an answer. */
-import { putSessionHeader, UNACKNOWLEDGED_MAX } from '../apply/session-bytes.ts';
+
 import { BusyError } from '../base/errors.ts';
+import { putSessionHeader, UNACKNOWLEDGED_MAX } from '../codec/session-bytes.ts';
 
 export class RequestNumbers {
   readonly #sessionId: number;

@@ -1,9 +1,10 @@
 /** Requests that are applied once, however often they must be sent (thesis §6.3). */
-import { encodeRegistration, numberIn } from '../apply/session-bytes.ts';
+
 import type { ErrorCode } from '../base/error-codes.ts';
 import { ConsensusError, IndeterminateError, TimeoutError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
 import { whenAborted } from '../base/when-aborted.ts';
+import { encodeRegistration, numberIn } from '../codec/session-bytes.ts';
 import type { LogId } from '../core/ids.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import { RequestNumbers } from './request-numbers.ts';

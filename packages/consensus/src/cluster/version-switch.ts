@@ -2,8 +2,9 @@
  * Moves a cluster to the newest version of its requests that all members can apply: the leader asks each of them, and
  * appends an activation. Nobody else has to know when the last node was updated.
  */
-import { encodeActivation } from '../apply/session-bytes.ts';
+
 import { deadlineSignal } from '../base/deadline-signal.ts';
+import { encodeActivation } from '../codec/session-bytes.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
 import type { BasicNode } from '../core/membership/membership.ts';
 import type { Group } from '../engine/group.ts';

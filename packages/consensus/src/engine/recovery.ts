@@ -1,9 +1,9 @@
 /** Opens the stores of a node and executes the recovery plan (`storage/recovery-plan.ts`), before the network opens. */
 
-import { bumpIndexIn } from '../apply/session-bytes.ts';
 import { ConsensusError, CorruptionError } from '../base/errors.ts';
 import { fatalError } from '../base/fatal-error.ts';
 import { Slices } from '../base/slices.ts';
+import { bumpIndexIn } from '../codec/session-bytes.ts';
 import { blankEntry, type Entry } from '../core/entry.ts';
 import { isSameLogId, type LogId, type LogIndex } from '../core/ids.ts';
 import type { StoredMembership } from '../core/membership/membership.ts';

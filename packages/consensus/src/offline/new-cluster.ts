@@ -1,8 +1,8 @@
 /** Shared by `restoreBackup` and `recoverQuorum`: the identity, membership and log position of the new cluster. */
 
-import { encodeRecovery } from '../apply/session-bytes.ts';
 import { makeClusterId } from '../base/cluster-id.ts';
 import { describeValue } from '../base/errors.ts';
+import { encodeRecovery } from '../codec/session-bytes.ts';
 import { type Entry, membershipEntry, normalEntry } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import { COUNTER_MAX, isNodeId, type LogId, type LogIndex, type NodeId, type Term } from '../core/ids.ts';

@@ -1,7 +1,7 @@
 /** Reads a data directory without changing it, and derives what a node would do with it at its next start. */
 import { join, resolve } from 'node:path';
-import { bumpIndexIn } from '../apply/session-bytes.ts';
 import { StorageError } from '../base/errors.ts';
+import { bumpIndexIn } from '../codec/session-bytes.ts';
 import type { Entry } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import { compareLogIds, isSameLogId, type LogId, type LogIndex, logId, NO_LOG_ID, type NodeId } from '../core/ids.ts';

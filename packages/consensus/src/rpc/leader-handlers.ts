@@ -1,9 +1,9 @@
 /** The handlers of the methods that members call on each other. */
 
 import type { ResultCodec } from '../apply/result-codec.ts';
-import { isActivation, isWrapped } from '../apply/session-bytes.ts';
 import { BusyError, ConsensusError, PayloadTooLargeError, ProtocolError, UnreachableError } from '../base/errors.ts';
 import { toRemoteFailure } from '../codec/remote-error.ts';
+import { isActivation, isWrapped } from '../codec/session-bytes.ts';
 import type { ConsensusConfig } from '../config.ts';
 import { extendedTailEntries } from '../core/handler/install-snapshot.ts';
 import type { NodeId } from '../core/ids.ts';

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
+import { SerializationError } from '../../src/base/errors.ts';
 import {
   encodeForSession,
   encodeRegistration,
@@ -8,8 +9,7 @@ import {
   putSessionHeader,
   unwrap,
   wrapPlain,
-} from '../../src/apply/session-bytes.ts';
-import { SerializationError } from '../../src/base/errors.ts';
+} from '../../src/codec/session-bytes.ts';
 
 const MARK = encodeRegistration(1).subarray(0, 4);
 const requests = fc.oneof(

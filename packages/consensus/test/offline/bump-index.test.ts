@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
-import { encodeRecovery } from '../../src/apply/session-bytes.ts';
 import { ConsensusClient } from '../../src/client/index.ts';
+import { encodeRecovery } from '../../src/codec/session-bytes.ts';
 import { COUNTER_MAX } from '../../src/core/ids.ts';
 import { backupStorage } from '../../src/offline/backup.ts';
 import { verifyStorage } from '../../src/offline/inspect.ts';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { test } from 'node:test';
-import { encodeRegistration, putSessionHeader } from '../../../consensus/src/apply/session-bytes.ts';
+import { encodeRegistration, putSessionHeader } from '../../../consensus/src/codec/session-bytes.ts';
 import type { DurableStorage } from '../../../consensus/src/storage/data-directory.ts';
 import {
   addressOf,

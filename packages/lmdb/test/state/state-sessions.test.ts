@@ -1,7 +1,7 @@
 /** Client sessions with an on-disk state. They are stored in the same transaction as their requests' changes. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { encodeRegistration, putSessionHeader } from '../../../consensus/src/apply/session-bytes.ts';
+import { encodeRegistration, putSessionHeader } from '../../../consensus/src/codec/session-bytes.ts';
 import { MemHub } from '../../../consensus/src/network/memory/index.ts';
 import type { ConsensusNode } from '../../../consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../consensus/src/node/consensus-node-builder.ts';

@@ -14,9 +14,9 @@
  * acknowledged the responses up to `number - unacknowledged`.
  */
 import { SerializationError } from '../base/errors.ts';
-import { ByteReader, putCounter, u32At } from '../codec/bytes.ts';
-import { requestCodecOf, type ValueCodec } from '../codec/msgpack-codec.ts';
 import type { Codec } from '../ports/codec.ts';
+import { ByteReader, putCounter, u32At } from './bytes.ts';
+import { requestCodecOf, type ValueCodec } from './msgpack-codec.ts';
 
 type AnyCodec = Codec<unknown, unknown>;
 
