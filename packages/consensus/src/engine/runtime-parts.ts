@@ -1,4 +1,4 @@
-/** What a node is made of: the ports, and what it is configured to do with them. */
+/** The identity, configuration and ports from which `Runtime.start` creates a node. */
 
 import type { CheckedCodec } from '../apply/checked-codec.ts';
 import type { SessionStateMachine } from '../apply/session-state-machine.ts';
@@ -16,7 +16,7 @@ import type { StartProgress } from './start-progress.ts';
 
 export interface RuntimeParts {
   readonly nodeId: NodeId;
-  /** `host:port` under which the peers reach this node. */
+  /** The `host:port` at which peers reach this node. */
   readonly address: string;
   readonly config: ConsensusConfig;
   readonly logStore: LogStore;
@@ -32,7 +32,7 @@ export interface RuntimeParts {
   readonly onStartProgress: (progress: StartProgress) => void;
 }
 
-/** What a runtime works with. */
+/** The same dependencies after `Runtime.start` has wrapped the codec, the observer and the state machine. */
 export type CheckedParts = RuntimeParts & {
   readonly codec: CheckedCodec;
   readonly observer: MetricsRegistry;

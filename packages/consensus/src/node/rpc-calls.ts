@@ -80,7 +80,7 @@ export class RpcCalls {
       return await streamSnapshot({
         header: checked,
         chunks: (fromOffset) => checkedChunks(chunks(fromOffset)),
-        maxPieceBytes: () => snapshotChunkBytes,
+        maxChunkBytes: () => snapshotChunkBytes,
         send: (piece) => snapshots.receiver.take(from, piece, timeoutMs),
       });
     } catch (error) {

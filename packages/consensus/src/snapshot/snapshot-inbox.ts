@@ -1,4 +1,4 @@
-/** Takes the pieces of a snapshot: one snapshot at a time, and its pieces one after the other, as they came. */
+/** Serializes incoming snapshot chunks: one transfer at a time, and its chunks in order of arrival. */
 
 import { BusyError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
@@ -7,23 +7,23 @@ import type { Timers } from '../ports/clock.ts';
 import type { SnapshotHeader } from '../ports/snapshot-store.ts';
 import type { SnapshotChunk, SnapshotResponse } from '../rpc/methods.ts';
 
-/** Where the bytes of one snapshot go. */
+/** The destination of one snapshot's bytes. */
 export interface SnapshotSink {
-  /** How many are there from an earlier attempt. */
+  /** The number of bytes that an earlier attempt has already stored. */
   readonly offsetBytes: number;
   write(bytes: Uint8Array): Promise<void>;
-  /** All bytes are here: verifies, installs, and resolves with the answer for the sender. */
+  /** Verifies and installs the complete snapshot, and resolves with the response for the sender. */
   finish(): Promise<Message>;
-  /** What arrived is kept for another attempt. Safe after `finish`, which goes on. */
+  /** Retains the bytes received so far for another attempt. Has no effect once `finish` has been called. */
   abort(): Promise<void>;
 }
 
-/** Where the bytes of a snapshot go, or the answer for a leader that need not send them. */
+/** Either a sink for the snapshot, or the response to a leader that need not send it. */
 export type SnapshotReception =
   | { readonly accept: true; readonly sink: SnapshotSink }
   | { readonly accept: false; readonly response: Message };
 
-export interface SnapshotInboxParts {
+export interface SnapshotInboxDeps {
   readonly timers: Timers;
   readonly receive: (from: NodeId, header: SnapshotHeader) => Promise<SnapshotReception>;
 }
@@ -33,38 +33,41 @@ interface Incoming {
   readonly header: SnapshotHeader;
   readonly sink: SnapshotSink;
   offsetBytes: number;
-  /** Once all bytes are here. */
+  /** The result of `sink.finish`; `null` until all bytes have arrived. */
   outcome: Promise<Message> | null;
 }
 
-/** More than a sender has under way, even if a new leader takes over from the one before. */
+/**
+ * The maximum number of queued chunks. It exceeds what the old and the new leader have in flight during a leader
+ * change.
+ */
 const WAITING_MAX = 16;
 
-/** What they may have together; a single one may be larger. */
+/** The maximum total size of the queued chunks. A single chunk may exceed it. */
 const WAITING_BYTES_MAX = 32 * 1024 * 1024;
 
 export class SnapshotInbox {
-  readonly #parts: SnapshotInboxParts;
+  readonly #deps: SnapshotInboxDeps;
   #incoming: Incoming | null = null;
-  /** Ends when everything that came before is taken. */
+  /** Resolves when all queued chunks have been processed. */
   #tail: Promise<unknown> = Promise.resolve();
   #waiting = 0;
   #waitingBytes = 0;
 
-  constructor(parts: SnapshotInboxParts) {
-    this.#parts = parts;
+  constructor(deps: SnapshotInboxDeps) {
+    this.#deps = deps;
   }
 
-  async take(from: NodeId, piece: SnapshotChunk, timeoutMs: number): Promise<SnapshotResponse> {
-    const { byteLength } = piece.bytes;
+  async take(from: NodeId, chunk: SnapshotChunk, timeoutMs: number): Promise<SnapshotResponse> {
+    const { byteLength } = chunk.bytes;
     const isFull = this.#waitingBytes > 0 && this.#waitingBytes + byteLength > WAITING_BYTES_MAX;
     if (this.#waiting === WAITING_MAX || isFull) {
-      const what = `${this.#waiting} pieces of snapshots (${this.#waitingBytes} bytes) wait to be written`;
-      throw new BusyError('snapshot pieces', `${what}; retry later`);
+      const what = `${this.#waiting} snapshot chunks (${this.#waitingBytes} bytes) are waiting to be written`;
+      throw new BusyError('snapshot chunks', `${what}; retry later`);
     }
     this.#waiting += 1;
     this.#waitingBytes += byteLength;
-    const taken = this.#tail.then(() => this.#take(from, piece));
+    const taken = this.#tail.then(() => this.#take(from, chunk));
     this.#tail = taken.catch(() => undefined);
     try {
       const incoming = await taken;
@@ -72,7 +75,8 @@ export class SnapshotInbox {
         return { type: 'snapshot-settled', message: incoming };
       }
       const arrived = { type: 'snapshot-arrived', offsetBytes: incoming.offsetBytes } as const;
-      // A sender that hears nothing for so long as `timeoutMs` gives up.
+      // The sender aborts after `timeoutMs` without a response, so a long installation must respond before it has
+      // finished.
       return incoming.outcome === null ? arrived : await this.#outcomeOr(arrived, incoming.outcome, timeoutMs / 2);
     } finally {
       this.#waiting -= 1;
@@ -80,12 +84,12 @@ export class SnapshotInbox {
     }
   }
 
-  /** Closes what is being written; an installation goes on. */
+  /** Aborts a transfer that is still streaming. An installation continues. */
   async stop(): Promise<void> {
     await this.#incoming?.sink.abort();
   }
 
-  /** A piece that is not the next one changes nothing: the answer says which one is. */
+  /** Ignores a chunk at an unexpected offset. The response tells the sender which offset is expected. */
   async #take(from: NodeId, { header, offsetBytes, bytes }: SnapshotChunk): Promise<Incoming | Message> {
     const incoming = this.#find(from, header) ?? (await this.#begin(from, header));
     if ('type' in incoming || incoming.outcome !== null) {
@@ -108,11 +112,11 @@ export class SnapshotInbox {
   }
 
   async #begin(from: NodeId, header: SnapshotHeader): Promise<Incoming | Message> {
-    // It may be the same snapshot on another way: two writers would mix its bytes.
+    // The new transfer may be the same snapshot from another sender, and two writers would interleave its bytes.
     if (this.#incoming?.outcome === null) {
       await this.#drop(this.#incoming);
     }
-    const reception = await this.#parts.receive(from, header);
+    const reception = await this.#deps.receive(from, header);
     if (!reception.accept) {
       return reception.response;
     }
@@ -148,7 +152,7 @@ export class SnapshotInbox {
 
   #outcomeOr(arrived: SnapshotResponse, outcome: Promise<Message>, afterMs: number): Promise<SnapshotResponse> {
     return new Promise((resolve, reject) => {
-      const timer = this.#parts.timers.setTimer(afterMs, () => resolve(arrived));
+      const timer = this.#deps.timers.setTimer(afterMs, () => resolve(arrived));
       outcome.then((message) => resolve({ type: 'snapshot-settled', message }), reject).finally(() => timer.cancel());
     });
   }

@@ -1,4 +1,4 @@
-/** Streams the newest snapshot to peers that the log can't help any more. */
+/** Sends the newest snapshot to peers that need entries which this node has already purged (§7). */
 
 import { ConsensusError, SnapshotError } from '../base/errors.ts';
 import { encodeSnapshotHeader } from '../codec/peer-bytes.ts';
@@ -13,17 +13,20 @@ import type { SnapshotChunk, SnapshotResponse } from '../rpc/methods.ts';
 import { callPeer } from '../rpc/methods.ts';
 import { streamSnapshot } from './snapshot-stream.ts';
 
-export interface SnapshotSenderParts {
+export interface SnapshotSenderDeps {
   readonly snapshotStore: SnapshotStore;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly config: Pick<ConsensusConfig, 'snapshotTimeoutMs' | 'snapshotChunkBytes' | 'heartbeatIntervalMs'>;
   readonly connection: (peer: NodeId) => PeerConnection | null;
-  /** Makes a snapshot, although there may have been one of the same position. */
+  /** Builds a snapshot, even if one was already built at the same index. */
   readonly rebuild: () => Promise<unknown>;
-  /** The log begins behind this index: a snapshot that ends before it helps nobody. */
+  /**
+   * Returns the last purged index. A snapshot that ends before it is useless, because the log does not continue from
+   * it.
+   */
   readonly purgedIndex: () => LogIndex;
-  /** Nothing may be made of this state. */
+  /** True if this node's state has diverged from the majority's. Its snapshots must not be sent. */
   readonly isStateWrong: () => boolean;
   readonly post: (input: Input) => void;
   readonly onFailed: (peer: NodeId, error: unknown) => void;
@@ -38,13 +41,13 @@ interface Transfer {
 }
 
 export class SnapshotSender {
-  readonly #parts: SnapshotSenderParts;
+  readonly #deps: SnapshotSenderDeps;
   readonly #transfers = new Map<NodeId, AbortController>();
-  /** Whose state a peer refused: it has a newer snapshot, and its own log begins only behind that. */
-  #refusedStateId: string | null = null;
+  /** The ID of a snapshot that a peer rejected for a repair, usually because the peer's log starts after it. */
+  #rejectedRepairId: string | null = null;
 
-  constructor(parts: SnapshotSenderParts) {
-    this.#parts = parts;
+  constructor(deps: SnapshotSenderDeps) {
+    this.#deps = deps;
   }
 
   /** Sends the snapshot that the core requested, and reports the outcome to the core. */
@@ -79,9 +82,9 @@ export class SnapshotSender {
         if (this.#transfers.get(to) !== controller) {
           return;
         }
-        this.#parts.onFailed(to, error);
+        this.#deps.onFailed(to, error);
         if (purpose === 'install') {
-          this.#parts.post({ type: 'snapshot-send-failed', to, epoch });
+          this.#deps.post({ type: 'snapshot-send-failed', to, epoch });
         }
       })
       .finally(() => {
@@ -93,22 +96,22 @@ export class SnapshotSender {
 
   async #transfer(transfer: Transfer): Promise<void> {
     const { to, purpose } = transfer;
-    if (this.#parts.connection(to) === null) {
-      throw new SnapshotError(`there is no line to node ${to}`);
+    if (this.#deps.connection(to) === null) {
+      throw new SnapshotError(`there is no connection to node ${to}`);
     }
-    if (this.#parts.isStateWrong()) {
-      throw new SnapshotError('the state of this node is wrong, nobody must get it');
+    if (this.#deps.isStateWrong()) {
+      throw new SnapshotError('the state of this node has diverged, so it cannot be sent to a peer');
     }
     const reader = await this.#latest(purpose);
     try {
       const message = await this.#stream(transfer, reader);
       if (purpose === 'install') {
-        this.#parts.post({ type: 'message', from: to, message, replyId: 0 });
+        this.#deps.post({ type: 'message', from: to, message, replyId: 0 });
       }
     } catch (error) {
-      const isRefusedState = purpose === 'repair' && ConsensusError.is(error) && error.code === 'SNAPSHOT';
-      if (isRefusedState) {
-        this.#refusedStateId = reader.snapshot.meta.id;
+      const isRejectedRepair = purpose === 'repair' && ConsensusError.is(error) && error.code === 'SNAPSHOT';
+      if (isRejectedRepair) {
+        this.#rejectedRepairId = reader.snapshot.meta.id;
       }
       throw error;
     } finally {
@@ -116,30 +119,30 @@ export class SnapshotSender {
     }
   }
 
-  /** A line that broke after it brought something ends nothing: the peer says where to go on. */
+  /** Retries after a connection failure as long as each attempt makes progress. The peer reports where to resume. */
   async #stream({ to, term, epoch, purpose, controller }: Transfer, reader: SnapshotReader): Promise<Message> {
     const { signal } = controller;
     const { snapshot } = reader;
     const header = { purpose, offer: { term, epoch, meta: snapshot.meta }, snapshot };
     const progress = this.#watchProgress(to);
     let arrivedBytes = 0;
-    const send = async (piece: SnapshotChunk): Promise<SnapshotResponse> => {
-      const answer = await this.#ask(to, piece, signal);
+    const send = async (chunk: SnapshotChunk): Promise<SnapshotResponse> => {
+      const response = await this.#sendChunk(to, chunk, signal);
       progress.note();
-      if (answer.type === 'snapshot-arrived') {
-        arrivedBytes = Math.max(arrivedBytes, answer.offsetBytes);
+      if (response.type === 'snapshot-arrived') {
+        arrivedBytes = Math.max(arrivedBytes, response.offsetBytes);
       }
-      return answer;
+      return response;
     };
     const chunks = (fromOffset: number): AsyncIterable<Uint8Array> => reader.chunks(fromOffset);
-    const maxPieceBytes = (): number => this.#maxPieceBytes(to, header);
+    const maxChunkBytes = (): number => this.#maxChunkBytes(to, header);
     try {
       for (;;) {
         const bytesBefore = arrivedBytes;
         try {
-          return await streamSnapshot({ header, chunks, maxPieceBytes, send });
+          return await streamSnapshot({ header, chunks, maxChunkBytes, send });
         } catch (error) {
-          if (signal.aborted || arrivedBytes === bytesBefore || !isLost(error)) {
+          if (signal.aborted || arrivedBytes === bytesBefore || !isConnectionFailure(error)) {
             throw error;
           }
           await this.#pause(signal);
@@ -150,27 +153,27 @@ export class SnapshotSender {
     }
   }
 
-  async #ask(to: NodeId, piece: SnapshotChunk, signal: AbortSignal): Promise<SnapshotResponse> {
-    const { connection, config } = this.#parts;
-    const line = connection(to);
-    if (line === null) {
-      throw new SnapshotError(`there is no line to node ${to} any more`);
+  async #sendChunk(to: NodeId, chunk: SnapshotChunk, signal: AbortSignal): Promise<SnapshotResponse> {
+    const { connection, config } = this.#deps;
+    const peerConnection = connection(to);
+    if (peerConnection === null) {
+      throw new SnapshotError(`the connection to node ${to} was closed`);
     }
     const options = { signal, timeoutMs: config.snapshotTimeoutMs, peerAddr: `node ${to}` };
-    return await callPeer(line, 'snapshot', piece, options);
+    return await callPeer(peerConnection, 'snapshot', chunk, options);
   }
 
-  /** The peer may take less in one message than this node would send. */
-  #maxPieceBytes(to: NodeId, header: SnapshotHeader): number {
-    const { connection, config } = this.#parts;
+  /** The peer's message limit may be lower than `snapshotChunkBytes`. */
+  #maxChunkBytes(to: NodeId, header: SnapshotHeader): number {
+    const { connection, config } = this.#deps;
     const limitBytes = connection(to)?.maxMessageBytes ?? Number.POSITIVE_INFINITY;
-    const roomBytes = limitBytes - encodeSnapshotHeader(header).byteLength - MESSAGE_OVERHEAD_BYTES;
-    return Math.max(1, Math.min(config.snapshotChunkBytes, roomBytes));
+    const availableBytes = limitBytes - encodeSnapshotHeader(header).byteLength - MESSAGE_OVERHEAD_BYTES;
+    return Math.max(1, Math.min(config.snapshotChunkBytes, availableBytes));
   }
 
-  /** As long as the core waits after a failure: meanwhile the line may come back. */
+  /** Waits one heartbeat interval for the connection to recover, as the core does after a failed transfer. */
   #pause(signal: AbortSignal): Promise<void> {
-    const { timers, config } = this.#parts;
+    const { timers, config } = this.#deps;
     return new Promise((resolve, reject) => {
       const onAbort = (): void => {
         timer.cancel();
@@ -189,45 +192,51 @@ export class SnapshotSender {
     if (stored !== null) {
       return stored;
     }
-    await this.#parts.rebuild();
+    await this.#deps.rebuild();
     const built = await this.#usable(purpose);
     if (built === null) {
-      throw new SnapshotError('there is no snapshot that reaches the log, and none could be built');
+      throw new SnapshotError('no snapshot covers the purged entries, and none could be built');
     }
     return built;
   }
 
-  /** The stored one may have been found damaged, be older than what the log was purged to, or too old for a peer. */
+  /**
+   * Returns `null` if the stored snapshot is missing or corrupt, ends before the purged index, or is too old for a
+   * repair.
+   */
   async #usable(purpose: Transfer['purpose']): Promise<SnapshotReader | null> {
-    const { snapshotStore, purgedIndex } = this.#parts;
+    const { snapshotStore, purgedIndex } = this.#deps;
     const reader = await snapshotStore.latest();
     if (reader === null) {
       return null;
     }
     const { id, lastLogId } = reader.snapshot.meta;
-    const isRefused = purpose === 'repair' && id === this.#refusedStateId;
-    if (!isRefused && lastLogId.index >= purgedIndex()) {
+    const isRejected = purpose === 'repair' && id === this.#rejectedRepairId;
+    if (!isRejected && lastLogId.index >= purgedIndex()) {
       return reader;
     }
     await reader.close();
     return null;
   }
 
-  /** Not the whole transfer is timed but each step of it: a large state takes as long as it takes. */
+  /**
+   * The timeout applies to each response, not to the whole transfer, so that a large snapshot can take as long as it
+   * needs.
+   */
   #watchProgress(to: NodeId): { note: () => void; stop: () => void } {
-    const { clock, timers, config } = this.#parts;
+    const { clock, timers, config } = this.#deps;
     const timeoutMs = config.snapshotTimeoutMs;
     let lastMs = clock.nowMs();
     let timer: TimerHandle | null = null;
-    const look = (): void => {
+    const check = (): void => {
       const leftMs = lastMs + timeoutMs - clock.nowMs();
       if (leftMs <= 0) {
         this.abort(to, `no progress for ${timeoutMs} ms`);
       } else {
-        timer = timers.setTimer(leftMs, look);
+        timer = timers.setTimer(leftMs, check);
       }
     };
-    look();
+    check();
     return {
       note: () => {
         lastMs = clock.nowMs();
@@ -237,7 +246,7 @@ export class SnapshotSender {
   }
 }
 
-/** Did the line fail, rather than one of its ends? */
-function isLost(error: unknown): boolean {
+/** True if the connection failed, as opposed to the sender or the receiver. */
+function isConnectionFailure(error: unknown): boolean {
   return ConsensusError.is(error) && (error.code === 'UNREACHABLE' || error.code === 'INDETERMINATE');
 }

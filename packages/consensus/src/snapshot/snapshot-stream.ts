@@ -1,10 +1,12 @@
 /**
- * Brings a snapshot to a receiver, piece by piece. The receiver says where to go on, so that nothing is sent twice:
+ * The sender's side of a resumable snapshot transfer. Each response carries the receiver's offset, so that an
+ * interrupted transfer continues where it stopped:
  *
  * ```text
- *   nothing yet        ->  <- arrived: 0, or where an earlier stream broke    or settled: not wanted
- *   piece, piece, ...  ->  <- arrived: so far
- *   nothing more       ->  <- arrived: all of it, ask again                   or settled: installed
+ *   sender               receiver
+ *   empty chunk      ->  arrived: 0, or the offset of an earlier attempt    or settled: declined
+ *   chunk, chunk ... ->  arrived: the bytes received so far
+ *   empty chunk      ->  arrived: all bytes, still installing               or settled: installed
  * ```
  */
 
@@ -14,66 +16,68 @@ import type { SnapshotChunk, SnapshotResponse } from '../rpc/methods.ts';
 
 export interface SnapshotStreamOptions {
   readonly header: SnapshotHeader;
-  /** The bytes of the snapshot from an offset on. */
+  /** Reads the snapshot from the given offset. */
   readonly chunks: (fromOffset: number) => AsyncIterable<Uint8Array>;
-  /** The largest piece that the receiver takes, as far as that is known by now. */
-  readonly maxPieceBytes: () => number;
-  readonly send: (piece: SnapshotChunk) => Promise<SnapshotResponse>;
+  /** Returns the largest chunk that the receiver is currently known to accept. */
+  readonly maxChunkBytes: () => number;
+  readonly send: (chunk: SnapshotChunk) => Promise<SnapshotResponse>;
 }
 
-/** So many pieces may be unanswered: enough for a peer far away, little enough for its memory. */
-export const PIECES_UNDER_WAY = 4;
+/** The send window. It covers the latency to a distant peer while using little of that peer's memory. */
+export const CHUNKS_IN_FLIGHT_MAX = 4;
 
-const NOTHING = new Uint8Array(0);
+const EMPTY = new Uint8Array(0);
 
-/** Resolves with the receiver's answer to the whole. */
+/** Resolves with the receiver's final response. */
 export async function streamSnapshot(options: SnapshotStreamOptions): Promise<SnapshotSettled['message']> {
   const { header, send } = options;
-  let answer = await send({ header, offsetBytes: 0, bytes: NOTHING });
-  while (answer.type === 'snapshot-arrived') {
-    const { offsetBytes } = answer;
-    const isWhole = offsetBytes === header.snapshot.sizeBytes;
-    answer = isWhole ? await send({ header, offsetBytes, bytes: NOTHING }) : await sendFrom(options, offsetBytes);
+  let response = await send({ header, offsetBytes: 0, bytes: EMPTY });
+  while (response.type === 'snapshot-arrived') {
+    const { offsetBytes } = response;
+    const isComplete = offsetBytes === header.snapshot.sizeBytes;
+    response = isComplete ? await send({ header, offsetBytes, bytes: EMPTY }) : await sendFrom(options, offsetBytes);
   }
-  return answer.message;
+  return response.message;
 }
 
 type SnapshotSettled = Extract<SnapshotResponse, { type: 'snapshot-settled' }>;
 
 interface Sent {
   readonly endOffset: number;
-  readonly answer: Promise<SnapshotResponse>;
+  readonly response: Promise<SnapshotResponse>;
 }
 
-/** Resolves with the answer to the last piece, or to the first one that did not arrive in its place. */
+/** Resolves with the response to the last chunk, or to the first chunk that the receiver did not accept. */
 async function sendFrom(options: SnapshotStreamOptions, fromOffset: number): Promise<SnapshotResponse> {
-  const { header, chunks, maxPieceBytes, send } = options;
-  const underWay: Sent[] = [];
+  const { header, chunks, maxChunkBytes, send } = options;
+  const inFlight: Sent[] = [];
   let offsetBytes = fromOffset;
-  for await (const bytes of inPieces(chunks(fromOffset), maxPieceBytes())) {
-    const answer = send({ header, offsetBytes, bytes });
-    // Those who wait for it hear of a failure; after the first one nobody does.
-    answer.catch(() => undefined);
+  for await (const bytes of rechunk(chunks(fromOffset), maxChunkBytes())) {
+    const response = send({ header, offsetBytes, bytes });
+    // The first failure is reported where it is awaited. Later ones must not become unhandled rejections.
+    response.catch(() => undefined);
     offsetBytes += bytes.byteLength;
-    underWay.push({ answer, endOffset: offsetBytes });
-    const oldest = underWay.length < PIECES_UNDER_WAY ? undefined : underWay.shift();
-    if (oldest !== undefined && !hasArrived(await oldest.answer, oldest)) {
-      return await oldest.answer;
+    inFlight.push({ response, endOffset: offsetBytes });
+    const oldest = inFlight.length < CHUNKS_IN_FLIGHT_MAX ? undefined : inFlight.shift();
+    if (oldest !== undefined && !hasArrived(await oldest.response, oldest)) {
+      return await oldest.response;
     }
   }
-  const last = underWay.at(-1);
+  const last = inFlight.at(-1);
   if (last === undefined || offsetBytes !== header.snapshot.sizeBytes) {
     throw new SnapshotError(`snapshot ${header.offer.meta.id} ends after ${offsetBytes} bytes`);
   }
-  return await last.answer;
+  return await last.response;
 }
 
-function hasArrived(answer: SnapshotResponse, { endOffset }: Sent): boolean {
-  return answer.type === 'snapshot-arrived' && answer.offsetBytes >= endOffset;
+function hasArrived(response: SnapshotResponse, { endOffset }: Sent): boolean {
+  return response.type === 'snapshot-arrived' && response.offsetBytes >= endOffset;
 }
 
-/** Pieces of this size, whatever the chunks are: an answer for each small one would take longer than the bytes. */
-async function* inPieces(chunks: AsyncIterable<Uint8Array>, maxBytes: number): AsyncGenerator<Uint8Array, void, void> {
+/**
+ * Regroups the bytes into chunks of `maxBytes`, because a round trip for each small chunk would dominate the transfer.
+ */
+async function* rechunk(chunks: AsyncIterable<Uint8Array>, maxBytes: number): AsyncGenerator<Uint8Array, void, void> {
   let parts: Uint8Array[] = [];
   let bytes = 0;
   try {
@@ -92,7 +96,7 @@ async function* inPieces(chunks: AsyncIterable<Uint8Array>, maxBytes: number): A
       }
     }
   } catch (error) {
-    // What came before a failure is sent, too: the next attempt goes on behind it.
+    // Send the bytes that were read before the failure, so that the next attempt resumes after them.
     if (bytes > 0) {
       yield Buffer.concat(parts, bytes);
     }

@@ -1,12 +1,17 @@
 /** Collects the reasons why a node is not ready. */
 import type { ConsensusError } from '../base/errors.ts';
+import type { ConsensusConfig } from '../config.ts';
+import type { NodeId } from '../core/ids.ts';
 import type { Group } from '../engine/group.ts';
 import { noClusterError } from '../engine/group.ts';
-import type { RuntimeParts } from '../engine/runtime-parts.ts';
+import type { Clock } from '../ports/clock.ts';
 import type { Events } from './events.ts';
 import { HEALTH_WARNINGS, type HealthCode, type HealthReason, type NodeHealth } from './health-reason.ts';
 
-export interface HealthDeps extends Pick<RuntimeParts, 'nodeId' | 'clock' | 'config'> {
+export interface HealthDeps {
+  readonly nodeId: NodeId;
+  readonly clock: Clock;
+  readonly config: ConsensusConfig;
   readonly events: Events;
   readonly group: Group;
   readonly stopped: () => ConsensusError | null;

@@ -199,7 +199,7 @@ test('resumes the same snapshot after a connection failure as long as the transf
 test('leaves the retry to the core when a connection fails without progress', async () => {
   const { time, sender, connection, posted } = await makeKit();
   connection.onSnapshot = async () => {
-    throw new UnreachableError('n2:1', 'nobody is there');
+    throw new UnreachableError('n2:1', 'connection refused');
   };
   sender.send(2, 3, 9);
   await time.runTurns();

@@ -9,7 +9,7 @@ import type { Message } from '../../src/core/message.ts';
 import type { SnapshotHeader } from '../../src/ports/snapshot-store.ts';
 import type { SnapshotChunk, SnapshotResponse } from '../../src/rpc/methods.ts';
 import { SnapshotInbox, type SnapshotReception } from '../../src/snapshot/snapshot-inbox.ts';
-import { PIECES_UNDER_WAY, streamSnapshot } from '../../src/snapshot/snapshot-stream.ts';
+import { CHUNKS_IN_FLIGHT_MAX, streamSnapshot } from '../../src/snapshot/snapshot-stream.ts';
 import { watch } from '../support/fake-node.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
@@ -94,7 +94,7 @@ class Source {
   }.bind(this);
 }
 
-const PIECES = { maxPieceBytes: (): number => 100 };
+const CHUNKS = { maxChunkBytes: (): number => 100 };
 
 describe('a snapshot transfer', () => {
   for (const sizeBytes of [0, 1, 100, 10_001]) {
@@ -103,7 +103,7 @@ describe('a snapshot transfer', () => {
       const source = new Source(bytesOf(sizeBytes));
       const header = headerOf('s', sizeBytes);
       assert.deepEqual(
-        await streamSnapshot({ ...PIECES, header, chunks: source.from, send: receiver.send }),
+        await streamSnapshot({ ...CHUNKS, header, chunks: source.from, send: receiver.send }),
         INSTALLED,
       );
       assert.deepEqual(receiver.stored.get('s'), [...bytesOf(sizeBytes)]);
@@ -115,7 +115,7 @@ describe('a snapshot transfer', () => {
     const receiver = new Receiver();
     receiver.refusal = { ...INSTALLED, matchIndex: 0 };
     const source = new Source(bytesOf(500));
-    const sent = streamSnapshot({ ...PIECES, header: headerOf('s', 500), chunks: source.from, send: receiver.send });
+    const sent = streamSnapshot({ ...CHUNKS, header: headerOf('s', 500), chunks: source.from, send: receiver.send });
     assert.deepEqual(await sent, receiver.refusal);
     assert.deepEqual(source.startedAt, []);
   });
@@ -128,8 +128,8 @@ describe('a snapshot transfer', () => {
       await receiver.time.runTurns();
       furthestAhead = Math.max(furthestAhead, source.readBytes - (receiver.stored.get('s')?.length ?? 0));
     };
-    await streamSnapshot({ ...PIECES, header: headerOf('s', 5000), chunks: source.from, send: receiver.send });
-    assert.ok(furthestAhead <= PIECES_UNDER_WAY * 100 + 250, `${furthestAhead} bytes were read ahead`);
+    await streamSnapshot({ ...CHUNKS, header: headerOf('s', 5000), chunks: source.from, send: receiver.send });
+    assert.ok(furthestAhead <= CHUNKS_IN_FLIGHT_MAX * 100 + 250, `${furthestAhead} bytes were read ahead`);
   });
 
   test('resumes at the offset of a failure, while a different snapshot starts at 0', async () => {
@@ -144,11 +144,11 @@ describe('a snapshot transfer', () => {
       return await receiver.send(piece);
     };
     const header = headerOf('s', 1000);
-    await assert.rejects(streamSnapshot({ ...PIECES, header, chunks: source.from, send: breaking }), StorageError);
-    await streamSnapshot({ ...PIECES, header, chunks: source.from, send: receiver.send });
+    await assert.rejects(streamSnapshot({ ...CHUNKS, header, chunks: source.from, send: breaking }), StorageError);
+    await streamSnapshot({ ...CHUNKS, header, chunks: source.from, send: receiver.send });
     assert.deepEqual(source.startedAt, [0, 400]);
     assert.deepEqual(receiver.stored.get('s'), [...bytesOf(1000)]);
-    await streamSnapshot({ ...PIECES, header: headerOf('t', 1000), chunks: source.from, send: receiver.send });
+    await streamSnapshot({ ...CHUNKS, header: headerOf('t', 1000), chunks: source.from, send: receiver.send });
     assert.deepEqual(source.startedAt, [0, 400, 0]);
   });
 
@@ -170,7 +170,7 @@ describe('a snapshot transfer', () => {
       held = null;
       return await answer;
     };
-    await streamSnapshot({ ...PIECES, header: headerOf('s', 2000), chunks: source.from, send: shuffling });
+    await streamSnapshot({ ...CHUNKS, header: headerOf('s', 2000), chunks: source.from, send: shuffling });
     assert.deepEqual(receiver.stored.get('s'), [...bytesOf(2000)]);
     assert.ok(source.startedAt.length > 1, 'some did overtake others');
   });
@@ -186,7 +186,7 @@ describe('a snapshot transfer', () => {
       return answer;
     };
     const source = new Source(bytesOf(10));
-    const sent = watch(streamSnapshot({ ...PIECES, header: headerOf('s', 10), chunks: source.from, send }));
+    const sent = watch(streamSnapshot({ ...CHUNKS, header: headerOf('s', 10), chunks: source.from, send }));
     await receiver.time.runTurns();
     const before = answers;
     await receiver.time.advance(10 * TIMEOUT_MS);
@@ -205,7 +205,7 @@ describe('a snapshot transfer', () => {
     };
     const source = new Source(bytesOf(1000));
     const header = headerOf('s', 1000);
-    const sent = streamSnapshot({ ...PIECES, header, chunks: source.from, send: receiver.send });
+    const sent = streamSnapshot({ ...CHUNKS, header, chunks: source.from, send: receiver.send });
     await assert.rejects(sent, /the disk is full/);
     await receiver.time.runTurns();
     assert.equal(receiver.stored.get('s')?.length, 200);
@@ -216,7 +216,7 @@ describe('a snapshot transfer', () => {
   test('fails instead of retrying forever when the snapshot is shorter than announced', async () => {
     const receiver = new Receiver();
     const source = new Source(bytesOf(300));
-    const sent = streamSnapshot({ ...PIECES, header: headerOf('s', 301), chunks: source.from, send: receiver.send });
+    const sent = streamSnapshot({ ...CHUNKS, header: headerOf('s', 301), chunks: source.from, send: receiver.send });
     await assert.rejects(sent, SnapshotError);
     assert.deepEqual(receiver.installed, []);
   });

@@ -46,10 +46,10 @@ export class FakeConnection implements PeerConnection {
   maxMessageBytes: number | null = null;
   onSend: (message: Message) => void = () => undefined;
   onRequest: (request: PeerRequest, options: Options) => Promise<PeerResponse> = async () => {
-    throw new UnreachableError(this.peer.addr, 'nobody answers');
+    throw new UnreachableError(this.peer.addr, 'no request handler');
   };
   onSnapshot: (piece: SnapshotChunk, options: Options) => Promise<SnapshotResponse | PeerResponse> = async () => {
-    throw new UnreachableError(this.peer.addr, 'nobody takes a snapshot');
+    throw new UnreachableError(this.peer.addr, 'no snapshot handler');
   };
 
   constructor(peer: Peer, events: PeerEvents) {
@@ -90,7 +90,7 @@ export class FakeNetwork implements Network {
   readonly connections: FakeConnection[] = [];
   isClosed = false;
   onHandshake: (addr: string) => Promise<LocalIdentity> = async (addr) => {
-    throw new UnreachableError(addr, 'nobody is there');
+    throw new UnreachableError(addr, 'connection refused');
   };
   #inbound: InboundHandler | null = null;
 
